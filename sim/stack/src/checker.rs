@@ -12,6 +12,7 @@
 //! - The same holds for the items of a reader of Server-Sent Events.
 //! - An item of `send` has its user and one position. A removed user sends none.
 //! - Each item and response of a stored channel is in the store. With a long history it causes no reset.
+//! - An erasure that has succeeded leaves no item, and a new login doesn't lift a removal.
 //! - After a logout, a session gets no later item and no history of the earlier user's channel.
 //!
 //! Without crashes and network faults, a stored room loses no answered call. In a deployment, in addition, each client keeps its session, and a room that
@@ -271,6 +272,11 @@ impl Checker {
                 ensure!(is_in_order, "the kiosk has read a diary out of order");
             }
             AtKiosk::DiaryReset => ensure!(!self.is_deployment(), "a diary has a reset in a deployment"),
+            AtKiosk::ReturnedAfterBan { is_admitted } => {
+                // An old backup of the registry lacks the newer revocations.
+                let is_forgotten = self.scenario == Scenario::Restore;
+                ensure!(!is_admitted || is_forgotten, "a removed user has subscribed to their diary again");
+            }
             AtKiosk::DiaryErased { left } => {
                 ensure!(left == 0, "a diary has {left} items after their erasure");
             }

@@ -43,8 +43,10 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
 }
 
 async fn serve(client: &Client, rng: &mut Rng) {
-    // The last user who has subscribed, with the session. No user comes twice.
+    // The last user who has subscribed, with the session. Only a banned user comes twice.
     let mut subscriber: Option<(String, Option<u64>)> = None;
+    // The last user whose removal from their diary has succeeded.
+    let mut banned: Option<String> = None;
     for number in 0_u64.. {
         let letter = |to: &str, owner| Letter { to: to.to_owned(), text: secret(owner, number) };
         let next = (subscriber.is_none() || rng.bool()).then(|| format!("guest{number}"));
@@ -62,10 +64,24 @@ async fn serve(client: &Client, rng: &mut Rng) {
                 call(client, "Desk.post", &letter(&uid, LOGGED_IN)).await;
                 if number % 3 == 0 {
                     diary::run(client, &uid).await;
+                    if call(client, "Desk.ban", &uid).await {
+                        banned = Some(uid);
+                    }
                 }
             }
         }
+        if let Some(uid) = banned.as_deref().filter(|_| subscriber.is_none()) {
+            return_after_ban(client, uid).await;
+        }
         sleep(ms(rng, 0..3_000)).await;
+    }
+}
+
+/// Tries to read the diary with a new login, on whichever node has the channel by now.
+async fn return_after_ban(client: &Client, uid: &str) {
+    if call(client, "Desk.change", &uid).await {
+        let is_admitted = call(client, "$channel:diary.subscribe", &json!({ "key": uid })).await;
+        trace::observe(Observation::Kiosk(AtKiosk::ReturnedAfterBan { is_admitted }));
     }
 }
 

@@ -107,6 +107,10 @@ pub(crate) enum AtKiosk {
         is_in_order: bool,
     },
     DiaryReset,
+    /// A user who was removed from their diary has logged in again, and has tried to subscribe.
+    ReturnedAfterBan {
+        is_admitted: bool,
+    },
     /// After the erasure of the user's items, the history of the diary has this many.
     DiaryErased {
         left: usize,

@@ -144,14 +144,7 @@ impl Scene {
                     return Err("a renewal has lifted the removal".to_owned());
                 }
             }
-            Revocation::Pause(_) => {
-                self.cluster.heal();
-                // Until its lease is back, the node can't tell that from an outage of the registry.
-                let cluster = self.cluster.node("three").cluster();
-                while cluster.may_have_been_absent(tokio::time::Instant::now()) {
-                    sleep(Duration::from_millis(1)).await;
-                }
-            }
+            Revocation::Pause(_) => self.cluster.heal(),
             Revocation::StopAll | Revocation::KillAll => {
                 for name in std::mem::take(&mut self.nodes) {
                     if cell == Revocation::StopAll {

@@ -51,6 +51,11 @@ impl Desk {
         Ok(start)
     }
 
+    #[request]
+    async fn ban(&self, channels: Channels, Msg(uid): Msg<String>) -> Result<()> {
+        channels.remove(&format!("diary:{uid}"), &uid).await.map(drop)
+    }
+
     /// Announces the erasure of the user's items, and returns how many are left after it.
     #[request]
     async fn burn(&self, channels: Channels, Msg(uid): Msg<String>) -> Result<usize> {

@@ -34,6 +34,12 @@ async fn denial(node: &Arc<Node>, uid: &str, key: &str) -> Option<u32> {
     Member::connect(node, uid, false).await.call("subscribe", json!({ "key": key })).await.err()
 }
 
+/// Jumps ahead without running each of the node's ticks, and lets it delete what has expired.
+async fn skip(time: std::time::Duration) {
+    tokio::time::advance(time).await;
+    pause(5.0).await;
+}
+
 async fn two_nodes() -> TestCluster {
     let mut cluster = TestCluster::new();
     for name in ["a", "b"] {
@@ -68,7 +74,7 @@ async fn a_server_with_a_directory_keeps_its_revocations_until_they_expire() {
     assert_eq!((login_code(&node, &old).await, denial(&node, "bob", "pond").await), (401, Some(403)));
     assert_eq!(denial(&node, "bob", "lake").await, None);
 
-    pause(26.0 * 3_600.0).await;
+    skip(26 * HOUR).await;
     assert_eq!(denial(&node, "bob", "pond").await, None);
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
@@ -137,7 +143,7 @@ async fn a_revocation_outlasts_a_token_that_lives_for_a_week() {
     assert_eq!(login_code(&node, &old).await, 200);
     node.users().recheck("ann").await.unwrap();
 
-    pause(6.9 * 24.0 * 3_600.0).await;
+    skip(165 * HOUR).await;
     assert_eq!(login_code(&node, &old).await, 401);
 }
 

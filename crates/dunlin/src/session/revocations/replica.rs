@@ -148,7 +148,7 @@ impl AppContext {
         replica.progress.lock().read_at = Some(began);
     }
 
-    /// Whether this node may have missed a revocation, and can expect to learn of it shortly.
+    /// Whether this node may have missed a revocation. While the registry is down, there are none to miss.
     pub(crate) fn is_behind_on_revocations(&self) -> bool {
         let Some(cluster) = self.cluster.get() else { return false };
         let mut progress = self.revocations.progress.lock();
@@ -157,10 +157,16 @@ impl AppContext {
             return false;
         }
 
+        // The other nodes continue without an isolated one. Its wait begins when it reaches them again.
+        if self.rejects_clients() {
+            progress.behind_since = None;
+            return true;
+        }
+
         let now = Instant::now();
         let since = *progress.behind_since.get_or_insert(now);
-        let is_cut_off = now >= since + CATCH_UP_TIME && cluster.may_have_been_absent(now);
-        !is_cut_off
+        let is_registry_down = now >= since + CATCH_UP_TIME && cluster.may_have_been_absent(now);
+        !is_registry_down
     }
 
     /// See [`Revocations::catch_up`](super::Revocations::catch_up).
