@@ -50,7 +50,8 @@ const HISTORY_DEFAULT: usize = 1_000;
 /// ID or key won't start. To add more applications, see [`named`](Self::named).
 ///
 /// ```
-/// let pusher = dunlin_entrances::Pusher::new("shop", "shop-key", "the secret of the shop").client_events(false);
+/// let pusher = dunlin_entrances::Pusher::new("shop", "shop-key", "the secret of the shop")
+///     .client_events(false);
 /// let app = pusher.add_to(dunlin::App::new())?;
 /// # drop(app);
 /// # Ok::<(), dunlin_entrances::SetupError>(())
@@ -222,7 +223,7 @@ impl Pusher {
     ///
     /// # Errors
     ///
-    /// Returns a [`SetupError`] if a secret is guessable, or the settings would prevent events from being sent.
+    /// Returns a [`SetupError`] if a secret is guessable, or the webhook could send no events.
     pub fn check(&self) -> Result<(), SetupError> {
         self.check_secrets()?;
         self.webhook_options.check()?;

@@ -62,8 +62,8 @@ impl ConfigArgs {
             .then(|| format!("./{PROJECT_FILE} was not read; to include it, pass --config {PROJECT_FILE}"))
     }
 
-    /// Returns an error if a settings file in the working directory has logins, but the node would run without
-    /// that file and without logins.
+    /// Returns an error if a settings file in the working directory has logins, but the node would run
+    /// without that file and without logins.
     pub(crate) fn unread_logins(&self, config: &Config) -> Option<Problem> {
         let has_logins = config.clients.jwt.is_some() || config.clients.login.is_some();
         if has_logins || config.clients.listen.is_empty() {

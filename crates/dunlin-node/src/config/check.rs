@@ -88,8 +88,8 @@ fn open_cookies(config: &Config, app: &App) -> Option<Problem> {
     let mut gate = app.gate_config();
     set_gate(&config.clients, &mut gate);
     gate.upgrade_headers.extend(config.clients.login.iter().flat_map(|login| login.headers.clone()));
-    let message = "is `*` and logins use cookies, so any website could connect as its visitor; list your own, \
-                   as in `origins = [\"https://game.example\"]`";
+    let message = "is `*` and logins use cookies, so any website could connect as its visitor; list your \
+                   own, as in `origins = [\"https://game.example\"]`";
     gate.takes_cookies_from_any_origin().then(|| Problem::error("clients.origins", message))
 }
 

@@ -6,7 +6,8 @@
 //!   `variables.rs` tells settings from misspelled and unrelated variables.
 //! - `inherit.rs`: fills in unset keys from the program's code (`program.rs`).
 //! - `addresses.rs`: variables and wildcards in addresses.
-//! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`. `spelling.rs` finds the key that was meant.
+//! - `keys.rs`: every key by itself, and the table in `docs/configuration.md`.
+//! - `spelling.rs`: finds the key that a misspelled name stands for.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
 //! - `check.rs`: finds settings that cannot work. `apply.rs` applies settings to an application.
 //! - `api.rs`, `channels.rs`, `dev.rs`, `entrances.rs`, `etcd.rs`, `guests.rs`, `http_services.rs`, `login.rs`, `registry.rs`,

@@ -313,8 +313,8 @@ pub struct ClusterSection {
     pub etcd: Option<EtcdSection>,
     /// Mutual TLS between nodes.
     pub tls: Option<ClusterTlsSection>,
-    /// Allow a cluster port without TLS on a public address. Set it only if a firewall admits nothing but your
-    /// nodes, because anyone who reaches the port can act as a node.
+    /// Allow a cluster port without TLS on a public address. Set it only if a firewall admits nothing but
+    /// your nodes, because anyone who reaches the port can act as a node.
     pub allow_plain_text: bool,
     /// Automatically move sessions, rooms and channels to other nodes while this node has more than its
     /// share, so that new and restarted nodes take over load. Turn this off to move them only by command.

@@ -1,8 +1,8 @@
 //! Tells which setting an environment variable names, or was meant to name.
 //!
-//! Others use our prefix too: the command line (`DUNLIN_AT`), the user's web app (`DUNLIN_URL`), and platforms
-//! that describe a service called `dunlin` (`DUNLIN_PORT`). So an unknown variable is only a mistake if it
-//! resembles a setting.
+//! Others use our prefix too: the command line (`DUNLIN_AT`), the user's web app (`DUNLIN_URL`), and
+//! platforms that describe a service called `dunlin` (`DUNLIN_PORT`). So an unknown variable is only a
+//! mistake if it resembles a setting.
 
 use super::keys::find;
 use super::sections::Config;
@@ -158,8 +158,8 @@ mod tests {
 
     #[test]
     fn variables_of_our_tools_and_of_web_apps_are_ignored() {
-        let names = "API AT CERTIFICATE CHAT CI_CACHE CLUSTER COMMIT CONFIG ETCD ID KEY PAGE_VERSION SECRET TLS \
-            TLS_AUTHORITY TLS_CERTIFICATE TLS_KEY TOKEN TEST_NODE URL WS_URL HOST PORT API_KEY API_URL \
+        let names = "API AT CERTIFICATE CHAT CI_CACHE CLUSTER COMMIT CONFIG ETCD ID KEY PAGE_VERSION SECRET \
+            TLS TLS_AUTHORITY TLS_CERTIFICATE TLS_KEY TOKEN TEST_NODE URL WS_URL HOST PORT API_KEY API_URL \
             ADMIN_URL CLIENT_URL PUSHER_KEY PUSHER_SECRET PUSHER_APP_ID WEBHOOK_SECRET VERSION NODE_URL";
         let variables: Vec<_> = names.split_whitespace().map(|name| format!("DUNLIN_{name}")).collect();
         assert_eq!(load("", &variables.join(" ")), Ok(()));
