@@ -37,6 +37,8 @@ SELECT EXISTS (
 
 const STATE: &str = "SELECT value IS NOT NULL, token FROM dunlin.rooms WHERE service = $1 AND key = $2";
 
+const KEYS: &str = "SELECT key FROM dunlin.rooms WHERE service = $1 AND value IS NOT NULL";
+
 /// Returns up to `$2` rooms, those with the earliest wake times first. It stops after 8 MiB, which arrive
 /// well within the timeout.
 const SAMPLE: &str = "WITH picked AS (
@@ -220,6 +222,14 @@ impl RoomStore for Postgres {
         let Some(row) = self.room_state(service, key).await? else { return Ok(None) };
         let bytes = column::<&[u8]>(&row, 1)?.try_into().map_err(|_| Failure::Invalid("token"))?;
         Ok(Some(RoomToken::from_bytes(bytes)))
+    }
+
+    async fn room_keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
+        let mut keys = Vec::new();
+        for row in self.pool.query(CALL_TIME, KEYS, &[(&service, Type::TEXT)]).await? {
+            keys.push(String::from_utf8_lossy(column(&row, 0)?).into_owned());
+        }
+        Ok(keys)
     }
 
     async fn sample_rooms(

@@ -4,6 +4,7 @@
 //! bucket with a new token, which makes the store reject any save that is based on an older value.
 
 use dunlin_directory::RoomToken;
+use futures_util::future::try_join_all;
 
 use super::storage::Storage;
 use super::{RoomStoreError, SaveId};
@@ -14,16 +15,17 @@ const SERVICE: &str = "$revocations";
 const FIRST_TOKEN: RoomToken = RoomToken::new(1, 0);
 /// Attempts while another server keeps replacing the same bucket.
 const ATTEMPTS_MAX: usize = 8;
+/// Buckets that are read concurrently, so that a distant database doesn't delay the start.
+const READS_MAX: usize = 8;
 
 impl RevocationLog for Storage {
     fn read(&self) -> BoxFuture<'_, Result<Vec<Revocation>, LogError>> {
         Box::pin(async move {
             let mut records = Vec::new();
-            for key in self.store.room_keys(SERVICE).await.map_err(LogError::failed)? {
-                // Loading with the stored token changes nothing.
-                let token = self.bucket_token(&key).await?;
-                let value = self.store.load(SERVICE, &key, token).await.map_err(LogError::failed)?;
-                records.extend(decode(&key, value.as_deref())?.into_records());
+            let keys = self.store.room_keys(SERVICE).await.map_err(LogError::failed)?;
+            for keys in keys.chunks(READS_MAX) {
+                let reads: Vec<_> = keys.iter().map(|key| self.read_bucket(key)).collect();
+                records.extend(try_join_all(reads).await?.into_iter().flat_map(Bucket::into_records));
             }
             Ok(records)
         })
@@ -47,19 +49,36 @@ impl RevocationLog for Storage {
 }
 
 impl Storage {
-    async fn bucket_token(&self, key: &str) -> Result<RoomToken, LogError> {
-        Ok(self.store.stored_token(SERVICE, key).await.map_err(LogError::failed)?.unwrap_or(FIRST_TOKEN))
+    async fn read_bucket(&self, key: &str) -> Result<Bucket, LogError> {
+        // Loading with the stored token changes nothing.
+        let token = self.store.stored_token(SERVICE, key).await.map_err(LogError::failed)?;
+        let value = self.store.load(SERVICE, key, token.unwrap_or(FIRST_TOKEN)).await;
+        decode(key, value.map_err(LogError::failed)?.as_deref())
+    }
+
+    /// Returns a token for the next write to a bucket.
+    async fn next_token(&self, key: &str) -> Result<RoomToken, RoomStoreError> {
+        let stored = self.store.stored_token(SERVICE, key).await?;
+        let token = stored.unwrap_or(FIRST_TOKEN);
+        if !self.is_shared {
+            return Ok(token);
+        }
+
+        // A load can't raise the token of a room that the store doesn't know.
+        if stored.is_none() {
+            self.store.save_in_order(SERVICE, key, SaveId { token, number: 0 }, None).await?;
+        }
+        // The step is random, so that two servers don't choose the same token.
+        let number = u128::from_be_bytes(token.to_bytes()).saturating_add(fastrand::u128(1..1 << 40));
+        Ok(RoomToken::from_bytes(number.to_be_bytes()))
     }
 
     /// Returns `false` if another server has interfered.
     async fn try_merge(&self, key: &str, records: &[Revocation]) -> Result<bool, LogError> {
-        let mut token = self.bucket_token(key).await?;
-        if self.is_shared {
-            // The step is random, so that two servers don't choose the same token.
-            let number = u128::from_be_bytes(token.to_bytes()).saturating_add(fastrand::u128(1..1 << 40));
-            token = RoomToken::from_bytes(number.to_be_bytes());
-        }
-
+        let token = match self.next_token(key).await {
+            Err(RoomStoreError::Superseded) => return Ok(false),
+            token => token.map_err(LogError::failed)?,
+        };
         let value = match self.store.load(SERVICE, key, token).await {
             Err(RoomStoreError::Superseded) => return Ok(false),
             loaded => loaded.map_err(LogError::failed)?,
