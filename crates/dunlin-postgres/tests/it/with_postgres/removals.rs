@@ -1,6 +1,6 @@
 //! Removals that outlive all nodes.
 
-use dunlin::{Admitted, App, Claims, ClientConfig, FileStore, Node, RoomStore};
+use dunlin::{Admitted, App, Claims, ClientConfig, FileStore, Node};
 use dunlin_channels::{ChannelRules, HistoryStore as _, Order, StoredRemoval, WithChannels as _};
 use dunlin_postgres::Postgres;
 
@@ -35,7 +35,7 @@ async fn a_member_who_was_removed_from_a_tenant_in_sql_stays_removed_after_a_res
 }
 
 /// Returns a server whose clients name their user, and have a token from long ago.
-fn with_old_tokens(store: impl RoomStore) -> App {
+fn with_old_tokens(store: impl dunlin::RoomStore) -> App {
     App::for_tests().room_store(store).validate(|session, handshake| async move {
         session.bind(handshake.user.to_string()).await?;
         session.set(Claims::from(serde_json::Map::from_iter([("iat".to_owned(), 1.into())])));
