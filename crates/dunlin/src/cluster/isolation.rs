@@ -20,8 +20,7 @@ pub(crate) async fn leave_when_isolated(app: Weak<AppContext>, mut isolation: wa
         // Set this first, so that no client gets in after its shard has disconnected the others.
         app.rejects_clients.store(is_isolated, Ordering::Release);
         if is_isolated {
-            // This restarts the time for catching up.
-            app.is_behind_on_revocations();
+            app.revocations.restart_wait();
             app.inboxes.iter().for_each(|inbox| inbox.send(ShardMessage::Isolated));
         }
     }

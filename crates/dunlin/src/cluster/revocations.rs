@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::mesh::gate_link::GateLink;
 use super::mesh::{Mesh, is_gate, own};
-use super::subsystem::Subsystem;
+use super::subsystem::{Link, Subsystem};
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Reply};
 use crate::session::Rechecked;
@@ -31,6 +31,8 @@ const ROUTE: &str = "$revocations.apply";
 const CALL_TIME: Duration = Duration::from_secs(1);
 /// Delay before retrying a failed read or watch.
 const PAUSE: Duration = Duration::from_millis(250);
+/// How often an isolated node checks whether it is back.
+const ISOLATION_POLL: Duration = Duration::from_millis(20);
 
 pub(super) struct SharedRevocations {
     pub(super) mesh: Arc<Mesh>,
@@ -120,6 +122,11 @@ impl SharedRevocations {
         began: Instant,
     ) -> Result<std::convert::Infallible, LogError> {
         let app = || self.mesh.app.upgrade().ok_or_else(|| LogError::failed("the node has stopped"));
+        // The channels of an isolated node reject all calls, so they couldn't apply the records.
+        while app()?.rejects_clients() {
+            sleep(ISOLATION_POLL).await;
+        }
+
         let (entries, revision) = registry.read_all(range()).await.map_err(LogError::failed)?;
         let records = records_in(&entries);
         if let Err(error) = &records {
@@ -144,6 +151,12 @@ impl Subsystem for Arc<SharedRevocations> {
             app.revocations.registry.get_or_init(|| Arc::new(InRegistry(Arc::downgrade(&self.mesh))));
         }
         self.mesh.links.spawn(self.clone().keep_following());
+    }
+
+    fn handle_link(&self, _: Link, is_up: bool) {
+        if let Some(app) = self.mesh.app.upgrade().filter(|_| is_up) {
+            app.revocations.restart_wait();
+        }
     }
 
     fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {

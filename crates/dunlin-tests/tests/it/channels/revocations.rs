@@ -183,7 +183,11 @@ async fn revocations_survive_the_death_of_all_nodes() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_that_returns_shows_no_item_that_was_erased_in_its_absence() {
-    let cluster = two_nodes().await;
+    // Unlike a paused node, one that is cut off keeps running. By default, it would serve on in this split.
+    let mut cluster = TestCluster::new();
+    for name in ["a", "b"] {
+        cluster.start(name, app().configure(|config| config.serves_in_even_split = false)).await.unwrap();
+    }
     let (a, b) = (channels(cluster.node("a")), channels(cluster.node("b")));
     let names: Vec<_> = (0..12).map(|key| format!("chat:{key}")).collect();
     for (index, name) in names.iter().enumerate() {
@@ -200,7 +204,15 @@ async fn a_node_that_returns_shows_no_item_that_was_erased_in_its_absence() {
 
     for name in &names {
         for channels in [&b, &a] {
-            let page = json!(channels.history(name, None, 9).await.unwrap());
+            // The node rejects calls until it has noticed that it is back.
+            let mut page = channels.history(name, None, 9).await;
+            for _ in 0..500 {
+                if page.is_err() {
+                    pause(0.01).await;
+                    page = channels.history(name, None, 9).await;
+                }
+            }
+            let page = json!(page.unwrap());
             assert_eq!(bodies_of(page["items"].as_array().unwrap()), json!(["public"]), "{name}");
         }
     }

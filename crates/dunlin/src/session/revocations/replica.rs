@@ -78,6 +78,12 @@ impl RevocationReplica {
         self.is_loaded() && self.progress.lock().stores_read == self.stores.len()
     }
 
+    /// Makes a node that is behind wait again, because it may be about to return to its cluster.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn restart_wait(&self) {
+        self.progress.lock().behind_since = None;
+    }
+
     /// Whether a record that this node hasn't read may revoke a token with this issue time.
     pub(crate) fn may_lack_record_for(&self, issued_ms: u64) -> bool {
         issued_ms <= self.started_ms && !self.is_loaded()
@@ -121,7 +127,10 @@ impl AppContext {
         for record in &records {
             self.enforce(record);
         }
+        self.notify_listener(records).await;
+    }
 
+    async fn notify_listener(self: &Arc<Self>, records: Vec<Revocation>) {
         if let Some(listener) = self.revocations.listener.as_ref().filter(|_| !records.is_empty()) {
             // A channel that is stuck must not keep the whole node behind. Its call stays queued.
             timeout(CATCH_UP_TIME / 2, listener(Cluster::new(Arc::downgrade(self)), records)).await.ok();
@@ -144,7 +153,15 @@ impl AppContext {
             }
         }
 
-        self.handle_logged(records).await;
+        for record in &records {
+            let is_new = replica.table.lock().merge(record);
+            if is_new {
+                self.enforce(record);
+            }
+        }
+        // Known records count too. They may have arrived while the node was cut off, and its channels
+        // rejected all calls.
+        self.notify_listener(records).await;
         replica.progress.lock().read_at = Some(began);
     }
 
