@@ -64,7 +64,7 @@ pub(crate) async fn run(
             if has_succeeded {
                 record(Event::Rejoined(handled));
             }
-            let is_settled = !action.is_switch() || (has_succeeded && rejoin_group(&client).await);
+            let is_settled = !action.is_switch() || (has_succeeded && rejoin_groups(&client).await);
 
             sleep(ms(&mut rng, 0..800)).await;
             let actions = [Action::LogIn, Action::LogIn, Action::LogOut, Action::Share, push, push, push];
@@ -81,8 +81,8 @@ fn credentials() -> Value {
     json!({ "is_guest": true, COMMUTER: true })
 }
 
-/// Has the validator grant the group again, which a logout has ended. Returns whether that succeeded.
-async fn rejoin_group(client: &Client) -> bool {
+/// Has the validator grant the groups, which a logout has ended. Returns whether that succeeded.
+async fn rejoin_groups(client: &Client) -> bool {
     client.request_raw("$login.refresh", json!({ "user": credentials() }).to_string()).await.is_ok()
 }
 

@@ -42,7 +42,9 @@ async fn run(
     if let Some(event) = secrets::inheritance(&session) {
         record(event);
     }
-    if !action.is_switch() {
+    if action.is_switch() {
+        secrets::reveal(&session)?;
+    } else {
         let user = uid.as_ref().and_then(|uid| uid.strip_prefix(COMMUTER)?.parse().ok());
         record(Event::Ran { session: session.id(), call, user });
     }
@@ -50,8 +52,7 @@ async fn run(
         (Action::LogIn, _) => {
             secrets::log_out(&session);
             session.bind(self::uid(call)).await?;
-            secrets::grant(&session)?;
-            secrets::reveal(&session)?;
+            secrets::grant_value(&session)?;
         }
         (Action::LogOut, _) => secrets::log_out(&session),
         (Action::Share, _) => {
@@ -74,11 +75,12 @@ async fn run(
     Ok(session.id().get())
 }
 
-/// The validator adds the commuter to its group on the gate, so the membership moves with the session.
+/// The validator adds the commuter to its groups on the gate, so the memberships move with the session.
 pub(super) fn join(session: &Session) {
     if let Ok(groups) = session.extract::<Groups>() {
         groups.group(COMMUTER).add(session).ok();
     }
+    secrets::grant_group(session);
 }
 
 pub(super) fn add_to(app: App, is_backend: bool) -> App {

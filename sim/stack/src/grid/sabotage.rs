@@ -27,6 +27,8 @@ pub enum Sabotage {
     PushAcceptedAnywhere,
     /// A gate doesn't tell the next one which numbers it has seen.
     NumbersNotSent,
+    /// A push doesn't name the login that it is meant for.
+    GenerationNotSent,
     /// A new release joins without trying to read the cluster's rooms.
     RoomsNotChecked,
     /// A node passes every readiness check.
@@ -69,6 +71,7 @@ impl Sabotage {
             Self::EpochNotAnnounced => ("gates/twice/back-to-one/110ms", "was disturbed"),
             Self::PushAcceptedAnywhere => ("equal/move/", "lost without a notice"),
             Self::NumbersNotSent => ("gates/late/back-to-one/1500ms", "lost without a notice"),
+            Self::GenerationNotSent => ("gates/stay/", "after that user's logout"),
             Self::RoomsNotChecked => ("rollout/route/stopfirst/closed", "became ready"),
             Self::AlwaysReady => ("outage/log/node/silence/plain/8000ms", "is still ready"),
             Self::FreezeKills => ("outage/log/node/freeze/plain/1500ms", "returned within its lease"),
@@ -113,6 +116,7 @@ impl Sabotage {
                 (response.status, response.queued) = (UserPushStatus::Accepted.into(), vec![true]);
             }
             (Self::NumbersNotSent, Said::Late(done)) => done.seen = None,
+            (Self::GenerationNotSent, Said::Push(push)) => push.generations.clear(),
             _ => {}
         }
     }

@@ -45,13 +45,18 @@ impl Login {
     }
 }
 
-/// Gives the session's user a value, and a group on this node.
-pub(crate) fn grant(session: &Session) -> Result<()> {
+/// Gives the session's user a value.
+pub(crate) fn grant_value(session: &Session) -> Result<()> {
     let Some(login) = Login::of(session) else { return Ok(()) };
-    session.share(OWNER, &login)?;
-    // The session may already be a member.
-    session.extract::<Groups>()?.group(&login.group()).add(session).ok();
-    Ok(())
+    Ok(session.share(OWNER, &login)?)
+}
+
+/// Adds the session to this node's group for the owner of that value. A validator can do this too.
+pub(crate) fn grant_group(session: &Session) {
+    if let (Some(login), Ok(groups)) = (session.shared::<Login>(OWNER), session.extract::<Groups>()) {
+        // The session may already be a member.
+        groups.group(&login.group()).add(session).ok();
+    }
 }
 
 /// Sends secrets to the user's group on all nodes, now and for a while.

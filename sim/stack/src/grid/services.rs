@@ -139,7 +139,8 @@ async fn run(
 
     match action {
         Action::Grant => {
-            secrets::grant(&session)?;
+            secrets::grant_value(&session)?;
+            secrets::grant_group(&session);
             // The next login may overtake this call.
             session.call::<String>("Pond.join", &room).await.ok();
         }

@@ -306,12 +306,18 @@ async fn all_jobs_before_the_end_make_their_calls_and_none_runs_after_it() {
 #[ignore = "needs Node: runs in CI"]
 async fn no_job_is_lost_in_a_logout() {
     let (site, players) = Site::start(false).await;
-    let logging_out = async {
-        for player in &players {
-            assert!(player.client.request::<bool>("Login.out", ()).await.unwrap());
-        }
-    };
-    play_through(&players, logging_out).await;
+    play_through(&players, async {}).await;
+    let posting = &players[0];
+    for _ in 0..10 {
+        posting.sent.set(posting.sent.get() + 1);
+        posting.client.notify("Game.posted", posting.sent.get()).await.unwrap();
+    }
+
+    for player in &players {
+        assert!(player.client.request::<bool>("Login.out", ()).await.unwrap());
+        assert_eq!(ask(&player.client, "state", ()).await, 409, "{}", player.kind);
+        ask(&player.client, "join", player.kind).await;
+    }
     site.assert_lost_nothing(&players).await;
 }
 
