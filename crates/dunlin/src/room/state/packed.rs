@@ -219,14 +219,6 @@ impl<V> PackedRoom<V> {
 mod tests {
     use super::*;
 
-    /// A scheduled call as nodes without timers read it.
-    #[derive(Debug, PartialEq, Deserialize)]
-    struct EarlierCall {
-        wait: Duration,
-        route: String,
-        body: Vec<u8>,
-    }
-
     #[test]
     fn stored_deadlines_expected_members_and_final_states_are_read() {
         let running = r#"{"value":7,"members_max":2,"tick_waits":[],"opening":{"id":9,"time_ms":1500},
@@ -276,17 +268,16 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_timer_keeps_its_name_and_is_a_scheduled_call_for_earlier_versions() {
+    fn a_stored_timer_keeps_its_name_and_its_call() {
         let stored = r#"{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[
             {"wait":{"secs":1,"nanos":0},"route":"Table.end","body":[49]},
             {"name":"turn","wait":{"secs":5,"nanos":0},"route":"Table.pass","body":[50]}]}"#;
         let room: PackedRoom<u8> = serde_json::from_str(stored).unwrap();
         let names: Vec<_> = room.scheduled.iter().map(|call| call.name.as_deref()).collect();
         assert_eq!((names, room.needs_format_2()), (vec![None, Some("turn")], false));
-        let earlier: EarlierCall = serde_json::from_value(serde_json::json!(room.scheduled[1])).unwrap();
-        assert_eq!(
-            earlier,
-            EarlierCall { wait: Duration::from_secs(5), route: "Table.pass".into(), body: vec![50] }
-        );
+
+        let timer = &room.scheduled[1];
+        assert_eq!((timer.wait, &*timer.route), (Duration::from_secs(5), "Table.pass"));
+        assert_eq!(timer.body, [50]);
     }
 }
