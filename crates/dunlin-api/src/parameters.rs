@@ -220,8 +220,7 @@ impl Groups {
 }
 
 impl Sessions {
-    /// Replaces a lone empty filter with the page after the last session. A node running `84bf08c` would
-    /// treat the filter as unset and list all sessions.
+    /// Replaces a lone empty filter with the page after the last session, so that it lists none.
     pub(crate) fn resolve_empty(&mut self) {
         let writes_unset_as_empty = unset_empty([&mut self.after]);
         if unset_empty([&mut self.user, &mut self.group]) && !writes_unset_as_empty {

@@ -53,7 +53,7 @@ pub(crate) const SEARCH_GAP_MIN: Duration = Duration::from_millis(50);
 /// Longest delay between two probes. It varies, so that clients do not fall in step with round robin.
 pub(crate) const SEARCH_GAP_MAX: Duration = Duration::from_millis(150);
 
-/// Timeout of a probe. An old gate never sends its ID.
+/// Timeout of a probe, for a server that never sends its ID.
 pub(crate) const SEARCH_PROBE_TIME: Duration = Duration::from_secs(2);
 
 /// This many probes in a row at one gate indicate a sticky balancer.
