@@ -135,7 +135,7 @@ fn fields_that_were_encoded_before_stand_among_the_others() {
     let encoded_with = |answer: &HandshakeResponse| {
         let mut body = Vec::new();
         answer.encode_with(&EncodedSys::from(&dictionary), &mut body, &mut |out, field| {
-            out.extend_from_slice(field)
+            out.extend_from_slice(field);
         });
         String::from_utf8(body).unwrap()
     };

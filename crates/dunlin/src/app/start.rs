@@ -125,21 +125,14 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let on_started = std::mem::take(&mut parts.on_started);
     #[cfg(feature = "cluster")]
     let cluster = std::mem::take(&mut parts.cluster);
-    let descriptors_max = with_sockets.then(descriptors::raise_limit).flatten();
-    let limits = parts.config.accept_limits(descriptors_max);
-    if with_sockets {
-        descriptors::reserve_table(limits.connections_max, descriptors_max);
-    }
-    let gate = ConnectionLimiter::new(limits);
+    let gate = connection_limiter(&parts, with_sockets);
     let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count, &gate)?;
     let mut runtimes = Runtimes::new(ends_threads);
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
-    let exposure = Exposure::of(&listens, &addrs);
-    if !exposure.is_limited_by_cpu(shared.gate.cores) {
-        lifecycle.parts().rooms.monitor.ignore_measured_cpu();
-    }
+    let exposure = apply_exposure(&listens, &addrs, &shared, &lifecycle);
+
     let blocked_log =
-        if with_sockets { Some(start_threads(&shared, &lifecycle, pool_size, &mut runtimes)?) } else { None };
+        with_sockets.then(|| start_threads(&shared, &lifecycle, pool_size, &mut runtimes)).transpose()?;
     #[cfg(feature = "cluster")]
     cluster.check_protocol().await?;
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
@@ -152,14 +145,13 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         Err(error) => return Err(give_up(&shared, lifecycle, stop_timeout, error).await),
     };
     begin_alone(&shared, &router).await;
+
     let (ended_sink, ended) = watch::channel(0);
     let ended_sink = Arc::new(ended_sink);
     let handles = shard_handles(&shared, &router);
     let ((shards, threads), connector) = if with_sockets {
         let serving = match listen_all(&listens, &bound) {
-            Ok(()) => run_threads(handles, bound, &gate, &ended_sink, &mut runtimes)
-                .await
-                .map_err(|source| StartError::Shard(Arc::new(source))),
+            Ok(()) => run_threads(handles, bound, &gate, &ended_sink, &mut runtimes).await,
             Err(error) => Err(error),
         };
         match serving {
@@ -171,11 +163,11 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
         ((shards, Shards::default()), Some(connector))
     };
     start_room_tasks(&shared, &router);
-    let routes = router.infos();
+
     let stop_delay = StopDelay { configured: shared.gate.stop_delay, is_set: is_stop_delay_set, exposure };
     let parts = NodeParts {
         shared,
-        routes,
+        routes: router.infos(),
         shards,
         threads,
         ended,
@@ -191,6 +183,30 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     node.follow_tls_files();
     on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
     Ok(node)
+}
+
+/// Limits connections to what the process's file descriptors allow, after raising their limit.
+fn connection_limiter(parts: &Parts, with_sockets: bool) -> Arc<ConnectionLimiter> {
+    let descriptors_max = with_sockets.then(descriptors::raise_limit).flatten();
+    let limits = parts.config.accept_limits(descriptors_max);
+    if with_sockets {
+        descriptors::reserve_table(limits.connections_max, descriptors_max);
+    }
+    ConnectionLimiter::new(limits)
+}
+
+/// Returns who can reach the node, and exempts a test's node from the limit on CPU time.
+fn apply_exposure(
+    listens: &[Listen],
+    addrs: &[SocketAddr],
+    shared: &AppContext,
+    lifecycle: &Lifecycle,
+) -> Exposure {
+    let exposure = Exposure::of(listens, addrs);
+    if !exposure.is_limited_by_cpu(shared.gate.cores) {
+        lifecycle.parts().rooms.monitor.ignore_measured_cpu();
+    }
+    exposure
 }
 
 /// Does for a standalone server what joining does for a cluster's node.
@@ -434,7 +450,8 @@ async fn run_threads(
     gate: &Arc<ConnectionLimiter>,
     ended: &Arc<watch::Sender<usize>>,
     owner: &mut Runtimes,
-) -> io::Result<(Vec<oneshot::Receiver<()>>, Shards)> {
+) -> Result<(Vec<oneshot::Receiver<()>>, Shards), StartError> {
+    let failed = |source| StartError::Shard(Arc::new(source));
     let mut shards = Vec::new();
     let mut runtimes = Vec::new();
     for (handle, listeners) in handles.into_iter().zip(ShardListeners::share(bound)) {
@@ -448,10 +465,10 @@ async fn run_threads(
             done,
         };
         let run = move || run_shard(handle, listeners, gate, ready, exit);
-        std::thread::Builder::new().name("dunlin-runtime".to_owned()).spawn(run)?;
+        std::thread::Builder::new().name("dunlin-runtime".to_owned()).spawn(run).map_err(failed)?;
         let runtime =
             is_ready.await.map_err(|_| io::Error::other("the shard's thread exited during startup"));
-        runtimes.push(runtime??);
+        runtimes.push(runtime.flatten().map_err(failed)?);
         shards.push(is_done);
     }
     Ok((shards, Shards::new(runtimes)))
