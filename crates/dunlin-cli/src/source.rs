@@ -139,19 +139,19 @@ impl Contents {
   dunlin source              update your project's copy and web modules to this CLI's version
   dunlin source ../dunlin    write the source to another directory")]
 pub(crate) struct SourceArgs {
-    /// Output directory; must be empty, not exist yet, or contain a previous copy
-    #[arg(value_name = "DIR", default_value = FOLDER)]
-    pub(crate) folder: PathBuf,
+    /// Output directory; must be empty, not exist yet, or contain a previous copy [default: third-party/dunlin]
+    #[arg(value_name = "DIR")]
+    pub(crate) folder: Option<PathBuf>,
     /// Overwrite files even if they were edited or are newer than this CLI
     #[arg(long)]
     pub(crate) force: bool,
 }
 
 /// Writes the copy, replacing any previous one. A copy inside the working directory belongs to that project,
-/// whose other copies are updated with it.
+/// whose other copies are updated with it. A project that has only those gets no source unless it asks.
 pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
-    let folder = &args.folder;
-    let shown = args.folder.display();
+    let folder = args.folder.as_deref().unwrap_or_else(|| Path::new(FOLDER));
+    let shown = folder.display();
     let project = std::env::current_dir().context("cannot find the working directory")?;
     let previous = Contents::of(folder);
     let is_replacing = !is_free(folder)?;
@@ -169,20 +169,32 @@ pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
         check_replaceable(is_replacing.then_some(folder), copies.as_ref())?;
     }
 
+    let has_only_modules = !is_replacing && copies.as_ref().is_some_and(|copies| !copies.is_empty());
     let replaced = copies.map(Copies::update).transpose()?.unwrap_or_default();
-    if is_replacing {
-        let whole = canonical(folder)?;
-        fs::remove_dir_all(&whole).with_context(|| format!("cannot remove the copy in {shown}"))?;
-        // The directory may be a symbolic link, whose target must exist.
-        fs::create_dir(&whole).with_context(|| format!("cannot create {shown}"))?;
-    }
-    write_to(folder, previous.unwrap_or(Contents::Workspace))?;
+    let version = dunlin_version();
+    let summary = if has_only_modules && args.folder.is_none() {
+        format!("the modules are those of dunlin {version}; `dunlin source {FOLDER}` adds its whole source")
+    } else {
+        if is_replacing {
+            clear(folder)?;
+        }
+        write_to(folder, previous.unwrap_or(Contents::Workspace))?;
+        format!("wrote the source of dunlin {version} to {shown}")
+    };
 
-    writeln!(out, "wrote the source of dunlin {} to {shown}", dunlin_version()).context(OutputClosed)?;
+    writeln!(out, "{summary}").context(OutputClosed)?;
     for path in replaced {
         writeln!(out, "updated {path}").context(OutputClosed)?;
     }
     Ok(())
+}
+
+/// Empties a directory, which may be a symbolic link.
+fn clear(folder: &Path) -> Result<()> {
+    let shown = folder.display();
+    let target = canonical(folder)?;
+    fs::remove_dir_all(&target).with_context(|| format!("cannot remove the copy in {shown}"))?;
+    fs::create_dir(&target).with_context(|| format!("cannot create {shown}"))
 }
 
 fn canonical(folder: &Path) -> Result<PathBuf> {

@@ -65,6 +65,10 @@ impl<'a> Copies<'a> {
         copies
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.files.is_empty()
+    }
+
     /// Returns the reason not to replace the copies, phrased to complete a sentence about them. Files that
     /// the user has copied are recognized by `source`, the record of the project's copy of the source.
     pub(super) fn objection(&self, source: Option<&Origin>) -> Option<String> {
@@ -85,7 +89,7 @@ impl<'a> Copies<'a> {
 
     /// Replaces the outdated copies and writes the record. Returns the paths of the replaced files.
     pub(crate) fn update(self) -> Result<Vec<String>> {
-        if self.files.is_empty() {
+        if self.is_empty() {
             return Ok(Vec::new());
         }
 

@@ -276,6 +276,16 @@ fn one_edited_module_keeps_all_files_until_the_update_is_forced() {
 }
 
 #[test]
+fn a_project_with_only_modules_gets_the_source_only_on_request() {
+    let project = project_of(&["--typescript"]);
+    project.source(&[]).unwrap();
+    assert!(!project.path("").exists());
+
+    project.source(&["third-party/dunlin"]).unwrap();
+    assert!(project.path(LIBRARY).exists());
+}
+
+#[test]
 fn modules_of_a_newer_release_are_not_replaced() {
     let project = project_of(&["--typescript"]);
     write_as_release(project.0.path(), "page/dunlin.js", "10.0.0");

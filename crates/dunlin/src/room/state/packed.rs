@@ -167,8 +167,8 @@ pub(in crate::room) struct PackedDeadline {
 }
 
 impl<V> PackedRoom<V> {
-    /// Whether a node without format 2 must reject the room. Such a node would ignore the version and drop
-    /// unknown fields, or misread the tags in the list information or in a scheduled call as data.
+    /// Whether the room has what format 1 can't express: a version, or tags in the list information or in a
+    /// scheduled call.
     pub(super) fn needs_format_2(&self) -> bool {
         self.version.is_some()
             || self.entry.as_ref().is_some_and(|entry| is_tagged(entry.info.as_bytes()))
