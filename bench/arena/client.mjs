@@ -37,7 +37,7 @@ export async function joinPredicted(url, key, player, options) {
  * @param {string} url
  * @param {string} key
  * @param {import("./player.mjs").Player} player
- * @param {{ inPlace?: string[] }} [options]
+ * @param {import("./player.mjs").Options} [options]
  */
 async function enter(route, url, key, player, options) {
   const client = connect(url, options);
