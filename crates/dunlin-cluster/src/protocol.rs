@@ -53,7 +53,7 @@ async fn ask_registry(config: &ClusterConfig, registry: &Arc<dyn Registry>) -> O
     find_mismatch(registry, waits.expiry).await.ok()?
 }
 
-/// A voter can read the registry only after it has joined the Raft group, so this asks for the voters' status.
+/// A voter can read the registry only after it has joined the Raft group, so this asks the other voters.
 async fn ask_voters(config: &ClusterConfig) -> Result<Option<ProtocolMismatch>, StartError> {
     let tls = config.tls.as_ref().map(Tls::load).transpose().map_err(|e| StartError::Tls(Arc::new(e)))?;
     let connector = Connector::with_tls(config, tls);

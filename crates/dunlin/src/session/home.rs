@@ -155,7 +155,7 @@ mod tests {
         }
 
         fn update(&self, update: Altered) {
-            let client = update.client.unwrap();
+            let client = update.client.expect("an update has a client");
             self.record(format!("user {:?}, has values: {}", client.uid, !client.attributes.is_empty()));
         }
 
