@@ -19,6 +19,7 @@ const CRATES: [(&str, &[&str]); 8] = [
             "service/room_order.rs",
             "service/strand.rs",
             "session/claims.rs",
+            "session/handle/grants.rs",
             "session/revocations/record.rs",
             "session/shared_values.rs",
         ],

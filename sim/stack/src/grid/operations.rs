@@ -60,6 +60,11 @@ const fn calls(name: &'static str, calls: &'static [(&'static str, Action)]) -> 
     Operation { name, joins: Joins::Nothing, work: Work::Calls(calls) }
 }
 
+/// Same as [`calls`], for a client that has a room.
+const fn grants(name: &'static str, calls: &'static [(&'static str, Action)]) -> Operation {
+    Operation { name, joins: Joins::Room, work: Work::Calls(calls) }
+}
+
 const fn change(name: &'static str, change: fn(&Rc<GridClient>, u64)) -> Operation {
     Operation { name, joins: Joins::Nothing, work: Work::Change(change) }
 }
@@ -134,8 +139,8 @@ pub(super) static OPERATIONS: &[Operation] = &[
         client.history.record(Event::Rechecking);
         spawn_local(async move { users.recheck(&uid).await.expect("the node is running") });
     }),
-    calls("grants on the server", &[("There", Reveal), ("Here", LogIn), ("There", Grant)]),
-    calls("grants on the gate", &[("There", Reveal), ("There", LogIn), ("Here", Grant)]),
+    grants("grants on the server", &[("There", Reveal), ("Here", LogIn), ("There", Grant)]),
+    grants("grants on the gate", &[("There", Reveal), ("There", LogIn), ("Here", Grant)]),
 ];
 
 impl Operation {

@@ -279,7 +279,17 @@ impl Scene {
             self.clients.iter().filter(|client| is_all || matches!(client.operation.work, Work::Push(_)))
         {
             let client = client.clone();
-            spawn_local(async move { client.operation.work.perform(&client, round).await });
+            let may_log_out = matches!(client.operation.work, Work::Calls(_) | Work::Change(_));
+            let magnet =
+                (may_log_out && self.cell.steps.contains(&Step::Gather)).then(|| self.magnet.clone());
+            spawn_local(async move {
+                client.operation.work.perform(&client, round).await;
+                // A logout ends the seat in the room that has invited the client.
+                if let Some(key) = magnet {
+                    sleep(MOMENT).await;
+                    client.connection.request::<_, String>("Magnet.join", &key).await.ok();
+                }
+            });
         }
         sleep(MOMENT).await;
     }
