@@ -148,9 +148,9 @@ impl Scene {
             Revocation::StopAll | Revocation::KillAll => {
                 for name in std::mem::take(&mut self.nodes) {
                     if cell == Revocation::StopAll {
-                        self.cluster.stop(name).await
+                        self.cluster.stop(name).await;
                     } else {
-                        self.cluster.kill(name)
+                        self.cluster.kill(name);
                     }
                 }
                 sleep(10 * PAUSE).await;

@@ -1,4 +1,5 @@
 //! A grant belongs to the login that got it: a logout ends it, and a validation replaces it.
+#![cfg(test)]
 
 mod logouts;
 mod scripts;
