@@ -139,7 +139,7 @@ impl Contents {
   dunlin source              update your project's copy and web modules to this CLI's version
   dunlin source ../dunlin    write the source to another directory")]
 pub(crate) struct SourceArgs {
-    /// Output directory; must be empty, not exist yet, or contain a previous copy [default: third-party/dunlin]
+    /// Output directory, third-party/dunlin by default; must be empty, new, or contain a previous copy
     #[arg(value_name = "DIR")]
     pub(crate) folder: Option<PathBuf>,
     /// Overwrite files even if they were edited or are newer than this CLI

@@ -156,8 +156,7 @@ mod tests {
         let path = dir.path().to_str().unwrap();
         let Setup { config, begin, .. } = setup(&[flags, &["--dir", path]].concat()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        Node::open(&config, &begin, listener, dunlin_rafthttp::Builder::plain_text)
-            .await
+        Node::start_unguarded(&config, &begin, listener, dunlin_rafthttp::Builder::plain_text)
             .unwrap()
             .stop()
             .await;

@@ -169,7 +169,11 @@ async fn a_user_whom_a_web_application_admits_has_one_session_in_strict_mode() {
 #[tokio::test]
 async fn a_node_starts_while_its_keys_cannot_be_fetched_and_clients_are_to_try_again() {
     let keys = format!("http://{}/", dunlin_test_ports::reserve().unwrap());
-    let config = config(&[("clients.listen", "127.0.0.1:0"), ("clients.jwt.keys", &keys)]);
+    let config = config(&[
+        ("clients.listen", "127.0.0.1:0"),
+        ("clients.jwt.keys", &keys),
+        ("clients.jwt.issuers", "https://login.example"),
+    ]);
     assert_eq!(problems(&config), []);
     let node = started(&config, App::new()).await.unwrap();
     let refused = client(&node, "game").connect().await.unwrap_err();
