@@ -1,14 +1,15 @@
 //! `.env` files, read by a port of Node's `util.parseEnv`.
 //!
-//! Parsers of this format disagree about a `#` without quotes, escapes and inner quotes. This module adds
-//! only a check that a secret's line has none of those, so that the web app reads the same value.
+//! Parsers of this format disagree about a `#` without quotes, escapes, backticks and inner quotes. This
+//! module only adds a check that a secret's line has none of those, so that the web app reads the same value.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{SecretFault, is_reference, is_visible, lines, secret_lines};
 
-const QUOTES: [char; 3] = ['"', '\'', '`'];
+/// Node also takes backticks for quotes, but Compose and shells don't.
+const QUOTES: [char; 2] = ['"', '\''];
 
 /// The variables of a `.env` file. The last assignment of a name counts, and nothing is expanded.
 pub struct EnvFile<'a> {
@@ -81,13 +82,14 @@ pub(super) fn is_snake_case(word: &str) -> bool {
 
 /// Whether the text after a `=` is exactly `value`, apart from its quotes and a comment.
 fn is_literal(written: &str, value: &str) -> bool {
+    // For Compose and shells, a `#` begins a comment only after a space.
     let start = written.trim_start();
     if let Some(quote) = start.chars().next().filter(|first| QUOTES.contains(first)) {
-        let rest = start.strip_prefix(&format!("{quote}{value}{quote}")).map(str::trim_start);
-        return !value.contains(quote) && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('#'));
+        let is_comment = |rest: &str| rest.starts_with([' ', '\t']) && rest.trim_start().starts_with('#');
+        let rest = start.strip_prefix(&format!("{quote}{value}{quote}"));
+        return !value.contains(quote) && rest.is_some_and(|rest| rest.is_empty() || is_comment(rest));
     }
 
-    // For Compose and shells, a `#` begins a comment only after a space.
     let (before, _) = written.split_once('#').unwrap_or((written, ""));
     before.trim() == value && (before == written || before.ends_with([' ', '\t']))
 }

@@ -28,9 +28,9 @@ fn an_env_file_has_the_value_that_node_reads() {
     for (text, secret) in [
         ("JWT_SECRET=abc", "abc"),
         ("export JWT_SECRET = abc= # production\r\n", "abc="),
-        ("JWT_SECRET=\"a#b\"#note", "a#b"),
+        ("JWT_SECRET=\"a#b\" #note", "a#b"),
         ("JWT_SECRET='a #b' # it's new", "a #b"),
-        ("JWT_SECRET=`a\"b`", "a\"b"),
+        ("JWT_SECRET='a\"b`'", "a\"b`"),
         ("JWT_SECRET=a$b", "a$b"),
         ("JWT_SECRET=old\nJWT_SECRET=abc\n# JWT_SECRET=next", "abc"),
         ("APP_TITLE=The best little shop\nEMPTY=\nJWT_REFRESH_SECRET=other\nJWT_SECRET=abc", "abc"),
@@ -67,6 +67,9 @@ fn a_line_with_two_readings_is_rejected_with_its_number() {
     for line in [
         "JWT_SECRET=abc#def",
         "JWT_SECRET=#abc",
+        // Releases 0.1.x took the quotes of these two for part of the key.
+        "JWT_SECRET=`abc`",
+        "JWT_SECRET=\"abc\"#note",
         "JWT_SECRET=\"abc\"def",
         "JWT_SECRET=\"a\\\"b\"",
         "JWT_SECRET=\"a\\nb\"",

@@ -28,7 +28,7 @@ fn urls_of_providers_and_frameworks_are_accepted() {
         ("# production\r\nDATABASE_URL=postgres://u:p@db/app\r\n # old\n", "db:5432/app", Prefer, Nothing),
         ("postgres://u:p@db/app # ask ops@example.com", "db:5432/app", Prefer, Nothing),
         ("DATABASE_URL=\"postgres://u:p@db/app?sslmode=require\"\t# live", "db:5432/app", Require, Nothing),
-        ("PGHOST=${HOST}\nDATABASE_URL=`postgres://u:p@db/app`#a", "db:5432/app", Prefer, Nothing),
+        ("PGHOST=${HOST}\nDATABASE_URL='postgres://u:p@db/app' #a", "db:5432/app", Prefer, Nothing),
         ("DATABASE_URL=\"postgres://u:p@db/app\"\nSECRET=a", "db:5432/app", Prefer, Nothing),
         (
             "A_URL=redis://a\r\n\r\nexport DATABASE_URL='postgres://u:p@db/app' # b",

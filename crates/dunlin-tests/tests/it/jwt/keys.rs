@@ -190,8 +190,7 @@ fn an_env_file_has_its_secret_in_jwt_secret_even_beside_other_keys() {
     let secret = "0123456789abcdef0123456789abcdef";
     let pem = Signer::ed("k1").public_pem;
     for form in [
-        "JWT_SECRET=\"{}\"#note".to_owned(),
-        "JWT_SECRET=`{}`".to_owned(),
+        "JWT_SECRET=\"{}\" #note".to_owned(),
         "PORT=8000\r\nJWT_SECRET=old\r\nexport JWT_SECRET={} # production\r\n".to_owned(),
         format!("JWT_SECRET={{}}\nFIREBASE_PRIVATE_KEY=\"{pem}\""),
     ] {
