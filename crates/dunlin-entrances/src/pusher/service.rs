@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin::{CallOptions, Cluster, Error, Json, Msg, Result, Session, SessionId, State, service};
 use dunlin_channels::{Channels, Item};
-use dunlin_reach::{ANSWER_TIMEOUT, Client, Clients, Kick};
-use futures_util::future::join_all;
+use dunlin_reach::{ANSWER_TIMEOUT, Client, Clients, Kick, SessionFilter, SessionList};
+use futures_util::future::{join_all, try_join, try_join_all};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -18,7 +18,7 @@ use super::message::{SOCKET_LEN_MAX, sender};
 use super::name::{self, Kind, UserPrefixes};
 use super::{Account, HISTORY_AGE, PusherLimits, permission};
 
-/// Maximum number of channels in a listing.
+/// Maximum number of channels or sessions in a listing.
 const LISTED_MAX: usize = 10_000;
 
 /// The service of one application.
@@ -150,9 +150,28 @@ impl Operations {
         State(taken): State<UserPrefixes>,
         Msg(user): Msg<String>,
     ) -> Result<()> {
-        let reason = "the application has ended the connections of the user".to_owned();
-        // An unresponsive gate receives the kick when it recovers.
-        clients.kick(&Kick { client: Client::User(self.0.uid_of(user, &taken)), reason }).await.map(drop)
+        let uid = self.0.uid_of(user, &taken);
+        let filter = SessionFilter::Group(group_of(&uid));
+        let kick_group = async {
+            let listed = clients.sessions(&SessionList { filter, after: 0, limit: LISTED_MAX }).await?;
+            try_join_all(listed.answer.into_keys().map(|id| kick(&clients, Client::Session(id)))).await
+        };
+        // An unresponsive gate receives the user's kick when it recovers.
+        try_join(kick(&clients, Client::User(uid)), kick_group).await.map(drop)
+    }
+
+    /// Lets `terminate` find a presence user's connection, even if that is bound to another user.
+    #[request(internal)]
+    async fn name_member(
+        &self,
+        session: Session,
+        clients: Clients,
+        State(taken): State<UserPrefixes>,
+        Msg(user): Msg<String>,
+    ) -> Result<()> {
+        let uid = self.0.uid_of(user, &taken);
+        let group = group_of(&uid);
+        if session.bind(uid).await.is_ok() { Ok(()) } else { clients.join(&session, &group).await }
     }
 
     #[request(internal)]
@@ -173,6 +192,16 @@ impl Operations {
     ) -> Result<()> {
         channels.pass_item(&channel, item).await
     }
+}
+
+/// The group of connections that are in presence as this user, but aren't bound to it.
+fn group_of(uid: &str) -> String {
+    format!("$pusher:{uid}")
+}
+
+async fn kick(clients: &Clients, client: Client) -> Result<()> {
+    let reason = "the application has ended the connections of the user".to_owned();
+    clients.kick(&Kick { client, reason }).await.map(drop)
 }
 
 /// The responses of all other nodes that have the application.

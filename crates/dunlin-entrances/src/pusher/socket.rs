@@ -21,6 +21,8 @@ pub(super) const PATH: &str = "/app/";
 const ACTIVITY_TIMEOUT: u32 = 30;
 /// The ID of the call that binds the session to its presence user. Subscription call IDs stay far below it.
 const BIND_MEMBER: u64 = 0xffff_ffff;
+/// Maximum distinct presence users during a connection. Each may cost a group until the connection closes.
+const MEMBER_IDS_MAX: usize = 1_000;
 
 /// Error and close codes. Clients don't reconnect after codes below 4100, but do after the others.
 const UNKNOWN_KEY: u32 = 4001;
@@ -34,6 +36,8 @@ const CLIENT_EVENT_REFUSED: u32 = 4301;
 pub(super) struct Socket {
     subscriptions: Subscriptions,
     user: Option<Box<User>>,
+    /// Hashes of the presence users that the connection has had.
+    member_ids: Vec<u64>,
     /// When the client regains its full one-second burst of events.
     rested_at: Millis,
 }
@@ -46,7 +50,8 @@ struct User {
 
 impl Socket {
     pub(super) fn new(account: Arc<Account>, seed: u64) -> Self {
-        Self { subscriptions: Subscriptions::new(account, seed), user: None, rested_at: Millis::ZERO }
+        let subscriptions = Subscriptions::new(account, seed);
+        Self { subscriptions, user: None, member_ids: Vec::new(), rested_at: Millis::ZERO }
     }
 
     fn check_request(&self, request: &Request<'_>) -> Result<()> {
@@ -105,12 +110,26 @@ impl Socket {
         }
     }
 
+    /// Lets `terminate_connections` find a member that never signs in.
+    fn name_member(&mut self, id: &str, effects: &mut Effects<'_>) -> Result<()> {
+        let hash = mark_of(&[id.as_bytes()]);
+        if !self.member_ids.contains(&hash) {
+            if self.member_ids.len() >= MEMBER_IDS_MAX {
+                let message = format!("a connection can be in presence as at most {MEMBER_IDS_MAX} users");
+                return Err(Error::conflict(message));
+            }
+            self.member_ids.push(hash);
+        }
+
+        let route = self.subscriptions.client.account.route("name_member");
+        effects.call(BIND_MEMBER, route, json!(id).to_string());
+        Ok(())
+    }
+
     fn subscribe(&mut self, ask: &Subscribe, effects: &mut Effects<'_>) {
         let added = self.permit(ask).and_then(|member| {
-            let account = &self.subscriptions.client.account;
-            // Binding the session lets `terminate_connections` find a member that never signs in.
             if let Some(member) = &member {
-                effects.call(BIND_MEMBER, account.route("sign_in"), json!(member.id).to_string());
+                self.name_member(&member.id, effects)?;
             }
             self.subscriptions.add(&ask.channel, member, effects)
         });

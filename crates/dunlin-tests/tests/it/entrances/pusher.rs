@@ -219,6 +219,22 @@ async fn a_user_who_has_signed_in_gets_own_events_and_can_be_disconnected_from_a
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_ban_closes_a_connection_that_was_in_presence_as_another_user_first() {
+    let nodes = Nodes::start(app).await;
+    let (mut shared, mut own) =
+        (Socket::connect(&nodes.node("a")).await, Socket::connect(&nodes.node("a")).await);
+    own.subscribe("presence-own", Some("ann")).await;
+    shared.subscribe("presence-first", Some("ann")).await;
+    shared.subscribe("presence-second", Some("bob")).await;
+
+    let ban = request("POST", "/users/bob/terminate_connections", "", "{}");
+    assert_eq!(ask(&nodes.node("c"), &ban).await.0, 200);
+    shared.take().await;
+    own.take().await;
+    assert_eq!((shared.close_code, own.close_code), (Some(4009), None));
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_message_gets_an_answer_of_the_protocol_and_only_a_long_one_ends_the_connection() {
     let app = app();
     let node = app.local().await.unwrap();
