@@ -6,6 +6,7 @@ import { classesOf } from "../runner.js";
 import { currentRoom } from "./context.js";
 import { Ending } from "./ending.js";
 import { startWatchdog } from "./interruptions.js";
+import { closeIntrinsics } from "./intrinsics.js";
 import { captureConsole, captureErrors } from "./output.js";
 import { importProject, places, projectFiles } from "./project.js";
 import { pulse } from "./pulse.js";
@@ -35,6 +36,7 @@ export async function main(setup) {
   setEnv(setup.env);
 
   const classes = await load(setup.entry, jobs);
+  closeIntrinsics();
   const files = projectFiles();
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];
 

@@ -44,6 +44,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/formats.js",
     "js/node/garbage.js",
     "js/node/interruptions.js",
+    "js/node/intrinsics.js",
     "js/node/ending.js",
     "js/node/embedder.js",
     "js/node/main.js",

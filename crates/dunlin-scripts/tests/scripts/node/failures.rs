@@ -178,6 +178,23 @@ async fn no_payload_in_an_error_or_a_command_stops_the_process() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs alone"]
+async fn a_key_from_a_client_adds_no_field_to_the_objects_of_other_rooms() {
+    let app = app("messages = {
+        write: (_, key) => { for (const table of [{}, []]) try { table[key].isAdmin = true } catch {} },
+        read: (_, key) => [{}, []].flatMap((table) => [table.isAdmin, table[key].isAdmin]).some(Boolean),
+        override: () => String(Object.assign({}, { toString: () => 'own' })),
+    }");
+    let (mallory, bob) = (join(&app, "mallory", "a").await, join(&app, "bob", "b").await);
+
+    for key in ["__proto__", "constructor", "toString"] {
+        assert_eq!(ask(&mallory, "write", key).await, Value::Null);
+        assert_eq!(ask(&bob, "read", key).await, false, "{key}");
+    }
+    assert_eq!(ask(&bob, "override", ()).await, "own");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs alone"]
 async fn each_kind_of_loop_is_interrupted_and_other_rooms_keep_working() {
     let loops = [
         "() => { for (;;) try { for (;;); } catch {} }",
