@@ -39,7 +39,7 @@ type Shown<T, Bytes> =
 /** It lacks the methods and the private or protected members of `T`, which only an instance can have. */
 type Data<T> = { [Key in keyof T as Key extends symbol ? Key : DataKey<Key, T[Key]>]: T[Key] };
 
-/** The server refuses to send an instance whose class has no `toJSON` method. */
+/** The server rejects an instance whose class has no `toJSON` method. */
 export interface NeedsToJson {
   readonly "give this class a toJSON method": never;
 }

@@ -50,7 +50,7 @@ pub(crate) enum Scope {
 struct Request {
     #[serde(flatten)]
     removal: Removal,
-    /// `None` if the sender lacks the namespace and no node told it the scope. The receiver then decides.
+    /// `None` if the sender lacks the namespace and no node reported the scope. The receiver then decides.
     scope: Option<Scope>,
 }
 

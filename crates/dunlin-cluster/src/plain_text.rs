@@ -1,4 +1,4 @@
-//! Keeps a cluster port without TLS off the internet, because whoever reaches it is treated as a node.
+//! Keeps a cluster port without TLS off the internet, because it treats every peer as a node.
 //!
 //! A node doesn't start if it knows that the port has a public address. It can't see a public address that a
 //! cloud or a router forwards to it, so the port also rejects connections from public addresses.

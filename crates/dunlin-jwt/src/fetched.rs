@@ -26,7 +26,7 @@ const INTERVAL_DEFAULT: Duration = Duration::from_secs(10 * 60);
 const INTERVAL_MIN: Duration = Duration::from_secs(60);
 /// Upper bound for `max-age`, which limits how long a revoked key is still accepted.
 const INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
-/// How long cached keys outlast failing fetches. Whoever can block them must not keep a revoked key valid.
+/// How long cached keys outlast failing fetches. Blocking them must not keep a revoked key valid.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Backoff after the first failed fetch. It doubles up to [`INTERVAL_MIN`].
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);

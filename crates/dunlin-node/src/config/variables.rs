@@ -14,7 +14,7 @@ const PREFIX: &str = "DUNLIN_";
 /// The section separator in variable names.
 const SEPARATOR: &str = "__";
 
-/// Credentials that a web app holds under these names. A node without them serves nobody.
+/// Credentials that a web app holds under these names. A node without them admits no caller.
 const APP_SETTINGS: [&str; 4] = ["api.key", "pusher.app_id", "pusher.key", "pusher.secret"];
 
 /// Beginnings of names that can only be meant for a node.

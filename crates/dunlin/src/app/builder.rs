@@ -14,7 +14,7 @@ use tokio::sync::OnceCell;
 use super::StartError;
 use super::node::Node;
 use super::parts::Parts;
-use crate::context::{Admission, ContentEncoding, GateConfig, Resumed};
+use crate::context::{Admission, Cluster, ContentEncoding, GateConfig, Resumed};
 use crate::edge::Listen;
 use crate::entrance::{Entrance, EntrancePath};
 use crate::error::Error;
@@ -154,10 +154,7 @@ impl App {
     #[must_use]
     pub fn on_revocations(
         self,
-        apply: impl Fn(crate::Cluster, Vec<Revocation>) -> crate::service::BoxFuture<'static, ()>
-        + Send
-        + Sync
-        + 'static,
+        apply: impl Fn(Cluster, Vec<Revocation>) -> crate::service::BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
         self.with(|parts| parts.revocation_listener = Some(Box::new(apply)))
     }

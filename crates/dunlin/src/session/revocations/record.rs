@@ -39,7 +39,7 @@ impl Span {
 pub struct Revocation {
     /// What is revoked. `dunlin-channels` defines its own subjects.
     pub subject: String,
-    /// Whose it is.
+    /// The user who loses access.
     pub uid: String,
     /// When it was revoked, and for how long.
     pub span: Span,
