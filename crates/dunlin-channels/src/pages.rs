@@ -45,18 +45,24 @@ impl Older {
 }
 
 /// Builds the `subscribe` response from the channel's history `own`. Also returns the metric's `result`.
+///
+/// Items before `hidden_us` count as missing.
 pub(crate) fn subscription(
     own: &History,
     window: Option<&Window>,
     ask: &Subscribe,
+    hidden_us: u64,
 ) -> (Reply, Option<&'static str>) {
     let history = window.map_or(own, |window| &window.history);
     let newest = own.last();
     let entries = history.entries();
     let before = history.position_before(0);
+    let hidden = entries.partition_point(|entry| entry.position.time_us < hidden_us);
     // A client without `pages` receives a single response, which must end with the newest item.
-    let fitting_start =
-        |start| if ask.pages { start } else { entries.len() - page_count(entries.range(start..).rev()) };
+    let fitting_start = |start: usize| {
+        let start = start.max(hidden);
+        if ask.pages { start } else { entries.len() - page_count(entries.range(start..).rev()) }
+    };
     let since = if ask.is_since_start && before.number == 0 { Some(before) } else { ask.since };
     let missed = since.and_then(|since| history.count_after(since)).map(|count| entries.len() - count);
     let missed = missed.filter(|start| fitting_start(*start) == *start);

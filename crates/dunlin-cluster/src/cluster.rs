@@ -151,6 +151,13 @@ impl Cluster {
         self.membership.isolation.subscribe()
     }
 
+    /// The time since this node's lease has ended, if at least half of the nodes are silent too. They may be
+    /// continuing without it, even if its rule doesn't count it as [isolated](Self::isolation).
+    #[must_use]
+    pub fn split_time(&self) -> Option<Duration> {
+        self.membership.split_time()
+    }
+
     /// The cluster's registry.
     #[must_use]
     pub fn registry(&self) -> Arc<dyn Registry> {

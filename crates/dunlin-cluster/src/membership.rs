@@ -62,6 +62,13 @@ impl Membership {
         })
     }
 
+    /// See [`Cluster::split_time`](crate::Cluster::split_time).
+    pub(crate) fn split_time(&self) -> Option<std::time::Duration> {
+        let until = self.lease.borrow().until;
+        let time = Instant::now().into_std().checked_duration_since(until)?;
+        self.contacts.borrow().isolated_from(until, IsolationRule::LostHalf).map(|_| time)
+    }
+
     pub(crate) fn begin_drain(&self) {
         self.is_draining.store(true, Ordering::Relaxed);
         // Wakes the task that publishes the table.

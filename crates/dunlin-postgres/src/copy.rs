@@ -2,9 +2,10 @@
 //! positions.
 //!
 //! Invariants: the directory is only read; a room or channel is copied in one statement, and never replaces
-//! what the database has.
+//! what the database has; revocations are merged with the database's.
 
-use dunlin::{FileStore, RoomStore as _, RoomStoreError};
+use bytes::Bytes;
+use dunlin::{FileStore, RoomStore as _, RoomStoreError, RoomToken, revocations};
 use dunlin_channels::{Position, Published, SERVICE_PREFIX};
 use serde::Deserialize;
 use tokio_postgres::types::Type;
@@ -92,7 +93,7 @@ struct SavedItem {
 
 impl Postgres {
     /// Copies a directory's rooms and stored channels, skipping those already in the database. Channel
-    /// clients recover as they would after a restart.
+    /// clients recover as they would after a restart. Revocations are added to those in the database.
     ///
     /// # Errors
     ///
@@ -104,6 +105,12 @@ impl Postgres {
     pub async fn copy_from(&self, files: &FileStore) -> Result<Copied, CopyError> {
         let mut copied = Copied::default();
         for (service, key) in files.rooms().await.map_err(CopyError::List)? {
+            if service == revocations::SERVICE {
+                let merged = self.merge_revocations(files, &key).await;
+                merged.map_err(|source| CopyError::Room { service, key, source })?;
+                continue;
+            }
+
             let count = match self.copy_room(files, &service, &key).await {
                 Ok(false) => &mut copied.skipped,
                 Ok(true) if service.starts_with(SERVICE_PREFIX) => &mut copied.channels,
@@ -115,12 +122,14 @@ impl Postgres {
         Ok(copied)
     }
 
+    async fn merge_revocations(&self, files: &FileStore, key: &str) -> Result<(), RoomStoreError> {
+        let (_, value) = read_room(files, revocations::SERVICE, key).await?;
+        revocations::merge_bucket(self.clone(), key, &value).await.map_err(RoomStoreError::failed)
+    }
+
     /// Returns whether the room was added.
     async fn copy_room(&self, files: &FileStore, service: &str, key: &str) -> Result<bool, RoomStoreError> {
-        let missing = || RoomStoreError::failed("its file was removed or renamed");
-        let token = files.stored_token(service, key).await?.ok_or_else(missing)?;
-        // Loading with the file's own token leaves the file unchanged.
-        let value = files.load(service, key, token).await?.ok_or_else(missing)?;
+        let (token, value) = read_room(files, service, key).await?;
         if let Some(namespace) = service.strip_prefix(SERVICE_PREFIX) {
             return self.copy_channel(&format!("{namespace}:{key}"), &value).await;
         }
@@ -157,4 +166,16 @@ impl Postgres {
             columns.and(&[(&name, Type::TEXT), (&number, Type::INT8), (&times, Type::INT8_ARRAY)]);
         Ok(!self.pool.query(SAVE_TIME, ADD_CHANNEL, &parameters).await?.is_empty())
     }
+}
+
+async fn read_room(
+    files: &FileStore,
+    service: &str,
+    key: &str,
+) -> Result<(RoomToken, Bytes), RoomStoreError> {
+    let missing = || RoomStoreError::failed("its file was removed or renamed");
+    let token = files.stored_token(service, key).await?.ok_or_else(missing)?;
+    // Loading with the file's own token leaves the file unchanged.
+    let value = files.load(service, key, token).await?.ok_or_else(missing)?;
+    Ok((token, value))
 }

@@ -169,6 +169,7 @@ mod ordered_set;
 /// The log of rechecks, channel removals and erasures.
 #[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
 pub mod revocations {
+    pub use crate::room::revocations::{SERVICE, merge_bucket};
     pub use crate::session::revocations::{
         KEEP_TIME, LogError, Revocation, RevocationLog, Revocations, Span, TOKEN_LIFETIME_MAX,
     };

@@ -16,8 +16,8 @@ use crate::item::{Body, ERASED, Item, Published, TOO_LARGE};
 use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE, TRACE_TIME};
 use crate::payloads::{At, Push, ReadHistory, SendItem};
 use crate::position::Position;
+use crate::refusal;
 use crate::store::StoreFuture;
-use crate::{pages, refusal};
 
 impl Channel {
     /// Drops expired items, then runs `work` on the history.
@@ -144,7 +144,8 @@ impl Channel {
         if let Some(store) = namespace.store.clone() {
             return Ok(Box::pin(async move { namespace.read_history(&*store, &ask).await }));
         }
-        let log = self.place()?.log();
+        let place = self.place()?.clone();
+        let log = place.log();
         if log.is_behind() {
             // Catching up needs the room's turn, so wait outside of it.
             let history = self.history.clone();
@@ -152,11 +153,11 @@ impl Channel {
                 log.catch_up().await?;
                 namespace.shared.open.change(&history, |history| {
                     history.expire(namespace.expiry_us());
-                    pages::history(history, &ask, false)
+                    place.history_page(history, &ask)
                 })
             }));
         }
-        Ok(Box::pin(ready(self.current(|history| pages::history(history, &ask, false))?)))
+        Ok(Box::pin(ready(self.current(|history| place.history_page(history, &ask))?)))
     }
 
     pub(super) fn is_stalled(&self) -> bool {

@@ -1,18 +1,39 @@
 //! Removes members, and applies what the revocation log has that the channel has missed.
 
 use dunlin::revocations::Revocations;
+use dunlin::service::Reply;
 use dunlin::{Result, Room, Session};
 
 use super::{Channel, Place};
 use crate::entry::Notice;
 use crate::erasure::logged;
+use crate::history::History;
 use crate::limits::CATCH_UP_PAGES_MAX;
-use crate::payloads::Removed;
+use crate::payloads::{ReadHistory, Removed};
 use crate::position::Position;
+use crate::shared::microseconds;
+use crate::{pages, refusal};
 
 impl Place {
     pub(super) fn log(&self) -> Revocations {
         Revocations::of(&self.cluster)
+    }
+
+    /// Returns the time before which items must not be shown, because the other half of a split cluster may
+    /// have erased them. A database has the erasures itself.
+    pub(super) fn hidden_us(&self) -> u64 {
+        let split_time = self.log().split_time().filter(|_| self.namespace.store.is_none());
+        split_time.map_or(0, |time| self.namespace.shared.now_us().saturating_sub(microseconds(time)))
+    }
+
+    /// Reads a page of an in-memory history.
+    pub(super) fn history_page(&self, history: &History, ask: &ReadHistory) -> Result<Reply> {
+        if history.entries().front().is_some_and(|entry| entry.position.time_us < self.hidden_us()) {
+            return Err(refusal::again(
+                "the node is cut off from its cluster, and may have missed an erasure",
+            ));
+        }
+        pages::history(history, ask, false)
     }
 
     pub(super) fn is_removed(&self, session: &Session) -> bool {

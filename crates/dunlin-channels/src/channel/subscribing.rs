@@ -131,7 +131,9 @@ impl Channel {
         // Keep this after the last await, so that it sees a logout or removal during the reads.
         permit.check(self.place()?, session)?;
         // No item can be added before the session joins, so each is either in this response or pushed.
-        let (answer, result) = self.current(|history| pages::subscription(history, window.as_ref(), &ask))?;
+        let hidden_us = self.place()?.hidden_us();
+        let (answer, result) =
+            self.current(|history| pages::subscription(history, window.as_ref(), &ask, hidden_us))?;
         // The session left during this call. The pending `left` hook would end the new subscription.
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
             return Err(refusal::again("the previous subscription is still closing"));

@@ -21,20 +21,28 @@ pub(crate) struct ShardClock {
     began: Instant,
     turned: Instant,
     now: Duration,
+    has_slept: bool,
 }
 
 impl ShardClock {
     pub(crate) fn new() -> Self {
         let began = Instant::now();
-        Self { began, turned: began, now: Duration::ZERO }
+        Self { began, turned: began, now: Duration::ZERO, has_slept: false }
     }
 
     /// Starts a turn and returns its time.
     pub(crate) fn turn(&mut self) -> Millis {
         let turned = Instant::now();
-        self.now += turned.saturating_duration_since(self.turned).min(STEP_MAX);
+        let step = turned.saturating_duration_since(self.turned);
+        self.has_slept = step > STEP_MAX;
+        self.now += step.min(STEP_MAX);
         self.turned = turned;
         self.now()
+    }
+
+    /// Whether a pause has preceded this turn.
+    pub(crate) const fn has_slept(&self) -> bool {
+        self.has_slept
     }
 
     pub(crate) fn now(&self) -> Millis {

@@ -76,6 +76,7 @@ pub use state::openings::Opener;
 pub use state::strikes::Strike;
 pub use store::files::{FileStore, FileStoreError};
 pub use store::holds::{Hold, RoomHolder};
+pub(crate) use store::revocations;
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId, TimedSave};
 pub use sync::{EncodeFn, PartKey, PartValue, VersionFn, encode_value, hash_version};

@@ -17,7 +17,9 @@ mod upkeep;
 
 use std::error::Error as StdError;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
+pub(crate) use self::limits::CATCH_UP_TIME;
 pub use self::limits::{KEEP_TIME, TOKEN_LIFETIME_MAX};
 pub(crate) use self::record::{Bucket, RECHECK};
 pub use self::record::{Revocation, Span};
@@ -140,6 +142,13 @@ impl Revocations {
     #[must_use]
     pub fn is_behind(&self) -> bool {
         self.0.upgrade().is_some_and(|app| app.is_behind_on_revocations())
+    }
+
+    /// For how long other nodes may have continued without this one, if it has lost the registry and at least
+    /// half of them. It keeps serving in an even split, but can't learn what the other half revokes.
+    #[must_use]
+    pub fn split_time(&self) -> Option<Duration> {
+        self.0.upgrade()?.cluster.get()?.split_time()
     }
 
     /// Waits until a node that was absent from its cluster has applied what it has missed.

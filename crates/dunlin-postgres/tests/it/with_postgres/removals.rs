@@ -52,11 +52,12 @@ async fn admits(node: &Node, user: u32) -> bool {
 async fn rechecks_survive_a_copy_from_a_directory_and_two_servers_that_overlap() {
     let dir = tempfile::tempdir().unwrap();
     let first = with_old_tokens(FileStore::open(dir.path()).unwrap()).local().await.unwrap();
-    first.users().recheck("0").await.unwrap();
+    for user in 0..50 {
+        first.users().recheck(&user.to_string()).await.unwrap();
+    }
     first.stop().await;
     drop(first);
     let server = Server::new(Way::Pooled);
-    server.store().await.copy_from(&FileStore::open(dir.path()).unwrap()).await.unwrap();
 
     let old = with_old_tokens(server.store().await).local().await.unwrap();
     let new = with_old_tokens(server.store().await).local().await.unwrap();
@@ -66,9 +67,11 @@ async fn rechecks_survive_a_copy_from_a_directory_and_two_servers_that_overlap()
             assert!(node.users().recheck(&user.to_string()).await.unwrap().is_durable);
         }
     };
-    tokio::join!(recheck(&old, 1..100), recheck(&new, 100..200));
+    tokio::join!(recheck(&old, 50..125), recheck(&new, 125..200));
     old.stop().await;
     new.stop().await;
+    // The database already has most of the directory's buckets.
+    server.store().await.copy_from(&FileStore::open(dir.path()).unwrap()).await.unwrap();
 
     let next = with_old_tokens(server.store().await).local().await.unwrap();
     eventually(async || admits(&next, 200).await.then_some(()).ok_or("the log is not read yet")).await;

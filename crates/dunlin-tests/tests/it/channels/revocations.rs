@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin::{App, ClientConfig, ConnectError, FileStore, Node, TestCluster};
+use dunlin::{App, ClientConfig, ConnectError, FileStore, LocalClient, Node, TestCluster};
 use dunlin_channels::{ChannelRules, Erase, Item, WithChannels as _};
 use serde_json::{Value, json};
 
@@ -182,12 +182,8 @@ async fn revocations_survive_the_death_of_all_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_returns_shows_no_item_that_was_erased_in_its_absence() {
-    // Unlike a paused node, one that is cut off keeps running. By default, it would serve on in this split.
-    let mut cluster = TestCluster::new();
-    for name in ["a", "b"] {
-        cluster.start(name, app().configure(|config| config.serves_in_even_split = false)).await.unwrap();
-    }
+async fn a_node_shows_no_item_that_was_erased_in_its_absence() {
+    let cluster = two_nodes().await;
     let (a, b) = (channels(cluster.node("a")), channels(cluster.node("b")));
     let names: Vec<_> = (0..12).map(|key| format!("chat:{key}")).collect();
     for (index, name) in names.iter().enumerate() {
@@ -200,6 +196,19 @@ async fn a_node_that_returns_shows_no_item_that_was_erased_in_its_absence() {
     suspend_b(&cluster);
     pause(8.0).await;
     assert!(a.erase_user("ann").await.unwrap() < 12, "the other node has some of the channels");
+
+    // In an even split, the node keeps serving, but hides its older items.
+    let carl = Member::connect(cluster.node("b"), "carl", false).await;
+    let mut served = 0;
+    for key in (0..12).filter(|key| key % 2 == 1) {
+        let ask = json!({ "key": key.to_string(), "last": 9 });
+        if let Ok(response) = carl.call("subscribe", ask).await {
+            assert_eq!((&response["items"], &response["cut"]), (&json!([]), &json!(true)));
+            assert_eq!(b.history(&names[key], None, 9).await.unwrap_err().code(), 503);
+            served += 1;
+        }
+    }
+    assert!(served > 0);
     cluster.heal();
 
     for name in &names {
@@ -257,4 +266,47 @@ async fn logins_and_channels_go_on_while_the_registry_is_down() {
     cluster.kill("b");
     cluster.start("c", app()).await.unwrap();
     assert_eq!(login_code(cluster.node("c"), &login).await, 401);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_slept_reads_no_call_before_it_knows_the_rechecks() {
+    let cluster = two_nodes().await;
+    let connect = async |uid| {
+        let config = ClientConfig { user: json!({ "uid": uid }), ..ClientConfig::default() };
+        cluster.node("b").connect_with(config).await.unwrap()
+    };
+    let (ann, bob) = (connect("ann").await, connect("bob").await);
+    let ask = json!({ "key": "pond" });
+    ann.request::<Value>("$channel:chat.subscribe", &ask).await.unwrap();
+    suspend_b(&cluster);
+    assert_eq!(cluster.node("a").users().recheck("ann").await.unwrap().missing, ["b"]);
+
+    // An unknown route is rejected by the gate itself, so its code shows that the gate has read the call.
+    let is_read = async |client: &LocalClient| {
+        let result = client.request::<Value>("Nothing.here", &ask).await;
+        format!("{result:?}").contains("404")
+    };
+    tokio::time::advance(std::time::Duration::from_secs(20)).await;
+    let (by_ann, by_bob, ()) = tokio::join!(is_read(&ann), is_read(&bob), async {
+        pause(0.5).await;
+        cluster.heal();
+    });
+    assert_eq!((by_ann, by_bob), (false, true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_server_on_the_database_of_a_cluster_keeps_its_revocations() {
+    let store = Store::default();
+    let mut cluster = TestCluster::new();
+    cluster.start("a", app().history_store(store.clone())).await.unwrap();
+    let old = token(cluster.node("a"), "ann", 3_600);
+    store.lock().is_paused = true;
+    assert!(cluster.node("a").users().recheck("ann").await.unwrap().is_durable);
+    store.lock().is_paused = false;
+    pause(10.0).await;
+    channels(cluster.node("a")).remove("chat:pond", "bob").await.unwrap();
+    cluster.kill("a");
+
+    let node = app().history_store(store).local().await.unwrap();
+    assert_eq!((login_code(&node, &old).await, denial(&node, "bob", "pond").await), (401, Some(403)));
 }

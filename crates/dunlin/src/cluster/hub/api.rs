@@ -46,6 +46,10 @@ impl NodeCluster for ClusterHub {
         self.mesh.may_have_been_absent(since)
     }
 
+    fn split_time(&self) -> Option<std::time::Duration> {
+        self.mesh.links.split_time()
+    }
+
     fn spread_recheck<'a>(&'a self, record: &'a Revocation) -> BoxFuture<'a, Rechecked> {
         Box::pin(self.revocations.spread(record))
     }

@@ -53,7 +53,9 @@ use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::wheel::{Tick, Wheel};
 use super::{ShardHandle, SlotKey};
+use crate::context::ms;
 use crate::entrance::Translations;
+use crate::session::revocations::CATCH_UP_TIME;
 use crate::session::{CloseReason, Session};
 
 /// Socket events handled per turn. At about 4 us each, they take about half a millisecond.
@@ -120,6 +122,8 @@ pub(crate) struct EventLoop<N: Net> {
     churn_queue: VecDeque<SlotKey>,
     /// Set while the shard is shutting down.
     drain: Option<Box<Drain>>,
+    /// Set after a pause, while the node may still catch up on revocations.
+    held_until: Option<Millis>,
 }
 
 impl<N: Net> EventLoop<N> {
@@ -154,6 +158,7 @@ impl<N: Net> EventLoop<N> {
             write_queue: VecDeque::new(),
             churn_queue: VecDeque::new(),
             drain: None,
+            held_until: None,
         }
     }
 
@@ -164,6 +169,10 @@ impl<N: Net> EventLoop<N> {
     /// Fails if the operating system can't poll the sockets.
     pub(crate) fn turn(&mut self, cx: &mut Context<'_>) -> io::Result<Turn> {
         let now = self.clock.turn();
+        if (self.clock.has_slept() || self.held_until.is_some()) && self.is_held(now) {
+            return Ok(self.take_inbox(cx, now));
+        }
+
         let phases = [
             self.take_inbox(cx, now),
             self.take_completed(cx, now),
@@ -187,6 +196,18 @@ impl<N: Net> EventLoop<N> {
             return Ok(Turn::More);
         }
         Ok(phases.into_iter().fold(Turn::Idle, Ord::max))
+    }
+
+    /// Whether the connections must wait, because their users may have been rechecked during a pause. A shard
+    /// that has kept running never waits, so matches continue while the registry is down.
+    ///
+    /// The shard's tick asks again. The rechecks are then in the inbox, which a turn reads first.
+    #[cold]
+    fn is_held(&mut self, now: Millis) -> bool {
+        let until = self.held_until.unwrap_or_else(|| now.plus(ms(CATCH_UP_TIME)));
+        let is_held = now < until && !self.table.is_empty() && self.shard.app.is_behind_on_revocations();
+        self.held_until = is_held.then_some(until);
+        is_held
     }
 
     /// Accepts connections on behalf of shards that have missed a beat, because the kernel keeps assigning

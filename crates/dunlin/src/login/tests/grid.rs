@@ -210,6 +210,12 @@ async fn session_continues_only_for_its_own_user_with_any_credential_and_event()
 async fn deploy_while_the_login_route_is_down(clients: usize) {
     let site = Arc::<Site>::default();
     let mut cluster = two_gates(|| site.app()).await;
+    // The revocation log has records of this user and of others.
+    for uid in ["ann", "bob"] {
+        cluster.node("one").users().recheck(uid).await.unwrap();
+    }
+    sleep(Duration::from_secs(4)).await;
+
     let mut tabs = Vec::new();
     for kind in
         [Credential::Jwt, Credential::OpaqueToken, Credential::StoredCookie].iter().cycle().take(clients)
@@ -230,6 +236,7 @@ async fn deploy_while_the_login_route_is_down(clients: usize) {
     };
     connect_all(cluster.node("one"), "").await;
     site.is_down.store(true, Ordering::Relaxed);
+    cluster.node("two").users().recheck("bob").await.unwrap();
 
     let next = cluster.node("two").clone();
     tokio::join!(cluster.stop("one"), connect_all(&next, "resumed"));

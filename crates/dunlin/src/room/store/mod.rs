@@ -5,7 +5,7 @@
 pub(super) mod files;
 pub(super) mod holds;
 mod lookups;
-mod revocations;
+pub(crate) mod revocations;
 pub(super) mod storage;
 mod strikes;
 

@@ -7,16 +7,31 @@ use dunlin_directory::RoomToken;
 use futures_util::future::try_join_all;
 
 use super::storage::Storage;
-use super::{RoomStoreError, SaveId};
+use super::{RoomStore, RoomStoreError, SaveId};
 use crate::service::BoxFuture;
 use crate::session::revocations::{Bucket, LogError, Revocation, RevocationLog, now_us};
 
-const SERVICE: &str = "$revocations";
+/// The service whose rooms are the buckets.
+pub const SERVICE: &str = "$revocations";
 const FIRST_TOKEN: RoomToken = RoomToken::new(1, 0);
 /// Attempts while another server keeps replacing the same bucket.
 const ATTEMPTS_MAX: usize = 8;
 /// Buckets that are read concurrently, so that a distant database doesn't delay the start.
 const READS_MAX: usize = 8;
+
+/// Merges another store's bucket, which is the `value` of the room `key`, into the log in `store`.
+///
+/// # Errors
+///
+/// If either bucket is damaged, the merged one is too large, or the store fails.
+///
+/// # Cancel safety
+///
+/// If canceled, call it again.
+pub async fn merge_bucket(store: impl RoomStore, key: &str, value: &[u8]) -> Result<(), LogError> {
+    let records: Vec<_> = decode(key, Some(value))?.into_records().collect();
+    Storage::new(store).write(&records).await
+}
 
 impl RevocationLog for Storage {
     fn read(&self) -> BoxFuture<'_, Result<Vec<Revocation>, LogError>> {

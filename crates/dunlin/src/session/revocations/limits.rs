@@ -19,13 +19,15 @@ pub(super) const RECORD_LEN: usize = 42;
 pub(super) const TABLE_LEN_MAX: usize = 32 << 20;
 /// Timeout for a write, including the wait for the bucket's previous one.
 pub(super) const WRITE_TIME: Duration = Duration::from_secs(3);
+/// How long a cluster's revocation waits for its copy in the store, which is otherwise written later.
+pub(super) const COPY_TIME: Duration = Duration::from_millis(250);
 /// Timeout for reading a whole log.
 pub(super) const READ_TIME: Duration = Duration::from_secs(20);
 /// How long a node delays its start for the log. After that, it rejects what depends on the log.
 pub(super) const START_TIME: Duration = Duration::from_secs(3);
 /// How long a node that has lost its lease holds back logins and channels. One that was paused is back by
 /// then. Otherwise the registry is down or out of reach, and waiting longer would only add to the outage.
-pub(super) const CATCH_UP_TIME: Duration = Duration::from_secs(3);
+pub(crate) const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 /// How often a waiting call checks whether the node has caught up.
 pub(super) const CATCH_UP_POLL: Duration = Duration::from_millis(20);
 /// Delay after a failed read or write.

@@ -26,8 +26,10 @@ pub(crate) struct RevocationReplica {
     pub(crate) table: Mutex<Table>,
     /// The stores that can keep a log. A single server writes to the first, and all nodes read them all.
     pub(super) stores: Vec<Arc<dyn RevocationLog>>,
-    /// Set in a cluster, which writes only to this log.
+    /// Set in a cluster, whose nodes follow only this log.
     pub(crate) registry: OnceLock<Arc<dyn RevocationLog>>,
+    /// What this node has written to the registry, and still has to copy to the shared store.
+    pub(super) uncopied: Mutex<Table>,
     listener: Option<Listener>,
     pub(super) progress: Mutex<Progress>,
     /// One write per bucket at a time, so that concurrent revocations share the next one.
@@ -57,6 +59,7 @@ impl RevocationReplica {
             table: Mutex::default(),
             stores,
             registry: OnceLock::new(),
+            uncopied: Mutex::default(),
             listener,
             progress: Mutex::default(),
             writing: (0..BUCKETS).map(|_| tokio::sync::Mutex::default()).collect(),
@@ -68,6 +71,11 @@ impl RevocationReplica {
 
     pub(super) fn log(&self) -> Option<&Arc<dyn RevocationLog>> {
         self.registry.get().or_else(|| self.stores.first())
+    }
+
+    /// Returns the store in which a cluster keeps a copy of its log, for a single server that replaces it.
+    pub(super) fn copy(&self) -> Option<&Arc<dyn RevocationLog>> {
+        self.registry.get().and(self.stores.first()).filter(|store| store.is_shared())
     }
 
     pub(super) fn is_loaded(&self) -> bool {

@@ -9,9 +9,12 @@ use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::limits::{READ_TIME, REREAD_EVERY, REREADS, RETRY_PAUSE, START_TIME, SWEEP_EVERY, WRITE_TIME};
+use super::limits::{
+    COPY_TIME, READ_TIME, REREAD_EVERY, REREADS, RETRY_PAUSE, START_TIME, SWEEP_EVERY, WRITE_TIME,
+};
 use super::record::{RECHECK, Revocation};
 use super::replica::now_us;
+use super::table::Table;
 use super::{LogError, RevocationLog};
 use crate::context::AppContext;
 use crate::error::{Error, Result};
@@ -42,7 +45,11 @@ impl AppContext {
         replica.has_unsaved.notify_one();
 
         match self.save_bucket(record.bucket()).await {
-            Ok(()) => Ok(true),
+            Ok(()) => {
+                // The record is durable already, and the task retries the copy.
+                timeout(COPY_TIME, self.copy_bucket(record.bucket())).await.ok();
+                Ok(true)
+            }
             Err(LogError::Unsupported) => {
                 if replica.warnings.admit().is_some() {
                     tracing::warn!(
@@ -84,10 +91,36 @@ impl AppContext {
             let records = replica.table.lock().unsaved(bucket);
             // Even without records, the log must say whether it keeps any.
             log.write(&records).await?;
+            if replica.copy().is_some() {
+                let mut uncopied = replica.uncopied.lock();
+                for record in &records {
+                    uncopied.merge(record);
+                    uncopied.set_unsaved(record);
+                }
+                replica.has_unsaved.notify_one();
+            }
             replica.table.lock().handle_saved(bucket, records);
             Ok(())
         };
         within(WRITE_TIME, saving).await
+    }
+
+    /// Copies what this node has written to a bucket of the registry. Returns `false` if it must be retried.
+    async fn copy_bucket(&self, bucket: u8) -> bool {
+        let replica = &self.revocations;
+        let records = replica.uncopied.lock().unsaved(bucket);
+        let Some(store) = replica.copy().filter(|_| !records.is_empty()) else { return true };
+        if let Err(error @ LogError::Failed(_)) = within(WRITE_TIME, store.write(&records)).await {
+            self.warn_of_log("cannot copy a revocation from the registry to the store; retrying", &error);
+            return false;
+        }
+
+        let mut uncopied = replica.uncopied.lock();
+        uncopied.handle_saved(bucket, records);
+        if uncopied.unsaved_buckets().is_empty() {
+            *uncopied = Table::default();
+        }
+        true
     }
 
     /// Writes what the log lacks. Returns whether a retry may succeed where this attempt has failed.
@@ -107,10 +140,18 @@ impl AppContext {
                 }
             }
         }
+
+        let buckets = self.revocations.uncopied.lock().unsaved_buckets();
+        for bucket in buckets {
+            if !self.copy_bucket(bucket).await {
+                return true;
+            }
+        }
         false
     }
 
     fn sweep_revocations(&self) {
+        self.revocations.uncopied.lock().expire(now_us());
         let mut table = self.revocations.table.lock();
         for record in table.expire(now_us()) {
             if record.subject == RECHECK {
