@@ -139,6 +139,12 @@ impl Session {
         for seat in &seats {
             self.report_logout(seat);
         }
+
+        // A Go nano node knows no logout, and addresses its groups' pushes to the session's ID.
+        #[cfg(feature = "cluster")]
+        if !self.can_move() {
+            self.end(crate::session::CloseReason::Relogin).ok();
+        }
     }
 
     /// Returns the generation that this node's pushes are meant for.

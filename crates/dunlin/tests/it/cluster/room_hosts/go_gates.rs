@@ -27,14 +27,7 @@ struct GoGate {
 impl GoGate {
     async fn start(network: &MemoryNetwork, node: &Node) -> Self {
         let registry = MemoryRegistry::new();
-        let record = NodeRecord {
-            id: 7,
-            urls: vec![node.record().unwrap().urls[0].replace("http://", "nano://")],
-            services: vec!["Any".to_owned()],
-            state: NodeState::Up.into(),
-            ..NodeRecord::default()
-        };
-        let record = Announced::announce(registry.clone(), record, Duration::from_secs(60)).await.unwrap();
+        let record = announce_as_go_node(&registry, node, "Any").await;
 
         let host = Arc::new(BareGate::default());
         let options = StartOptions { bridge: Some(dunlin_nano::start), ..StartOptions::default() };
@@ -44,6 +37,17 @@ impl GoGate {
         timeout(Duration::from_secs(60), peer.wait_up()).await.unwrap();
         Self { host, peer, _links: links, _record: record }
     }
+}
+
+async fn announce_as_go_node(registry: &MemoryRegistry, node: &Node, service: &str) -> Announced {
+    let record = NodeRecord {
+        id: 7,
+        urls: vec![node.record().unwrap().urls[0].replace("http://", "nano://")],
+        services: vec![service.to_owned()],
+        state: NodeState::Up.into(),
+        ..NodeRecord::default()
+    };
+    Announced::announce(registry.clone(), record, Duration::from_secs(60)).await.unwrap()
 }
 
 fn config(network: &MemoryNetwork, registry: &MemoryRegistry, name: &str) -> ClusterConfig {
@@ -97,4 +101,30 @@ async fn its_clients_pass_the_layers_and_a_call_as_their_session_fails() {
     call(&gate.peer, 1, "Login.enter", "null").await;
     assert_eq!(request("Lobby.who").await, "ann");
     assert_eq!(request("Lobby.relay").await["code"], 503);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_logout_ends_a_session_that_a_go_node_knows() {
+    // Like the gate above, this node stands in for a Go node.
+    let network = MemoryNetwork::new();
+    let app = App::for_tests().route("Chat.join", || async { Ok(()) });
+    let go = app.cluster(config(&network, &MemoryRegistry::new(), "go")).local().await.unwrap();
+    let registry = MemoryRegistry::new();
+    let _record = announce_as_go_node(&registry, &go, "Chat").await;
+
+    let app = App::for_tests()
+        .route("Login.enter", |session: Session| async move { Ok(session.bind("ann").await?) })
+        .route("Login.leave", |session: Session| async move { Ok(session.unbind().is_some()) });
+    let gate = app.cluster(config(&network, &registry, "gate")).local().await.unwrap();
+    sleep(Duration::from_secs(2)).await;
+
+    for is_known in [false, true] {
+        let client = gate.connect_with(dunlin_wire::ClientConfig::default()).await.unwrap();
+        client.request_raw("Login.enter", "null").await.unwrap();
+        if is_known {
+            client.request_raw("Chat.join", "null").await.unwrap();
+        }
+        assert!(client.request::<bool>("Login.leave", ()).await.unwrap());
+        assert_eq!(client.request_raw("Login.enter", "null").await.is_err(), is_known);
+    }
 }
