@@ -111,6 +111,11 @@ namespace Dunlin
         /// <summary>The current series of transient errors.</summary>
         private (int Count, double? Since, Notice Reported) _failures;
         private bool _isCalling;
+        private bool _hasCalled;
+        /// <summary>
+        /// Whether the user has changed since the last request began. Unless it succeeds, there is no other.
+        /// </summary>
+        private bool _isOutdated;
         private bool _isRepeatDeferred;
         private bool _isEnded;
 
@@ -149,10 +154,11 @@ namespace Dunlin
             lock (_client.SyncRoot)
             {
                 _pause.Clear();
+                if (_isOutdated && !_isCalling && !_isEnded) End(EndReasons.LoggedOut);
                 _isRepeatDeferred = true;
                 if (!_isEnded) _client.Scheduler.Call(_options.Entering);
                 if (_isEnded || _isCalling || _client.State != ClientState.Connected) return;
-                (_isRepeatDeferred, _isCalling) = (false, true);
+                (_isRepeatDeferred, _isCalling, _hasCalled) = (false, true, true);
                 // If the previous user's stay displaced the next user, two logins could replace each other forever.
                 _client.Call(_request, HandleResult, _answer == null ? null : () => HandleLeft(EndReasons.Replaced));
             }
@@ -182,7 +188,9 @@ namespace Dunlin
         {
             // Within a session, a running request may be the next user's login.
             bool continues = _isCalling ? loss != UserLoss.Session : loss == UserLoss.Nothing && !_pause.IsSet;
-            if (!_options.IgnoresRooms && !continues) HandleLeft(EndReasons.LoggedOut);
+            if (_options.IgnoresRooms) return;
+            if (!continues) HandleLeft(EndReasons.LoggedOut);
+            _isOutdated = _isCalling || (_hasCalled && _answer == null);
         }
 
         /// <summary>Rejoins or ends the stays that a room push affects.</summary>
@@ -275,7 +283,7 @@ namespace Dunlin
 
         private void HandleAnswer(JsonValue answer)
         {
-            (_answer, _failures) = (answer, default);
+            (_answer, _failures, _isOutdated) = (answer, default, false);
             if (_options.Again is { } again) _client.Scheduler.Call(() => _request = again(answer));
             _client.Scheduler.Call(_entered, answer);
         }

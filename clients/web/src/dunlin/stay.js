@@ -42,6 +42,9 @@ export class Stay {
   #answer = null;
   /** Whether a call is running. */
   #isCalling = false;
+  #hasCalled = false;
+  /** Whether the user has changed since the last call began. Unless that call succeeds, the stay makes no other. */
+  #isOutdated = false;
   #isEnded = false;
   /** The current streak of transient errors. */
   #failures = null;
@@ -92,10 +95,11 @@ export class Stay {
   /** Makes the call, or defers it until the running call completes or the client reconnects. */
   async enter() {
     clearTimeout(this.#timer);
+    if (this.#isOutdated && !this.#isCalling) return this.finish(LOGGED_OUT);
     this.isDue = true;
     if (!this.#isEnded) this.#hooks.onDue();
     if (this.#isEnded || this.#isCalling || this.#client.state !== "connected") return;
-    [this.isDue, this.#isCalling] = [false, true];
+    [this.isDue, this.#isCalling, this.#hasCalled] = [false, true, true];
     let answer;
     let error = null;
     // If the previous user's stay displaced the next user, two logins could replace each other forever.
@@ -110,7 +114,7 @@ export class Stay {
     if (error) {
       this.#handleError(error);
     } else {
-      [this.#answer, this.#failures] = [searchableText(answer), null];
+      [this.#answer, this.#failures, this.#isOutdated] = [searchableText(answer), null, false];
       this.#hooks.onAnswer(answer);
     }
     if (this.isDue) this.enter();
@@ -160,7 +164,9 @@ export class Stay {
   handleUserChange(loss) {
     // Within a session, a running call may be the next user's login.
     const continues = this.#isCalling ? loss !== "session" : loss === "nothing" && this.#failures === null;
-    if (this.#hooks.rooms && !continues) this.handleLeft(LOGGED_OUT);
+    if (!this.#hooks.rooms) return;
+    if (!continues) this.handleLeft(LOGGED_OUT);
+    this.#isOutdated = this.#isCalling || (this.#hasCalled && this.#answer === null);
   }
 
   /** Ends the stay, and tells the application why. @param {string} reason */

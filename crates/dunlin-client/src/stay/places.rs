@@ -101,11 +101,22 @@ struct PlaceState {
     is_answered: bool,
     /// Whether a `Synced` follows the state of the room.
     is_synced: bool,
+    /// Whose calls the stay has made.
+    caller: Caller,
     /// Whether the client must rejoin.
     is_due: bool,
     /// The longest wait that still lets the client return within the room's `rejoin`.
     pace: Option<Duration>,
     end: Option<StayEnd>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Caller {
+    #[default]
+    Nobody,
+    CurrentUser,
+    /// The user has changed since the last call began. Unless that call succeeds, the stay makes no other.
+    PreviousUser,
 }
 
 /// Body of the pushes `$room.opened`, `$room.lost`, `$room.ended` and `$room.left`.
@@ -201,7 +212,7 @@ impl Places {
             match &place.inbox {
                 Some(inbox) => inbox.forget_info(),
                 None if place.was_entered() && !continues(&place) => place.finish(StayEnd::LoggedOut),
-                None => {}
+                None => place.state.send_modify(PlaceState::handle_user_change),
             }
         }
     }
@@ -355,7 +366,12 @@ impl Place {
 
     /// Starts a call, which covers all previous events. Returns `false` if the stay has ended.
     pub(super) fn begin_call(&self) -> bool {
-        self.state.send_modify(|state| (state.is_due, state.is_answered) = (false, false));
+        self.state.send_modify(|state| {
+            (state.is_due, state.is_answered) = (false, false);
+            if std::mem::replace(&mut state.caller, Caller::CurrentUser) == Caller::PreviousUser {
+                state.end = state.end.or(Some(StayEnd::LoggedOut));
+            }
+        });
         self.end().is_none()
     }
 
@@ -370,6 +386,7 @@ impl Place {
             state.answer = Some(answer);
             state.is_answered = state.end.is_none();
             state.entries += 1;
+            state.caller = Caller::CurrentUser;
         });
     }
 
@@ -417,6 +434,12 @@ impl Place {
 }
 
 impl PlaceState {
+    fn handle_user_change(&mut self) {
+        if self.caller == Caller::CurrentUser && self.entry().is_none() {
+            self.caller = Caller::PreviousUser;
+        }
+    }
+
     fn entry(&self) -> Option<u64> {
         (self.is_answered && !self.is_due && self.end.is_none()).then_some(self.entries)
     }
