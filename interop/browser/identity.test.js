@@ -223,6 +223,27 @@ event("a stream stops when it reconnects as Bob", { only: STREAMS, except: ["jwt
   await cell.laptop.sees({ stream: "denied", notes: [] });
 });
 
+event("Ann signs out while her gate is paused", { only: VALIDATED }, async (cell) => {
+  await cell.gates.pause(() => cell.open(), async () => {
+    await cell.laptop.run("signOut", cell.ann);
+    // These calls wait in the gate's socket.
+    await cell.laptop.run("queue", cell.ann);
+  });
+  await cell.assertSignedOut();
+  assert.deepEqual(cell.queuedCallers(), []);
+});
+
+event("Ann's token stays rechecked after all nodes restart", { only: ["jwt"] }, async (cell) => {
+  await cell.laptop.run("signIn", cell.ann);
+  const old = await cell.laptop.run("credential");
+  await eventually(async () => assert.equal(await cell.laptop.run("present", old), 200));
+  await cell.gates.command("recheck", { user: cell.ann });
+
+  await cell.gates.restart();
+  await eventually(async () => assert.equal(await cell.laptop.run("present", old), 401));
+  assert.equal(await cell.laptop.run("present", await cell.laptop.run("credential")), 200);
+});
+
 event("the nodes crash, and Ann returns", {}, async (cell) => {
   const { uid } = await cell.open();
   await cell.outage(() => cell.gates.crash());

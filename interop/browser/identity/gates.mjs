@@ -8,9 +8,12 @@ import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pipeline } from "node:stream";
+import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../../processes/wait.mjs";
 
 export const { DUNLIN = "" } = process.env;
+/** A little longer than a node's lease. */
+const LEASE_MS = 6_000;
 
 export class Gates {
   /** The nodes have their own loopback address, so that their ports are free. */
@@ -38,9 +41,7 @@ export class Gates {
     copyFileSync(new URL("rooms.ts", import.meta.url), join(this.#folder, "rooms.ts"));
     this.#settings = settings;
 
-    const cluster = (number) => [`cluster.listen=${this.host}:700${number}`, `cluster.voters={1="http://${this.host}:7001"}`];
-    await this.#startNode(1, [...cluster(1), "cluster.voter.id=1", "cluster.voter.dir=voter"]);
-    await this.#startNode(2, cluster(2));
+    await this.#startCluster();
     await once(this.#balancer.listen(3250, this.host), "listening");
   }
 
@@ -58,6 +59,29 @@ export class Gates {
   swap() {
     assert.equal(this.#nodes.length, 2, "the cluster has crashed");
     this.#target = 3 - this.#target;
+  }
+
+  /**
+   * Freezes the node without the voter until its lease has expired. It receives the next connections.
+   * @param {() => Promise<unknown>} before
+   * @param {() => Promise<unknown>} meanwhile
+   */
+  async pause(before, meanwhile) {
+    this.#target = 2;
+    await before();
+    this.#nodes[1].kill("SIGSTOP");
+    try {
+      await sleep(LEASE_MS);
+      await meanwhile();
+    } finally {
+      this.#nodes[1].kill("SIGCONT");
+    }
+  }
+
+  /** Kills all nodes, and starts them again with the same registry. */
+  async restart() {
+    await this.#kill();
+    await this.#startCluster();
   }
 
   /** Kills all nodes, and starts a single one. */
@@ -83,6 +107,12 @@ export class Gates {
     this.#balancer.close();
     await this.#kill();
     rmSync(this.#folder, { recursive: true });
+  }
+
+  async #startCluster() {
+    const cluster = (number) => [`cluster.listen=${this.host}:700${number}`, `cluster.voters={1="http://${this.host}:7001"}`];
+    await this.#startNode(1, [...cluster(1), "cluster.voter.id=1", "cluster.voter.dir=voter"]);
+    await this.#startNode(2, cluster(2));
   }
 
   /**

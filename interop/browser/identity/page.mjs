@@ -46,6 +46,16 @@ globalThis.actions = {
     if (kind === "handler") await new Promise((resolve) => client.stay("App.login", loginBody, resolve));
   },
 
+  credential: () => post("/credential"),
+
+  /** Returns the code with which a gate responds to a credential. */
+  async present(user) {
+    const other = connect(`ws://${GATE}/`, { user, reconnect: false });
+    const code = await other.ready().then(() => 200, (error) => error.code);
+    other.close();
+    return code;
+  },
+
   async reset() {
     client?.close();
     closeStream();
