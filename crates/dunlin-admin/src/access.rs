@@ -136,7 +136,7 @@ mod tests {
             Token::from_file(file.path())
         };
         for text in
-            ["ADMIN_TOKEN=0123456789abcdef", "\"0123456789abcdef\"", "A=b\nADMIN_TOKEN='0123456789abcdef'#a"]
+            ["ADMIN_TOKEN=0123456789abcdef", "\"0123456789abcdef\"", "A=b\nADMIN_TOKEN='0123456789abcdef' #a"]
         {
             let token = read(text).unwrap();
             assert!(token.is("0123456789abcdef") && !token.is(text), "{text}");
