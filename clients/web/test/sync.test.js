@@ -439,3 +439,21 @@ test("`whenLive` retries a request that found no room after the re-entry, but no
   table.close();
   assert.deepEqual(await Promise.all([first, second, third, play()]), ["played", 503, "not_connected", "not_connected"]);
 });
+
+for (const [reason, isKept] of [["removed", true], ["logged_out", false]]) {
+  test(`a handle that ends with ${reason} keeps its value: ${isKept}`, async () => {
+    const table = sync(client, "Table.join", "pond");
+    const parts = { me: { hand: ["ace"] } };
+    await enter(parts);
+
+    const [values, hands, removed] = [[], [], []];
+    table.subscribe((value) => values.push(value));
+    table.watch((value) => value.me.hand, (hand) => hands.push(hand));
+    table.each((value) => value.me.hand, { removed: (card) => removed.push(card) });
+    await push({ ...POND, reason }, "$room.left");
+
+    assert.deepEqual([table.status.reason, table.value], [reason, isKept ? parts : undefined]);
+    assert.deepEqual(values, isKept ? [parts] : [parts, undefined]);
+    assert.deepEqual([hands, removed, errors], [[["ace"]], isKept ? [] : ["ace"], []]);
+  });
+}

@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 use self::entrances::Epoch;
 use self::presence::may_return;
-pub(crate) use self::presence::report_logout;
+pub(crate) use self::presence::{report_claims, report_logout};
 use self::rechecks::Rechecks;
 pub(crate) use self::renewals::report_renewal;
 use self::renewals::{Granted, RecheckTimer};
@@ -237,8 +237,9 @@ impl Channel {
         let recheck = self.recheck(&room, session)?;
         let page = self.history_page(ask)?;
         Ok(Deferred::new(async move {
-            let page = page.await?;
-            recheck.run().await.map(|()| page)
+            // A user who has lost access learns that, even if the page has failed.
+            let page = page.await;
+            recheck.run().await.and(page)
         }))
     }
 
@@ -334,6 +335,14 @@ impl Channel {
     #[request(internal, to = key)]
     async fn grant_info(&mut self, Msg(ask): Msg<GrantInfo>) -> Result<()> {
         self.members.handle_granted(ask.session, &ask.info)
+    }
+
+    #[request(internal, to = key)]
+    async fn follow_claims(&mut self, room: Room, Msg(ask): Msg<OfMember>) -> Result<()> {
+        if let Some(member) = room.member(ask.session) {
+            self.show_claims(&member);
+        }
+        Ok(())
     }
 
     /// Ends a subscription that failed a recheck on the channel's previous node.

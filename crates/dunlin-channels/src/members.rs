@@ -15,6 +15,20 @@ use crate::info::Info;
 use crate::limits::{LISTED_LEN_MAX, LISTED_USERS_MAX, OWN_INFOS_MAX, PACKED_MEMBER_LEN};
 use crate::refusal;
 
+/// Where a subscription's granted info comes from, in a namespace with `info_claims`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum InfoSource {
+    #[default]
+    Claims,
+    Check,
+}
+
+impl InfoSource {
+    pub(crate) fn is_claims(&self) -> bool {
+        *self == Self::Claims
+    }
+}
+
 /// The permissions that a session was granted when it subscribed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Subscription {
@@ -22,6 +36,8 @@ pub(crate) struct Subscription {
     /// Whether presence lists the user for this session.
     pub(crate) is_listed: bool,
     pub(crate) may_send: bool,
+    #[serde(default, skip_serializing_if = "InfoSource::is_claims")]
+    pub(crate) info_source: InfoSource,
     /// The client's `data` as JSON, for rechecks. A move drops it, so that large channels still fit.
     #[serde(skip)]
     pub(crate) data: Option<Box<str>>,

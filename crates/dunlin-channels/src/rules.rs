@@ -76,6 +76,8 @@ pub struct ChannelRules {
 #[must_use]
 pub struct Grant {
     pub(crate) info: Option<Value>,
+    /// Whether the check's own info takes the place of `info_claims`.
+    pub(crate) hides_claims: bool,
     pub(crate) is_hidden: bool,
     pub(crate) may_send: Option<bool>,
     pub(crate) entrant: Option<Box<Entrant>>,
@@ -256,8 +258,8 @@ impl ChannelRules {
         self
     }
 
-    /// Shows these login claims in presence, unless the user's [`Grant`] sets an info. A claim that would
-    /// push the info over 1 KiB is shown as `null`.
+    /// Shows these login claims in presence, unless the user's [`Grant`] sets an info. Presence follows their
+    /// changes. A claim that would push the info over 1 KiB is shown as `null`.
     pub fn info_claims(mut self, names: &[&str]) -> Self {
         self.info_claims = names.iter().map(|name| (*name).to_owned()).collect();
         self

@@ -8,7 +8,7 @@ use dunlin::service::{RoomMount, RoomOrder};
 use dunlin::{App, Extension, RouteOptions};
 
 use crate::catch_up;
-use crate::channel::{Channel, report_logout, report_renewal};
+use crate::channel::{Channel, report_claims, report_logout, report_renewal};
 use crate::erasure;
 use crate::event::ChannelEvent;
 use crate::follower::Follower;
@@ -134,12 +134,14 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         .mailbox(MAILBOX_LEN)
         .idle(namespace.idle())
         .sync_every(PRESENCE_EVERY);
+    let rooms = if rules.basis == Basis::Nothing { rooms.on_logout(report_logout) } else { rooms };
     let rooms = match rules.basis {
-        Basis::Nothing => rooms.on_logout(report_logout),
         Basis::Patterns => rooms.on_renewal(report_renewal, true),
         // Don't recheck when values change, because the check may set them itself.
         Basis::Application if rules.rechecks_at_renewal => rooms.on_renewal(report_renewal, false),
-        Basis::User | Basis::Application | Basis::Entrance => rooms,
+        // A recheck grants a new info too, so only the other channels need this.
+        _ if rules.has_presence && !rules.info_claims.is_empty() => rooms.on_renewal(report_claims, true),
+        _ => rooms,
     };
     let checked = namespace.clone();
     let rooms = match namespace.store {

@@ -190,8 +190,9 @@ impl Namespace {
 
         let mut grant = (self.rules.check)(session.clone(), key.to_owned(), data).await?;
         self.check_removals(&log, session, &channel, login)?;
-        if grant.info.is_none() && !self.rules.info_claims.is_empty() {
-            grant.info = Some(self.info_of_claims(session));
+        if !self.rules.info_claims.is_empty() {
+            grant.hides_claims = grant.info.is_some();
+            grant.info.get_or_insert_with(|| self.info_of_claims(session));
         }
         Ok(grant)
     }
@@ -219,7 +220,7 @@ impl Namespace {
     }
 
     /// A missing or oversized claim becomes `null`, so that the client can't set that field itself.
-    fn info_of_claims(&self, session: &Session) -> Value {
+    pub(crate) fn info_of_claims(&self, session: &Session) -> Value {
         let names = &self.rules.info_claims;
         let mut info: Value = names.iter().map(|name| (name.clone(), Value::Null)).collect();
         for name in names {

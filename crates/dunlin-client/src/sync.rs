@@ -198,14 +198,15 @@ impl Client {
 
 impl<T: DeserializeOwned> Synced<T> {
     /// Deserializes and returns the latest value. It remains available while reconnecting and after
-    /// synchronization ends.
+    /// synchronization ends, unless its user has logged out.
     ///
     /// # Errors
     ///
-    /// [`SyncError::NoValue`] before the first snapshot, or [`SyncError::Deserialize`].
+    /// [`SyncError::NoValue`] before the first snapshot, [`SyncError::Ended`] after a logout, or
+    /// [`SyncError::Deserialize`].
     pub fn get(&self) -> Result<T, SyncError> {
         let state = self.changes.borrow().replica.state().cloned();
-        read(state)
+        self.read(state)
     }
 
     /// Waits for a value that neither this method nor [`Synced::wait_for`] has returned yet. Changes since
@@ -254,7 +255,17 @@ impl<T: DeserializeOwned> Synced<T> {
 
     fn take(&mut self) -> Result<T, SyncError> {
         let state = self.changes.borrow_and_update().replica.state().cloned();
-        read(state)
+        self.read(state)
+    }
+
+    /// Deserializes a state. The caller holds no lock, so the connection does not wait for this.
+    fn read(&self, state: Option<RoomState>) -> Result<T, SyncError> {
+        // The state may have private parts, which the next user must not see.
+        if self.end() == Some(StayEnd::LoggedOut) {
+            return Err(SyncError::Ended(StayEnd::LoggedOut));
+        }
+
+        state.ok_or(SyncError::NoValue)?.read().map_err(|error| SyncError::Deserialize(Arc::new(error)))
     }
 }
 
@@ -428,9 +439,4 @@ impl<T> fmt::Debug for Synced<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Synced").field("time", &self.time()).field("end", &self.end()).finish_non_exhaustive()
     }
-}
-
-/// Deserializes a state. The caller holds no lock, so the connection does not wait for this.
-fn read<T: DeserializeOwned>(state: Option<RoomState>) -> Result<T, SyncError> {
-    state.ok_or(SyncError::NoValue)?.read().map_err(|error| SyncError::Deserialize(Arc::new(error)))
 }

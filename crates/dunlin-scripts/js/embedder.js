@@ -2,7 +2,7 @@
 // file. Read next: src/embedder.rs.
 
 import { CLIENT_MEMBERS, trapMembers, unknownOption } from "./foreign.js";
-import { encodeShown } from "./payloads.js";
+import { encodeShown, OWN_CURE } from "./payloads.js";
 
 export { toJson } from "./payloads.js";
 
@@ -76,6 +76,7 @@ export class Client {
   }
 
   static {
+    Object.defineProperty(this.prototype, OWN_CURE, { value: "send its `userId` or `sessionId` instead" });
     trapMembers(this.prototype, "client", CLIENT_MEMBERS, (client, problem) => {
       if (#link in client) throw new TypeError(problem);
     });

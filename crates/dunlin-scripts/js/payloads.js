@@ -28,7 +28,13 @@ const CURES = new Map([
   ["Promise", "`await` it first"],
 ]);
 
-export const INSTANCE_CURE = "give its class a `toJSON` method that returns what clients may see";
+/** The key with which one of dunlin's own classes says what to send instead of its instances. */
+export const OWN_CURE = Symbol("cure");
+
+/** Returns the advice for an instance that clients can't see. @param {any} instance */
+export function cureForInstance(instance) {
+  return getPrototypeOf(instance)?.[OWN_CURE] ?? "give its class a `toJSON` method that returns what clients may see";
+}
 
 const { getPrototypeOf, prototype: PLAIN } = Object;
 
@@ -221,7 +227,7 @@ function convertContent(value, depth) {
   if (Array.isArray(value)) return convertItems(value, SHOWN, depth);
   if (tagOf(value) !== "Object") throw unsendableObject(value);
   if (isPlain(value)) return convertFields(value, SHOWN, depth);
-  throw unsendableObject(value, INSTANCE_CURE);
+  throw unsendableObject(value, cureForInstance(value));
 }
 
 /** Converts what stands for a value. A cycle shows only in the originals. @param {object} original @param {unknown} copy @param {number} depth */
@@ -255,5 +261,5 @@ function unsendableObject(value, cure = "use a plain object with its data") {
   const tag = tagOf(value);
   const kind = `an instance of ${getPrototypeOf(value)?.constructor?.name || tag}`;
   if (ArrayBuffer.isView(value)) return new Unsendable(kind, "use an array, or a `Uint8Array` over its buffer");
-  return new Unsendable(kind, CURES.get(tag) ?? cure);
+  return new Unsendable(kind, CURES.get(tag) ?? getPrototypeOf(value)?.[OWN_CURE] ?? cure);
 }

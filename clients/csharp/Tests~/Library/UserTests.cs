@@ -92,6 +92,7 @@ namespace Dunlin.Tests
                     if (call != null) Assert.Equal(change.IsKept ? "done" : "other_user", OutcomeOf(call));
                     Assert.Equal(change.IsKept, shop.Room.IsLive);
                     Assert.Equal(change.IsKept ? null : EndReasons.LoggedOut, shop.Room.Status.Reason);
+                    Assert.Equal(change.IsKept, shop.Room.Value.HasValue);
                 });
         }
 

@@ -206,7 +206,7 @@ export class Synced {
     /** @type {Selected} */
     let seen = { value: undefined, collection: NOTHING };
     return this.#observe(() => this.value ?? NOTHING, (value, _, call) => {
-      const collection = select(value);
+      const collection = value === NOTHING ? [] : select(value);
       const changed = this.#replica.changedKeys(seen, collection);
       const isPartial = changed !== null && (!keyOf || changed.length === 0);
       const isInPlace = this.#replica.isInPlace(collection);
@@ -286,7 +286,9 @@ export class Synced {
     /** @type {{ value: unknown, selection: unknown }} */
     const last = { value: undefined, selection: NOTHING };
     return () => {
-      if (last.value !== this.value) last.selection = this.immutable(select((last.value = this.value)));
+      if (this.value !== undefined && last.value !== this.value) {
+        last.selection = this.immutable(select((last.value = this.value)));
+      }
       return last.selection;
     };
   }
@@ -597,6 +599,8 @@ export class Synced {
     if (this.status.state === "ended") return;
     this.status = { state: "ended", reason, error };
     this.#entry = this.#request = this.#lastState = null;
+    // The value may have private parts, which the tab's next user must not see.
+    if (reason === "logged_out") this.#replica = new Replica(this.#options);
     this.#retry.clear();
     this.#ack.clear();
     for (const cleanup of this.#cleanups.splice(0)) cleanup();

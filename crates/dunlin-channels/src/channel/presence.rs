@@ -28,6 +28,19 @@ impl Channel {
         if self.has_presence() { Ok(()) } else { Err(refusal::no_presence()) }
     }
 
+    /// Shows a member's current claims in presence, unless its permission check has set the info.
+    pub(super) fn show_claims(&mut self, session: &Session) {
+        let Some(Place { namespace, .. }) = &self.place else { return };
+        let shows_claims = self.members.subscription(session.id()).is_some_and(|subscription| {
+            subscription.info_source.is_claims() && subscription.uid.as_deref() == session.uid().as_deref()
+        });
+
+        if shows_claims && !namespace.rules.info_claims.is_empty() && !session.is_closed() {
+            // An info of claims is always within the limits.
+            self.members.handle_granted(session.id(), &namespace.info_of_claims(session)).ok();
+        }
+    }
+
     pub(super) fn members_page(&self, after: Option<&str>) -> MembersPage {
         let mut page = MembersPage {
             count: self.members.user_count(),
@@ -89,16 +102,24 @@ impl Channel {
     }
 }
 
-/// Tells a channel for anyone that a member logged out. It uses a call, which finds a channel that has moved.
+/// Tells a channel for anyone that a member logged out.
 pub(crate) fn report_logout(room: Room, session: Session) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let Ok(cluster) = session.extract::<Cluster>() else { return };
-        let namespace = room.service().trim_start_matches(name::SERVICE_PREFIX);
-        let logout = OfMember { key: room.key().to_owned(), session: session.id() };
-        if let Err(error) = call_if_open::<IgnoredAny>(&cluster, namespace, "log_out", &logout).await {
-            tracing::debug!(namespace, %error, "cannot take a user who has logged out from a channel's presence");
-        }
-    })
+    Box::pin(report(room, session, "log_out"))
+}
+
+/// Tells a channel that a member's claims may have changed.
+pub(crate) fn report_claims(room: Room, session: Session) -> BoxFuture<'static, ()> {
+    Box::pin(report(room, session, "follow_claims"))
+}
+
+/// Uses a call, which finds a channel that has moved.
+async fn report(room: Room, session: Session, method: &'static str) {
+    let Ok(cluster) = session.extract::<Cluster>() else { return };
+    let namespace = room.service().trim_start_matches(name::SERVICE_PREFIX);
+    let member = OfMember { key: room.key().to_owned(), session: session.id() };
+    if let Err(error) = call_if_open::<IgnoredAny>(&cluster, namespace, method, &member).await {
+        tracing::debug!(namespace, method, %error, "cannot update a channel's presence for a changed login");
+    }
 }
 
 /// Whether the user of a departed member may reconnect shortly.

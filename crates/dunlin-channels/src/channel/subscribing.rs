@@ -11,7 +11,7 @@ use crate::bookmarks::{Arrival, Client};
 use crate::history::History;
 use crate::info::Info;
 use crate::limits::{CATCH_UP_PAGES_MAX, KEPT_DATA_LEN_MAX, KEY_LEN_MAX};
-use crate::members::Subscription;
+use crate::members::{InfoSource, Subscription};
 use crate::name::check_label;
 use crate::pages::{self, Older, Window};
 use crate::payloads::Subscribe;
@@ -67,7 +67,8 @@ impl Permit {
             None => refused(Error::internal("the granted info is invalid").with_cause(error)),
         })?;
         let may_send = grant.may_send.unwrap_or(rules.may_send);
-        let subscription = Subscription { uid, is_listed, may_send, data, lingers: false };
+        let info_source = if grant.hides_claims { InfoSource::Check } else { InfoSource::Claims };
+        let subscription = Subscription { uid, is_listed, may_send, info_source, data, lingers: false };
 
         let mut window = None;
         let history = namespace.store.as_ref().and_then(|_| namespace.shared.open.history(&name));
@@ -155,6 +156,8 @@ impl Channel {
         }
         // All rejections must come before this, or they would leave a subscription without a member.
         self.members.handle_subscribe(session.id(), permit.subscription, permit.info);
+        // The claims may have changed since the check.
+        self.show_claims(session);
         if self.quiet.take().is_some() {
             room.set_expendable(false);
         }

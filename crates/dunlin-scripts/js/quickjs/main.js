@@ -2,7 +2,7 @@
 
 import { reviveBytes } from "../bytes.js";
 import { setEnv, setSoleLink, toJson } from "../embedder.js";
-import { encodeShown, hasJsonForm, INSTANCE_CURE } from "../payloads.js";
+import { cureForInstance, encodeShown, hasJsonForm } from "../payloads.js";
 import { classesOf, Runner } from "../runner.js";
 import { kindOf, pack, unpack } from "../state.js";
 import { embedder } from "./natives.js";
@@ -140,7 +140,7 @@ export function flatten(value) {
   if (Array.isArray(value) || value instanceof Set || value instanceof Uint8Array) return [[...value]];
 
   const isInstance = Object.prototype.toString.call(value) === "[object Object]";
-  throw new TypeError(`${kindOf(value)} can't be synchronized${isInstance ? `: ${INSTANCE_CURE}` : ""}`);
+  throw new TypeError(`${kindOf(value)} can't be synchronized${isInstance ? `: ${cureForInstance(value)}` : ""}`);
 }
 
 /** @param {string} text @param {(state: any) => any} [migrate] */

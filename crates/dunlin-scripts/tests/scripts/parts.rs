@@ -127,6 +127,23 @@ async fn clients_see_nothing_of_an_instance_but_its_to_json() {
     log.assert_has("cannot send `result`, which is an instance of Spy: give its class a `toJSON` method");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_error_for_sending_a_client_names_its_user_id() {
+    let (log, _guard) = Log::capture();
+    let rooms = "import { Room } from 'dunlin';
+        export class Game extends Room {
+            sync = { count: () => 1, clients: () => this.clients };
+            messages = { who: () => this.clients };
+        }";
+    let app = Project::new(rooms).load(false).unwrap().mount(gate());
+    let (ann, mut anns) = member(&app, "ann").await;
+
+    until(&mut anns, |view| view["count"] == 1).await;
+    assert_eq!(ask(&ann, "who", "").await, 500);
+    log.assert_has("an instance of Client can't be synchronized: send its `userId`");
+    log.assert_has("which is an instance of Client: send its `userId`");
+}
+
 #[test]
 fn wrong_options_are_rejected_at_startup() {
     let cases = [

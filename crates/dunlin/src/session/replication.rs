@@ -211,6 +211,7 @@ impl Session {
 
         if changes.login {
             self.register_login();
+            self.refresh_private_parts();
         }
         if changes.login || has_user_left {
             self.push_login_state();

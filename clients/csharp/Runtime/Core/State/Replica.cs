@@ -39,5 +39,12 @@ namespace Dunlin
             (Stream, Time) = (head.Stream, head.Time);
             return true;
         }
+
+        /// <summary>Discards the state for good. No push may follow.</summary>
+        public void Clear()
+        {
+            Root.Assign(JsonKind.Missing);
+            Root.Version++;
+        }
     }
 }

@@ -150,7 +150,7 @@ namespace Dunlin
         /// <summary>Raised once per push that changes the value, after the node events.</summary>
         public event Action Updated { add => _updated.Add(value); remove => _updated.Remove(value); }
 
-        /// <summary>An object with a field for each part; missing before the first snapshot.</summary>
+        /// <summary>An object with a field for each part; missing before the first snapshot, and after a logout.</summary>
         public StateNode Value => _replica.Root;
 
         /// <summary>
@@ -270,6 +270,12 @@ namespace Dunlin
             _acks.Stop();
             _lastState = null;
             Client.SyncedRooms.Remove(this);
+            if (Status.Reason == EndReasons.LoggedOut)
+            {
+                // The value may have private parts, which the next user must not see.
+                _replica.Clear();
+                Value.Watchers.Raise();
+            }
             Value.Watchers.Clear();
             _updated.Clear();
 

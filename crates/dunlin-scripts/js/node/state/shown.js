@@ -1,7 +1,7 @@
 // How values that JSON lacks leave a room in synchronized parts.
 
 import { types } from "node:util";
-import { INSTANCE_CURE, isPlain } from "../../payloads.js";
+import { cureForInstance, isPlain } from "../../payloads.js";
 import { isObject, isOrdinary, kindOf } from "./classes.js";
 
 /**
@@ -28,7 +28,7 @@ export function shown(value) {
 
 /** @param {object} object */
 function fieldsOf(object) {
-  if (!isPlain(object)) throw new TypeError(`${kindOf(object)} can't be synchronized: ${INSTANCE_CURE}`);
+  if (!isPlain(object)) throw new TypeError(`${kindOf(object)} can't be synchronized: ${cureForInstance(object)}`);
   return Object.getPrototypeOf(object) === Object.prototype ? object : { ...object };
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dunlin::revocations::{Revocation, Revocations, Span};
 use dunlin::{App, ClientConfig, ConnectError, FileStore, LocalClient, Node, TestCluster};
 use dunlin_channels::{ChannelRules, Erase, Item, WithChannels as _};
 use serde_json::{Value, json};
@@ -309,4 +310,24 @@ async fn a_single_server_on_the_database_of_a_cluster_keeps_its_revocations() {
 
     let node = app().history_store(store).local().await.unwrap();
     assert_eq!((login_code(&node, &old).await, denial(&node, "bob", "pond").await), (401, Some(403)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn erasures_that_fill_their_part_of_the_log_leave_space_for_rechecks() {
+    let mut cluster = TestCluster::new();
+    cluster.start("a", app()).await.unwrap();
+    let node = cluster.node("a");
+    let log = Revocations::of(&node.extract().unwrap());
+    let span = Span { from_us: 1, until_us: u64::MAX };
+
+    // Two of these fit in a bucket, but not in its part for erasures.
+    let mut rejected = 0;
+    for number in 0..200 {
+        let record = Revocation { subject: "erase".to_owned(), uid: format!("{number:040000}"), span };
+        rejected += usize::from(log.write(&record).await.is_err());
+    }
+    assert!(rejected >= 200 - 128);
+    for user in 0..20 {
+        assert!(node.users().recheck(&format!("{user:04096}")).await.unwrap().is_durable);
+    }
 }

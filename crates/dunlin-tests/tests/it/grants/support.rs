@@ -8,6 +8,7 @@ use dunlin::{
     Admission, Admitted, App, CallOptions, Claims, Error, Groups, HandshakeRequest, Left, Msg, Node, Result,
     Room, Session, State, TestCluster, service,
 };
+use dunlin_channels::{ChannelRules, WithChannels as _};
 use dunlin_client::RequestError;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -55,9 +56,20 @@ impl World {
     pub(super) fn app(&self) -> App {
         self.gate()
             .rooms::<Office>()
+            .rooms::<Mirror>()
+            .route("Back.sign_in", sign_in)
             .route("Back.change", change)
             .route("Back.me", describe)
             .route("Back.hire", hire)
+    }
+
+    /// Starts a gate `one`, and a backend `back` that also runs the namespace `chat`.
+    pub(super) async fn cluster_with_chat(&self, rules: ChannelRules) -> TestCluster {
+        let mut cluster = TestCluster::new();
+        cluster.start("back", self.app().channels("chat", rules)).await.unwrap();
+        cluster.start("one", self.gate()).await.unwrap();
+        cluster.settle().await;
+        cluster
     }
 
     /// Starts the gates `one` and `two`, and the backend `back`.
@@ -102,6 +114,13 @@ async fn change(session: Session, Msg(next): Msg<Option<String>>) -> Result<()> 
     Ok(())
 }
 
+/// Logs a user in as a handler, unless that has happened, and sets the role.
+async fn sign_in(session: Session, Msg((uid, role)): Msg<(String, String)>) -> Result<()> {
+    session.bind(uid).await?;
+    session.set(Claims::from(json!({ "role": role }).as_object().unwrap().clone()));
+    Ok(())
+}
+
 /// Grants a group and values as a handler, after this many seconds.
 async fn hire(session: Session, groups: Groups, Msg(delay): Msg<f64>) -> Result<()> {
     pause(delay).await;
@@ -126,7 +145,7 @@ fn role_of(session: &Session) -> Value {
     session.get::<Claims>().and_then(|claims| claims.get("role").cloned()).unwrap_or_default()
 }
 
-/// The key `lobby` admits anyone, and other keys only admins.
+/// The key `lobby` admits anyone who isn't banned, and other keys only admins.
 #[derive(Default, Serialize, Deserialize)]
 struct Office {}
 
@@ -142,6 +161,7 @@ impl Office {
         match role.as_str() {
             Some("unknown") => Err(Error::unavailable("the database is down")),
             Some("admin" | "owner") => Ok(()),
+            Some("banned") => Err(Error::forbidden("you are banned")),
             _ if key == "lobby" => Ok(()),
             _ => Err(Error::forbidden("admins only")),
         }
@@ -174,6 +194,24 @@ impl Office {
         world.note(format!("left {user} {} {why:?}", role_of(&session)));
         session.push(&Line("goodbye")).ok();
         Ok(())
+    }
+}
+
+/// A room without ticks, which shows each member who they are.
+#[derive(Default)]
+struct Mirror {}
+
+#[service(room)]
+impl Mirror {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[synced]
+    #[expect(clippy::unused_self, reason = "a part is a method")]
+    fn me(&self, member: &Session) -> Value {
+        json!([member.uid().as_deref(), role_of(member)])
     }
 }
 

@@ -17,7 +17,7 @@ use super::ClusterHub;
 use crate::cluster::calls::ordered_routes::is_ordered_on;
 use crate::cluster::handover::{Audience, ClusterPush};
 use crate::cluster::health::unreached_services;
-use crate::cluster::mesh::convert::ended;
+use crate::cluster::mesh::convert::{ended, ended_by_logout};
 use crate::cluster::mesh::forward;
 use crate::cluster::mesh::own::call_peer;
 use crate::context::{
@@ -149,10 +149,16 @@ impl NodeCluster for ClusterHub {
         self.handovers.end_handover(session, reason);
         self.keys.end_session(session.id());
         let Some(copies) = session.take_copies() else { return };
+
+        let frame = if session.is_ended_by_logout() {
+            ended_by_logout(session.id())
+        } else {
+            ended(session.id(), reason, session.has_client_left())
+        };
         for peer in copies.peers() {
             self.mesh.copied.remove(session.id(), peer.node_id());
             // A node that loses its link closes all copies anyway.
-            peer.send(ended(session.id(), reason, session.has_client_left())).ok();
+            peer.send(frame.clone()).ok();
         }
         self.mesh.copied.end(session.id());
     }

@@ -83,6 +83,9 @@ impl Incoming {
                 if convert::has_client_left(&ended) {
                     session.set_client_left();
                 }
+                if convert::is_ended_by_logout(&ended) {
+                    session.set_ended_by_logout();
+                }
                 let reason = convert::reason(ended);
                 self.hub.endings.end_session(gate, session.id(), &reason, true);
                 if reason == CloseReason::GateLost {

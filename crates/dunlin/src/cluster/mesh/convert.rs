@@ -92,6 +92,9 @@ const STRANDED: &str = "stranded";
 /// The detail for [`CloseReason::Relogin`].
 const RELOGIN: &str = "relogin";
 
+/// The detail for [`CloseReason::Relogin`] if the client is now a guest or another user.
+const LOGGED_OUT: &str = "logged_out";
+
 /// Builds the frame that reports a session's end to the nodes with a copy.
 pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason, has_client_left: bool) -> Ended {
     let code;
@@ -120,6 +123,15 @@ pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason, has_cl
     Ended { session: session.get(), cause, detail: detail.to_owned() }
 }
 
+/// Like [`ended`], for a session that a logout has closed.
+pub(in crate::cluster) fn ended_by_logout(session: SessionId) -> Ended {
+    Ended { session: session.get(), cause: EXPIRED, detail: LOGGED_OUT.to_owned() }
+}
+
+pub(in crate::cluster) fn is_ended_by_logout(ended: &Ended) -> bool {
+    ended.cause == EXPIRED && ended.detail == LOGGED_OUT
+}
+
 /// Whether the remote client closed its session or didn't reconnect in time.
 pub(in crate::cluster) fn has_client_left(ended: &Ended) -> bool {
     matches!(ended.cause, BY_CLIENT | TOO_SLOW | SILENT) && ended.detail == CLIENT_LEFT
@@ -140,7 +152,7 @@ pub(in crate::cluster) fn reason(ended: Ended) -> CloseReason {
         GATE_LOST => CloseReason::GateLost,
         BACKEND_STOPPED => CloseReason::BackendStopped,
         REPLACED => CloseReason::Replaced,
-        EXPIRED if ended.detail == RELOGIN => CloseReason::Relogin,
+        EXPIRED if matches!(&*ended.detail, RELOGIN | LOGGED_OUT) => CloseReason::Relogin,
         EXPIRED => CloseReason::Expired,
         // An unknown code comes from a newer version, or from a Go node, which sends none.
         _ => CloseReason::ByClient,

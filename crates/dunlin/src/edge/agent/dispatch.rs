@@ -319,6 +319,9 @@ impl Agent {
         self.release_pushes(label.sequence);
         if is_next_user {
             // The calls behind this login must not run as the previous user.
+            if let Some(session) = &self.session {
+                session.set_ended_by_logout();
+            }
             self.close(&CloseReason::Relogin, ctx);
         }
     }

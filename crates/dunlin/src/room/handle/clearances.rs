@@ -2,7 +2,7 @@
 //! entering call. The handler doesn't run, and the session keeps its seat until the function has decided.
 //!
 //! Invariant: every change of a seated session's digest starts a review on the room's host, even if the
-//! change falls between `admit` and the seat, or into a move.
+//! change falls between `admit` and the seat, or into a move. Only a guest's sign-in starts none.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +29,17 @@ struct Kept {
     asked: u64,
     /// The digest that `admit` has last accepted.
     passed: u64,
+    /// Whether a guest took the seat, and no user's claims have replaced the guest's yet.
+    is_guest: bool,
+}
+
+/// Who a seated session is now.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Login {
+    Guest,
+    /// A user with the claims and grants of the sign-in.
+    SignIn,
+    User,
 }
 
 enum Verdict {
@@ -52,7 +63,9 @@ impl Clearances {
         let kept = self.0.entry(session).or_default();
         kept.retain(|kept| kept.clearance.route != clearance.route);
         kept.reserve_exact(1);
-        kept.push(Kept { asked: clearance.digest, passed: clearance.digest, clearance: Arc::new(clearance) });
+
+        let Clearance { digest, is_guest, .. } = clearance;
+        kept.push(Kept { asked: digest, passed: digest, is_guest, clearance: Arc::new(clearance) });
     }
 
     fn find(&mut self, session: SessionId, clearance: &Arc<Clearance>) -> Option<&mut Kept> {
@@ -60,15 +73,17 @@ impl Clearances {
     }
 
     /// Returns the clearances that need a review for `digest`, and records that it begins.
-    fn take_due(&mut self, session: SessionId, digest: u64, is_guest: bool) -> Vec<Arc<Clearance>> {
+    fn take_due(&mut self, session: SessionId, digest: u64, login: Login) -> Vec<Arc<Clearance>> {
         let mut due = Vec::new();
-        for kept in self.0.get_mut(&session).into_iter().flatten() {
-            // A guest's seat owes nothing to the login that follows.
-            let has_signed_in = kept.clearance.is_guest && !is_guest;
-            if kept.asked != digest && !has_signed_in {
-                kept.asked = digest;
+        for kept in self.0.get_mut(&session).into_iter().flatten().filter(|kept| kept.asked != digest) {
+            // A guest who signs in keeps the seat, which from then on is like any user's.
+            if kept.is_guest && login == Login::SignIn {
+                kept.passed = digest;
+            } else {
                 due.push(kept.clearance.clone());
             }
+            kept.asked = digest;
+            kept.is_guest &= login == Login::Guest;
         }
         due
     }
@@ -102,8 +117,8 @@ impl Room {
         let mut packed = Vec::new();
         let mut len = 0;
         for (session, kept) in &self.lock().clearances.0 {
-            for Kept { clearance, passed, .. } in kept {
-                let mut clearance = Clearance { digest: *passed, ..Clearance::clone(clearance) };
+            for &Kept { ref clearance, passed, is_guest, .. } in kept {
+                let mut clearance = Clearance { digest: passed, is_guest, ..Clearance::clone(clearance) };
                 len += clearance.payload.as_ref().map_or(0, Vec::len);
                 if len > MOVED_PAYLOADS_LEN_MAX {
                     clearance.payload = None;
@@ -121,8 +136,12 @@ impl Room {
         }
 
         let digest = session.grants_digest();
-        let is_guest = session.uid().is_none();
-        let due = self.lock().clearances.take_due(session.id(), digest, is_guest);
+        let login = match session.uid() {
+            None => Login::Guest,
+            Some(_) if session.is_sign_in(digest) => Login::SignIn,
+            Some(_) => Login::User,
+        };
+        let due = self.lock().clearances.take_due(session.id(), digest, login);
         for clearance in due {
             let review = Review { room: self.clone(), session: session.without_call(), clearance, digest };
             // Spawning fails only after the node has shut down.

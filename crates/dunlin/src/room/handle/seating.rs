@@ -175,6 +175,8 @@ impl Room {
 
     /// Removes a member or spectator. Returns `false` if the session is neither.
     pub(in crate::room) fn leave(&self, session: &Session, why: Left) -> bool {
+        let why = if why == Left::Closed && session.is_ended_by_logout() { Left::LoggedOut } else { why };
+
         // A member that an outage has disconnected may keep its seat.
         if why == Left::Closed && self.handle_cut_off(session) {
             return true;

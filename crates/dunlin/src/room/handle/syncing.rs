@@ -66,13 +66,14 @@ pub(in crate::room) struct SyncCalls {
     pub(in crate::room) acks: BTreeMap<SessionId, u64>,
     /// Sessions that may have missed pushes, because they resumed or reentered.
     pub(in crate::room) returned: BTreeSet<SessionId>,
-    pub(in crate::room) has_events: bool,
+    /// Whether events wait for a round, or a member's login has changed.
+    pub(in crate::room) needs_round: bool,
 }
 
 impl SyncCalls {
     fn is_empty(&self) -> bool {
-        let Self { left, requests, acks, returned, has_events } = self;
-        left.is_empty() && requests.is_empty() && acks.is_empty() && returned.is_empty() && !has_events
+        let Self { left, requests, acks, returned, needs_round } = self;
+        left.is_empty() && requests.is_empty() && acks.is_empty() && returned.is_empty() && !needs_round
     }
 }
 
@@ -183,7 +184,7 @@ impl Room {
 
         let mut inbox = self.open_inbox().ok_or(BroadcastError::Closed)?;
         inbox.events.offer(WaitingEvent { content, receivers }, &limits)?;
-        inbox.calls.has_events = true;
+        inbox.calls.needs_round = true;
         self.wake();
         Ok(())
     }
@@ -264,6 +265,14 @@ impl Room {
         }
     }
 
+    /// Requests a round, because private parts may read a member's user, claims or shared values.
+    fn handle_login_change(&self) {
+        if let Some(mut inbox) = self.inbox().filter(|_| !self.is_built_in()) {
+            inbox.calls.needs_round = true;
+            self.wake();
+        }
+    }
+
     /// Whether the inbox has ever been used, for example for a snapshot request or a queued event.
     pub(in crate::room) fn needs_rounds(&self) -> bool {
         self.0.sync.get().is_some()
@@ -332,6 +341,15 @@ impl Session {
         for membership in memberships.into_iter().flatten() {
             if let Membership::Here(room) = membership {
                 room.handle_return(self);
+            }
+        }
+    }
+
+    /// Has this node's rooms synchronize again, because the session's user, claims or values have changed.
+    pub(crate) fn refresh_private_parts(&self) {
+        for membership in self.memberships() {
+            if let Membership::Here(room) = membership {
+                room.handle_login_change();
             }
         }
     }

@@ -65,7 +65,8 @@ pub enum Left {
     /// The client asked to leave. That includes closing a handle to which it tied its membership, and
     /// reloading the page without reopening that handle.
     Released,
-    /// The user logged out. The hook's session is closed, and still has that user and its values.
+    /// The user logged out, or the validators found that the client is now a guest or another user. The
+    /// hook's session is closed, and still has the previous user, its claims and its shared values.
     LoggedOut,
 }
 

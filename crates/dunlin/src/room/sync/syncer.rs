@@ -185,7 +185,7 @@ impl Syncer {
                 SyncRequest::Asked => self.rounds.handle_request(now, id, member),
             }
         }
-        if calls.has_events {
+        if calls.needs_round {
             self.handle_change();
         }
     }

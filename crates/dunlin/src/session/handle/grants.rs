@@ -10,6 +10,7 @@
 use std::any::TypeId;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -18,6 +19,9 @@ use super::{Session, SessionChange, State};
 use crate::context::UpgradeHeaders;
 use crate::group::Group;
 use crate::session::{Claims, SessionId};
+
+/// A handler sets its user's claims right after `bind`. Within this time, they are part of the sign-in.
+const HANDLER_SIGN_IN_TIME: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     /// The new session whose validators are being polled.
@@ -35,6 +39,9 @@ pub(crate) struct Grants {
     pub(super) types: BTreeSet<TypeId>,
     /// Counts the validations that have changed any of this.
     pub(super) revision: u32,
+    /// The digest with which the validators signed a guest in. A room's host may learn of the sign-in and of
+    /// a later change at once, so it can't tell them apart by itself.
+    pub(super) sign_in: Option<u64>,
 }
 
 /// The wire format between nodes: a JSON object, or no bytes if nothing was granted.
@@ -104,6 +111,21 @@ impl Session {
         let text = serde_json::to_vec(&(revision.unwrap_or(0), lasting)).expect("JSON can be serialized");
         let hash = digest(&SHA256, &text);
         u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
+    /// Records that the validators have just signed a guest in, with the current claims and grants.
+    pub(super) fn note_sign_in(&self) {
+        let digest = self.grants_digest();
+        self.state().get_or_insert_default().grants.get_or_insert_default().sign_in = Some(digest);
+    }
+
+    /// Whether a digest is the one that a guest received by signing in, as opposed to a later one.
+    pub(crate) fn is_sign_in(&self, digest: u64) -> bool {
+        self.state().as_ref().is_some_and(|state| {
+            let is_recent = || state.bound_at.is_some_and(|at| at.elapsed() < HANDLER_SIGN_IN_TIME);
+            let sign_in = state.grants.as_ref().and_then(|grants| grants.sign_in);
+            sign_in.map_or_else(is_recent, |sign_in| sign_in == digest)
+        })
     }
 
     /// Takes a leaving user's values. Call it before the user is cleared.

@@ -223,6 +223,7 @@ impl Session {
         }
         self.push_login_state();
         self.run_bound_hooks();
+        self.refresh_private_parts();
         Ok(())
     }
 

@@ -35,6 +35,7 @@ struct Rare {
     /// empty.
     closing: Option<CloseReason>,
     has_client_left: bool,
+    is_ended_by_logout: bool,
     /// Just after a move to this node: the previous gate, through which this node's pushes are still routed.
     detour: Option<Arc<dyn RemoteGate>>,
     /// Running calls that begin or end a subscription, oldest first.
@@ -534,6 +535,18 @@ impl Session {
 
     pub(crate) fn set_client_left(&self) {
         self.out().rare.get_or_insert_default().has_client_left = true;
+    }
+
+    /// Whether the session has closed because its client is now a guest or another user. Its rooms treat that
+    /// like [`unbind`](Self::unbind).
+    pub(crate) fn is_ended_by_logout(&self) -> bool {
+        let out = self.out();
+        out.rare.as_ref().is_some_and(|rare| rare.is_ended_by_logout && rare.closing.is_some())
+    }
+
+    /// Call this just before closing the session.
+    pub(crate) fn set_ended_by_logout(&self) {
+        self.out().rare.get_or_insert_default().is_ended_by_logout = true;
     }
 
     pub(crate) fn set_unsent(&self, unsent: usize) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::{CloseCallback, Session, SessionClosed};
 use crate::group::{GroupInner, leave_all};
 use crate::ordered_set::{Entry as _, OrderedSet};
-use crate::session::CloseReason;
+use crate::session::{Claims, CloseReason};
 use crate::timer::Timers;
 
 /// What a teardown processes after unlocking the state, because hooks and callbacks may use the session.
@@ -110,10 +110,16 @@ impl Session {
     /// Drops the values and rejects new ones, because a value that holds this session would leak it. Also
     /// stops the timers, by dropping their set.
     fn drop_values(&self) {
+        // After a logout, `#[left]` reads the claims of the user who has left.
+        let claims = self.get::<Claims>().filter(|_| self.is_ended_by_logout());
+
         let mut guard = self.state();
         let Some(state) = guard.as_mut() else { return };
         state.is_forgotten = true;
         let attributes = std::mem::take(&mut state.attributes);
+        if let Some(claims) = claims {
+            state.attributes.set(claims);
+        }
         let scratch = std::mem::take(&mut state.scratch);
         let timers = std::mem::take(&mut state.timers);
         drop(guard);

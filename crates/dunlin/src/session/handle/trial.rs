@@ -115,6 +115,10 @@ impl Session {
         };
 
         if verdict.disproves_login() && trial.may_end_session(is_logout) {
+            if matches!(verdict, Verdict::OtherUser) && trial.user.is_some() {
+                self.set_ended_by_logout();
+            }
+
             // The session may have ended in the meantime.
             self.end(CloseReason::Relogin).ok();
         }
@@ -299,8 +303,13 @@ impl Trial {
         self.apply_shared(&shared);
         self.apply_groups(groups, &grants);
 
+        let is_sign_in = has_bound && self.user.is_none();
+        if is_sign_in {
+            session.note_sign_in();
+        }
+
         let are_claims_new = session.get() != earlier_claims;
-        if are_claims_new || grants != self.granted {
+        if is_sign_in || are_claims_new || grants != self.granted {
             session.announce(SessionChange::Granted);
         }
 
@@ -320,7 +329,8 @@ impl Trial {
 
     /// Returns what the validators have granted, with a new revision if that differs from their last run.
     fn next_grants(&self, staged: &Staged) -> Grants {
-        let grants = Grants { revision: self.granted.revision, ..staged.grants.clone() };
+        let Grants { revision, sign_in, .. } = self.granted;
+        let grants = Grants { revision, sign_in, ..staged.grants.clone() };
         let has_new_value = grants.shared.iter().any(|name| staged.shared.get(name) != self.shared.get(name));
         // Values of arbitrary types can't be compared, but a recheck suggests that they have changed.
         let may_have_new_value = self.identity.proof.is_due() && !grants.types.is_empty();

@@ -10,8 +10,12 @@ pub const TOKEN_LIFETIME_MAX: Duration = Duration::from_secs(90 * 24 * 60 * 60);
 /// The number of values that the log is split into, so that a write replaces only a small one. This is part
 /// of the stored format.
 pub(super) const BUCKETS: u8 = 128;
-/// The size of one value. Together they hold about 100,000 records, in half of a registry in PostgreSQL.
-pub(super) const BUCKET_LEN_MAX: usize = 64 << 10;
+/// The size of one value. Together they hold the rechecks of over 100,000 users with UUIDs, in 10 of the
+/// 16 MiB that a registry in PostgreSQL has.
+pub(super) const BUCKET_LEN_MAX: usize = 80 << 10;
+/// The part of a value that erasures may take. Clients can often cause them at will, and must not be able to
+/// crowd out rechecks and removals.
+pub(super) const ERASURES_LEN_MAX: usize = BUCKET_LEN_MAX / 2;
 /// A record's stored size, without its subject and user.
 pub(super) const RECORD_LEN: usize = 42;
 /// The stored size of a node's records. It exceeds the log's, so that a revocation that the log rejects

@@ -8,12 +8,14 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::LogError;
-use super::limits::{BUCKET_LEN_MAX, BUCKETS};
+use super::limits::{BUCKET_LEN_MAX, BUCKETS, ERASURES_LEN_MAX, RECORD_LEN};
 
 /// The subject of a user's recheck.
 pub(crate) const RECHECK: &str = "recheck";
 /// The subject of the one record that lasts as long as the longest-lived token that a gate has accepted.
 pub(super) const TOKENS: &str = "tokens";
+/// The start of the subjects that `dunlin-channels` gives erasures.
+const ERASURE: &str = "erase";
 
 const FORMAT: u32 = 1;
 
@@ -104,7 +106,15 @@ impl Bucket {
         if has_grown && next.encode().is_some_and(|value| value.len() > BUCKET_LEN_MAX) {
             return Err(LogError::Full);
         }
+        if next.erasures_len() > self.erasures_len().max(ERASURES_LEN_MAX) {
+            return Err(LogError::Full);
+        }
         Ok((next != *self).then_some(next))
+    }
+
+    fn erasures_len(&self) -> usize {
+        let erasures = self.0.keys().filter(|(subject, _)| subject.starts_with(ERASURE));
+        erasures.map(|(subject, uid)| RECORD_LEN + subject.len() + uid.len()).sum()
     }
 }
 
@@ -126,6 +136,18 @@ mod tests {
         assert_eq!(recheck("ann", 5, 9).bucket(), 27);
         assert!(Bucket::decode("0", br#"{"format":2,"records":[]}"#).is_err());
         assert!(Bucket::decode("0", b"").is_err());
+    }
+
+    #[test]
+    fn the_log_holds_a_hundred_thousand_users_with_uuids() {
+        let mut buckets = vec![Vec::new(); BUCKETS.into()];
+        for user in 0..100_000 {
+            let record = recheck(&format!("{user:036}"), 1_800_000_000_000_000, 1_800_086_400_000_000);
+            buckets[usize::from(record.bucket())].push(record);
+        }
+        for records in buckets {
+            Bucket::default().merged(&records, 0).unwrap();
+        }
     }
 
     #[test]

@@ -44,7 +44,12 @@ impl AppContext {
         // The task retries, even if this future is dropped.
         replica.has_unsaved.notify_one();
 
-        match self.save_bucket(record.bucket()).await {
+        let mut saved = self.save_bucket(record.bucket(), None).await;
+        if matches!(saved, Err(LogError::Full)) {
+            // The bucket may only lack the space for another record that is waiting.
+            saved = self.save_bucket(record.bucket(), Some(record)).await;
+        }
+        match saved {
             Ok(()) => {
                 // The record is durable already, and the task retries the copy.
                 timeout(COPY_TIME, self.copy_bucket(record.bucket())).await.ok();
@@ -82,13 +87,17 @@ impl AppContext {
         }
     }
 
-    async fn save_bucket(&self, bucket: u8) -> Result<(), LogError> {
+    /// Writes the bucket's unsaved records, or `only` one of them.
+    async fn save_bucket(&self, bucket: u8, only: Option<&Revocation>) -> Result<(), LogError> {
         let replica = &self.revocations;
         let log = replica.log().ok_or(LogError::Unsupported)?;
         let saving = async {
             let _turn =
                 replica.writing.get(usize::from(bucket)).expect("each bucket has a lock").lock().await;
-            let records = replica.table.lock().unsaved(bucket);
+            let mut records = replica.table.lock().unsaved(bucket);
+            records.retain(|record| {
+                only.is_none_or(|only| only.subject == record.subject && only.uid == record.uid)
+            });
             // Even without records, the log must say whether it keeps any.
             log.write(&records).await?;
             if replica.copy().is_some() {
@@ -127,7 +136,7 @@ impl AppContext {
     async fn save_unsaved(&self) -> bool {
         let buckets = self.revocations.table.lock().unsaved_buckets();
         for bucket in buckets {
-            match self.save_bucket(bucket).await {
+            match self.save_bucket(bucket, None).await {
                 // A full bucket is tried again with the next record, or after the next sweep.
                 Ok(()) | Err(LogError::Full) => {}
                 Err(LogError::Unsupported) => {

@@ -28,6 +28,8 @@ pub(in crate::room) struct OnRenewal {
 impl Session {
     /// Notifies this node's rooms that the login was renewed, or that its values changed if not `is_renewal`.
     pub(crate) fn report_login_change(&self, is_renewal: bool) {
+        self.refresh_private_parts();
+
         let task_of = |membership: &Membership| {
             let Membership::Here(room) = membership else { return None };
             let OnRenewal { task, follows_values } = room.table().options.on_renewal?;
