@@ -5,7 +5,7 @@
  * @typedef {{ x: number, input: number, gaps: number }} Entry The player's own entry in the state of its room.
  * @typedef {(url: string, key: string, player: Player, options?: Options) => Promise<(input: Input) => void>} Join
  *   Enters the room with this key, and reports to the player. Returns the function that sends an input.
- * @typedef {{ inPlace?: string[], [name: string]: unknown }} Options Those of dunlin's `connect`, and one of `sync`.
+ * @typedef {import("../../clients/web/dunlin.js").Options & { inPlace?: string[] }} Options Those of dunlin's `connect`, and one of `sync`.
  */
 
 export const ROOM_SIZE = 10;

@@ -391,6 +391,7 @@ class Seat {
   /** @type {unknown} */
   #acceptedInfo = undefined;
   /** Identifies the user whom the info describes. */
+  /** @type {number | undefined} */
   #userChanges = 0;
   #client;
   #forget;

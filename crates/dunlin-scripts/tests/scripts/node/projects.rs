@@ -61,7 +61,7 @@ async fn an_exception_in_a_bundle_names_its_original_line() {
 #[ignore = "needs Node: runs in CI"]
 async fn parts_and_responses_show_instances_dates_and_typed_arrays_alike() {
     let app = crate::rig::app(
-        "all() { return [new Date(0), 2n ** 70n, Uint8Array.of(1, 2), new (class { x = 1 })(),
+        "all() { return [new Date(0), 2n ** 70n, Uint8Array.of(1, 2), new (class { x = 1; toJSON() { return { ...this } } })(),
             new (class { secret = 1; toJSON() { return new Set([3]) } })(), { constructor: 4 }] }
         sync = { all: () => this.all(), room: () => ({ room: this }) }; onJoin() { return this.all() }",
     );
@@ -77,12 +77,13 @@ async fn parts_and_responses_show_instances_dates_and_typed_arrays_alike() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn a_part_omits_inherited_fields_even_after_an_object_that_owns_them() {
+async fn an_object_that_inherits_fields_needs_to_json_even_after_one_that_owns_them() {
     let app = crate::rig::app(
-        "sync = { all: () => [{ x: 1, y: 2 }, { __proto__: { y: 3 }, x: 4 }, { __proto__: { toJSON: () => 5 }, x: 6 }] }",
+        "sync = { shown: () => [{ x: 1, y: 2 }, { __proto__: { toJSON: () => 5 }, x: 6 }],
+            hidden: () => [{ x: 1, y: 2 }, { __proto__: { y: 3 }, x: 4 }] }",
     );
     let ann = app.connect().await.unwrap();
 
     let view = until(&mut ann.sync("Game.join", "a"), |_| true).await;
-    assert_eq!(view, json!({ "all": [{ "x": 1, "y": 2 }, { "x": 4 }, 5] }));
+    assert_eq!(view, json!({ "shown": [{ "x": 1, "y": 2 }, 5], "hidden": null, "$failed": ["hidden"] }));
 }

@@ -38,8 +38,9 @@ async fn rooms_reserve_seats_and_run_their_timers() {
 async fn pushes_reach_sessions_groups_rooms_and_users() {
     for (setup, variant) in with_variants(Setup::all()) {
         let site = setup.start(&|app| variant.apply(app).logins(dunlin::Logins::newest_wins())).await;
-        let mut ann = seated(&site, "123456").await;
+        let mut ann = Player::connect(&site).await;
         ann.request("Login.as", "ann").await.unwrap();
+        ann.request("Lobby.relay", "Desk.open 123456").await.unwrap();
 
         ann.request("Lobby.push", "session").await.unwrap();
         ann.request("Lobby.greet", "group").await.unwrap();
