@@ -33,7 +33,7 @@ const WELCOME = {
 /** @type {Required<Schemas["ServiceReply"]>} A reply with all described fields. The node rejects unknown ones. */
 const LOGIN = {
   logout: false, uid: "ann", claims: { plan: "pro" }, expires_in: 0, set: { role: 1 }, leave: [], join: ["pond"], push: [WELCOME],
-  body: 1, body_base64: "", kick: "", info: null, hidden: false, may_send: false,
+  body: 1, body_base64: "", kick: null, info: null, hidden: false, may_send: false,
 };
 /** @type {Record<string, Schemas["ServiceReply"]>} Replies by path. */
 const REPLIES = { "/shop/login": LOGIN, "/subscribe": { info: { name: "Ann" }, may_send: true } };

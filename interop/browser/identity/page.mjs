@@ -51,7 +51,7 @@ globalThis.actions = {
   /** Returns the code with which a gate responds to a credential. */
   async present(user) {
     const other = connect(`ws://${GATE}/`, { user, reconnect: false });
-    const code = await other.ready().then(() => 200, (error) => error.code);
+    const code = await other.ready().then(() => 200, (error) => error.details?.code ?? error.code);
     other.close();
     return code;
   },

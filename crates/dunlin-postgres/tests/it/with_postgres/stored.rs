@@ -48,7 +48,10 @@ async fn a_stored_registry_has_the_keys_of_its_image_and_of_its_log() {
         );
     }
     assert_eq!(registry.get("kept/gone", Consistency::Linearizable).await, Ok(None));
-    assert_eq!(registry.put("next", "", 0).await, Ok(11));
+
+    // The migration has waited for a killed node's record to expire, which took revision 11.
+    assert_eq!(registry.get("nodes/e077b34d8f0c1046", Consistency::Linearizable).await, Ok(None));
+    assert_eq!(registry.put("next", "", 0).await, Ok(12));
 }
 
 #[tokio::test]
