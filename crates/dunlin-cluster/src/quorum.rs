@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use dunlin_ids::NodeId;
-use dunlin_registry::Node as Voter;
 use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable};
+use dunlin_registry::{Health, Node as Voter};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -14,7 +14,8 @@ use crate::limits::LAST_ANSWER_TIME;
 /// Waits until no stopping node needs this voter, whose node has removed its record.
 pub(crate) async fn stay(voter: &Voter, own: NodeId, mut nodes: watch::Receiver<Arc<NodeTable>>) {
     let voters = voter.registry().members().iter().filter(|member| !member.is_learner).count();
-    if !is_needed(&nodes.borrow_and_update(), own, voters) {
+    let is_running = !matches!(voter.registry().state().health, Health::Stopped(_));
+    if !is_running || !is_needed(&nodes.borrow_and_update(), own, voters) {
         return;
     }
     tracing::info!("keeping this voter running until the other stopping nodes have left");

@@ -20,7 +20,7 @@ use crate::limits::{
     CHANGE_PAUSE, CHANGE_QUORUM_WAIT, FIRST_COMMAND_PAUSE, REQUEST_TIMEOUT, WITHDRAW_TIMEOUT,
 };
 use crate::machine::Machine;
-use crate::node::{Done, Input, NodeError, Shared, State};
+use crate::node::{Done, Health, Input, NodeError, Shared, State};
 use crate::report::Report;
 use crate::roster::{Claim, Roster};
 
@@ -339,6 +339,43 @@ impl<M: Machine> Handle<M> {
             Err(NodeError::TimedOut) if has_met_another => Err(ChangeError::OneAtATime.into()),
             done => done,
         }
+    }
+
+    /// Removes a member. A leader first hands over, so that the group needn't wait for an election.
+    ///
+    /// # Errors
+    ///
+    /// [`NodeError`].
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future cancels neither the transfer nor the change.
+    pub async fn remove_member(&self, id: MemberId) -> Result<(), NodeError> {
+        let successor = if id == self.id() { self.own_successor().await } else { Some(self.id().0) };
+        if let Some(successor) = successor {
+            self.shared.replace_leader(id, Input::Transfer(successor)).await;
+        }
+
+        let removed = self.change(ConfChangeType::RemoveNode, id, Bytes::new()).await;
+        if removed == Err(NodeError::Stopped) && id == self.id() {
+            // A member may learn of its removal from the others, and stop before it has applied the change.
+            let mut state = self.state();
+            let has_stopped = state.wait_for(|state| matches!(state.health, Health::Stopped(_)));
+            timeout(self.timeout, has_stopped).await.ok();
+            if self.is_removed() {
+                return Ok(());
+            }
+        }
+        removed
+    }
+
+    /// Returns the voter that should lead after this member. If the others have no quorum, there is none:
+    /// this member then stays the leader, since only a leader can say why it rejects a change.
+    async fn own_successor(&self) -> Option<u64> {
+        // Each quorum check marks all members as inactive until they respond again.
+        let mut state = self.state();
+        let is_known = |state: &State| state.leader != self.id().0 || state.successor().is_some();
+        timeout(CHANGE_QUORUM_WAIT, state.wait_for(is_known)).await.ok()?.ok()?.successor()
     }
 
     /// Replaces a lost member and returns the ID of its successor, which has the given URLs, or else those of

@@ -37,7 +37,7 @@ use crate::cures::Cures;
 use crate::driver::Driver;
 use crate::handle::Handle;
 use crate::image::ImageError;
-use crate::limits::{HAND_OVER_TIMEOUT, INBOX_MAX, SNAPSHOT_LOG_LEN_MIN, STOP_TIMEOUT};
+use crate::limits::{INBOX_MAX, SNAPSHOT_LOG_LEN_MIN, STOP_TIMEOUT};
 use crate::log::{Batch, DirectoryError, FsDisk, Identity, Log, LogConfig, LogError};
 use crate::machine::Machine;
 use crate::roster::Member;
@@ -291,20 +291,14 @@ impl<M: Machine> Node<M> {
     }
 
     /// If this member is the leader, transfers leadership to another voter and waits up to
-    /// [`HAND_OVER_TIMEOUT`] for it to take over.
+    /// [`HAND_OVER_TIMEOUT`](crate::limits::HAND_OVER_TIMEOUT) for it to take over.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future doesn't cancel the transfer.
     pub async fn hand_over(&self) {
-        let me = self.shared.id.0;
-        let mut state = self.state();
-        let is_over = |state: &State| state.leader != me || matches!(state.health, Health::Stopped(_));
-        if is_over(&state.borrow()) || self.shared.inputs.try_send(Input::HandOver).is_err() {
-            return;
-        }
         // Without another active voter no transfer happens, and the member stops anyway.
-        tokio::time::timeout(HAND_OVER_TIMEOUT, state.wait_for(is_over)).await.ok();
+        self.shared.replace_leader(self.shared.id, Input::HandOver).await;
     }
 
     /// Stops the member without waiting for its tasks.

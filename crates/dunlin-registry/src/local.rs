@@ -114,6 +114,12 @@ impl LocalRegistry {
         self.handle.state().borrow().clone()
     }
 
+    /// Whether this member has stopped because its group has removed it.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.handle.is_removed()
+    }
+
     /// ID of this member.
     #[must_use]
     pub fn member_id(&self) -> u64 {
@@ -225,7 +231,7 @@ impl LocalRegistry {
         self.change(ConfChangeType::AddNode, id.into(), Bytes::new()).await
     }
 
-    /// Removes a member permanently. Its ID cannot be reused.
+    /// Removes a member permanently. A leader first hands over. The ID cannot be reused.
     ///
     /// # Errors
     ///
@@ -235,7 +241,7 @@ impl LocalRegistry {
     ///
     /// See [`add_learner`](Self::add_learner).
     pub async fn remove_member(&self, id: impl Into<MemberId>) -> Result<(), RegistryError> {
-        self.change(ConfChangeType::RemoveNode, id.into(), Bytes::new()).await
+        Ok(self.handle.remove_member(id.into()).await?)
     }
 
     /// Changes the name and URLs of a member.

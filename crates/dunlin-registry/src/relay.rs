@@ -1,4 +1,4 @@
-//! Reaches the registry through another node while the direct connection is down.
+//! Reaches the registry through another node while the direct connection is down, or its voter has stopped.
 //!
 //! A node whose requests are relayed renews its lease and follows changes as usual, so higher layers need no
 //! special case for a node that has fallen behind the registry.
@@ -225,6 +225,18 @@ impl RelayedRegistry {
         &self,
         request: impl Future<Output = Result<T, RegistryError>>,
     ) -> Result<T, RegistryError> {
+        let request = async {
+            let result = request.await;
+            if !matches!(result, Err(RegistryError::Stopped)) {
+                return result;
+            }
+
+            // This node's own voter is gone, but the others may have a quorum. So this is only an outage.
+            self.suspect(|route| matches!(route, Route::Direct));
+            sleep(self.patience).await;
+            Err(RegistryError::NoLeader)
+        };
+
         tokio::select! {
             biased;
             result = request => result,

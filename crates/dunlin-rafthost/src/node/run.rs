@@ -181,8 +181,12 @@ impl<M: Machine> Runner<M> {
             Ok(Err(End::ThreadEnded(thread))) => Some(format!("{thread} exited unexpectedly")),
             Err(panic) => Some(format!("the Raft core panicked: {}", text_of(panic.as_ref()))),
         };
-        if let Some(why) = &why {
-            tracing::error!(member = %shared.id.0, why, "voter stopped after a fatal error");
+        match &why {
+            Some(why) if shared.is_removed.load(Ordering::Acquire) => {
+                tracing::warn!(member = %shared.id.0, why, "voter stopped after its removal");
+            }
+            Some(why) => tracing::error!(member = %shared.id.0, why, "voter stopped after a fatal error"),
+            None => {}
         }
 
         // Do this first, so callers can see why their requests failed.

@@ -10,8 +10,9 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::waiting::Waiting;
-use super::{Input, NodeConfig, State};
+use super::{Health, Input, NodeConfig, State};
 use crate::consensus::Recovered;
+use crate::limits::HAND_OVER_TIMEOUT;
 use crate::machine::{Machine, Observer as _};
 use crate::report::{FoundLog, Report};
 use crate::roster::{Claim, Directory, Roster};
@@ -96,6 +97,17 @@ impl<M: Machine> Shared<M> {
         *self.roster.lock() = roster;
         self.group.store(group, Ordering::Relaxed);
         self.identity_changes.send_modify(|count| *count += 1);
+    }
+
+    /// If `leader` leads, begins a transfer with this input, and waits briefly for its end.
+    pub(crate) async fn replace_leader(&self, leader: MemberId, transfer: Input) {
+        let mut state = self.state.subscribe();
+        let is_over = |state: &State| state.leader != leader.0 || matches!(state.health, Health::Stopped(_));
+        if is_over(&state.borrow()) || self.inputs.try_send(transfer).is_err() {
+            return;
+        }
+
+        tokio::time::timeout(HAND_OVER_TIMEOUT, state.wait_for(is_over)).await.ok();
     }
 
     /// What this member tells another one that asks. Its directories include uncommitted claims.

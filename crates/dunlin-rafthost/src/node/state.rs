@@ -73,6 +73,17 @@ impl Default for State {
 }
 
 impl State {
+    /// On a leader whose other voters have a quorum without it: the one with the longest log.
+    pub(crate) fn successor(&self) -> Option<u64> {
+        let others = self.progress.iter().filter(|other| other.id != self.leader && !other.is_learner);
+        let active = others.clone().filter(|other| other.is_active);
+        if active.clone().count() <= others.count() / 2 {
+            return None;
+        }
+
+        active.max_by_key(|other| other.matched).map(|other| other.id)
+    }
+
     /// Marks the member as stopped, without a role or a known leader.
     pub(super) fn stop(&mut self, why: Option<String>) {
         self.health = Health::Stopped(why);

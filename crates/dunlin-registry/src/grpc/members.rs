@@ -48,7 +48,7 @@ impl RemoteRegistry {
         self.change(MemberChange::Promote, Member { id: id.into().0, ..Member::default() }).await
     }
 
-    /// Removes a member permanently. Its ID cannot be reused.
+    /// Removes a member permanently. A leader first hands over. The ID cannot be reused.
     ///
     /// # Errors
     ///

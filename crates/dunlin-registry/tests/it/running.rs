@@ -310,6 +310,28 @@ async fn a_leader_takes_a_forwarded_change_before_any_voter_has_answered_it() {
 }
 
 #[tokio::test]
+async fn a_leader_hands_over_before_it_is_removed() {
+    for asks_leader in [true, false] {
+        // Use long ticks so that a busy machine doesn't trigger another election.
+        let group = Group::with(3, |config| config.tick = Duration::from_millis(200)).await;
+        let old = group.leader().await;
+        let others = group.others(old);
+        for id in [old, others[0], others[1]] {
+            group.registry(id).put("key", "", 0).await.unwrap();
+        }
+        let mut state = group.node(old).state();
+        let term = state.borrow().term;
+
+        let asked = if asks_leader { old } else { others[0] };
+        group.registry(asked).remove_member(old).await.unwrap();
+
+        // The removed member took part in the election of its successor.
+        let stopped = state.wait_for(|state| matches!(state.health, Health::Stopped(_))).await.unwrap();
+        assert!(stopped.term > term, "{stopped:?}");
+    }
+}
+
+#[tokio::test]
 async fn without_a_leader_a_configuration_change_fails() {
     let mut group = Group::of(3).await;
     group.kill(1).await;

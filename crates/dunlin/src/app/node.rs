@@ -422,8 +422,8 @@ impl Node {
         }
     }
 
-    /// Serves until SIGINT, SIGTERM, `dunlin drain` or a fatal error, then shuts down. A second signal
-    /// aborts.
+    /// Serves until SIGINT, SIGTERM, `dunlin drain`, its voter's removal or a fatal error, then shuts down.
+    /// A second signal aborts.
     ///
     /// # Errors
     ///
@@ -452,17 +452,20 @@ impl Node {
 
     async fn serve_and_stop(&self, mut signals: StopSignals) -> Result<(), ServeError> {
         let mut ended = self.parts.ended.clone();
-        let registry_failed = async {
+        let registry_ended = async {
             #[cfg(feature = "cluster")]
             if let Some(links) = self.cluster_links() {
                 let registry = links.registry();
                 return tokio::select! {
                     biased;
-                    cause = self.voter_failed() => ServeError::VoterStopped { cause },
-                    cause = registry.halted() => ServeError::RegistryHalted { cause },
+                    cause = self.voter_failed() => {
+                        let is_removed = links.voter().is_some_and(|voter| voter.registry().is_removed());
+                        if is_removed { Ok(()) } else { Err(ServeError::VoterStopped { cause }) }
+                    }
+                    cause = registry.halted() => Err(ServeError::RegistryHalted { cause }),
                 };
             }
-            std::future::pending::<ServeError>().await
+            std::future::pending::<Result<(), ServeError>>().await
         };
         let outcome = tokio::select! {
             () = signals.first() => Ok(()),
@@ -471,7 +474,7 @@ impl Node {
                 Ok(())
             }
             _ = ended.wait_for(|count| *count > 0) => Err(ServeError::ShardEnded),
-            error = registry_failed => Err(error),
+            outcome = registry_ended => outcome,
         };
         if let Err(error) = &outcome {
             tracing::error!(%error, "the node cannot continue");

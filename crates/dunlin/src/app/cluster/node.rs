@@ -107,8 +107,8 @@ impl Node {
     }
 
     /// Returns why this node's voter stopped unexpectedly: a failed disk, a corrupt log, or its removal from
-    /// the voter group. Such a node can't continue, because it loses its membership and receives no more
-    /// updates. `None` if the voter is running, was asked to stop, or doesn't exist.
+    /// the voter group. Such a node should stop, and reaches the registry through other nodes until it has.
+    /// `None` if the voter is running, was asked to stop, or doesn't exist.
     #[must_use]
     pub fn voter_failure(&self) -> Option<String> {
         self.shared().cluster.get()?.voter_failure()

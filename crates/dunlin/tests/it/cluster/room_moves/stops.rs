@@ -249,3 +249,46 @@ async fn voters_that_stop_stay_until_the_last_stopping_node_has_removed_its_reco
     assert_eq!(lines.with("cannot remove this node's registry record"), [""; 0]);
     assert!(began.elapsed() < 30 * SECOND);
 }
+
+#[tokio::test]
+#[ignore = "real time: runs alone"]
+async fn a_node_whose_voter_is_removed_moves_its_rooms_and_stops_cleanly() {
+    for removes_leader in [true, false] {
+        let journal = Journal::default();
+        let addrs = [(); 3].map(|()| dunlin_test_ports::reserve().unwrap().to_string());
+        let urls = addrs.each_ref().map(|addr| format!("http://{addr}"));
+        let dir = tempfile::tempdir().unwrap();
+        let names = ["one", "two", "three"];
+        let start = async |index: usize| {
+            let config = ClusterConfig::new(names[index], &addrs[index]).timing(long_timing());
+            let config = config.voters((1..).zip(urls.iter().map(String::as_str)));
+            let config = config.voter(VoterConfig::new(index as u64 + 1, dir.path().join(names[index])));
+            let app = host(names[index], &journal).cluster(config);
+            (app.local().await.unwrap(), app)
+        };
+        let (nodes, apps): (Vec<_>, Vec<_>) = join_all((0..3).map(start)).await.into_iter().unzip();
+        let registries = [0, 1, 2].map(|index| nodes[index].voter().unwrap());
+        let leader = registries[0].state().leader;
+        let leaver =
+            registries.iter().position(|voter| (voter.member_id() == leader) == removes_leader).unwrap();
+        let stayer = (leaver + 1) % 3;
+
+        let mut members = Vec::new();
+        while members.len() < 4 {
+            let client = apps[stayer].connect().await.unwrap();
+            client.request::<u32>("Sum.join", format!("room-{}", fastrand::u64(..))).await.unwrap();
+            if client.request::<Status>("Sum.status", ()).await.unwrap().node == names[leaver] {
+                client.request::<u32>("Sum.add", 1).await.unwrap();
+                members.push(client);
+            }
+        }
+
+        let removing = registries[stayer].remove_member(registries[leaver].member_id());
+        let (served, removed) = tokio::join!(nodes[leaver].run_until_signal(), removing);
+        served.unwrap();
+        removed.unwrap();
+        for member in &members {
+            assert_eq!(member.request::<u32>("Sum.add", 2).await.unwrap(), 2);
+        }
+    }
+}
