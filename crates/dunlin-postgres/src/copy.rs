@@ -36,6 +36,19 @@ const ADD_CHANNEL: &str = "WITH channel AS (
     FROM channel, unnest($1, $2, $3, $4, $5, $6) WITH ORDINALITY AS i (event, body, is_json, uid, id, author, n)
 ) SELECT true FROM channel";
 
+const HAS_ROOM: &str = "SELECT true FROM dunlin.rooms WHERE service = $1 AND key = $2 AND value = $3";
+
+/// Every change of a channel adds an item, so its last position identifies its content.
+const HAS_CHANNEL: &str = "SELECT true FROM dunlin.channels WHERE name = $1 AND last = $2 AND time_us = $3";
+
+/// What became of one room or channel.
+enum Outcome {
+    Added,
+    /// The database already has the same content.
+    Same,
+    Different,
+}
+
 /// The result of [`Postgres::copy_from`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -44,7 +57,7 @@ pub struct Copied {
     pub rooms: usize,
     /// Number of copied channels.
     pub channels: usize,
-    /// Number of rooms and channels that were already in the database and were left unchanged.
+    /// Number of rooms and channels that were already in the database, with the same content.
     pub skipped: usize,
 }
 
@@ -64,6 +77,19 @@ pub enum CopyError {
         key: String,
         /// The error of either store.
         source: RoomStoreError,
+    },
+    /// Some rooms or channels are in the database with other content. All others were copied.
+    #[error(
+        "the database has other content for {count} of the rooms and channels, such as {key:?} of `{service}`; \
+         if that is from a rehearsal, run `DROP SCHEMA dunlin CASCADE` and copy again"
+    )]
+    Different {
+        /// How many of them there are.
+        count: usize,
+        /// The service of the first one.
+        service: String,
+        /// Its key.
+        key: String,
     },
 }
 
@@ -92,8 +118,9 @@ struct SavedItem {
 }
 
 impl Postgres {
-    /// Copies a directory's rooms and stored channels, skipping those already in the database. Channel
-    /// clients recover as they would after a restart. Revocations are added to those in the database.
+    /// Copies a directory's rooms and stored channels, skipping those that the database already has with the
+    /// same content. Channel clients recover as they would after a restart. Revocations are added to those in
+    /// the database.
     ///
     /// # Errors
     ///
@@ -104,6 +131,7 @@ impl Postgres {
     /// If canceled, call it again to copy the rest.
     pub async fn copy_from(&self, files: &FileStore) -> Result<Copied, CopyError> {
         let mut copied = Copied::default();
+        let mut different = Vec::new();
         for (service, key) in files.rooms().await.map_err(CopyError::List)? {
             if service == revocations::SERVICE {
                 let merged = self.merge_revocations(files, &key).await;
@@ -111,15 +139,20 @@ impl Postgres {
                 continue;
             }
 
-            let count = match self.copy_room(files, &service, &key).await {
-                Ok(false) => &mut copied.skipped,
-                Ok(true) if service.starts_with(SERVICE_PREFIX) => &mut copied.channels,
-                Ok(true) => &mut copied.rooms,
+            match self.copy_room(files, &service, &key).await {
+                Ok(Outcome::Added) if service.starts_with(SERVICE_PREFIX) => copied.channels += 1,
+                Ok(Outcome::Added) => copied.rooms += 1,
+                Ok(Outcome::Same) => copied.skipped += 1,
+                Ok(Outcome::Different) => different.push((service, key)),
                 Err(source) => return Err(CopyError::Room { service, key, source }),
-            };
-            *count += 1;
+            }
         }
-        Ok(copied)
+
+        let count = different.len();
+        match different.into_iter().next() {
+            Some((service, key)) => Err(CopyError::Different { count, service, key }),
+            None => Ok(copied),
+        }
     }
 
     async fn merge_revocations(&self, files: &FileStore, key: &str) -> Result<(), RoomStoreError> {
@@ -127,8 +160,12 @@ impl Postgres {
         revocations::merge_bucket(self.clone(), key, &value).await.map_err(RoomStoreError::failed)
     }
 
-    /// Returns whether the room was added.
-    async fn copy_room(&self, files: &FileStore, service: &str, key: &str) -> Result<bool, RoomStoreError> {
+    async fn copy_room(
+        &self,
+        files: &FileStore,
+        service: &str,
+        key: &str,
+    ) -> Result<Outcome, RoomStoreError> {
         let (token, value) = read_room(files, service, key).await?;
         if let Some(namespace) = service.strip_prefix(SERVICE_PREFIX) {
             return self.copy_channel(&format!("{namespace}:{key}"), &value).await;
@@ -144,10 +181,14 @@ impl Postgres {
             (&value, Type::BYTEA),
             (&wake_ms, Type::INT8),
         ];
-        Ok(!self.pool.query(SAVE_TIME, ADD_ROOM, parameters).await?.is_empty())
+        if !self.pool.query(SAVE_TIME, ADD_ROOM, parameters).await?.is_empty() {
+            return Ok(Outcome::Added);
+        }
+
+        self.compare(HAS_ROOM, &[(&service, Type::TEXT), (&key, Type::BYTEA), (&value, Type::BYTEA)]).await
     }
 
-    async fn copy_channel(&self, name: &str, value: &[u8]) -> Result<bool, RoomStoreError> {
+    async fn copy_channel(&self, name: &str, value: &[u8]) -> Result<Outcome, RoomStoreError> {
         let saved: SavedRoom = serde_json::from_slice(value).map_err(RoomStoreError::failed)?;
         let SavedHistory { before, items: saved } = saved.value.history;
         let mut items = Vec::new();
@@ -164,7 +205,26 @@ impl Postgres {
         let number = bigint(before.number);
         let parameters =
             columns.and(&[(&name, Type::TEXT), (&number, Type::INT8), (&times, Type::INT8_ARRAY)]);
-        Ok(!self.pool.query(SAVE_TIME, ADD_CHANNEL, &parameters).await?.is_empty())
+        if !self.pool.query(SAVE_TIME, ADD_CHANNEL, &parameters).await?.is_empty() {
+            return Ok(Outcome::Added);
+        }
+
+        let last = bigint(before.number + items.len() as u64);
+        if last == 0 {
+            return Ok(Outcome::Same);
+        }
+        let time_us = times.last().copied();
+        self.compare(HAS_CHANNEL, &[(&name, Type::TEXT), (&last, Type::INT8), (&time_us, Type::INT8)]).await
+    }
+
+    /// Runs a query that returns a row if the database has the same content.
+    async fn compare(
+        &self,
+        query: &'static str,
+        parameters: &Parameters<'_>,
+    ) -> Result<Outcome, RoomStoreError> {
+        let rows = self.pool.query(SAVE_TIME, query, parameters).await?;
+        Ok(if rows.is_empty() { Outcome::Different } else { Outcome::Same })
     }
 }
 

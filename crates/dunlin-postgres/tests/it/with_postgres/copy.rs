@@ -41,18 +41,22 @@ async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing
 
     let server = Server::new(Way::Direct);
     let store = server.store().await;
-    store.save("Table", "lake", RoomToken::new(1, 1), "2".into()).await.unwrap();
+    store.save("Table", "lake", RoomToken::new(1, 1), "1".into()).await.unwrap();
     store.read_before("chat:pond", 1, 1).await.unwrap();
     let copied = store.copy_from(&files).await.unwrap();
     assert_eq!((copied.rooms, copied.channels, copied.skipped), (1, 1, 1));
+    let copied = store.copy_from(&files).await.unwrap();
+    assert_eq!((copied.rooms, copied.channels, copied.skipped), (0, 0, 3));
+
+    store.save("Table", "lake", RoomToken::new(1, 1), "2".into()).await.unwrap();
     let node = chat(store.clone()).local().await.unwrap();
     assert_eq!(publish(&node, 4).await.unwrap(), positions[3], "IDs are copied");
     publish(&node, 6).await.unwrap();
     assert_eq!(store.load("Table", "po\0nd", RoomToken::new(7, 2)).await.unwrap().unwrap(), "1");
     store.remove("Table", "po\0nd", RoomToken::new(7, 2)).await.unwrap();
 
-    let copied = store.copy_from(&files).await.unwrap();
-    assert_eq!((copied.rooms, copied.channels, copied.skipped), (0, 0, 3));
+    let error = store.copy_from(&files).await.unwrap_err().to_string();
+    assert!(error.starts_with("the database has other content for 3 of the rooms and channels"), "{error}");
     assert!(!store.contains("Table", "po\0nd").await.unwrap());
     assert_eq!(store.load("Table", "lake", RoomToken::new(1, 1)).await.unwrap().unwrap(), "2");
     let client = node.connect_with(ClientConfig::default()).await.unwrap();
