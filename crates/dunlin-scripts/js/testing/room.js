@@ -308,7 +308,8 @@ export class TestRoom {
     for (const [session, why] of server.leavers) {
       server.leavers.delete(session);
       await this.#attempt(() => this.#sync(session));
-      await this.#runOnLeave(session, why);
+      const hasOtherSeat = Boolean(session.userId) && [...server.members].some(({ userId }) => userId === session.userId);
+      await this.#runOnLeave(session, hasOtherSeat ? "replaced" : why);
       server.handleSync();
     }
   }

@@ -281,6 +281,10 @@ impl Room {
     pub(in crate::room) fn next_left(&self) -> Option<(Session, Left)> {
         let mut locked = self.lock();
         let (member, why) = locked.state.next_left()?;
+        // A room that tracks players by user must keep one who still plays in another tab.
+        let why =
+            if !self.is_built_in() && locked.state.has_other_seat(&member) { Left::Replaced } else { why };
+
         locked.watched_seats.remove(&member.id());
         locked.life.handle(Instant::now(), life::Event::Left);
         Some((member, why))

@@ -59,8 +59,8 @@ pub enum Left {
     /// The caller stopped waiting for the response to the entering call, so the client doesn't know that it
     /// became a member. Or `admit` couldn't decide on the member's new claims. The client enters again.
     Unanswered,
-    /// A newer session of the same user takes over the seat. That session's entering call runs next. With
-    /// `rejoin`, it may already have run.
+    /// The user stays in the room: with a newer session, whose entering call runs next, or with another one
+    /// that is already a member. This takes the place of any other reason.
     Replaced,
     /// The client asked to leave. That includes closing a handle to which it tied its membership, and
     /// reloading the page without reopening that handle.
@@ -440,6 +440,12 @@ impl<M: Member> RoomState<M> {
         let leaver = self.left.pop_front()?;
         self.seats.handle_left(leaver.0.id());
         Some(leaver)
+    }
+
+    /// Whether the user of a session that has left is still a member.
+    pub(super) fn has_other_seat(&self, leaver: &M) -> bool {
+        let Some(user) = leaver.user() else { return false };
+        self.members.values().any(|member| member.user().as_ref() == Some(&user))
     }
 
     pub(super) fn finish_call(&mut self) {

@@ -117,6 +117,22 @@ async fn two_tabs_share_a_room_and_in_a_full_one_the_next_tab_replaces_the_oldes
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_user_leaves_only_with_the_last_tab() {
+    let journal = Journal::default();
+    let app = with_login(duels(&journal));
+    let tabs = [user(&app, "ann").await, user(&app, "ann").await];
+    for tab in &tabs {
+        join(tab, "pond").await.unwrap();
+    }
+
+    for tab in tabs {
+        tab.close().await;
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert_eq!(journal.entries()[2..], ["ann has left: Replaced", "ann has left: Closed"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_opens_the_next_room_if_the_member_that_it_replaces_ends_the_room() {
     let app = with_login(duels(&Journal::default()));
     let (first, bob, second) = (user(&app, "ann").await, user(&app, "bob").await, user(&app, "ann").await);
