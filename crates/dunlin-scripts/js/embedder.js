@@ -124,6 +124,15 @@ export class Link {
     this.embedder = embedder;
   }
 
+  /** Makes all further uses throw. Running operations never finish. @param {string} cause */
+  cut(cause) {
+    const fail = () => {
+      throw new Error(cause);
+    };
+    const { codec, places } = this.embedder;
+    this.embedder = { codec, places, command: fail, log: fail, time: fail, members: fail, isConnected: fail, touch: fail };
+  }
+
   /** @param {string} name @param {object} fields @param {string} body */
   command(name, fields = {}, body = "") {
     return this.embedder.command(name, fields, body);

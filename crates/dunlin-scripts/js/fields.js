@@ -1,39 +1,51 @@
-// Tells a top-level field that a room has deleted from one that a new release adds. Both are missing from the
-// stored state, but only the new one takes its initial value.
+// Tells the top-level fields that a room has added or deleted from those that a new release adds or renames.
 //
-// The stored form lists the deleted fields in its root: `{"$": "Object", "v": state, "deleted": names}`. A state
-// without deleted fields has no such list.
+// The stored form has up to two lists in its root: `{"$": "Object", "v": state, "deleted": names, "declared": names}`.
+// `deleted` names the initial fields that the state lacks. `declared` names all initial fields, if the state has
+// others too. A state with exactly its initial fields has neither list.
 
 /** @param {string} text */
 const hasTaggedRoot = (text) => text.startsWith('{"$":');
 
 /**
- * Returns the stored form with the list of deleted fields.
+ * Returns the stored form with its lists of fields.
  * @param {string} text The packed state.
  * @param {object} state
  * @param {string[]} initialFields
  */
-export function withDeletedFields(text, state, initialFields) {
+export function withFieldLists(text, state, initialFields) {
   const deleted = initialFields.filter((field) => !Object.hasOwn(state, field));
-  if (deleted.length === 0) return text;
+  const hasOthers = Object.keys(state).length > initialFields.length - deleted.length;
+
+  let lists = "";
+  if (deleted.length > 0) lists += `,"deleted":${JSON.stringify(deleted)}`;
+  if (hasOthers) lists += `,"declared":${JSON.stringify(initialFields)}`;
+  if (lists === "") return text;
 
   const openRoot = hasTaggedRoot(text) ? text.slice(0, -1) : `{"$":"Object","v":${text}`;
-  return `${openRoot},"deleted":${JSON.stringify(deleted)}}`;
+  return `${openRoot}${lists}}`;
 }
 
 /**
- * Gives a restored state the initial values of the fields that it has never had.
+ * Gives a restored state the initial values of the fields that it has never had. Throws if that may be a rename,
+ * which would reset the field in every room.
  * @param {Record<string, unknown>} state
  * @param {Record<string, unknown>} initial
  * @param {string} text The stored form.
+ * @param {boolean} isMigrated
  */
-export function addNewFields(state, initial, text) {
+export function addNewFields(state, initial, text, isMigrated) {
   const missing = Object.keys(initial).filter((field) => !Object.hasOwn(state, field));
   if (missing.length === 0) return;
 
-  /** @type {{ deleted?: string[] }} */
-  const { deleted = [] } = hasTaggedRoot(text) ? JSON.parse(text) : {};
-  for (const field of missing) {
-    if (!deleted.includes(field)) state[field] = initial[field];
+  /** @type {{ deleted?: string[], declared?: string[] }} */
+  const { deleted = [], declared = Object.keys(state) } = hasTaggedRoot(text) ? JSON.parse(text) : {};
+  const gained = missing.filter((field) => !deleted.includes(field));
+  const lost = declared.find((field) => Object.hasOwn(state, field) && !Object.hasOwn(initial, field));
+  if (gained.length > 0 && lost !== undefined && !isMigrated) {
+    const advice = "raise `version`, and convert it in `migrate`";
+    throw new TypeError(`\`state\` has lost the field \`${lost}\` and gained \`${gained[0]}\`, as in a rename: ${advice}`);
   }
+
+  for (const field of gained) state[field] = initial[field];
 }

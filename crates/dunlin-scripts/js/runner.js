@@ -3,7 +3,7 @@
 
 import { Room } from "./api.js";
 import { explain, placeOf } from "./errors.js";
-import { addNewFields, withDeletedFields } from "./fields.js";
+import { addNewFields, withFieldLists } from "./fields.js";
 import { adviceForField, checkClass, TABLES, unusedMembers } from "./foreign.js";
 import { announce } from "./hooks.js";
 import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./embedder.js";
@@ -88,7 +88,7 @@ export class Runner {
     this.room = room;
     this.codec = this.#embedder.codec.open(room, (level, text) => this.#embedder.log(level, text));
     this.#initialFields = Object.keys(room.state ?? {});
-    this.#holder = this.#embedder.touch ? watchState(room, this.#embedder) : room;
+    this.#holder = this.#embedder.touch ? watchState(room, this.link) : room;
     links.set(Object.seal(room), this.link);
 
     this.#parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
@@ -102,8 +102,26 @@ export class Runner {
     const isOlder = version < this.room.constructor.options?.version;
     const migrate = (/** @type {unknown} */ older) => this.#migrate(older, version);
     const state = this.codec.restore(text, isOlder ? migrate : undefined, this.#initialFields);
-    addNewFields(state, this.state, text);
+    addNewFields(state, this.state, text, isOlder);
     this.#holder.state = state;
+  }
+
+  /**
+   * Continues with a new object and a copy of the state, as after a move. Code that still has the old object, its state
+   * or its clients can no longer affect the room. Throws if the state can't be saved.
+   * @param {string} cause The error that such code receives.
+   */
+  rebuild(cause) {
+    const text = this.save();
+    if (this.codec.flaw) throw new TypeError(this.codec.flaw);
+
+    const version = this.room.constructor.options?.version ?? 1;
+    this.dispose();
+    this.link.cut(cause);
+
+    this.link = new Link(this.#embedder);
+    this.construct(/** @type {string} */ (this.#service));
+    this.restore(text, version);
   }
 
   /** @param {unknown} older @param {number} version */
@@ -117,7 +135,7 @@ export class Runner {
 
   /** @param {number} [lenMax] On Node, packing stops with an error at about this length. */
   save(lenMax) {
-    return withDeletedFields(this.codec.save(this.#checkedState(), lenMax), this.state, this.#initialFields);
+    return withFieldLists(this.codec.save(this.#checkedState(), lenMax), this.state, this.#initialFields);
   }
 
   /** Finds more mistakes than `save`, but is too slow for every save. */
@@ -248,7 +266,10 @@ export class Runner {
 
   /** @param {Promise<unknown>} input @param {any[]} batch @param {number} from */
   #resumeTick(input, batch, from) {
-    return input.catch((error) => this.#skipInput(error, batch[from - 2])).then(() => this.#tick(batch, from));
+    const { room } = this;
+    return input
+      .catch((error) => this.room === room && this.#skipInput(error, batch[from - 2]))
+      .then(() => this.room === room && this.#tick(batch, from));
   }
 
   /** @param {unknown} error @param {number} slot */
@@ -347,17 +368,17 @@ function checkFields(room) {
 /**
  * Turns `room.state` into an accessor that tells the embedder, and returns the object that holds its value.
  * @param {{ state: unknown }} room
- * @param {import("./embedder.js").Embedder} embedder
+ * @param {Link} link
  */
-function watchState(room, embedder) {
+function watchState(room, link) {
   const holder = { state: room.state };
   Object.defineProperty(room, "state", {
     get() {
-      embedder.touch?.();
+      link.embedder.touch?.();
       return holder.state;
     },
     set(state) {
-      embedder.touch?.();
+      link.embedder.touch?.();
       holder.state = state;
     },
   });

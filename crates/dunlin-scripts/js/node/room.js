@@ -47,7 +47,7 @@ export class NodeRoom {
   /** Whether ticks synchronize and save the room anyway. */
   ticks = false;
   timers = new PendingTimers();
-  /** The handler that is awaiting something. @type {{ job: Job, olderOperations: number[], timer?: NodeJS.Timeout } | undefined} */
+  /** The handler that is awaiting something. @type {{ job: Job, timer?: NodeJS.Timeout } | undefined} */
   #pending;
   /** The jobs behind it. @type {Job[]} */
   #queue = [];
@@ -217,14 +217,12 @@ export class NodeRoom {
     // A node without peers stops its rooms instead of moving them.
     if (kind === Handler.LEAVE && job.detail === "ended" && runner.room.constructor.options?.saveEvery) this.#warnOfTimers();
 
-    const { waiting } = runner.link;
-    const olderOperations = waiting.size > 0 ? [...waiting.keys()] : undefined;
     this.#changes.handleJob();
     /** @type {any} */
     const result = runner.run(kind, decodePayload(job.payload), slot, kind === Handler.MESSAGE ? job.number : job.detail);
 
     // Query builders return objects with `then` that aren't promises.
-    if (typeof result?.then === "function") this.#await(job, result, olderOperations);
+    if (typeof result?.then === "function") this.#await(job, result);
     else this.#finish(job, result);
   }
 
@@ -242,10 +240,9 @@ export class NodeRoom {
    * Holds back the other jobs until a handler's promise settles.
    * @param {Job} job
    * @param {PromiseLike<unknown>} promise
-   * @param {number[]} olderOperations
    */
-  async #await(job, promise, olderOperations = []) {
-    this.#pending = { job, olderOperations };
+  async #await(job, promise) {
+    this.#pending = { job };
     this.embedder.isAwaiting = true;
     if (job.reply === 0) {
       notify(this.id, { Awaits: { index: job.number } });
@@ -285,10 +282,11 @@ export class NodeRoom {
     // It may be waiting for a package whose work was dropped.
     if (this.#jobs.isTainted) return this.abandonWithProcess();
 
-    // A handler that awaits the node never continues. One that awaits anything else can't be stopped.
-    const { waiting } = this.runner.link;
-    for (const id of waiting.keys()) {
-      if (!this.#pending?.olderOperations.includes(id)) waiting.delete(id);
+    // The handler can't be stopped, and must not change the room behind later ones. `onAuth` has no room.
+    try {
+      if (this.runner.room) this.runner.rebuild("a handler timed out, so its room has continued with a new object");
+    } catch (error) {
+      return this.abort(this.runner.explain(error));
     }
     this.#resume();
   }

@@ -121,10 +121,31 @@ async fn a_deleted_field_stays_deleted_and_a_new_one_is_added() {
         visit(&store, &format!("{{ prize: 100, {kept}: ['added'] }}"), "delete this.state.prize").await;
 
         for _ in 0..2 {
-            let state = visit(&store, "{ prize: 100, added: 1 }", "").await;
+            let state = visit(&store, &format!("{{ prize: 100, {kept}: [], added: 1 }}"), "").await;
             assert_eq!(state, json!({ kept: ["added"], "added": 1 }));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renamed_field_keeps_a_room_from_loading_and_leaves_it_intact() {
+    let (log, _guard) = Log::capture();
+    let store = Store::default();
+    visit(&store, "{ gold: 0 }", "this.state.gold = 7").await;
+
+    assert_eq!(visit(&store, "{ coins: 0 }", "").await, 503);
+    log.assert_has("`state` has lost the field `gold` and gained `coins`");
+    assert_eq!(visit(&store, "{ gold: 0 }", "").await, json!({ "gold": 7 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_field_that_a_room_has_added_is_no_rename_and_hides_none() {
+    let store = Store::default();
+    visit(&store, "{ gold: 0 }", "this.state.winner = 'ann'").await;
+
+    assert_eq!(visit(&store, "{ coins: 0 }", "").await, 503);
+    let state = visit(&store, "{ gold: 0, gems: 1 }", "").await;
+    assert_eq!(state, json!({ "gold": 0, "gems": 1, "winner": "ann" }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -133,6 +154,15 @@ async fn a_stored_list_of_deleted_fields_is_honored() {
     let store = Store::default();
     store.0.lock().insert("a".to_owned(), Some(include_str!("stored-deletion.json").into()));
     assert_eq!(visit(&store, "{ prize: 100, gold: 0 }", "").await, json!({ "gold": 100 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_list_of_declared_fields_is_honored() {
+    // Never regenerate these bytes.
+    let store = Store::default();
+    store.0.lock().insert("a".to_owned(), Some(include_str!("stored-declaration.json").into()));
+    let state = visit(&store, "{ gold: 0, gems: 1 }", "").await;
+    assert_eq!(state, json!({ "gold": 100, "gems": 1, "winner": "ann" }));
 }
 
 #[tokio::test(start_paused = true)]

@@ -34,6 +34,30 @@ async fn a_call_that_is_not_awaited_holds_no_room_and_one_to_itself_fails_at_onc
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
+async fn a_handler_that_resumes_after_its_timeout_cannot_affect_the_room() {
+    let members = "state = { purse: { coins: 10 } }; messages = {
+        buy: async (client, isSlow) => {
+            const { purse } = this.state;
+            if (purse.coins < 10) return 'too poor';
+            if (isSlow) await new Promise((resolve) => { resume = resolve });
+            purse.coins -= 10;
+            for (const use of [() => this.state, () => client.leave(), () => this.end()].filter(() => isSlow)) {
+                try { use() } catch (error) { errors.push(error.message) }
+            }
+            return 'bought' },
+        resume: async () => { resume(); await null; return [this.state.purse.coins, errors] } }";
+    let source = format!("let resume; const errors = []; {}", game(members));
+    let app = Project::new(&source).load(false).unwrap().mount(gate());
+    let ann = join(&app, "ann", "a").await;
+
+    assert!(ann.request::<Value>("Game.buy", true).await.is_err());
+    assert_eq!(ask(&ann, "buy", false).await, "bought");
+    let errors = ["a handler timed out, so its room has continued with a new object"; 3];
+    assert_eq!(ask(&ann, "resume", ()).await, json!([0, errors]));
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
 async fn two_rooms_notify_each_other_in_order_while_both_move_and_before_one_ends() {
     let members = "state = { inbox: [] }; messages = {
         tell: (_, [key, from]) => { for (let n = from; n < from + 100; n++) this.call('Game.hear', n, key) },
