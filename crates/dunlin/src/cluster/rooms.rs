@@ -32,6 +32,7 @@ mod memberships;
 mod moves;
 mod node;
 mod orders;
+mod pauses;
 mod readability;
 mod reentry;
 mod routing;

@@ -162,6 +162,8 @@ pub(super) const EXPIRE_EVERY: Duration = Duration::from_secs(5 * 60);
 pub(super) const ORIGIN_EVERY: Duration = Duration::from_secs(1);
 /// Maximum concurrent saves: enough to keep a disk or database busy without starving its other users.
 pub(super) const SAVES_MAX: usize = 64;
+/// While saves wait longer than this for their turn, no new saved room opens. A crash would undo that time too.
+pub(super) const SAVE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Minimum delay after a failed save. The delay is the save interval, clamped to these bounds.
 pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_secs(1);
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);

@@ -37,6 +37,7 @@ pub(crate) use self::{
     actor::entry::EnteredRoom,
     call::sync_routes::synced_room,
     handle::membership::{Membership, RemoteRoom},
+    handle::node::pauses::Pauses,
     handle::node::{LocalService, OnStopped, checks::StoreFailure, run_decoding, strikes::SharedStrikes},
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample, Source},

@@ -22,6 +22,7 @@ mod logins;
 mod logs;
 mod losses;
 mod matches;
+mod pauses;
 mod rollback;
 mod room_hosts;
 mod room_moves;

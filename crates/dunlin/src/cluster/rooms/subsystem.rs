@@ -20,6 +20,7 @@ use super::leaves::{LEAVE, leave, logout_feature};
 use super::lists::{self, handle_list_frame};
 use super::memberships::state_of;
 use super::node::RoomNode;
+use super::pauses::watch_for_pauses;
 use super::readability::{SAMPLES, serve_samples};
 use super::strikes::share_strikes;
 use crate::cluster::lease;
@@ -41,6 +42,7 @@ impl Subsystem for Arc<DistributedRooms> {
         share_strikes(&self.mesh);
         owners::begin_directory(&self.mesh, node);
         self.mesh.spawn_vital(node.clone().report_load());
+        self.mesh.spawn_vital(watch_for_pauses(self.mesh.clone()));
         links.spawn(node.clone().move_while_unfit(self.mesh.id(), links.subscribe()));
         if let Some(storage) = self.mesh.router.parts().rooms.storage.clone() {
             self.mesh.spawn_vital(share_holder(links.relayed_registry(), storage));

@@ -134,7 +134,8 @@ impl<'a> BorrowedActor<'a> {
         // A borrower must not overtake the first call, a queued call, `#[left]` or the room's end. Ticks,
         // hooks and moves need no check, because the actor isn't parked while they run.
         let is_idle = |actor: &Actor| actor.jobs.is_empty() && room.is_settled();
-        Some(Self { room, actor: room.parking().borrow(is_idle)?, runtime: tasks.room_runtime() })
+        let actor = room.parking().borrow(|actor| is_idle(actor) && !actor.is_held())?;
+        Some(Self { room, actor, runtime: tasks.room_runtime() })
     }
 
     /// Starts the call, and returns the actor to its room.

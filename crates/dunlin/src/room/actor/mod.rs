@@ -26,7 +26,7 @@ mod tests;
 use std::sync::Arc;
 
 use dunlin_files::chain;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use self::draining::Drain;
 use self::failing::LastPanic;
@@ -89,6 +89,7 @@ struct Actor {
     /// Counts the room toward the node's load while it has its value.
     ticket: Option<Ticket>,
     panic: LastPanic,
+    opened_at: Instant,
 }
 
 /// Frees the room's key when its task is dropped, for whatever reason.
@@ -122,6 +123,10 @@ fn run(
         // The alarm is allocated lazily, because many rooms never need a timer.
         let mut alarm = None;
         loop {
+            if actor.is_held() {
+                Box::pin(actor.await_release()).await;
+            }
+
             actor.follow_saves();
             match room.poll(!actor.jobs.is_empty()) {
                 Effect::Load => Box::pin(actor.load()).await,
@@ -140,6 +145,7 @@ fn run(
                     let (unparked, cause) = actor.idle(&mut alarm).await;
                     actor = unparked;
                     match cause {
+                        _ if actor.is_held() => {}
                         Cause::Alarm if has_begun => Box::pin(actor.tick()).await,
                         Cause::Alarm | Cause::Change => {}
                         Cause::Call => actor.run_call(has_begun).await,
@@ -202,6 +208,7 @@ impl Actor {
             is_unsavable: false,
             has_tried_move: false,
             panic: LastPanic::default(),
+            opened_at: Instant::now(),
         })
     }
 

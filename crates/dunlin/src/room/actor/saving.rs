@@ -52,6 +52,11 @@ impl MountedService {
                 // A failed move may have parked the room while it waited for its process or the store.
                 self.table.reject_if_parked(room.key()).map_err(NotLoaded::Rejected)?;
 
+                if value.is_none() && storage.is_behind() {
+                    storage.log_backlog();
+                    return Err(NotLoaded::Rejected(refusal::node_full()));
+                }
+
                 let error = match value.map(|value| self.decode(codec, &room.id(), &value)).transpose() {
                     Ok(loaded) => {
                         self.table.forget_unreadable(&room.id());
@@ -201,8 +206,8 @@ impl Actor {
         }
     }
 
-    /// Ends a strict room that resumes after a pause if the store has a newer one. The directory may not know
-    /// of the newer room if that room's node is gone.
+    /// Ends a room that resumes after a pause if the store has a newer one. The directory may not know of the
+    /// newer room if that room's node is gone.
     pub(super) async fn check_store(&mut self) {
         let room = &self.instance.room;
         if let Some(saver) = &mut self.saver

@@ -101,10 +101,38 @@ impl Actor {
         }
     }
 
+    /// Whether the room must not run its code, because it may have been replaced while its node slept.
+    /// Channels have their own rules for that.
+    pub(super) fn is_held(&self) -> bool {
+        let room = &self.instance.room;
+        self.parts.rooms.pauses.holds(self.opened_at) && !room.is_built_in() && !room.is_superseded()
+    }
+
+    /// Waits until the node knows whether the room is still its own.
+    pub(super) async fn await_release(&mut self) {
+        let parts = self.parts.clone();
+        let room = self.instance.room.clone();
+        loop {
+            let extended = parts.rooms.pauses.extended();
+            if !self.is_held() {
+                break;
+            }
+
+            tokio::select! {
+                () = extended => {}
+                () = room.changed() => {}
+            }
+        }
+
+        if parts.rooms.pauses.was_absent() && !room.is_superseded() {
+            self.check_store().await;
+        }
+    }
+
     /// Starts the scheduled calls that are due, and runs the due ticks.
     pub(super) async fn tick(&mut self) {
         hand_over_timers().await;
-        if self.instance.room.is_cut_off() {
+        if self.instance.room.is_cut_off() || self.is_held() {
             return;
         }
 

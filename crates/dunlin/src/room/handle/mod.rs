@@ -165,6 +165,7 @@ impl Room {
             expires: options.expires.is_some(),
             can_wake: table.storage().is_some_and(|storage| storage.can_wake),
             rejoins: options.rejoin.is_some(),
+            is_built_in: table.name.starts_with('$'),
         };
         Ok(Self(Arc::new(Inner {
             group: Group::new(key.clone(), app),

@@ -14,8 +14,11 @@ impl Room {
     /// side effects.
     #[must_use]
     pub fn may_be_superseded(&self) -> bool {
-        let is_superseded = self.lock().life.is_superseded();
-        is_superseded || self.cluster().is_some_and(|cluster| cluster.is_in_doubt())
+        self.is_superseded() || self.cluster().is_some_and(|cluster| cluster.is_in_doubt())
+    }
+
+    pub(in crate::room) fn is_superseded(&self) -> bool {
+        self.lock().life.is_superseded()
     }
 
     /// The cluster, if the room is strict.

@@ -5,8 +5,8 @@
 //! `life/interface.rs` lists the events and effects, and `life/poll.rs` decides the next effect.
 //!
 //! Invariants: no hook runs after the end; `#[left]` runs once for each member, unless its seat is stored or
-//! the room is aborted; no confirmed save is undone; an unused room doesn't stay forever; each member learns
-//! how its room ended.
+//! the room is aborted or superseded; no confirmed save is undone; an unused room doesn't stay forever; each
+//! member learns how its room ended.
 
 mod interface;
 mod poll;
@@ -291,6 +291,12 @@ impl Life {
     /// Whether the room is strict and another room with its key may be running.
     pub(in crate::room) fn may_be_replaced(&self, is_cut_off: bool) -> bool {
         self.rules.is_strict && (is_cut_off || self.saves.as_deref().is_some_and(Saves::is_refused))
+    }
+
+    /// Whether the room ends without its hooks, because they would act on a state that its successor has left
+    /// behind.
+    fn skips_hooks(&self) -> bool {
+        self.end == Some(EndReason::Superseded) && !self.rules.is_built_in
     }
 
     /// Whether the room has begun on this node, and still has its value.

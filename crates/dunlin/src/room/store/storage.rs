@@ -20,7 +20,8 @@ use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
 use crate::context::{ms, runtime_unix_ms};
 use crate::room::limits::{
     DEADLINE_NEAR, EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME,
-    RETRY_PAUSE_MIN, SAMPLES_MAX, SAVE_TIME, SAVES_MAX, WAKE_BATCH_MAX, WAKE_EVERY, WAKE_RETRY,
+    RETRY_PAUSE_MIN, SAMPLES_MAX, SAVE_TIME, SAVE_WAIT_MAX, SAVES_MAX, WAKE_BATCH_MAX, WAKE_EVERY,
+    WAKE_RETRY,
 };
 use crate::room::state::samples::Sample;
 use crate::room::state::saves::{SaveGroups, Saved};
@@ -50,6 +51,9 @@ pub(crate) struct Storage {
     /// Whether the last call failed. Only a cluster runs health checks.
     has_just_failed: AtomicBool,
     failures: LogLimit,
+    /// Whether the latest save had to wait too long for its permit.
+    has_waited_long: AtomicBool,
+    backlogs: LogLimit,
     /// The last save number issued, across all rooms.
     last: AtomicU64,
     /// The last result of [`RoomStore::origin`].
@@ -86,6 +90,8 @@ impl Storage {
             is_failing: false.into(),
             has_just_failed: false.into(),
             failures: LogLimit::default(),
+            has_waited_long: false.into(),
+            backlogs: LogLimit::default(),
             last: AtomicU64::new(0),
             origin: Mutex::default(),
             epoch: AtomicU64::new(0),
@@ -236,15 +242,31 @@ impl Storage {
         Change { room, number: i64::MAX.unsigned_abs(), value: None, wake_at: None }
     }
 
+    /// Whether rooms ask for saves faster than the store takes them.
+    pub(in crate::room) fn is_behind(&self) -> bool {
+        self.has_waited_long.load(Ordering::Relaxed) && self.permits.available_permits() == 0
+    }
+
+    pub(in crate::room) fn log_backlog(&self) {
+        if let Some(left_out) = self.backlogs.admit() {
+            tracing::warn!(
+                left_out,
+                "saves are falling behind; rejecting new rooms until the store catches up"
+            );
+        }
+    }
+
     /// Waits for a permit, then writes the change.
     pub(in crate::room) async fn change(&self, change: &Change) -> Saved {
+        let began = Instant::now();
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
+        self.has_waited_long.store(began.elapsed() > SAVE_WAIT_MAX, Ordering::Relaxed);
+
         self.has_activity.store(true, Ordering::Relaxed);
         let service = &*change.room.key.service;
         let key = &*change.room.key.key;
         let id = SaveId { token: change.room.token, number: change.number };
-        let began = Instant::now();
         let saving = match (change.value.clone(), change.wake_at) {
             (Some(value), Some(wake_at)) => {
                 self.store.save_with_wake_time(service, key, TimedSave { id, value, wake_at })

@@ -250,8 +250,34 @@ async fn a_room_ends_when_the_store_has_a_later_one_with_its_key() {
     sleep(Duration::from_secs(10)).await;
     assert_eq!(ann.expect::<RoomEnded>().await.unwrap().reason, "superseded");
     assert_eq!(refused(&ann, "Vault.pay", 5).await, because(409, "not_in_room"));
+    assert_eq!(journal.entries(), ["built"], "its hooks would act on an outdated state");
     let content = shelf.lock();
     assert_eq!((content.saves, content.refused), (1, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_new_room_opens_while_saves_fall_behind_but_a_stored_one_does() {
+    let shelf = Shelf::default();
+    let app = vaults(shelf.clone(), &Journal::default());
+    let ann = app.connect().await.unwrap();
+    enter(&ann, "old").await;
+    ann.close().await;
+    sleep(Duration::from_secs(40)).await;
+
+    shelf.lock().save_time = Some(Duration::from_secs(3));
+    let mut clients = Vec::new();
+    for number in 0..200 {
+        let client = app.connect().await.unwrap();
+        enter(&client, &format!("vault-{number}")).await;
+        clients.push(client);
+    }
+    sleep(Duration::from_secs(14)).await;
+
+    let bob = app.connect().await.unwrap();
+    assert_eq!(refused(&bob, "Vault.enter", "new").await, because(529, "node_full"));
+    enter(&bob, "old").await;
+    sleep(Duration::from_secs(10)).await;
+    enter(&bob, "new").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -6,6 +6,7 @@ pub(in crate::room) mod failing;
 mod lists;
 pub(in crate::room) mod meter;
 mod movable;
+pub(in crate::room) mod pauses;
 pub(in crate::room) mod strikes;
 pub(in crate::room) mod table;
 pub(in crate::room) mod unreadable;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 
 use self::lists::Lists;
 use self::movable::LateServices;
+use self::pauses::Pauses;
 use self::strikes::StrikeBoard;
 use self::table::Table;
 use super::Room;
@@ -138,6 +140,7 @@ pub(crate) struct LocalServices {
     by_name: RwLock<HashMap<Arc<str>, Weak<dyn LocalService>>>,
     pub(crate) monitor: Arc<Monitor>,
     pub(crate) board: StrikeBoard,
+    pub(crate) pauses: Pauses,
     /// The minimum view for new room tokens on a standalone node.
     pub(crate) raised_view: AtomicU64,
     /// Set in a shutdown. From this time on, moving a room matters more than the order of its own calls.
@@ -159,6 +162,7 @@ impl LocalServices {
             by_name: RwLock::default(),
             monitor: Arc::default(),
             board: StrikeBoard::default(),
+            pauses: Pauses::new(),
             raised_view: AtomicU64::new(0),
             hurries_from: OnceLock::new(),
             late: Mutex::default(),

@@ -24,6 +24,8 @@ pub(in crate::room) struct Rules {
     /// Whether the store reopens a room for its deadlines, so that the room need not stay open for them.
     pub(in crate::room) can_wake: bool,
     pub(in crate::room) rejoins: bool,
+    /// Whether the room is one of dunlin's own, whose hooks also run when it is superseded.
+    pub(in crate::room) is_built_in: bool,
 }
 
 /// The state of the room's seats, mailbox, lease and schedule at the time of a poll.

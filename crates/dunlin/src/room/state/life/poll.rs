@@ -68,7 +68,7 @@ impl Life {
 
     /// The work that precedes every call, move and end. `#[left]` is part of it, because it frees seats.
     fn upkeep(&mut self, now: Instant, facts: &Facts) -> Option<Effect> {
-        if self.is_aborted {
+        if self.is_aborted || self.skips_hooks() {
             None
         } else if take(&mut self.pending.must_check_store) {
             Some(Effect::CheckStore)
@@ -210,7 +210,7 @@ impl Life {
                 Aborted | Stopped => go_to(Step::Done).with(Effect::ReportAbort),
                 _ => go_to(Step::Done),
             },
-            // A superseded strict room must not run hooks, because its successor is already running.
+            Step::Leave if self.skips_hooks() => go_to(Step::Done),
             Step::Leave if why == Superseded && self.may_be_replaced(facts.is_cut_off) => go_to(Step::Done),
             Step::Leave if facts.seats.has_leavers => self.keep_phase(Effect::RunLeft),
             Step::Leave if matches!(why, Closed | Superseded) => go_to(Step::Shutdown),

@@ -34,6 +34,8 @@ pub(crate) struct Content {
     pub(crate) lookups: usize,
     /// How long their responses take.
     pub(crate) lookup_time: Option<Duration>,
+    /// How long a save takes.
+    pub(crate) save_time: Option<Duration>,
 }
 
 impl Shelf {
@@ -97,6 +99,11 @@ impl RoomStore for Shelf {
         token: RoomToken,
         value: Bytes,
     ) -> Result<(), RoomStoreError> {
+        let save_time = self.lock().save_time;
+        if let Some(time) = save_time {
+            tokio::time::sleep(time).await;
+        }
+
         self.work(|content| {
             if let Err(error) = content.entry(service, key, token) {
                 content.refused += 1;

@@ -265,7 +265,7 @@ impl World {
             Effect::RunLeft | Effect::BeforeShutdown | Effect::Shutdown(_) => {
                 assert!(!is_over, "a hook runs after the end");
                 assert!(
-                    !(is_replaced && seen.told == Some(EndReason::Superseded)),
+                    !((is_replaced || !setup.rules.is_built_in) && seen.told == Some(EndReason::Superseded)),
                     "a replaced room runs a hook"
                 );
             }
@@ -299,7 +299,8 @@ impl World {
             return;
         }
         let Some(why) = seen.told else { return assert!(setup.is_finished, "the members weren't notified") };
-        if why == EndReason::Superseded && setup.rules.is_strict && (seen.is_cut_off || seen.was_refused) {
+        let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_refused);
+        if why == EndReason::Superseded && (is_replaced || !setup.rules.is_built_in) {
             return;
         }
         let is_kept = seen.stored == Stored::Value(seen.version);
