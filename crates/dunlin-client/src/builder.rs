@@ -425,7 +425,14 @@ impl ClientBuilder {
         let queues = CommandQueues { commands, checks };
         let reconnect = self.reconnect;
         let own_commands = command_sender.downgrade();
-        let driver = Driver { connector, reconnect, queues, own_commands, shared: Arc::clone(&shared) };
+        let driver = Driver {
+            connector,
+            reconnect,
+            queues,
+            own_commands,
+            shared: Arc::clone(&shared),
+            timed_out_at: None,
+        };
         let client = Client::new(command_sender, check_sender, Arc::clone(&shared), settings);
         if may_renew {
             let queue = PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false };

@@ -23,7 +23,7 @@ use crate::connect::Connector;
 use crate::connection::{Connection, End};
 use crate::error::{ConnectError, RequestError};
 use crate::gather::{Found, Gatherer};
-use crate::limits::{MOVE_DELAY_MAX, MOVE_TIME, STALE_TOKEN_DELAY, SWITCH_QUIET_TIME};
+use crate::limits::{LATE_HANDSHAKE_TIME, MOVE_DELAY_MAX, MOVE_TIME, STALE_TOKEN_DELAY, SWITCH_QUIET_TIME};
 use crate::reconnect::Reconnect;
 use crate::session::Session;
 use crate::state::{CloseReason, State};
@@ -37,6 +37,8 @@ pub(crate) struct Driver {
     /// Sends requests on behalf of the search for a room's gate.
     pub(crate) own_commands: mpsc::WeakSender<Command>,
     pub(crate) shared: Arc<ClientShared>,
+    /// When an attempt last timed out, unless that has already explained a kick.
+    pub(crate) timed_out_at: Option<Instant>,
 }
 
 /// Describes a lost connection that needs replacing.
@@ -104,7 +106,8 @@ impl Driver {
                 let finding = pin!(Gatherer { connector, shared, commands }.find());
                 connection.run(&mut self.queues, shared, self.reconnect.is_some(), finding).await
             };
-            let Some(policy) = self.reconnect.filter(|_| self.is_retryable(&reason)) else { return reason };
+            let continues = self.is_retryable(&reason) || self.take_own_kick(&reason);
+            let Some(policy) = self.reconnect.filter(|_| continues) else { return reason };
             if policy.is_success(began.elapsed()) {
                 attempt = 0;
             }
@@ -145,6 +148,15 @@ impl Driver {
             && self.shared.kick_code().as_deref() == Some(KickReason::EXPIRED);
         let has_cookie = !self.connector.headers.is_empty() && self.shared.users.renews_by_reconnect();
         reason.is_retryable() || (is_expired && (self.has_source() || has_cookie))
+    }
+
+    /// Whether an attempt that this client has given up may have replaced or taken its session. The client then
+    /// logs in again, which the server rejects if the user has really logged in elsewhere.
+    fn take_own_kick(&mut self, reason: &CloseReason) -> bool {
+        let code = self.shared.kick_code();
+        let is_displaced = matches!(reason, CloseReason::Kicked { .. })
+            && matches!(code.as_deref(), Some(KickReason::REPLACED | KickReason::MOVED));
+        is_displaced && self.timed_out_at.take().is_some_and(|at| at.elapsed() < LATE_HANDSHAKE_TIME)
     }
 
     /// Whether the next connection's credentials may differ.
@@ -195,6 +207,9 @@ impl Driver {
 
             if self.handle_stale_token(kept) {
                 continue;
+            }
+            if matches!(error, ConnectError::TimedOut { .. }) {
+                self.timed_out_at = Some(Instant::now());
             }
             if !error.is_retryable() {
                 loss.reason = self.handle_refusal(error, *attempt, kept)?;
@@ -268,7 +283,10 @@ impl Driver {
                 Some(Ok(connection)) => return Ok(connection),
                 Some(Err(error)) if is_stale || error.is_retryable() => {
                     tracing::debug!(%error, attempt = *attempt, "failed to reconnect");
-                    paces = paces.saturating_add(u32::from(matches!(error, ConnectError::TimedOut { .. })));
+                    if matches!(error, ConnectError::TimedOut { .. }) {
+                        paces = paces.saturating_add(1);
+                        self.timed_out_at = Some(Instant::now());
+                    }
                     last_error = Some(error);
                 }
                 Some(Err(error)) => (lost, last_error) = (self.handle_refusal(error, *attempt, kept)?, None),
@@ -278,7 +296,7 @@ impl Driver {
 
     /// Handles a permanent connect error. Returns `Ok` for a missed kick that the client should retry after.
     fn handle_refusal(
-        &self,
+        &mut self,
         error: ConnectError,
         attempt: u32,
         kept: &mut Option<Session>,
@@ -292,7 +310,7 @@ impl Driver {
             session.abandon();
         }
         let reason = CloseReason::Kicked { reason: kick.into_string() };
-        if self.is_retryable(&reason) { Ok(reason) } else { Err(reason) }
+        if self.is_retryable(&reason) || self.take_own_kick(&reason) { Ok(reason) } else { Err(reason) }
     }
 }
 

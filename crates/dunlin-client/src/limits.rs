@@ -41,6 +41,9 @@ pub(crate) const PROBE_TIME: Duration = Duration::from_secs(5);
 /// How long a load balancer may keep routing a moving client back to the draining gate.
 pub(crate) const MOVE_TIME: Duration = Duration::from_secs(3);
 
+/// How long after an attempt's timeout a stalled gate may still act on its handshake.
+pub(crate) const LATE_HANDSHAKE_TIME: Duration = Duration::from_secs(60);
+
 /// Maximum reconnect delay during that period.
 pub(crate) const MOVE_DELAY_MAX: Duration = Duration::from_millis(200);
 

@@ -18,6 +18,8 @@ namespace Dunlin
         /// maximum retry delay.
         /// </summary>
         private const double MoveMs = 3_000;
+        /// <summary>How long after an attempt's timeout a stalled gate may still act on its handshake.</summary>
+        private const double LateHandshakeMs = 60_000;
         private const double MoveDelayMaxMs = 200;
 
         private readonly Scheduler.Alarm _retry;
@@ -39,6 +41,8 @@ namespace Dunlin
         private double? _lostAt;
         private int _failures;
         private int _timeouts;
+        /// <summary>When an attempt last timed out, unless that has already explained a kick.</summary>
+        private double? _timedOutAt;
 
         /// <summary>The shortest pace that the client's rooms have asked for, or infinity.</summary>
         private double PaceMs => Stays.Aggregate(double.PositiveInfinity, (pace, stay) => Math.Min(pace, stay.PaceMs));
@@ -206,6 +210,14 @@ namespace Dunlin
             string? code = kick["code"].Text;
             bool canLogIn = code == "expired" && _options.Reconnect && CanRenew;
             _session.End(code ?? "kicked");
+            // An attempt that this client has given up may have replaced or taken its session. If the user has
+            // really logged in elsewhere, the server rejects the next attempt.
+            if (code is "replaced" or "moved" && Scheduler.Now < _timedOutAt + LateHandshakeMs)
+            {
+                _timedOutAt = null;
+                Disconnect(new DunlinException(ErrorKind.Lost, $"the session has ended: {code}"));
+                return;
+            }
             Disconnect(new DunlinException(canLogIn ? ErrorKind.Expired : ErrorKind.Kicked, kick["reason"].Text ?? "kicked by the server", kick));
         }
 
@@ -246,7 +258,11 @@ namespace Dunlin
             ReleaseLink(error);
             if (wasConnected && now - _connectedAt >= _options.ReconnectMinUptime.TotalMilliseconds) _failures = 0;
             if (wasConnected) (_lostAt, _timeouts) = (now, 0);
-            if (error.Kind == ErrorKind.ConnectTimeout) _timeouts++;
+            if (error.Kind == ErrorKind.ConnectTimeout)
+            {
+                _timeouts++;
+                _timedOutAt = now;
+            }
             bool isMoving = now < _movingUntil && !error.IsFinal;
             bool isFinal = error.IsFinal || !_options.Reconnect || (!isMoving && _failures >= _options.ReconnectAttempts);
             TimeSpan? retryIn = isFinal ? null : PlanRetry(error, delay, isMoving);

@@ -24,6 +24,8 @@ import { DunlinError, OTHER_USER, isFinal, sessionEnded } from "./errors.js";
 /** How long a balancer may route a moving client back to the stopping gate, and the longest retry delay. */
 const MOVE_MS = 3_000;
 const MOVE_DELAY_MAX_MS = 200;
+/** How long after an attempt's timeout a stalled gate may still act on its handshake. */
+const LATE_HANDSHAKE_MS = 60_000;
 /** A switch to a room's node is reported as a lost connection if it takes this long. */
 const SWITCH_QUIET_MS = 1_000;
 /** How long a restored page waits for the tab's previous page to release the session, and how often it polls. */
@@ -104,6 +106,8 @@ export class Connection {
   #away = null;
   /** Until this time the session is moving to another gate: failed attempts are expected, and don't count. */
   #movingUntil = -Infinity;
+  /** When an attempt last timed out, unless that has already explained a kick. */
+  #timedOutAt = -Infinity;
   /** How long the phase "restoring" has waited. */
   #waited = 0;
 
@@ -151,6 +155,7 @@ export class Connection {
       case "admit":
         return phase === "connecting" || phase === "switching" ? this.#admit(event, facts) : [];
       case "timeout":
+        this.#timedOutAt = facts.now;
         return this.#lose(new DunlinError("connect_timeout", `no handshake within ${event.timeout} ms`), facts);
       // The connection or attempt has failed, or the application has closed the client.
       case "lose":
@@ -266,6 +271,14 @@ export class Connection {
    * @returns {Effect[]}
    */
   #lose(cause, facts, delay, next = "waiting") {
+    // An attempt that this client has given up may have replaced or taken its session. If the user has really
+    // logged in elsewhere, the server rejects the next attempt.
+    const kick = cause.code === "kicked" && cause.details?.code;
+    if ((kick === "replaced" || kick === "moved") && facts.now < this.#timedOutAt + LATE_HANDSHAKE_MS) {
+      this.#timedOutAt = -Infinity;
+      return this.#retryAfter(sessionEnded(kick), facts, delay, next);
+    }
+
     if (isFinal(cause)) return this.#close(cause, STATES[this.phase] === "connected");
     return this.#retryAfter(cause, facts, delay, next);
   }
