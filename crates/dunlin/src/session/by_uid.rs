@@ -52,14 +52,25 @@ impl Sessions {
         sessions.filter(|session| !session.is_remote()).take(limit).collect()
     }
 
+    /// Replaces an earlier copy of the session, whose teardown may be waiting for a stalled shard.
     pub(crate) fn insert(&self, uid: Arc<str>, session: Session) {
-        self.by_uid.lock(&uid).entry(uid).or_default().push(session);
+        let mut users = self.by_uid.lock(&uid);
+        let sessions = users.entry(uid).or_default();
+        let replaced = sessions.remove(session.id());
+        sessions.push(session);
+        drop(users);
+        drop(replaced);
     }
 
-    pub(crate) fn remove(&self, uid: &str, id: SessionId) {
+    /// Removes a session, unless a newer copy has taken its place.
+    pub(crate) fn remove(&self, uid: &str, session: &Session) {
         let mut users = self.by_uid.lock(uid);
         let Some(sessions) = users.get_mut(uid) else { return };
-        let removed = sessions.remove(id);
+        let mut removed = sessions.remove(session.id());
+        if let Some(newer) = removed.take_if(|removed| !removed.is_same(session)) {
+            sessions.push(newer);
+        }
+
         if sessions.is_empty() {
             users.remove(uid);
         }
@@ -92,13 +103,27 @@ mod tests {
             }
             let begin = std::time::Instant::now();
             for guest in guests.iter().step_by(count / 1_000) {
-                app.sessions.remove("guest", guest.id());
+                app.sessions.remove("guest", guest);
             }
             let taken = begin.elapsed();
             assert_eq!(app.sessions.of_uid("guest").len(), count - 1_000);
             taken
         });
         assert!(grown < 15.0, "{grown:.1} times as long");
+    }
+
+    #[test]
+    fn a_new_copy_of_a_session_outlasts_the_late_teardown_of_the_previous_one() {
+        let app = App::for_tests().into_shard().app.clone();
+        let previous = Session::unconnected(app.clone());
+        let next = Session::without_client(previous.id(), app.clone());
+        app.sessions.insert("ann".into(), previous.clone());
+        app.sessions.insert("ann".into(), next.clone());
+
+        app.sessions.remove("ann", &previous);
+        assert!(matches!(&app.sessions.of_uid("ann")[..], [only] if only.is_same(&next)));
+        app.sessions.remove("ann", &next);
+        assert_eq!(app.sessions.uid_count(), 0);
     }
 
     #[test]

@@ -265,7 +265,7 @@ impl Session {
         if let Some(uid) = state.uid.take() {
             // The teardown removes an ended session. By now, its ID may belong to the session's next copy.
             if !state.is_over {
-                self.app().sessions.remove(&uid, self.id());
+                self.app().sessions.remove(&uid, self);
             }
             self.outdate_calls(state);
         }

@@ -61,7 +61,7 @@ impl Session {
         let Some(Teardown { uid, groups, callbacks }) = self.begin_teardown() else { return };
 
         if let Some(uid) = uid {
-            self.app().sessions.remove(&uid, self.id());
+            self.app().sessions.remove(&uid, self);
         }
         if let Some(cluster) = self.app().cluster.get() {
             // This must follow `is_over`: `send_to` then adds no copy that would miss the end.
