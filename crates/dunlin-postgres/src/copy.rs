@@ -39,7 +39,8 @@ const ADD_CHANNEL: &str = "WITH channel AS (
 const HAS_ROOM: &str = "SELECT true FROM dunlin.rooms WHERE service = $1 AND key = $2 AND value = $3";
 
 /// Every change of a channel adds an item, so its last position identifies its content.
-const HAS_CHANNEL: &str = "SELECT true FROM dunlin.channels WHERE name = $1 AND last = $2 AND time_us = $3";
+const HAS_CHANNEL: &str =
+    "SELECT true FROM dunlin.channels WHERE name = $1 AND last = $2 AND (time_us = $3 OR last = 0)";
 
 /// What became of one room or channel.
 enum Outcome {
@@ -210,9 +211,6 @@ impl Postgres {
         }
 
         let last = bigint(before.number + items.len() as u64);
-        if last == 0 {
-            return Ok(Outcome::Same);
-        }
         let time_us = times.last().copied();
         self.compare(HAS_CHANNEL, &[(&name, Type::TEXT), (&last, Type::INT8), (&time_us, Type::INT8)]).await
     }

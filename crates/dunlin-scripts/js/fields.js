@@ -1,8 +1,7 @@
 // Tells the top-level fields that a room has added or deleted from those that a new release adds or renames.
 //
-// The stored form has up to two lists in its root: `{"$": "Object", "v": state, "deleted": names, "declared": names}`.
-// `deleted` names the initial fields that the state lacks. `declared` names all initial fields, if the state has
-// others too. A state with exactly its initial fields has neither list.
+// The stored form has two lists in its root: `{"$": "Object", "v": state, "deleted": names, "declared": names}`.
+// `declared` names the initial fields, and `deleted` those of them that the state lacks. An empty list is left out.
 
 /** @param {string} text */
 const hasTaggedRoot = (text) => text.startsWith('{"$":');
@@ -15,11 +14,10 @@ const hasTaggedRoot = (text) => text.startsWith('{"$":');
  */
 export function withFieldLists(text, state, initialFields) {
   const deleted = initialFields.filter((field) => !Object.hasOwn(state, field));
-  const hasOthers = Object.keys(state).length > initialFields.length - deleted.length;
 
   let lists = "";
   if (deleted.length > 0) lists += `,"deleted":${JSON.stringify(deleted)}`;
-  if (hasOthers) lists += `,"declared":${JSON.stringify(initialFields)}`;
+  if (initialFields.length > 0) lists += `,"declared":${JSON.stringify(initialFields)}`;
   if (lists === "") return text;
 
   const openRoot = hasTaggedRoot(text) ? text.slice(0, -1) : `{"$":"Object","v":${text}`;
@@ -39,7 +37,7 @@ export function addNewFields(state, initial, text, isMigrated) {
   if (missing.length === 0) return;
 
   /** @type {{ deleted?: string[], declared?: string[] }} */
-  const { deleted = [], declared = Object.keys(state) } = hasTaggedRoot(text) ? JSON.parse(text) : {};
+  const { deleted = [], declared = [] } = hasTaggedRoot(text) ? JSON.parse(text) : {};
   const gained = missing.filter((field) => !deleted.includes(field));
   const lost = declared.find((field) => Object.hasOwn(state, field) && !Object.hasOwn(initial, field));
   if (gained.length > 0 && lost !== undefined && !isMigrated) {

@@ -17,6 +17,8 @@ import { Frame, Kind, notify, send } from "./wire.js";
 
 /** No call's timeout covers a posted handler. This is just below the default one. */
 const POSTED_MS = 9000;
+/** How much longer a room waits for a handler that has timed out. The calls behind it still meet their own timeouts. */
+const OVERTIME_MS = 5000;
 /** A job that takes this long is reported, and so is a tick that exceeds both its period and the second time. */
 const SLOW_MS = 100;
 const SLOW_TICK_MS_MIN = 20;
@@ -277,14 +279,23 @@ export class NodeRoom {
     this.#abandon();
   }
 
-  /** Stops waiting for a handler that has timed out. */
+  /** A handler that has timed out can't be stopped, and must not continue behind later ones. So it keeps the room. */
   #abandon() {
-    // It may be waiting for a package whose work was dropped.
+    // It may be waiting for a package whose work was dropped. `onAuth` has no room.
     if (this.#jobs.isTainted) return this.abandonWithProcess();
+    if (!this.#pending || !this.runner.room) return this.#resume();
 
-    // The handler can't be stopped, and must not change the room behind later ones. `onAuth` has no room.
+    this.#pending.timer = setTimeout(() => this.#leaveHandlerBehind(), OVERTIME_MS);
+  }
+
+  /** Frees the room from a handler that may never finish. */
+  #leaveHandlerBehind() {
+    const name = this.#pending && this.#nameOf(this.#pending.job);
+    this.embedder.log("warn", `${name}: still running after its timeout, so the room drops all callbacks and continues`);
+    this.#warnOfTimers();
+
     try {
-      if (this.runner.room) this.runner.rebuild("a handler timed out, so its room has continued with a new object");
+      this.runner.rebuild("a handler timed out, so its room has continued with a new object");
     } catch (error) {
       return this.abort(this.runner.explain(error));
     }

@@ -296,7 +296,7 @@ export class TestRoom {
     for (const member of server.members) await this.#attempt(() => this.#sync(member));
     const members = [...server.members];
     server.members.clear();
-    for (const member of members) await this.#runOnLeave(member, "ended");
+    for (const [index, member] of members.entries()) await this.#runOnLeave(member, "ended", members.slice(index + 1));
 
     await this.#attempt(() => this.#embedder.run({ kind: Handler.DISPOSE }));
     this.#embedder.dispose();
@@ -308,15 +308,16 @@ export class TestRoom {
     for (const [session, why] of server.leavers) {
       server.leavers.delete(session);
       await this.#attempt(() => this.#sync(session));
-      const hasOtherSeat = Boolean(session.userId) && [...server.members].some(({ userId }) => userId === session.userId);
-      await this.#runOnLeave(session, hasOtherSeat ? "replaced" : why);
+      await this.#runOnLeave(session, why, [...server.members, ...server.leavers.keys()]);
       server.handleSync();
     }
   }
 
-  /** @param {Session} session @param {string} why */
-  #runOnLeave({ slot }, why) {
-    return this.#attempt(() => this.#embedder.run({ kind: Handler.LEAVE, slot, detail: why }));
+  /** @param {Session} session @param {string} why @param {Session[]} others Those that stay, or leave later. */
+  #runOnLeave({ slot, userId }, why, others) {
+    const hasOtherSeat = Boolean(userId) && others.some((other) => other.userId === userId);
+    const detail = hasOtherSeat ? "replaced" : why;
+    return this.#attempt(() => this.#embedder.run({ kind: Handler.LEAVE, slot, detail }));
   }
 
   /** Updates a connected client's view, and returns it. @param {Session} session */

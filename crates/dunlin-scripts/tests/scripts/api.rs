@@ -163,6 +163,10 @@ async fn a_stored_list_of_declared_fields_is_honored() {
     store.0.lock().insert("a".to_owned(), Some(include_str!("stored-declaration.json").into()));
     let state = visit(&store, "{ gold: 0, gems: 1 }", "").await;
     assert_eq!(state, json!({ "gold": 100, "gems": 1, "winner": "ann" }));
+
+    // Without the list, `gold` may be a field that the room has added.
+    store.0.lock().insert("a".to_owned(), Some(include_str!("stored-deletion.json").into()));
+    assert_eq!(visit(&store, "{ prize: 100, gems: 1 }", "").await, json!({ "gold": 100, "gems": 1 }));
 }
 
 #[tokio::test(start_paused = true)]

@@ -255,8 +255,9 @@ async fn each_save_has_the_timer_of_its_last_job() {
                 let room: Value = serde_json::from_slice(&text).unwrap();
                 let state: Value =
                     serde_json::from_str(room["value"]["script_state"].as_str().unwrap()).unwrap();
-                let timer = format!("\"ring:{}\"", state["last"]);
-                assert!(state["last"] == 0 || room.to_string().contains(&timer), "{kind}: {room}");
+                let last = state["v"]["last"].as_u64().unwrap();
+                let timer = format!("\"ring:{last}\"");
+                assert!(last == 0 || room.to_string().contains(&timer), "{kind}: {room}");
             }
         }
     };

@@ -52,7 +52,7 @@ impl MountedService {
                 // A failed move may have parked the room while it waited for its process or the store.
                 self.table.reject_if_parked(room.key()).map_err(NotLoaded::Rejected)?;
 
-                if value.is_none() && storage.is_behind() {
+                if value.is_none() && storage.is_behind() && !room.is_built_in() {
                     storage.log_backlog();
                     return Err(NotLoaded::Rejected(refusal::node_full()));
                 }

@@ -442,10 +442,12 @@ impl<M: Member> RoomState<M> {
         Some(leaver)
     }
 
-    /// Whether the user of a session that has left is still a member.
+    /// Whether the user of a session that has left has another one that is a member, or whose `#[left]` is
+    /// still to come.
     pub(super) fn has_other_seat(&self, leaver: &M) -> bool {
         let Some(user) = leaver.user() else { return false };
-        self.members.values().any(|member| member.user().as_ref() == Some(&user))
+        let mut others = self.members.values().chain(self.left.iter().map(|(member, _)| member));
+        others.any(|other| other.user().as_ref() == Some(&user))
     }
 
     pub(super) fn finish_call(&mut self) {

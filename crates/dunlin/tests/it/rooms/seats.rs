@@ -133,6 +133,19 @@ async fn a_user_leaves_only_with_the_last_tab() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_user_with_two_tabs_leaves_an_ending_room_once() {
+    let journal = Journal::default();
+    let app = with_login(duels(&journal));
+    let tabs = [user(&app, "ann").await, user(&app, "ann").await];
+    for tab in &tabs {
+        join(tab, "pond").await.unwrap();
+    }
+
+    app.local().await.unwrap().stop().await;
+    assert_eq!(journal.entries()[2..], ["ann has left: Replaced", "ann has left: Ended"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_opens_the_next_room_if_the_member_that_it_replaces_ends_the_room() {
     let app = with_login(duels(&Journal::default()));
     let (first, bob, second) = (user(&app, "ann").await, user(&app, "bob").await, user(&app, "ann").await);
