@@ -45,12 +45,17 @@ async fn a_handler_that_resumes_after_its_timeout_cannot_affect_the_room() {
                 try { use() } catch (error) { errors.push(error.message) }
             }
             return 'bought' },
+        ping() {},
         resume: async () => { resume(); await null; return [this.state.purse.coins, errors] } }";
     let source = format!("let resume; const errors = []; {}", game(members));
     let app = Project::new(&source).load(false).unwrap().mount(gate());
     let ann = join(&app, "ann", "a").await;
 
     assert!(ann.request::<Value>("Game.buy", true).await.is_err());
+    // The room first waits for the handler, on Node's own clock.
+    while ann.request::<Value>("Game.ping", ()).await.is_err() {
+        std::thread::sleep(Duration::from_millis(100));
+    }
     assert_eq!(ask(&ann, "buy", false).await, "bought");
     let errors = ["a handler timed out, so its room has continued with a new object"; 3];
     assert_eq!(ask(&ann, "resume", ()).await, json!([0, errors]));
