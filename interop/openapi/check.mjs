@@ -30,13 +30,13 @@ const WELCOME = {
   event: "onWelcome", body: 1, body_base64: "", group: "", user: "", users: ["ann"], session: "", except_caller: false,
   channel: "", channels: [], id: "", author: "", passing: false,
 };
-/** @type {Required<Schemas["ServiceReply"]>} A reply with all described fields. The node rejects unknown ones. */
+/** @type {Required<Omit<Schemas["ServiceReply"], "kick">>} A reply with all other described fields. The node rejects unknown ones. */
 const LOGIN = {
   logout: false, uid: "ann", claims: { plan: "pro" }, expires_in: 0, set: { role: 1 }, leave: [], join: ["pond"], push: [WELCOME],
-  body: 1, body_base64: "", kick: null, info: null, hidden: false, may_send: false,
+  body: 1, body_base64: "", info: null, hidden: false, may_send: false,
 };
 /** @type {Record<string, Schemas["ServiceReply"]>} Replies by path. */
-const REPLIES = { "/shop/login": LOGIN, "/subscribe": { info: { name: "Ann" }, may_send: true } };
+const REPLIES = { "/shop/login": LOGIN, "/shop/quit": { kick: "bye" }, "/subscribe": { info: { name: "Ann" }, may_send: true } };
 
 const description = JSON.parse(await readFile("../../docs/openapi.json", "utf8"));
 /** @type {{call: Schemas["ServiceCall"][], events: Schemas["WebhookEvents"][]}} */
@@ -107,7 +107,8 @@ async function checkClients(gate, api, key) {
     assert.deepEqual(gifts.splice(0), [{ from }]);
     console.log(`ok  the client in ${from} pushes`);
   }
-  client.close();
+  await client.request("Shop.quit");
+  await until("the kick", () => client.state === "closed");
 }
 
 async function checkWebhooks() {
