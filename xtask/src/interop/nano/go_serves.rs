@@ -136,7 +136,8 @@ fn dies(cluster: &mut Cluster) -> Result<Evidence> {
     if cluster.master == Side::Dunlin {
         let (_, gone) =
             cluster.wait_response(Side::Dunlin, "Game.Echo", |answer| answer.starts_with(NOT_FOUND))?;
-        detail.push_str(&format!(", the node is removed after {gone:?}"));
+        ensure!(client.is_closed(TIME), "the client of the removed node is not disconnected");
+        detail.push_str(&format!(", the node is removed after {gone:?}, which disconnects its client"));
         cluster.backend.start(true)?;
     } else {
         // A Go master accepts no new node while one is dead, which version 0.5.0 never detects.
@@ -145,12 +146,13 @@ fn dies(cluster: &mut Cluster) -> Result<Evidence> {
         cluster.other_backend.start(true)?;
     }
     let (_, back) = cluster.wait_echo(Side::Dunlin, "Game.Echo")?;
-    let id = client.request("Game.Echo", "again")?;
-    let answer = client.response(id, TIME).context("no response to the client from before")?;
-    ensure!(answer == "again", "the response to the client from before is {answer}");
-    detail.push_str(&format!(
-        ", another backend responds {back:?} after it has joined, also to the client of the first one"
-    ));
+    detail.push_str(&format!(", another backend responds {back:?} after it has joined"));
+    if cluster.master != Side::Dunlin {
+        let id = client.request("Game.Echo", "again")?;
+        let answer = client.response(id, TIME).context("no response to the client from before")?;
+        ensure!(answer == "again", "the response to the client from before is {answer}");
+        detail.push_str(", also to the client of the first one");
+    }
     Ok(Evidence { count: format!("{lost:.1?}"), detail })
 }
 
