@@ -26,7 +26,7 @@ STEP_S = 30
 LASTING = 24
 PATIENCE_S = 40
 # These measure the speed of the machine.
-TIMINGS = ("_bucket", "_sum", "_count", "blocked_seconds_total", "_utilization", "dunlin_node_full")
+TIMINGS = ("_bucket", "_sum", "_count", "blocked_seconds_total", "_utilization", "_overdue", "dunlin_node_full")
 DISK_FULL = """
 CREATE FUNCTION disk_full() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
 CREATE TRIGGER disk_full BEFORE INSERT ON dunlin.items FOR EACH ROW EXECUTE FUNCTION disk_full();

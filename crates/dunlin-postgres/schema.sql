@@ -1115,6 +1115,12 @@ BEGIN
         IF is_new_item AND entry.id IS NOT NULL THEN
             PERFORM FROM dunlin.items i WHERE i.channel = channel AND i.id BETWEEN entry.id AND entry.id ORDER BY i.id;
             is_new_item := NOT FOUND;
+            IF NOT is_new_item AND (
+                SELECT i.event <> '$erased' AND (i.event <> entry.event OR i.body <> entry.body) FROM dunlin.items i
+                WHERE i.channel = channel AND i.id BETWEEN entry.id AND entry.id ORDER BY i.id
+            ) THEN
+                RAISE WARNING 'dropped a queued item for %, which has a different item with the ID %', channel, entry.id;
+            END IF;
         END IF;
         IF is_new_item THEN
             last := last + 1;
@@ -2571,9 +2577,12 @@ CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body text, i
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET enable_seqscan TO 'off'
 AS $function$
+#variable_conflict use_variable
 DECLARE
     bytes bytea := convert_to(btrim(coalesce(body, 'null')::json::text, E' \t\r\n'), 'UTF8');
     added record;
+    original record;
+    is_same boolean;
 BEGIN
     PERFORM dunlin.check_label('event of an item', event);
     IF id IS NOT NULL THEN
@@ -2584,6 +2593,24 @@ BEGIN
             MESSAGE = format('the body of the item has %s bytes, and may have 65536', octet_length(bytes));
     END IF;
     added := dunlin.add_item(channel COLLATE "C", event, bytes, true, NULL, id);
+
+    IF added.previous_us IS NULL THEN
+        SELECT i.event, i.body, i.is_json, i.uid INTO original FROM dunlin.items i
+        WHERE i.channel = channel COLLATE "C" AND i.number = added.number;
+        is_same := original.is_json AND original.event = event COLLATE "C";
+        IF is_same AND original.body <> bytes THEN
+            -- A retry may serialize the same value in another way. Some valid JSON has no `jsonb` form.
+            BEGIN
+                is_same := convert_from(original.body, 'UTF8')::jsonb = convert_from(bytes, 'UTF8')::jsonb;
+            EXCEPTION WHEN data_exception THEN
+                is_same := false;
+            END;
+        END IF;
+        -- An erased item matches any retry, because nothing is left to compare.
+        IF NOT is_same AND (original.event <> '$erased' OR original.uid IS NOT NULL) THEN
+            RAISE unique_violation USING MESSAGE = 'the channel already has a different item with this ID';
+        END IF;
+    END IF;
     RETURN added.number || '-' || added.time_us;
 END $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.publish(text,text,text,text) FROM PUBLIC;
@@ -3389,7 +3416,7 @@ END $procedure$;
 CREATE OR REPLACE FUNCTION dunlin.schema_version()
  RETURNS integer
  LANGUAGE sql
-AS $function$SELECT 13$function$;
+AS $function$SELECT 14$function$;
 REVOKE EXECUTE ON ROUTINE dunlin.schema_version() FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION dunlin.sends_reload(code text, channel text)

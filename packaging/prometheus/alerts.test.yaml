@@ -258,6 +258,19 @@ tests:
           - exp_labels: { instance: g1, kind: room_store, severity: ticket }
             exp_annotations: { summary: "p90 room_store latency on g1 is over a second" }
 
+  - name: One node's saves are stuck for ten minutes. Another one's are late once.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_room_saves_overdue{instance="g1"}', values: "_x10 200x20 0x20" }
+      - { series: 'dunlin_room_saves_overdue{instance="g2"}', values: "_x18 3 0x30" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: DunlinSavesBehind
+        exp_alerts:
+          - exp_labels: { instance: g1, severity: page }
+            exp_annotations: { summary: "saves on g1 are falling behind" }
+      - { eval_time: 20m, alertname: DunlinSavesBehind, exp_alerts: [] }
+
   - name: One node loses its database for ten minutes. Another one fails in one poll and one save.
     interval: 30s
     input_series:

@@ -387,6 +387,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "p90 {{ $labels.kind }} latency on {{ $labels.instance }} is over a second"
+      - alert: DunlinSavesBehind
+        expr: max by (instance) (max_over_time(dunlin_room_saves_overdue[1m])) > 0
+        for: 3m
+        labels: { severity: page }
+        annotations:
+          summary: "saves on {{ $labels.instance }} are falling behind"
       - alert: DunlinSavesFail
         expr: sum by (instance, service) (rate(dunlin_room_saves_total{result="error"}[2m])) > 0
         for: 3m

@@ -118,6 +118,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_room_moves_total", "Attempts to move a room to another node, by result."),
     ("dunlin_room_pauses_total", "Strict rooms that paused because the node's lease was interrupted."),
     ("dunlin_room_rewinds_beyond_bound_total", "Rewinds that reached further back than the history allows."),
+    ("dunlin_room_saves_overdue", "Saves that have been waiting or running for over 2 s."),
     ("dunlin_room_saves_total", "Room saves, by result."),
     ("dunlin_room_strikes_total", "Rooms that were aborted because their own code kept them from running."),
     ("dunlin_room_sync_bytes_total", "Bytes of synchronized state sent to room members."),

@@ -3,7 +3,8 @@
 //! Pushes share a wave only if that cannot reorder them for any client. Events for users or sessions take
 //! different paths, such as the login directory, so their recipients must be distinct within a wave. Group
 //! events are sent to all nodes in order, unless an ID routes them through another node first. Items in
-//! different channels are unordered, so they form waves of their own.
+//! different channels are unordered, so they form waves of their own. A wave of publishes may repeat a
+//! channel, because the runner publishes each channel's items in order.
 
 use std::collections::HashSet;
 
@@ -22,7 +23,8 @@ enum Kind {
     Sessions,
     Groups,
     All,
-    Channels,
+    Passes,
+    Publishes,
 }
 
 /// Groups the commands into waves, preserving their order.
@@ -47,14 +49,22 @@ pub(crate) fn waves(commands: Vec<Command>) -> Vec<Vec<Command>> {
     waves
 }
 
+/// Whether the wave consists of publishes to one channel each.
+pub(crate) fn is_of_publishes(wave: &[Command]) -> bool {
+    matches!(wave.first(), Some(Command::Publish(publish)) if publish.channels.is_none())
+}
+
 /// Returns a command's kind, and the recipients that must be unique within its wave. `None` if the command
 /// runs alone.
 fn receivers(command: &Command) -> Option<(Kind, Vec<String>)> {
     let push = match command {
         Command::Push(push) => push,
         // With `channels`, a single command makes as many concurrent calls as a full wave.
-        Command::Publish(publish) | Command::Pass(publish) if publish.channels.is_none() => {
-            return Some((Kind::Channels, vec![publish.channel.clone()]));
+        Command::Publish(publish) if publish.channels.is_none() => {
+            return Some((Kind::Publishes, Vec::new()));
+        }
+        Command::Pass(pass) if pass.channels.is_none() => {
+            return Some((Kind::Passes, vec![pass.channel.clone()]));
         }
         _ => return None,
     };
@@ -97,11 +107,13 @@ mod tests {
     }
 
     #[test]
-    fn item_waits_only_for_that_of_its_own_channel() {
-        let publish = |channel| json!({ "publish": { "channel": channel, "event": "e" } }).to_string();
-        let commands =
-            ["a:1", "a:2", "a:1", "b:1", "b:1"].map(|name| serde_json::from_str(&publish(name)).unwrap());
-        assert_eq!(waves(commands.into()).iter().map(Vec::len).collect::<Vec<_>>(), [2, 2, 1]);
+    fn publishes_share_a_wave_and_a_pass_waits_only_for_its_own_channel() {
+        for (method, expected) in [("publish", &[5][..]), ("pass", &[2, 2, 1][..])] {
+            let command = |channel| json!({ method: { "channel": channel, "event": "e" } }).to_string();
+            let commands =
+                ["a:1", "a:2", "a:1", "b:1", "b:1"].map(|name| serde_json::from_str(&command(name)).unwrap());
+            assert_eq!(waves(commands.into()).iter().map(Vec::len).collect::<Vec<_>>(), expected);
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::answers::{
     Changed, Delivered, Failed, Failure, GroupPage, Presence, Results, SessionPage, UserPage,
 };
 use crate::audit::AuditLine;
-use crate::batch::waves;
+use crate::batch::{is_of_publishes, waves};
 use crate::command::{Command, Task};
 use crate::parameters;
 use crate::repetitions::Repetitions;
@@ -70,6 +70,11 @@ impl Runner {
             };
             let mut results = Vec::with_capacity(commands.len());
             for wave in waves(commands) {
+                if is_of_publishes(&wave) {
+                    results.extend(self.publish_wave(key, wave).await);
+                    continue;
+                }
+
                 // Each command queues its event on the first poll, which preserves their order.
                 results.extend(join_all(wave.into_iter().map(|command| self.result_of(key, command))).await);
             }
@@ -80,27 +85,14 @@ impl Runner {
     /// Runs one command in a batch.
     async fn result_of(&self, key: &str, command: Command) -> Box<RawValue> {
         let id = command.id().map(str::to_owned);
-        let Answer { status, body } = self.run(key, id.as_deref(), Task::One(command)).await;
-        if status == 200 { body } else { raw(&Failed { error: body }) }
+        self.run(key, id.as_deref(), Task::One(command)).await.into_batch_result()
     }
 
     /// Executes one command, and writes an audit line if it is mutating.
     async fn carry_out(&self, key: &str, command: Command) -> Answer {
         let method = command.method();
         let line = AuditLine::begin(key, &command);
-        let (answer, count, missing) = match self.execute(command).await {
-            Ok(Done { body, count, missing }) => (Answer { status: 200, body }, count, missing),
-            Err(error) => {
-                if error.code() == Error::INTERNAL {
-                    tracing::error!(method, error = chain(&error), "a server API command failed");
-                }
-                (Answer::failed(&error), 0, Vec::new())
-            }
-        };
-        if let Some(line) = line {
-            line.finish(answer.status, count, missing);
-        }
-        answer
+        Answer::of(method, line, self.execute(command).await)
     }
 
     async fn execute(&self, command: Command) -> Result<Done> {
@@ -190,6 +182,27 @@ impl Runner {
 }
 
 impl Answer {
+    /// Builds a command's response, and completes its audit line.
+    fn of(method: &str, line: Option<AuditLine<'_>>, result: Result<Done>) -> Self {
+        let (answer, count, missing) = match result {
+            Ok(Done { body, count, missing }) => (Self { status: 200, body }, count, missing),
+            Err(error) => {
+                if error.code() == Error::INTERNAL {
+                    tracing::error!(method, error = chain(&error), "a server API command failed");
+                }
+                (Self::failed(&error), 0, Vec::new())
+            }
+        };
+        if let Some(line) = line {
+            line.finish(answer.status, count, missing);
+        }
+        answer
+    }
+
+    fn into_batch_result(self) -> Box<RawValue> {
+        if self.status == 200 { self.body } else { raw(&Failed { error: self.body }) }
+    }
+
     /// Builds an error response. Service-defined codes that are not HTTP statuses map to 400.
     pub(crate) fn failed(error: &Error) -> Self {
         let status = u16::try_from(error.code()).ok().filter(|code| (400..600).contains(code));

@@ -40,8 +40,8 @@ use crate::limits::{BOOKMARK_TIME, DOUBT_CHECK, POSITION_DELAY};
 use crate::members::Members;
 use crate::open::SharedHistory;
 use crate::payloads::{
-    Append, At, EraseItems, GrantInfo, Key, LiveTables, OfMember, Outdate, ParkAt, Publish, Push,
-    ReadHistory, ReadMembers, Remove, SendItem, SetInfo, Subscribe, Unsubscribe,
+    Append, At, EraseItems, GrantInfo, Key, LiveTables, OfMember, Outdate, ParkAt, Publish, PublishMany,
+    Push, ReadHistory, ReadMembers, Remove, SendItem, SetInfo, Subscribe, Unsubscribe,
 };
 use crate::position::Position;
 use crate::refusal;
@@ -263,6 +263,16 @@ impl Channel {
     #[request(internal, enter = key, deferred)]
     async fn publish(&mut self, room: Room, Msg(ask): Msg<Publish>) -> Result<Deferred<At>> {
         self.publish_item(&room, ask.item)
+    }
+
+    /// Publishes items to a saved channel with one save. An item has no position if another one has its ID.
+    #[request(internal, enter = key, deferred)]
+    async fn publish_many(
+        &mut self,
+        room: Room,
+        Msg(ask): Msg<PublishMany>,
+    ) -> Result<Deferred<Vec<Option<Position>>>> {
+        self.publish_items(&room, ask.items)
     }
 
     #[request(internal, to = key, deferred)]

@@ -17,7 +17,7 @@ use crate::failures::ChannelFailure;
 use crate::item::{Item, Published};
 use crate::limits::{PUBLISHES_MAX, Sizes};
 use crate::name::split_name;
-use crate::payloads::{At, Key, Publish, ReadHistory, ReadMembers};
+use crate::payloads::{At, Key, Publish, PublishMany, ReadHistory, ReadMembers};
 use crate::position::Position;
 use crate::refusal;
 use crate::removal::Removal;
@@ -83,6 +83,7 @@ const fn is_zero(count: &usize) -> bool {
 
 impl Channels {
     /// Publishes an event, and returns its position once it's in the history and on its way to subscribers.
+    /// In a [stored](crate::ChannelRules::stored) namespace, it's also durable by then.
     ///
     /// # Errors
     ///
@@ -96,7 +97,7 @@ impl Channels {
     ///
     /// # Errors
     ///
-    /// Same as [`publish`](Self::publish).
+    /// Same as [`publish`](Self::publish), and 409 `id_conflict` if a different item has this ID.
     pub async fn publish_item(&self, channel: &str, item: Item) -> Result<Position> {
         self.publish_by("publish", channel, item).await
     }
@@ -144,15 +145,57 @@ impl Channels {
         if let Some((namespace, store)) = self.stored(namespace) {
             return Box::pin(namespace.append(store, &self.cluster, key, item)).await;
         }
-        let publish = |channel: &mut Channel, room: &Room| channel.publish_here(room, item.clone());
+        let publish = |channel: &mut Channel, room: &Room| channel.accept(room, item.clone());
         if let Some(result) = own.and_then(|namespace| namespace.shared.try_with(channel, publish)) {
-            return result;
+            return result?.confirm().await;
         }
         let publish = Publish { key: key.to_owned(), item: &item };
         // Passing the key lets this node cache the channel's location.
         let options = CallOptions::default().key(key);
         let At { position } = Box::pin(call(&self.cluster, namespace, method, &publish, &options)).await?;
         Ok(position)
+    }
+
+    /// Publishes items to one channel in order, and returns a result for each. In a room store, they share
+    /// one save.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
+    pub async fn publish_in_order(&self, channel: &str, items: Vec<Item>) -> Vec<Result<Position>> {
+        if items.len() > 1
+            && let Ok((name, key)) = split_name(channel)
+            && let Some(namespace) = self.own(name).filter(|namespace| namespace.is_saved())
+        {
+            return Box::pin(self.publish_with_one_save(namespace, key, &items)).await;
+        }
+
+        let mut results = Vec::with_capacity(items.len());
+        for item in items {
+            results.push(self.publish_item(channel, item).await);
+        }
+        results
+    }
+
+    async fn publish_with_one_save(
+        &self,
+        namespace: &Namespace,
+        key: &str,
+        items: &[Item],
+    ) -> Vec<Result<Position>> {
+        let check = |item: &Item| item.check(namespace.rules.sizes);
+        let valid: Vec<&Item> = items.iter().filter(|item| check(item).is_ok()).collect();
+        let publish = PublishMany { key: key.to_owned(), items: valid };
+        let options = CallOptions::default().key(key);
+        let response: Result<Vec<Option<Position>>> =
+            call(&self.cluster, &namespace.name, "publish_many", &publish, &options).await;
+
+        let mut positions = response.map(Vec::into_iter);
+        let result_of = |item: &Item| {
+            check(item)?;
+            match &mut positions {
+                Ok(positions) => positions.next().flatten().ok_or_else(refusal::id_conflict),
+                Err(error) => Err(refusal::copy_of(error)),
+            }
+        };
+        items.iter().map(result_of).collect()
     }
 
     /// Publishes an item to each of `channels`, and returns the results in the same order.

@@ -55,6 +55,11 @@ impl Entry {
         }
     }
 
+    /// Returns the item as clients receive it. A damaged entry counts as erased.
+    pub(crate) fn to_published(&self) -> Published {
+        serde_json::from_str(&self.json).unwrap_or_else(|_| Published::erased(self.position))
+    }
+
     /// Drops everything but the position and the ID. The ID keeps a retried publish from restoring the item.
     pub(crate) fn erase(&mut self) {
         *self = Self { id: self.id.take(), ..Self::new(&Published::erased(self.position)) };

@@ -226,6 +226,12 @@ impl History {
     pub(crate) fn position_of(&self, id: &str) -> Option<Position> {
         self.by_id.get(id).copied()
     }
+
+    /// Returns the item with this ID, as clients receive it.
+    pub(crate) fn item_with_id(&self, id: &str) -> Option<Published> {
+        let index = self.index_of(self.position_of(id)?)?;
+        Some(self.entries[index].to_published())
+    }
 }
 
 /// The largest per-history memory cap that keeps the total within `total_max`. It trims the longest first.

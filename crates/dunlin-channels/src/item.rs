@@ -9,6 +9,7 @@ use dunlin::serializer::SerializerKind;
 use dunlin::{Error, Event, Result};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::limits::{AUTHOR_LEN_MAX, LABEL_LEN_MAX, Sizes};
@@ -30,7 +31,7 @@ pub struct Item {
     /// The event's payload.
     pub body: Body,
     /// An idempotency key, hidden from clients. While an item with this ID is in the history, publishing a
-    /// duplicate only returns the original's position.
+    /// duplicate only returns the original's position, and publishing another event or body fails with 409.
     pub id: Option<String>,
     /// The user whose client sent the item, or `None` if the application published it.
     pub from: Option<String>,
@@ -116,6 +117,14 @@ impl Item {
         }
     }
 
+    /// Fails unless this is a retry of `original`, which has the same ID. An erased item matches any retry,
+    /// because nothing is left to compare.
+    pub(crate) fn check_duplicate_of(&self, original: &Self) -> Result<()> {
+        let is_erased = original.event == ERASED && original.from.is_none();
+        let is_same = self.event == original.event && self.body.is_same_as(&original.body);
+        if is_erased || is_same { Ok(()) } else { Err(refusal::id_conflict()) }
+    }
+
     fn fields(&self) -> Fields<'_> {
         let (body, body_base64) = match &self.body {
             Body::Json(json) => (Some(Cow::Borrowed(&**json)), None),
@@ -142,6 +151,18 @@ impl Body {
         match self {
             Self::Json(json) => json.get().as_bytes(),
             Self::Bytes(bytes) => bytes,
+        }
+    }
+
+    /// Compares JSON by value, because a retry may serialize the same map in another order.
+    fn is_same_as(&self, other: &Self) -> bool {
+        let parse = |json: &RawValue| serde_json::from_str::<Value>(json.get()).ok();
+        match (self, other) {
+            (Self::Json(one), Self::Json(other)) => {
+                one.get() == other.get() || parse(one).is_some_and(|value| Some(value) == parse(other))
+            }
+            (Self::Bytes(one), Self::Bytes(other)) => one == other,
+            _ => false,
         }
     }
 }

@@ -69,6 +69,7 @@ pub(crate) const HISTORIES_LEN_MAX_DEFAULT: usize = 256 << 20;
 pub(crate) const MAILBOX_LEN: usize = 16_384;
 /// Idle timeout of a channel without members, unless it has the only copy of some items.
 pub(crate) const IDLE: Duration = Duration::from_secs(30);
+/// Save interval for changes that no caller waits for, and the delay after a failed save.
 pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(5);
 /// Delay after a burst until members are sent the position, which reveals whether the last item was lost.
 pub(crate) const POSITION_DELAY: Duration = Duration::from_secs(5);

@@ -89,6 +89,12 @@ pub(crate) struct Publish<I = Item> {
     pub(crate) item: I,
 }
 
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PublishMany<I = Item> {
+    pub(crate) key: String,
+    pub(crate) items: Vec<I>,
+}
+
 /// The tables whose triggers can publish to a channel.
 #[derive(Serialize)]
 pub(crate) struct LiveTables {

@@ -18,7 +18,7 @@ pub(crate) fn is(error: &Error, reason: &str) -> bool {
     error.details().is_some_and(|details| details["reason"] == reason)
 }
 
-// The next three errors match those of the SQL functions, whose released migrations can't change.
+// The next four errors match those of the SQL functions, whose released migrations can't change.
 
 pub(crate) fn bad_name() -> Error {
     Error::bad_request("the name of a channel is a namespace, a colon and a key, such as `chat:pond`")
@@ -30,6 +30,10 @@ pub(crate) fn bad_label(what: &str, len_max: usize) -> Error {
 
 pub(crate) fn too_large(what: &str, len: usize, len_max: usize) -> Error {
     refused(TOO_LARGE, format!("the {what} has {len} bytes, and may have {len_max}"), "too_large")
+}
+
+pub(crate) fn id_conflict() -> Error {
+    refused(Error::CONFLICT, "the channel already has a different item with this ID", "id_conflict")
 }
 
 pub(crate) fn no_namespace(namespace: &str) -> Error {
@@ -58,6 +62,19 @@ pub(crate) fn no_presence() -> Error {
 
 pub(crate) fn no_store(cause: impl Into<StoreError>) -> Error {
     refused(Error::UNAVAILABLE, "channel store unavailable", "no_store").with_cause(cause)
+}
+
+pub(crate) fn not_saved() -> Error {
+    no_store("the channel cannot be saved")
+}
+
+/// Copies an error for another caller, without its cause.
+pub(crate) fn copy_of(error: &Error) -> Error {
+    let copy = Error::new(error.code(), error.message().to_owned());
+    match error.details() {
+        Some(details) => copy.with_details(details.clone()),
+        None => copy,
+    }
 }
 
 pub(crate) fn locked(cause: StoreError) -> Error {

@@ -287,7 +287,11 @@ impl ChannelRules {
     }
 
     /// Persists items in the [history store](crate::WithChannels::history_store), or in the
-    /// [room store](dunlin::App::room_store) if there is none, so that they outlive their node.
+    /// [room store](dunlin::App::room_store) if there is none, so that they outlive their node. A publish
+    /// succeeds only once its item is durable.
+    ///
+    /// A room store keeps only the [`history`](Self::history), so the node doesn't start without one. It
+    /// rewrites the whole history in each save, which concurrent publishes share.
     pub const fn stored(mut self) -> Self {
         self.is_stored = true;
         self

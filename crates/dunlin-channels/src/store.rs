@@ -28,7 +28,7 @@ pub type StoreFuture<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
 /// items, oldest first, whose bodies total at most [`PAGE_LEN_MAX`](crate::PAGE_LEN_MAX) bytes.
 pub trait HistoryStore: Send + Sync + 'static {
     /// Appends an item unless the channel already has one with its ID, and creates the channel if needed. The
-    /// item must be durable before this returns.
+    /// item must be durable before this returns. For a duplicate, the node reads the original and compares.
     fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended>;
 
     /// Reads the newest page of up to `count_max` items numbered below `number`. Creates a missing channel.

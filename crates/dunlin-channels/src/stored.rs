@@ -29,19 +29,35 @@ impl Namespace {
     ) -> Result<Position> {
         let name = self.channel(key);
         let Appended { position, previous } = self.shared.limited(&name, store.append(&name, &item)).await?;
+        let Some(previous) = previous else {
+            return self.check_duplicate(store, &name, &item, position).await.map(|()| position);
+        };
+
         let item = Published { position, item };
-        if let Some(previous) = previous
-            && !matches!(
-                self.shared.try_with(&name, |channel, room| channel.add_next(room, previous, &item)),
-                Some(Ok(true))
-            )
-        {
+        let added = self.shared.try_with(&name, |channel, room| channel.add_next(room, previous, &item));
+        if !matches!(added, Some(Ok(true))) {
             let append = Append { key: key.to_owned(), previous, item };
             let options = CallOptions::default().timeout(APPEND_TIMEOUT).key(key);
             // If this fails, the next poll delivers the item.
             call::<IgnoredAny>(cluster, &self.name, "append", &append, &options).await.ok();
         }
         Ok(position)
+    }
+
+    /// Fails if the stored item at `position` has other content than `item`, which has its ID.
+    async fn check_duplicate(
+        &self,
+        store: &dyn HistoryStore,
+        name: &str,
+        item: &Item,
+        position: Position,
+    ) -> Result<()> {
+        let page = self.shared.limited(name, store.read_before(name, position.number + 1, 1)).await?;
+        match page.items.iter().find(|original| original.position == position) {
+            Some(original) => item.check_duplicate_of(&original.item),
+            // The original has just expired, so a retry adds the item.
+            None => Err(refusal::again("the item with this ID expired during the call")),
+        }
     }
 
     /// Whether a position refers to item 0 of a stored channel. For a channel that doesn't exist yet, SQL's

@@ -29,7 +29,7 @@ enum StoreCommand {
     ///
     /// Stop the node that uses the directory first. The command applies any missing migrations and never
     /// modifies the directory. It skips rooms and channels that are already in the database, so you can
-    /// safely run it again.
+    /// safely run it again. It fails if one of them differs, or if the database has others.
     Copy {
         /// The node's `store.directory`
         #[arg(value_parser = path())]
@@ -38,6 +38,10 @@ enum StoreCommand {
         /// File that contains the database URL, like `store.postgres_url_file`
         #[arg(long, value_name = "FILE", value_parser = path())]
         url_file: PathBuf,
+
+        /// Keep the database's other rooms and channels, even those that a rehearsal left
+        #[arg(long)]
+        merge: bool,
     },
 }
 
@@ -45,12 +49,12 @@ enum StoreCommand {
 pub(crate) fn run(args: &StoreArgs, out: &mut impl Write) -> Result<()> {
     let text = match &args.command {
         StoreCommand::Sql => migrations_sql(),
-        StoreCommand::Copy { directory, url_file } => block_on(copy(directory, url_file))?,
+        StoreCommand::Copy { directory, url_file, merge } => block_on(copy(directory, url_file, *merge))?,
     };
     out.write_all(text.as_bytes()).context(OutputClosed)
 }
 
-async fn copy(directory: &Path, url_file: &Path) -> Result<String> {
+async fn copy(directory: &Path, url_file: &Path, merges: bool) -> Result<String> {
     // Errors about a file show its path.
     let is_url = url_file.to_string_lossy().contains("://");
     ensure!(
@@ -73,7 +77,8 @@ async fn copy(directory: &Path, url_file: &Path) -> Result<String> {
     );
     let postgres = Postgres::new(&read_text(url_file)?)?;
     postgres.prepare(true).await?;
-    let Copied { rooms, channels, skipped, .. } = postgres.copy_from(&files).await?;
+    let Copied { rooms, channels, skipped, .. } =
+        if merges { postgres.merge_from(&files).await? } else { postgres.copy_from(&files).await? };
     Ok(format!(
         "copied to {postgres}\n  rooms: {rooms}\n  channels: {channels}\n  skipped (already in the \
          database): {skipped}\n"
@@ -88,7 +93,7 @@ mod tests {
     async fn a_mistyped_or_used_directory_and_a_url_in_place_of_its_file_are_refused() {
         let dir = tempfile::tempdir().unwrap();
         let refusal = async |directory: &Path, file| {
-            format!("{:#}", copy(directory, Path::new(file)).await.unwrap_err())
+            format!("{:#}", copy(directory, Path::new(file), false).await.unwrap_err())
         };
         let missing = dir.path().join("dtaa");
         assert!(refusal(&missing, "url").await.ends_with("is not a directory") && !missing.exists());

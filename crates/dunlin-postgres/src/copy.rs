@@ -2,7 +2,11 @@
 //! positions.
 //!
 //! Invariants: the directory is only read; a room or channel is copied in one statement, and never replaces
-//! what the database has; revocations are merged with the database's.
+//! or deletes what the database has; revocations are merged with the database's.
+
+use std::collections::HashSet;
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::{FileStore, RoomStore as _, RoomStoreError, RoomToken, revocations};
@@ -10,8 +14,9 @@ use dunlin_channels::{Position, Published, SERVICE_PREFIX};
 use serde::Deserialize;
 use tokio_postgres::types::Type;
 
+use crate::error::Failure;
 use crate::history::Columns;
-use crate::limits::SAVE_TIME;
+use crate::limits::{SAVE_TIME, SCAN_TIME, size_allowance};
 use crate::pool::{Parameters, bigint};
 use crate::rooms::unix_ms;
 use crate::store::Postgres;
@@ -42,6 +47,13 @@ const HAS_ROOM: &str = "SELECT true FROM dunlin.rooms WHERE service = $1 AND key
 const HAS_CHANNEL: &str =
     "SELECT true FROM dunlin.channels WHERE name = $1 AND last = $2 AND (time_us = $3 OR last = 0)";
 
+/// Lists the rooms and the channels that have content, by their service and key in a directory. `$1` is the
+/// prefix of the channels' services.
+const CONTENTS: &str = "SELECT service, key FROM dunlin.rooms WHERE value IS NOT NULL
+UNION ALL SELECT $1 || split_part(name, ':', 1), convert_to(substr(name, strpos(name, ':') + 1), 'UTF8')
+FROM dunlin.channels c WHERE EXISTS (SELECT FROM dunlin.items i WHERE i.channel = c.name)
+ORDER BY 1, 2";
+
 /// What became of one room or channel.
 enum Outcome {
     Added,
@@ -69,6 +81,22 @@ pub enum CopyError {
     /// The directory cannot be read.
     #[error("cannot list the rooms in the store directory")]
     List(#[source] RoomStoreError),
+    /// The database's rooms and channels cannot be listed.
+    #[error("cannot list the rooms and channels in the database")]
+    ListDatabase(#[source] RoomStoreError),
+    /// The database has rooms or channels that the directory doesn't. Nothing was copied.
+    #[error(
+        "the directory lacks {count} of the database's rooms and channels, such as {key:?} of `{service}`; if a \
+         rehearsal left them, run `DROP SCHEMA dunlin CASCADE` and copy again; to keep them, pass --merge"
+    )]
+    Extra {
+        /// How many of them there are.
+        count: usize,
+        /// The service of the first one.
+        service: String,
+        /// Its key.
+        key: String,
+    },
     /// A room cannot be read or written.
     #[error("cannot copy the room {key:?} of `{service}`")]
     Room {
@@ -123,6 +151,9 @@ impl Postgres {
     /// same content. Channel clients recover as they would after a restart. Revocations are added to those in
     /// the database.
     ///
+    /// The database must have no other rooms or channels. They could be an older copy's, which have ended
+    /// since and would come back to life. If they are its own, call [`merge_from`](Self::merge_from).
+    ///
     /// # Errors
     ///
     /// [`CopyError`].
@@ -131,6 +162,28 @@ impl Postgres {
     ///
     /// If canceled, call it again to copy the rest.
     pub async fn copy_from(&self, files: &FileStore) -> Result<Copied, CopyError> {
+        let in_directory: HashSet<_> = files.rooms().await.map_err(CopyError::List)?.into_iter().collect();
+        let mut extra =
+            self.list_contents().await.map_err(|failure| CopyError::ListDatabase(failure.into()))?;
+        extra.retain(|room| room.0 != revocations::SERVICE && !in_directory.contains(room));
+
+        let count = extra.len();
+        match extra.into_iter().next() {
+            Some((service, key)) => Err(CopyError::Extra { count, service, key }),
+            None => self.merge_from(files).await,
+        }
+    }
+
+    /// Same as [`copy_from`](Self::copy_from), but accepts and keeps the database's other rooms and channels.
+    ///
+    /// # Errors
+    ///
+    /// [`CopyError`].
+    ///
+    /// # Cancel safety
+    ///
+    /// If canceled, call it again to copy the rest.
+    pub async fn merge_from(&self, files: &FileStore) -> Result<Copied, CopyError> {
         let mut copied = Copied::default();
         let mut different = Vec::new();
         for (service, key) in files.rooms().await.map_err(CopyError::List)? {
@@ -154,6 +207,16 @@ impl Postgres {
             Some((service, key)) => Err(CopyError::Different { count, service, key }),
             None => Ok(copied),
         }
+    }
+
+    async fn list_contents(&self) -> Result<Vec<(String, String)>, Failure> {
+        let mut contents = Vec::new();
+        for row in self.pool.query(SCAN_TIME, CONTENTS, &[(&SERVICE_PREFIX, Type::TEXT)]).await? {
+            let service: String = row.try_get(0)?;
+            let key: &[u8] = row.try_get(1)?;
+            contents.push((service, String::from_utf8_lossy(key).into_owned()));
+        }
+        Ok(contents)
     }
 
     async fn merge_revocations(&self, files: &FileStore, key: &str) -> Result<(), RoomStoreError> {
@@ -182,11 +245,13 @@ impl Postgres {
             (&value, Type::BYTEA),
             (&wake_ms, Type::INT8),
         ];
-        if !self.pool.query(SAVE_TIME, ADD_ROOM, parameters).await?.is_empty() {
+        let time = SAVE_TIME + size_allowance(value.len());
+        if !self.pool.query(time, ADD_ROOM, parameters).await?.is_empty() {
             return Ok(Outcome::Added);
         }
 
-        self.compare(HAS_ROOM, &[(&service, Type::TEXT), (&key, Type::BYTEA), (&value, Type::BYTEA)]).await
+        let room: &Parameters<'_> = &[(&service, Type::TEXT), (&key, Type::BYTEA), (&value, Type::BYTEA)];
+        self.compare(time, HAS_ROOM, room).await
     }
 
     async fn copy_channel(&self, name: &str, value: &[u8]) -> Result<Outcome, RoomStoreError> {
@@ -212,16 +277,18 @@ impl Postgres {
 
         let last = bigint(before.number + items.len() as u64);
         let time_us = times.last().copied();
-        self.compare(HAS_CHANNEL, &[(&name, Type::TEXT), (&last, Type::INT8), (&time_us, Type::INT8)]).await
+        let channel: &Parameters<'_> = &[(&name, Type::TEXT), (&last, Type::INT8), (&time_us, Type::INT8)];
+        self.compare(SAVE_TIME, HAS_CHANNEL, channel).await
     }
 
     /// Runs a query that returns a row if the database has the same content.
     async fn compare(
         &self,
+        time: Duration,
         query: &'static str,
         parameters: &Parameters<'_>,
     ) -> Result<Outcome, RoomStoreError> {
-        let rows = self.pool.query(SAVE_TIME, query, parameters).await?;
+        let rows = self.pool.query(time, query, parameters).await?;
         Ok(if rows.is_empty() { Outcome::Different } else { Outcome::Same })
     }
 }

@@ -90,7 +90,7 @@ fn push() -> Value {
         "except_caller": of("boolean", "If `true`, excludes the calling session."),
         "channel": of("string", "The channel to publish to. Excludes other recipients and `except_caller`."),
         "channels": list(json!({ "type": "string" }), "Several such channels."),
-        "id": of("string", "For channels: skips the event if the history already contains this ID."),
+        "id": of("string", "For channels: skips a duplicate with this ID. A different item fails."),
         "author": of("string", "For channels: the item's author, for `erase`."),
         "passing": of("boolean", "For channels: if `true`, the event is ephemeral and only reaches current subscribers."),
     });

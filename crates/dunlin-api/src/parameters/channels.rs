@@ -35,7 +35,7 @@ pub(crate) struct Publish {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     body_base64: Option<Base64>,
     /// Only for `publish`: the item's ID. If the channel's history already contains this ID, the command
-    /// only returns that item's position.
+    /// only returns that item's position, or fails with 409 if the event or body differs.
     #[serde(default, deserialize_with = "lenient::id", skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
     /// Only for `publish`: the item's author, for `erase`. It is not sent to clients.

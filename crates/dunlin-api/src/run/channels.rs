@@ -3,11 +3,15 @@
 use std::collections::BTreeMap;
 
 use dunlin::{Error, Result};
-use dunlin_channels::{HistoryPage, MembersPage};
+use dunlin_channels::{HistoryPage, Item, MembersPage};
 use dunlin_reach::Reached;
+use futures_util::future::join_all;
+use serde_json::value::RawValue;
 
-use super::{Done, Runner, changed, revoked};
+use super::{Answer, Done, Runner, changed, revoked};
 use crate::answers::{ChannelPosition, Failure, ItemPage, Passed, UserPage};
+use crate::audit::AuditLine;
+use crate::command::Command;
 use crate::parameters::{Erase, Erasure, History, Members, Membership, Position, Publish, Range, page_len};
 
 impl Runner {
@@ -26,6 +30,34 @@ impl Runner {
         let positions = Some(taken.collect());
         let failed = Some(failures(&names, &results));
         Ok(Done::new(&ChannelPosition { position: String::new(), positions, failed }, 0))
+    }
+
+    /// Runs a batch's consecutive publishes: concurrently across channels, and in order within each.
+    pub(super) async fn publish_wave(&self, key: &str, wave: Vec<Command>) -> Vec<Box<RawValue>> {
+        let mut by_channel = BTreeMap::<String, (Vec<_>, Vec<Item>)>::new();
+        for (index, command) in wave.into_iter().enumerate() {
+            let line = AuditLine::begin(key, &command);
+            let Command::Publish(publish) = command else {
+                unreachable!("a wave's commands are of one kind")
+            };
+            let (channel, _, item) = publish.prepare();
+            let (commands, items) = by_channel.entry(channel).or_default();
+            commands.push((index, line));
+            items.push(item);
+        }
+
+        let publishes = by_channel.into_iter().map(|(channel, (commands, items))| async move {
+            let positions = self.channels.publish_in_order(&channel, items).await;
+            let mut results = Vec::with_capacity(positions.len());
+            for ((index, line), position) in commands.into_iter().zip(positions) {
+                let done = position.map(|position| Done::new(&ChannelPosition::from(position), 0));
+                results.push((index, Answer::of("publish", line, done).into_batch_result()));
+            }
+            results
+        });
+        let mut results: Vec<_> = join_all(publishes).await.into_iter().flatten().collect();
+        results.sort_unstable_by_key(|(index, _)| *index);
+        results.into_iter().map(|(_, result)| result).collect()
     }
 
     pub(super) async fn pass(&self, pass: Publish) -> Result<Done> {

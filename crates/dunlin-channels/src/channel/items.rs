@@ -1,6 +1,9 @@
 //! Item delivery: a channel receives items from publishers or its store, and pushes them to its members.
 //!
 //! Reading new items from the store blocks the room, because it has nothing else to push until they arrive.
+//!
+//! Invariant: a stored item is durable before its publisher receives a position. Without a database, members
+//! receive it before that. If a crash undoes it, they are reset, because no later item has its timestamp.
 
 use std::future::ready;
 
@@ -18,6 +21,25 @@ use crate::payloads::{At, Push, ReadHistory, SendItem};
 use crate::position::Position;
 use crate::refusal;
 use crate::store::StoreFuture;
+
+/// An item that is in the history, and whose publisher has yet to receive a response.
+pub(crate) struct Accepted {
+    position: Position,
+    /// The channel's next save, which all items since the start of the previous one share.
+    saving: Option<BoxFuture<'static, bool>>,
+}
+
+impl Accepted {
+    /// Waits until a saved channel's item is durable. The save needs the room's turn, so wait outside of it.
+    pub(crate) async fn confirm(self) -> Result<Position> {
+        if let Some(saving) = self.saving
+            && !saving.await
+        {
+            return Err(refusal::not_saved());
+        }
+        Ok(self.position)
+    }
+}
 
 impl Channel {
     /// Drops expired items, then runs `work` on the history.
@@ -89,20 +111,54 @@ impl Channel {
                 Ok(At { position: namespace.append(&*store, &cluster, &key, item).await? })
             }));
         }
-        Ok(Deferred::ready(At { position: self.publish_here(room, item)? }))
+        let accepted = self.accept(room, item)?;
+        Ok(Deferred::new(async move { Ok(At { position: accepted.confirm().await? }) }))
+    }
+
+    /// Adds validated items to a saved channel.
+    pub(super) fn publish_items(
+        &mut self,
+        room: &Room,
+        items: Vec<Item>,
+    ) -> Result<Deferred<Vec<Option<Position>>>> {
+        if !self.place()?.namespace.is_saved() {
+            return Err(refusal::again("the nodes disagree on how this namespace is stored"));
+        }
+
+        let mut positions = Vec::with_capacity(items.len());
+        for item in items {
+            match self.publish_here(room, item) {
+                Err(error) if refusal::is(&error, "id_conflict") => positions.push(None),
+                position => positions.push(Some(position?)),
+            }
+        }
+
+        let saving = room.save();
+        Ok(Deferred::new(async move { saving.await.then_some(positions).ok_or_else(refusal::not_saved) }))
+    }
+
+    /// Adds a publisher's validated item, and asks for a save if the channel is saved. Only for namespaces
+    /// without a database.
+    pub(crate) fn accept(&mut self, room: &Room, item: Item) -> Result<Accepted> {
+        let position = self.publish_here(room, item)?;
+        // A duplicate waits too, because its original may not be durable yet.
+        let saving = self.place()?.namespace.is_saved().then(|| room.save());
+        Ok(Accepted { position, saving })
     }
 
     /// Assigns a position to a validated item and adds it. Only for namespaces without a database.
-    pub(crate) fn publish_here(&mut self, room: &Room, item: Item) -> Result<Position> {
-        let namespace = &self.place()?.namespace;
-        let (earlier, last) = self
-            .current(|history| (item.id.as_deref().and_then(|id| history.position_of(id)), history.last()))?;
-        let position = earlier.unwrap_or_else(|| last.next(namespace.shared.now_us()));
-        let is_in_memory = !namespace.rules.is_stored;
-        if earlier.is_none() {
-            self.has_stray_items |= is_in_memory && room.may_be_superseded();
-            self.add(room, &Published { position, item })?;
+    pub(super) fn publish_here(&mut self, room: &Room, item: Item) -> Result<Position> {
+        if let Some(id) = &item.id
+            && let Some(original) = self.current(|history| history.item_with_id(id))?
+        {
+            return item.check_duplicate_of(&original.item).map(|()| original.position);
         }
+
+        let namespace = &self.place()?.namespace;
+        let position = self.current(|history| history.last())?.next(namespace.shared.now_us());
+        let is_in_memory = !namespace.rules.is_stored;
+        self.has_stray_items |= is_in_memory && room.may_be_superseded();
+        self.add(room, &Published { position, item })?;
         Ok(position)
     }
 

@@ -62,7 +62,7 @@ pub struct ChannelSection {
     /// Age at which items expire, in memory and in the store. With `stored`, `none` keeps them for a century.
     #[serde(default = "history_age", deserialize_with = "age")]
     pub history_age: Time,
-    /// Persist items in `[store]`.
+    /// Persist items in `[store]` before acknowledging them. With `store.directory`, also set `history`.
     #[serde(default)]
     pub stored: bool,
     /// Let subscribers see which users are in the channel.
@@ -214,6 +214,11 @@ impl ChannelSection {
                 "`stored` needs store.directory on one node, or store.postgres_url_file",
             ),
             (
+                self.stored && self.history == 0 && config.store.directory.is_some(),
+                "`stored` needs `history`, the number of items that store.directory keeps per channel, such as \
+                 history = 100",
+            ),
+            (
                 self.history_age.0.is_zero(),
                 "history_age must be longer than zero, such as 1h; history = 0 keeps no items",
             ),
@@ -248,7 +253,7 @@ impl ChannelSection {
                 "info_claims has no effect without presence = true",
             ),
             (
-                self.stored && self.history == 0,
+                self.stored && self.history == 0 && config.store.directory.is_none(),
                 "the channels keep no items in memory without `history`, such as history = 100",
             ),
             (
@@ -365,6 +370,13 @@ mod tests {
             let found = check(&format!("channels.'{name}'.allow = 'anyone'"));
             assert!(found.len() == 1 && found[0].1.contains("invalid channel namespace"), "{found:?}");
         }
+    }
+
+    #[test]
+    fn a_namespace_in_a_directory_needs_a_history() {
+        let found = check("store.directory = 'data'\nchannels.chat = { allow = 'users', stored = true }");
+        let [(Severity::Error, message)] = &found[..] else { panic!("{found:?}") };
+        assert!(message.contains("chat: `stored` needs `history`"), "{message}");
     }
 
     #[test]

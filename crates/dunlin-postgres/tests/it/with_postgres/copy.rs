@@ -68,6 +68,32 @@ async fn clients_recover_after_a_copy_which_can_be_repeated_and_replaces_nothing
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn a_copy_fails_if_the_database_has_rooms_or_channels_that_the_directory_lacks() {
+    let dir = tempfile::tempdir().unwrap();
+    let (files, token) = (FileStore::open(dir.path()).unwrap(), RoomToken::new(1, 1));
+    files.save("Table", "ended", token, "1".into()).await.unwrap();
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    store.copy_from(&files).await.unwrap();
+
+    files.remove("Table", "ended", token).await.unwrap();
+    files.save("Table", "new", token, "1".into()).await.unwrap();
+    let error = store.copy_from(&files).await.unwrap_err().to_string();
+    assert!(error.contains(r#"lacks 1 of the database's rooms and channels, such as "ended""#), "{error}");
+    assert!(store.contains("Table", "ended").await.unwrap());
+    assert!(!store.contains("Table", "new").await.unwrap());
+
+    store.remove("Table", "ended", token).await.unwrap();
+    server.sql("SELECT dunlin.publish('chat:a:b', 'onLine', '1')");
+    let error = store.copy_from(&files).await.unwrap_err().to_string();
+    assert!(error.contains(r#"lacks 1 of the database's rooms and channels, such as "a:b""#), "{error}");
+
+    assert_eq!(store.merge_from(&files).await.unwrap().rooms, 1);
+    assert_eq!(server.sql("SELECT count(*) FROM dunlin.items"), "1");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_copied_room_keeps_its_wake_time() {
     let dir = tempfile::tempdir().unwrap();
     let (files, token) = (FileStore::open(dir.path()).unwrap(), RoomToken::new(1, 1));

@@ -2,7 +2,7 @@
 
 use dunlin::{App, ClientConfig};
 use dunlin_channels::{
-    Body, ChannelRules, Channels, HistoryStore as _, ITEM_LEN_MAX, Item, WithChannels as _,
+    Body, ChannelRules, Channels, Erase, HistoryStore as _, ITEM_LEN_MAX, Item, WithChannels as _,
 };
 use dunlin_files::chain;
 use serde_json::value::RawValue;
@@ -69,6 +69,37 @@ async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn a_used_id_accepts_only_the_same_item_from_a_node_and_from_sql() {
+    let server = Server::new(Way::Direct);
+    let node = chat(server.store().await).local().await.unwrap();
+    let channels: Channels = node.extract().unwrap();
+    let client = server.connect("dunlin").await;
+    let check = async |event: &str, body: &str, is_accepted: bool| {
+        let item = Item::new(event, Body::Json(RawValue::from_string(body.to_owned()).unwrap())).id("7");
+        let by_node = channels.publish_item("chat:pond", item).await;
+        let by_sql =
+            client.query_one("SELECT dunlin.publish('chat:pond', $1, $2, '7')", &[&event, &body]).await;
+        if is_accepted {
+            let position = by_node.unwrap();
+            assert_eq!((position.number, position.to_string()), (1, by_sql.unwrap().get::<_, String>(0)));
+        } else {
+            assert_eq!(by_node.unwrap_err().code(), 409, "{event} {body}");
+            assert_eq!(by_sql.unwrap_err().code(), Some(&SqlState::UNIQUE_VIOLATION), "{event} {body}");
+        }
+    };
+
+    check("onLine", r#"{"a":1,"b":2}"#, true).await;
+    check("onLine", r#"{ "b": 2, "a": 1 }"#, true).await;
+    check("onLine", r#"{"a":1,"b":3}"#, false).await;
+    check("onLine", r#""\u0000""#, false).await;
+    check("onOther", r#"{"a":1,"b":2}"#, false).await;
+
+    channels.erase("chat:pond", Erase::Id("7".into())).await.unwrap();
+    check("onLine", r#"{"a":1,"b":2}"#, true).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_words() {
     let server = Server::new(Way::Direct);
     let (store, client) = (server.store().await, server.connect("dunlin").await);
@@ -111,6 +142,8 @@ async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_w
         let by_sql = client.query("SELECT dunlin.publish($1, $2, $3, $4)", &[channel, event, body, id]).await;
         let by_sql = by_sql.err().map(|error| error.as_db_error().unwrap().message().to_owned());
         assert_eq!(by_sql, by_node, "{channel:?} {event:?} {id:?} {}", body.len());
+        // The cases share an ID, and the node keeps no history.
+        client.batch_execute("UPDATE dunlin.items SET id = NULL").await.unwrap();
     }
     for (call, expected) in [
         ("publish('chat:a', 'e', 'hi')", "invalid input syntax for type json"),

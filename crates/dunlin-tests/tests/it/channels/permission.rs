@@ -24,7 +24,7 @@ pub(crate) async fn assert_is_outside(member: &mut Member) {
         let payload = json!({"room": "pond", "info": {}, "event": "onLine"});
         assert_eq!(member.call(method, payload).await, Err(409), "{method}");
     }
-    let internal = "publish read_history read_members position append remove log_out erase pass_on granted grant_info expel reload";
+    let internal = "publish publish_many read_history read_members position append remove log_out erase pass_on granted grant_info expel reload";
     for method in internal.split(' ') {
         assert_eq!(member.call(method, json!({})).await, Err(404), "{method}");
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dunlin::{App, EarlierRoom, Error, FileStore, Msg, Node, Result, service};
-use dunlin_channels::{Body, Item};
+use dunlin_channels::{Body, Item, Published};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ struct Vault {
     words: Vec<String>,
 }
 
-#[service(room, moves, saved = "100ms", version = 2, migrate = Self::migrate)]
+#[service(room, saved = "100ms", version = 2, migrate = Self::migrate)]
 impl Vault {
     fn migrate(earlier: EarlierRoom<'_>) -> Result<Self> {
         Err(Error::conflict(format!("no vault was stored with version {}", earlier.version())))
@@ -53,7 +53,9 @@ async fn check(node: &Arc<Node>, seen: &Value) {
             let item = Item::new("onBytes", Body::Bytes("new".into())).id(id);
             channels(node).publish_item(&format!("log:{key}"), item).await.unwrap()
         };
-        assert_eq!(publish("first").await.to_string(), seen["items"][0]["position"]);
+        let first: Published = serde_json::from_str(&seen["items"][0].to_string()).unwrap();
+        let retried = channels(node).publish_item(&format!("log:{key}"), first.item.id("first")).await;
+        assert_eq!(retried.unwrap(), first.position);
         assert_eq!(publish("later").await.number, seen["items"].as_array().unwrap().len() as u64 + 1);
     }
 }
