@@ -51,8 +51,8 @@ pub use proposal::Proposer;
 pub use raise::Raise;
 pub use rooms::{
     Carried, Carry, Find, FindMode, Found, HostOffer, Hosted, HostedRoom, Hosts, ListMessage, Listed,
-    ListedRoom, OpenError, RoomChange, RoomDirectory, RoomError, RoomId, RoomKey, RoomList, RoomLists,
-    RoomMessage, RoomOutput, Unfit,
+    ListedRoom, OpenError, PieceAck, RoomChange, RoomDirectory, RoomError, RoomId, RoomKey, RoomList,
+    RoomLists, RoomMessage, RoomOutput, Unfit,
 };
 pub use sums::Sum;
 pub use token::{LoginToken, RoomToken};

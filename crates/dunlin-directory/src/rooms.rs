@@ -12,8 +12,8 @@
 //!
 //! - `rooms/finder.rs`: a node's lookups. `rooms/owner.rs`: the keys it owns. `rooms/host.rs`: the rooms it
 //!   hosts.
-//! - `rooms/mover.rs`: moves between hosts. `rooms/lease.rs`: when strict rooms may run. `rooms/ended.rs`:
-//!   recently ended rooms.
+//! - `rooms/mover.rs`: moves between hosts. `rooms/pieces.rs`: flow control for their states.
+//! - `rooms/lease.rs`: when strict rooms may run. `rooms/ended.rs`: recently ended rooms.
 //! - `rooms/directory.rs`: combines these roles. `rooms/message.rs`: their messages. `rooms/output.rs`:
 //!   actions for the caller.
 //! - `rooms/absence.rs`: a node's rooms after the cluster continued without it. `rooms/unfit.rs`: hosts to
@@ -37,14 +37,15 @@ mod message;
 mod mover;
 mod output;
 mod owner;
+mod pieces;
 mod rollback;
 mod unfit;
 
 pub use directory::RoomDirectory;
 pub use lists::{ListMessage, Listed, ListedRoom, RoomChange, RoomList, RoomLists};
 pub use message::{
-    Carried, Carry, Find, FindMode, Found, HostOffer, Hosted, HostedRoom, Hosts, OpenError, RoomError,
-    RoomId, RoomKey, RoomMessage,
+    Carried, Carry, Find, FindMode, Found, HostOffer, Hosted, HostedRoom, Hosts, OpenError, PieceAck,
+    RoomError, RoomId, RoomKey, RoomMessage,
 };
 pub use output::RoomOutput;
 pub use unfit::Unfit;

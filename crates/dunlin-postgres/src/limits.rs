@@ -16,8 +16,12 @@ pub(crate) const CONNECT_PAUSE: Duration = Duration::from_millis(250);
 /// Timeout for calls that a client is waiting on. Shorter than the room and channel timeouts, so their logs
 /// show the cause.
 pub(crate) const CALL_TIME: Duration = Duration::from_millis(2_400);
-/// Timeout for a save of up to 4 MiB. Matches the room's own.
+/// Timeout for a save, to which [`size_allowance`] is added. Matches the room's own.
 pub(crate) const SAVE_TIME: Duration = Duration::from_secs(10);
+/// After this time, a load asks for its room's size, and adds [`size_allowance`] to its timeout.
+pub(crate) const LOAD_PATIENCE: Duration = Duration::from_secs(1);
+/// Saves of longer values share half of the connections, so that they leave some for all other statements.
+pub(crate) const SMALL_SAVE_LEN_MAX: usize = 1 << 20;
 /// Timeout for statements that may scan a whole table.
 pub(crate) const SCAN_TIME: Duration = Duration::from_secs(5 * 60);
 /// Timeout for canceling an abandoned statement.
@@ -97,3 +101,8 @@ pub(crate) const DRAIN_QUICK_TIME: Duration = Duration::from_millis(600);
 pub(crate) const ERASE_WAIT_MS: i32 = 50;
 /// Maximum number of queued commands that a node runs concurrently.
 pub(crate) const ORDERS_MAX: i64 = 64;
+
+/// Extra time for a value of this size: enough at 4 MiB per second. Matches the room's own.
+pub(crate) const fn size_allowance(len: usize) -> Duration {
+    Duration::from_millis(250 * (len >> 20) as u64)
+}

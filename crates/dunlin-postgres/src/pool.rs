@@ -8,12 +8,15 @@
 //! delay others; connections to a previous server are never reused.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dunlin_lock::Mutex;
 use dunlin_net::retry_pause;
+use futures_util::FutureExt as _;
+use futures_util::future::{Either, select};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -98,6 +101,16 @@ impl Pool {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
+        self.query_until(sleep(time).map(|()| time), statement, parameters).await
+    }
+
+    /// Same as [`query`](Self::query), but times out when `expiry` returns the time that it has waited.
+    pub(crate) async fn query_until(
+        &self,
+        expiry: impl Future<Output = Duration>,
+        statement: &str,
+        parameters: &Parameters<'_>,
+    ) -> Result<Vec<Row>, Failure> {
         self.statements.fetch_add(1, Ordering::Relaxed);
         *self.used_at.lock() = Instant::now();
 
@@ -112,11 +125,14 @@ impl Pool {
                 retry += 1;
             }
         };
-        timeout(time, attempts).await.unwrap_or_else(|_| {
-            // After a failover the idle connections are dead too, and each would make a caller time out.
-            self.queue.lock().idle.clear();
-            Err(self.timeout(time))
-        })
+        let time = match select(pin!(attempts), pin!(expiry)).await {
+            Either::Left((result, _)) => return result,
+            Either::Right((time, _)) => time,
+        };
+
+        // After a failover the idle connections are dead too, and each would make a caller time out.
+        self.queue.lock().idle.clear();
+        Err(self.timeout(time))
     }
 
     /// [`query`](Self::query) for a statement that returns one row.

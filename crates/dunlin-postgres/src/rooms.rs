@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin::{Hold, RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId, TimedSave};
+use tokio::time::{Instant, sleep_until};
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, Type};
 
 use crate::error::Failure;
-use crate::limits::{CALL_TIME, FORGET_EVERY};
+use crate::limits::{CALL_TIME, FORGET_EVERY, LOAD_PATIENCE, size_allowance};
 use crate::pool::{Parameters, bigint};
 use crate::saves::Save;
 use crate::store::Postgres;
@@ -37,19 +38,27 @@ SELECT EXISTS (
 
 const STATE: &str = "SELECT value IS NOT NULL, token FROM dunlin.rooms WHERE service = $1 AND key = $2";
 
+/// The size of a large value is stored in its row, so this doesn't read it.
+const LEN: &str = "SELECT octet_length(value) FROM dunlin.rooms WHERE service = $1 AND key = $2";
+
+const VALUE: &str = "SELECT value FROM dunlin.rooms WHERE service = $1 AND key = $2 AND value IS NOT NULL";
+
 const KEYS: &str = "SELECT key FROM dunlin.rooms WHERE service = $1 AND value IS NOT NULL";
 
 /// Returns up to `$2` rooms, those with the earliest wake times first. It stops after 8 MiB, which arrive
-/// well within the timeout.
+/// well within the timeout. Of the rooms over 4 MiB, it returns only the smallest, and without its value.
 const SAMPLE: &str = "WITH picked AS (
     SELECT key, min(due_ms) AS due_ms FROM (
         (SELECT key, due_ms FROM dunlin.wake_times WHERE service = $1 ORDER BY due_ms LIMIT $2)
         UNION ALL (SELECT key, NULL FROM dunlin.rooms WHERE service = $1 AND value IS NOT NULL LIMIT $2)
     ) candidates GROUP BY key
-) SELECT key, value FROM (
-    SELECT key, value, sum(octet_length(value)) OVER (ORDER BY due_ms, key) AS len
+), sized AS (
+    SELECT key, value, due_ms, octet_length(value) AS len
     FROM picked JOIN dunlin.rooms USING (key) WHERE service = $1 AND value IS NOT NULL
-) sized WHERE len <= 8 << 20 ORDER BY len LIMIT $2";
+) SELECT key, value, len FROM (
+    SELECT key, value, len, sum(len) OVER (ORDER BY due_ms, key) AS total FROM sized WHERE len <= 4 << 20
+    UNION ALL (SELECT key, NULL, len, 0 FROM sized WHERE len > 4 << 20 ORDER BY len LIMIT 1)
+) chosen WHERE total <= 8 << 20 ORDER BY total LIMIT $2";
 
 /// An expired room is closed, so its ID still rejects late saves.
 pub(crate) const EXPIRE_ROOMS: &str = "WITH expired AS (
@@ -114,6 +123,45 @@ impl Postgres {
             .await?
             .pop())
     }
+
+    async fn room_len(&self, time: Duration, service: &str, key: &[u8]) -> Result<Option<usize>, Failure> {
+        let row = self.pool.query(time, LEN, &[(&service, Type::TEXT), (&key, Type::BYTEA)]).await?.pop();
+        let len: Option<i32> = row.map_or(Ok(None), |row| column(&row, 0))?;
+        Ok(len.and_then(|len| len.try_into().ok()))
+    }
+
+    /// Waits as long as a room's load may take, and returns that time. Only a slow load costs a statement.
+    async fn await_load_timeout(&self, service: &str, key: &[u8]) -> Duration {
+        let began = Instant::now();
+        sleep_until(began + LOAD_PATIENCE).await;
+
+        let len = self.room_len(CALL_TIME - LOAD_PATIENCE, service, key).await.ok().flatten();
+        let time = CALL_TIME + size_allowance(len.unwrap_or(0));
+        sleep_until(began + time).await;
+        time
+    }
+
+    /// Reads a large room, without changing its ID.
+    async fn large_sample(&self, service: &str, key: &[u8], len: i32) -> Result<Option<Bytes>, Failure> {
+        let time = CALL_TIME + size_allowance(len.try_into().unwrap_or(0));
+        let row = self.pool.query(time, VALUE, &[(&service, Type::TEXT), (&key, Type::BYTEA)]).await?.pop();
+        row.map_or(Ok(None), value_of)
+    }
+}
+
+/// A row whose first column is a room's value.
+struct ValueRow(Row);
+
+impl AsRef<[u8]> for ValueRow {
+    fn as_ref(&self) -> &[u8] {
+        self.0.try_get(0).unwrap_or_default()
+    }
+}
+
+/// Returns a row's first column without copying it.
+fn value_of(row: Row) -> Result<Option<Bytes>, Failure> {
+    let has_value = column::<Option<&[u8]>>(&row, 0)?.is_some();
+    Ok(has_value.then(|| Bytes::from_owner(ValueRow(row))))
 }
 
 impl RoomStore for Postgres {
@@ -127,11 +175,12 @@ impl RoomStore for Postgres {
         let token = token.to_bytes();
         let parameters: &Parameters<'_> =
             &[(&service, Type::TEXT), (&key, Type::BYTEA), (&token.as_slice(), Type::BYTEA)];
-        let row = self.pool.query_one(CALL_TIME, LOAD, parameters).await?;
+        let mut rows = self.pool.query_until(self.await_load_timeout(service, key), LOAD, parameters).await?;
+        let row = rows.pop().ok_or(Failure::Invalid("row count"))?;
         if column::<Option<bool>>(&row, 1)? == Some(false) {
             return Err(RoomStoreError::Superseded);
         }
-        Ok(column::<Option<&[u8]>>(&row, 0)?.map(Bytes::copy_from_slice))
+        Ok(value_of(row)?)
     }
 
     async fn save_in_order(
@@ -224,6 +273,10 @@ impl RoomStore for Postgres {
         Ok(Some(RoomToken::from_bytes(bytes)))
     }
 
+    async fn stored_len(&self, service: &str, key: &str) -> Result<Option<usize>, RoomStoreError> {
+        Ok(self.room_len(CALL_TIME, service, key.as_bytes()).await?)
+    }
+
     async fn room_keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
         let mut keys = Vec::new();
         for row in self.pool.query(CALL_TIME, KEYS, &[(&service, Type::TEXT)]).await? {
@@ -240,8 +293,12 @@ impl RoomStore for Postgres {
         let parameters: &Parameters<'_> = &[(&service, Type::TEXT), (&bigint(count_max), Type::INT8)];
         let mut rooms = Vec::new();
         for row in self.pool.query(CALL_TIME, SAMPLE, parameters).await? {
-            let (key, value): (&[u8], &[u8]) = (column(&row, 0)?, column(&row, 1)?);
-            rooms.push((String::from_utf8_lossy(key).into_owned(), Bytes::copy_from_slice(value)));
+            let key: &[u8] = column(&row, 0)?;
+            let value = match column::<Option<&[u8]>>(&row, 1)? {
+                Some(value) => Some(Bytes::copy_from_slice(value)),
+                None => self.large_sample(service, key, column(&row, 2)?).await?,
+            };
+            rooms.extend(value.map(|value| (String::from_utf8_lossy(key).into_owned(), value)));
         }
         Ok(rooms)
     }

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::SaveId;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
 use crate::error::Failure;
 use crate::limits::{
     CALL_TIME, LANE_LEN, SAVE_TIME, SHARED_SAVE_LEN_MAX, SHARED_SAVE_TIME, SHARED_SAVES_MAX,
+    SMALL_SAVE_LEN_MAX, size_allowance,
 };
 use crate::pool::{Parameters, Pool, bigint};
 
@@ -25,6 +26,8 @@ const SAVE: &str = "CALL dunlin.save_rooms($1, $2, $3, $4, $5, $6, $7, NULL)";
 pub(crate) struct Saves {
     pool: Arc<Pool>,
     queue: mpsc::Sender<Queued>,
+    /// Limits the connections that large saves occupy.
+    large_permits: Arc<Semaphore>,
 }
 
 #[derive(Clone)]
@@ -52,22 +55,35 @@ enum IfLocked {
 }
 
 impl Saves {
-    pub(crate) fn start(pool: &Arc<Pool>) -> Self {
+    pub(crate) fn start(pool: &Arc<Pool>, connections_max: usize) -> Self {
         let (queue, receiver) = mpsc::channel(LANE_LEN);
         pool.runtime.spawn(keep_saving(pool.clone(), receiver));
-        Self { pool: pool.clone(), queue }
+        Self {
+            pool: pool.clone(),
+            queue,
+            large_permits: Arc::new(Semaphore::new(connections_max.div_ceil(2))),
+        }
     }
 
     /// Returns false if the save is superseded.
     pub(crate) async fn save(&self, save: Save) -> Result<bool, Failure> {
         let (is_saved, result) = oneshot::channel();
-        if save.value.as_ref().is_none_or(|value| value.len() <= SHARED_SAVE_LEN_MAX)
+        let len = save.value.as_ref().map_or(0, Bytes::len);
+        if len <= SHARED_SAVE_LEN_MAX
             && self.queue.try_send(Queued { save: save.clone(), is_saved }).is_ok()
             && let Ok(Ok(is_saved)) = timeout(SHARED_SAVE_TIME, result).await
         {
             return Ok(is_saved);
         }
-        let mut results = send(&self.pool, &[&save], IfLocked::Wait, SAVE_TIME).await?;
+
+        let time = SAVE_TIME + size_allowance(len);
+        let _permit = if len > SMALL_SAVE_LEN_MAX {
+            // The semaphore is never closed.
+            timeout(time, self.large_permits.acquire()).await.map_err(|_| self.pool.timeout(time))?.ok()
+        } else {
+            None
+        };
+        let mut results = send(&self.pool, &[&save], IfLocked::Wait, time).await?;
         results.pop().flatten().ok_or(Failure::Invalid("save result"))
     }
 }

@@ -81,7 +81,7 @@ impl Postgres {
         let pool = Pool::start(dialer.copy(CONNECT_TIME), connections_max, runtime.handle().clone());
         Ok(Self {
             batches: Batches::start(&pool),
-            saves: Saves::start(&pool),
+            saves: Saves::start(&pool, connections_max),
             cleanup: Cleanup::start(&pool),
             pool,
             cursor: Mutex::default(),

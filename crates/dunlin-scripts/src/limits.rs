@@ -13,7 +13,7 @@ pub(crate) const SETUP_TIME: Duration = Duration::from_secs(2);
 pub(crate) const OVERRUNS_MAX: usize = 3;
 /// How long an overrun counts. A room that keeps looping is aborted, but a long game survives slow moves.
 pub(crate) const OVERRUN_WINDOW: Duration = Duration::from_secs(60);
-/// A runtime's heap: 16 times the largest state that dunlin saves.
+/// A runtime's heap. It must also hold a save's copies of the state, so a larger state needs Node.
 pub(crate) const MEMORY_MAX: usize = 64 << 20;
 /// A script's stack, and the most that rquickjs accepts. 5,000 calls through `forEach` need about half of it.
 pub(crate) const STACK_MAX: usize = 16 << 20;
@@ -43,7 +43,7 @@ pub(crate) const AUTH_CALLS_MAX: usize = 128;
 pub(crate) const AUTH_IDLE_MAX: usize = 8;
 /// The length of a class's, message's, part's or timer's name, so that each route fits in a message.
 pub(crate) const NAME_LEN_MAX: usize = 64;
-/// The JSON of one input. A member can queue 128, which count toward the 4 MiB that dunlin saves of a room.
+/// The JSON of one input. A member can queue 128, which count toward the size of its room's saves.
 pub(crate) const INPUT_LEN_MAX: usize = 1024;
 /// How long a thread waits for Node. It outlasts the detection and the replacement of a frozen process.
 pub(crate) const BLOCKING_TIME: Duration = Duration::from_secs(60);

@@ -124,13 +124,16 @@ async fn values(store: &impl RoomStore) {
     let room = Room { store, service: &service, key: "pond" };
     assert!(!room.exists().await && room.token().await.is_none(), "an unknown room is not in the store");
     assert!(room.load(1).await.is_none() && !room.exists().await, "a load creates no room");
-    let largest = format!("\"{}\"", "x".repeat((4 << 20) - 2));
-    for (number, value) in (1..).zip([r#"{"b":1.0, "a":"é\u0000","a":1e400}"#, &largest, "null"]) {
+    // Many databases and proxies limit a message to 16 MiB.
+    let large = format!("\"{}\"", "x".repeat(17 << 20));
+    for (number, value) in (1..).zip([r#"{"b":1.0, "a":"é\u0000","a":1e400}"#, &large, "null"]) {
         assert!(
             room.save(1, number, Some(value)).await && room.exists().await,
             "a saved room is in the store"
         );
         assert!(room.load(1).await.as_deref() == Some(value), "value {number} is loaded byte for byte");
+        let len = store.stored_len(&service, room.key).await.expect("the store measures a room");
+        assert!(len.is_none_or(|len| len == value.len()), "value {number} has its size, if it has any");
     }
     assert!(room.save(1, 8, None).await && room.save(1, 9, None).await, "a room can be closed twice");
     assert!(!room.exists().await && room.load(2).await.is_none(), "a closed room has no value");

@@ -139,7 +139,7 @@ pub struct Shut {
     pub token: Bytes,
 }
 
-/// Transfers a room to the receiver.
+/// Transfers a room, or a piece of it, to the receiver.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Carry {
     /// The service's name.
@@ -151,15 +151,66 @@ pub struct Carry {
     /// The room's token at the sender.
     #[prost(bytes = "bytes", tag = "3")]
     pub token: Bytes,
-    /// State of the room, as JSON.
+    /// The next bytes of the room's state, which is JSON.
     #[prost(bytes = "bytes", tag = "4")]
-    pub state: Bytes,
+    pub piece: Bytes,
     /// The room's token at the receiver.
     #[prost(bytes = "bytes", tag = "5")]
     pub next: Bytes,
+    /// The size of the whole state.
+    #[prost(uint64, tag = "6")]
+    pub state_len: u64,
+    /// Where `piece` starts in it.
+    #[prost(uint64, tag = "7")]
+    pub offset: u64,
 }
 
-/// The response to [`Carry`].
+/// The response to each [`Carry`] of a state in several pieces.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct PieceAck {
+    /// The service's name.
+    #[prost(string, tag = "1")]
+    pub service: String,
+    /// The room's key.
+    #[prost(string, tag = "2")]
+    pub key: String,
+    /// The room's token at the sender.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub token: Bytes,
+    /// How many bytes of its state have arrived.
+    #[prost(uint64, tag = "4")]
+    pub received_len: u64,
+}
+
+/// The body of one call in an exchange, whose request and response can be too large for a frame.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ExchangeCall {
+    /// A random number that all calls of the exchange share.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// The size of the whole request.
+    #[prost(uint64, tag = "2")]
+    pub request_len: u64,
+    /// The next bytes of the request, until it is complete.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub piece: Bytes,
+    /// How many bytes of the response have arrived.
+    #[prost(uint64, tag = "4")]
+    pub received_len: u64,
+}
+
+/// The body of the reply to an [`ExchangeCall`].
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ExchangeReply {
+    /// The size of the whole response, once it is ready.
+    #[prost(uint64, optional, tag = "1")]
+    pub response_len: Option<u64>,
+    /// The next bytes of the response.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub piece: Bytes,
+}
+
+/// The response to a room's last [`Carry`], or to one that is rejected.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Carried {
     /// The service's name.

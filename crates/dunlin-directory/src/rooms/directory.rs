@@ -16,7 +16,6 @@ use super::output::RoomOutput;
 use super::owner::Owner;
 use super::rollback::Rollback;
 use super::unfit::Unfit;
-use crate::limits::CARRY_TIMEOUT;
 use crate::login::Time;
 use crate::placement::Placement;
 
@@ -67,8 +66,8 @@ impl RoomDirectory {
 
     /// Scales how long a moving room waits for its next host, to allow for slow links. Call this before the
     /// first move.
-    pub fn set_slowness(&mut self, factor: u32) {
-        self.mover.carry_timeout = CARRY_TIMEOUT.saturating_mul(factor);
+    pub const fn set_slowness(&mut self, factor: u32) {
+        self.mover.slowness = factor;
     }
 
     /// Sets how long hosts keep their rooms after the registry rolls back to a state without them. Must
@@ -273,6 +272,9 @@ impl RoomDirectory {
     pub fn handle_host_link(&mut self, now: Time, host: NodeId, is_up: bool) {
         self.now = now;
         self.owner.handle_host_link(now, host, is_up);
+        if !is_up {
+            self.mover.handle_host_link_end(host);
+        }
         self.end_outdated();
     }
 
@@ -292,8 +294,9 @@ impl RoomDirectory {
             }
             RoomMessage::Carry(carry) => {
                 let is_free = self.host.is_free(&carry.room.key);
-                self.mover.handle_carry(from, carry, is_free);
+                self.mover.handle_carry(now, from, carry, is_free);
             }
+            RoomMessage::PieceAck(ack) => self.mover.handle_piece_ack(now, from, &ack),
             RoomMessage::Carried(carried) => {
                 self.mover.handle_carried(now, from, &carried, &mut self.finder);
             }
@@ -346,7 +349,7 @@ impl RoomDirectory {
 
     fn next_output(&mut self) -> Option<RoomOutput> {
         let output = self.host.out.pop_front().or_else(|| self.finder.out.pop_front());
-        output.or_else(|| self.mover.out.pop_front()).or_else(|| {
+        output.or_else(|| self.mover.poll_output()).or_else(|| {
             let (to, message) = self.owner.out.pop_front()?;
             Some(RoomOutput::Send { to, message })
         })

@@ -88,9 +88,11 @@ pub enum RoomMessage {
     Shut(RoomId),
     /// Host to owner: rooms that exist or have ended.
     Hosted(Hosted),
-    /// Host to host: transfer a moving room.
+    /// Host to host: transfer a moving room, or a piece of it.
     Carry(Carry),
-    /// The response to [`Carry`].
+    /// The response to each [`Carry`] of a state in several pieces.
+    PieceAck(PieceAck),
+    /// The response to a room's last [`Carry`], or to one that is rejected.
     Carried(Carried),
 }
 
@@ -152,11 +154,24 @@ pub struct Carry {
     pub room: RoomId,
     /// The room's token on the receiver.
     pub next: RoomToken,
-    /// The room's state, which is opaque to the directory.
-    pub state: Bytes,
+    /// The size of the room's state, which is opaque to the directory.
+    pub state_len: usize,
+    /// Where `piece` starts in the state.
+    pub offset: usize,
+    /// The next bytes of the state.
+    pub piece: Bytes,
 }
 
-/// The response to [`Carry`].
+/// Acknowledges a [`Carry`], so that its sender can send more.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PieceAck {
+    /// The room on the responder. Its token differs with each attempt to move it.
+    pub room: RoomId,
+    /// How many bytes of its state have arrived.
+    pub received_len: usize,
+}
+
+/// The result of a room's transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Carried {
     /// The room on its original host.

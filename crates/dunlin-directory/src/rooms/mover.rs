@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! host       Move ──▶ owner        selects the next host. Then the room stops
-//! host      Carry ──▶ next host    reads the state of the room
+//! host      Carry ──▶ next host    reads the state of the room, once it has all pieces
 //! next host  Take ──▶ owner        from now on the next host has the room
 //! next host Carried ─▶ host        drops the room
 //! ```
@@ -13,16 +13,17 @@
 //! Invariants: a room stops before its state is sent, and resumes only on the host that the owner names; each
 //! move resolves once, by its deadline.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 
 use super::finder::Finder;
 use super::host::Host;
-use super::message::{Carried, Carry, FindMode, Found, RoomId, RoomMessage};
+use super::message::{Carried, Carry, FindMode, Found, PieceAck, RoomId, RoomMessage};
 use super::output::RoomOutput;
-use crate::limits::CARRY_TIMEOUT;
+use super::pieces::{Arrival, Incoming, Outgoing, Transfer};
+use crate::limits::{CARRY_TIMEOUT, PIECE_LEN, PIECES_TIMEOUT, size_allowance};
 use crate::login::Time;
 use crate::token::RoomToken;
 
@@ -30,17 +31,18 @@ use crate::token::RoomToken;
 #[derive(Debug)]
 pub(super) struct Mover {
     node: NodeId,
-    /// [`CARRY_TIMEOUT`], or a multiple.
-    pub(super) carry_timeout: Time,
+    /// The factor for all timeouts.
+    pub(super) slowness: u32,
     leaving: BTreeMap<RoomId, Leaving>,
-    /// Rooms whose state was sent, in deadline order. The first is always still [`Leaving::Carried`] with
-    /// that deadline.
-    carried: VecDeque<(Time, RoomId)>,
+    /// The rooms that are [`Leaving::Carried`], by deadline.
+    carried: BTreeSet<(Time, RoomId)>,
+    outgoing: Outgoing,
+    incoming: Incoming,
     /// Incoming rooms, each with its original host and its token there.
     arriving: BTreeMap<RoomId, (NodeId, RoomToken)>,
     /// Pending owner lookups, each with its room.
     searches: BTreeMap<u64, RoomId>,
-    pub(super) out: VecDeque<RoomOutput>,
+    out: VecDeque<RoomOutput>,
 }
 
 /// The stage of an outgoing move.
@@ -50,19 +52,21 @@ enum Leaving {
     Asked,
     /// The room is finishing its current call.
     Stopping { next: NodeId, token: RoomToken },
-    /// The state was sent to the next host, which must respond by the deadline.
+    /// The state is on its way to the next host, which must respond by the deadline.
     Carried { next: NodeId, token: RoomToken, until: Time },
     /// The owner is deciding which host resumes the room.
     Undecided,
 }
 
 impl Mover {
-    pub(super) const fn new(node: NodeId) -> Self {
+    pub(super) fn new(node: NodeId) -> Self {
         Self {
             node,
-            carry_timeout: CARRY_TIMEOUT,
+            slowness: 1,
             leaving: BTreeMap::new(),
-            carried: VecDeque::new(),
+            carried: BTreeSet::new(),
+            outgoing: Outgoing::default(),
+            incoming: Incoming::default(),
             arriving: BTreeMap::new(),
             searches: BTreeMap::new(),
             out: VecDeque::new(),
@@ -79,13 +83,37 @@ impl Mover {
 
     /// Handles a room having stopped. It cannot move without its state.
     pub(super) fn handle_stopped(&mut self, now: Time, room: &RoomId, state: Option<Bytes>, finder: &Finder) {
-        let Some(leaving) = self.leaving.get_mut(room) else { return };
-        let Leaving::Stopping { next, token } = *leaving else { return };
+        let Some(&Leaving::Stopping { next, token }) = self.leaving.get(room) else { return };
         let Some(state) = state.filter(|_| finder.is_linked(next)) else { return self.keep(room) };
-        *leaving = Leaving::Carried { next, token, until: now + self.carry_timeout };
-        self.carried.push_back((now + self.carry_timeout, room.clone()));
-        let message = RoomMessage::Carry(Carry { room: room.clone(), next: token, state });
-        self.out.push_back(RoomOutput::Send { to: next, message });
+
+        let mut transfer = Transfer::new(room.clone(), token, state);
+        let responds_by = now + CARRY_TIMEOUT * self.slowness;
+        if transfer.state.len() <= PIECE_LEN {
+            self.await_response(room, next, token, responds_by);
+            self.send(next, RoomMessage::Carry(transfer.take_piece()));
+        } else {
+            self.await_response(room, next, token, now + PIECES_TIMEOUT * self.slowness);
+            self.outgoing.add(next, transfer, responds_by);
+        }
+    }
+
+    /// Handles an acknowledgment. After a state's last one, the next host gets time to read it.
+    pub(super) fn handle_piece_ack(&mut self, now: Time, from: NodeId, ack: &PieceAck) {
+        let responds_by = now + CARRY_TIMEOUT * self.slowness;
+        let Some(Transfer { room, state, .. }) = self.outgoing.handle_ack(from, ack, responds_by) else {
+            return;
+        };
+
+        if let Some(&Leaving::Carried { next, token, until }) = self.leaving.get(&room) {
+            let reads_by = responds_by + size_allowance(state.len()) * self.slowness;
+            self.carried.remove(&(until, room.clone()));
+            self.await_response(&room, next, token, until.min(reads_by));
+        }
+    }
+
+    fn await_response(&mut self, room: &RoomId, next: NodeId, token: RoomToken, until: Time) {
+        self.leaving.insert(room.clone(), Leaving::Carried { next, token, until });
+        self.carried.insert((until, room.clone()));
     }
 
     /// Handles the next host's response.
@@ -110,12 +138,29 @@ impl Mover {
         self.decide_where(now, finder, |next, _| next == host);
     }
 
+    /// Handles the link from another host going down.
+    pub(super) fn handle_host_link_end(&mut self, host: NodeId) {
+        self.incoming.handle_link_end(host);
+    }
+
     pub(super) fn handle_timeout(&mut self, now: Time, finder: &mut Finder) {
+        self.incoming.handle_timeout(now);
+        for room in self.outgoing.stalled_rooms(now) {
+            self.decide(now, &room, finder);
+        }
         self.decide_where(now, finder, |_, until| until <= now);
     }
 
     pub(super) fn next_timeout(&self) -> Option<Time> {
-        self.carried.front().map(|(until, _)| *until)
+        let response = self.carried.first().map(|(until, _)| *until);
+        [response, self.outgoing.next_timeout(), self.incoming.next_timeout()].into_iter().flatten().min()
+    }
+
+    pub(super) fn poll_output(&mut self) -> Option<RoomOutput> {
+        self.out.pop_front().or_else(|| {
+            let (to, carry) = self.outgoing.poll_piece()?;
+            Some(RoomOutput::Send { to, message: RoomMessage::Carry(carry) })
+        })
     }
 
     /// Cancels the move of a local room that ended.
@@ -125,16 +170,39 @@ impl Mover {
         }
     }
 
-    /// Handles an incoming room. `is_free` means that no local room has its key.
-    pub(super) fn handle_carry(&mut self, from: NodeId, carry: Carry, is_free: bool) {
-        let Carry { room: RoomId { key, token }, next, state } = carry;
-        let room = RoomId { key, token: next };
+    /// Handles an incoming room, or a piece of one. `is_free` means that no local room has its key.
+    pub(super) fn handle_carry(&mut self, now: Time, from: NodeId, carry: Carry, is_free: bool) {
+        let is_whole = carry.offset == 0 && carry.piece.len() == carry.state_len;
+        let state = if is_whole { Some(carry.piece.clone()) } else { self.add_piece(now, from, &carry) };
+        let Some(state) = state else { return };
+
+        let RoomId { key, token } = carry.room;
+        let room = RoomId { key, token: carry.next };
         self.arriving.insert(room.clone(), (from, token));
         if is_free {
             self.out.push_back(RoomOutput::Read { room, state });
         } else {
             self.answer(&room, false);
         }
+    }
+
+    /// Acknowledges or rejects a piece, and returns its state if that is complete.
+    fn add_piece(&mut self, now: Time, from: NodeId, carry: &Carry) -> Option<Bytes> {
+        // The sender's deadline counts from a later moment, and must still come first.
+        let until = now + 2 * CARRY_TIMEOUT * self.slowness;
+        let (received_len, state) = match self.incoming.handle_piece(from, carry, until) {
+            Arrival::Added(received_len) => (received_len, None),
+            Arrival::Complete(state) => (state.len(), Some(state)),
+            Arrival::Rejected => {
+                self.send(from, RoomMessage::Carried(Carried { room: carry.room.clone(), is_taken: false }));
+                return None;
+            }
+            Arrival::Ignored => return None,
+        };
+
+        let room = RoomId { key: carry.room.key.clone(), token: carry.next };
+        self.send(from, RoomMessage::PieceAck(PieceAck { room, received_len }));
+        state
     }
 
     /// Handles the result of reading an incoming room.
@@ -155,8 +223,7 @@ impl Mover {
     pub(super) fn answer(&mut self, room: &RoomId, is_taken: bool) {
         if let Some((from, token)) = self.arriving.remove(room) {
             let room = RoomId { key: room.key.clone(), token };
-            let message = RoomMessage::Carried(Carried { room, is_taken });
-            self.out.push_back(RoomOutput::Send { to: from, message });
+            self.send(from, RoomMessage::Carried(Carried { room, is_taken }));
         }
     }
 
@@ -196,6 +263,10 @@ impl Mover {
         true
     }
 
+    fn send(&mut self, to: NodeId, message: RoomMessage) {
+        self.out.push_back(RoomOutput::Send { to, message });
+    }
+
     /// Asks the owner of a room.
     fn ask(&mut self, now: Time, room: &RoomId, mode: FindMode, finder: &mut Finder) {
         self.searches.insert(finder.find(now, room.key.clone(), mode), room.clone());
@@ -204,16 +275,15 @@ impl Mover {
     /// Asks the owner which host resumes a room.
     fn decide(&mut self, now: Time, room: &RoomId, finder: &mut Finder) {
         self.ask(now, room, FindMode::Keep(room.token), finder);
+        self.forget(room);
         self.leaving.insert(room.clone(), Leaving::Undecided);
-        self.drop_answered();
     }
 
-    /// Restores the invariant of `carried`.
-    fn drop_answered(&mut self) {
-        while let Some((due, room)) = self.carried.front()
-            && !matches!(self.leaving.get(room), Some(Leaving::Carried { until, .. }) if until == due)
-        {
-            self.carried.pop_front();
+    /// Drops an outgoing move's stage, deadline and unsent pieces.
+    fn forget(&mut self, room: &RoomId) {
+        if let Some(Leaving::Carried { until, .. }) = self.leaving.remove(room) {
+            self.carried.remove(&(until, room.clone()));
+            self.outgoing.cancel(room);
         }
     }
 
@@ -228,15 +298,13 @@ impl Mover {
 
     /// Ends a move with the room staying here.
     fn keep(&mut self, room: &RoomId) {
-        self.leaving.remove(room);
-        self.drop_answered();
+        self.forget(room);
         self.out.push_back(RoomOutput::Kept(room.clone()));
     }
 
     /// Ends a move with the room on another host.
     fn finish(&mut self, room: &RoomId, host: NodeId, token: RoomToken) {
-        self.leaving.remove(room);
-        self.drop_answered();
+        self.forget(room);
         self.out.push_back(RoomOutput::Moved { room: room.clone(), host, token });
     }
 }

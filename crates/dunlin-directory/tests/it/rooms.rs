@@ -6,6 +6,7 @@ mod lists;
 mod loads;
 mod moves;
 mod nodes;
+mod pieces;
 mod strict;
 mod world;
 

@@ -15,6 +15,8 @@ const SWEEP_MS = 250;
 const QUIET_SWEEPS_MAX = 256;
 /** Large states are compared less often, so that a room spends at most a 500th of the time on it. */
 const PAUSE_PER_COST = 500;
+/** Roughly what packing costs, so that a large state's first comparison waits too. */
+const COST_MS_PER_MIB = 20;
 
 /** The rooms whose callbacks may still be pending. @type {Set<Changes>} */
 const watched = new Set();
@@ -57,6 +59,13 @@ export class Changes {
   /** @param {string} text */
   handleSave(text) {
     if (watched.has(this)) this.#digest ??= digestOf(text);
+    this.handleSize(text.length);
+  }
+
+  /** @param {number} len The length of the packed state. */
+  handleSize(len) {
+    const pauseMs = Math.floor(len / 2 ** 20) * COST_MS_PER_MIB * PAUSE_PER_COST;
+    this.#comparesFrom = Math.max(this.#comparesFrom, performance.now() + pauseMs);
   }
 
   handleCallback() {

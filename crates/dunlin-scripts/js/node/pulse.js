@@ -3,6 +3,11 @@
 // Invariant: an interruption ends only the code that has blocked the thread, and never a half-done exchange
 // with the node. Not even `finally` runs after one.
 
+/** The time for saving or restoring one MiB of state: several times what small objects take. */
+const MS_PER_MIB = 150;
+/** Enough for the largest state. A loop that keeps packing states still ends. */
+const EXTRA_MS_MAX = 15_000;
+
 const cell = () => new Int32Array(new SharedArrayBuffer(4));
 
 export const pulse = {
@@ -14,6 +19,8 @@ export const pulse = {
   room: cell(),
   /** Whether the heap had space a moment ago, before the running code began. */
   hasSpace: cell(),
+  /** The time that the running code gets beyond the watchdog's limits, because it handles a large state. */
+  extraMs: cell(),
   isExchanging: cell(),
   isInterrupting: cell(),
   /** Those from which the thread has yet to recover. No job runs meanwhile. */
@@ -28,7 +35,14 @@ function yieldToWatchdog() {
 
 export function beat() {
   Atomics.add(pulse.beats, 0, 1);
+  pulse.extraMs[0] = 0;
   yieldToWatchdog();
+}
+
+/** Gives the running code time for this many characters of a state, until the next beat. @param {number} len */
+export function allowTimeFor(len) {
+  const extraMs = pulse.extraMs[0] + Math.floor((len / 2 ** 20) * MS_PER_MIB);
+  Atomics.store(pulse.extraMs, 0, Math.min(extraMs, EXTRA_MS_MAX));
 }
 
 /** Each side sets its own flag before it reads the other's, so at most one of them proceeds. */

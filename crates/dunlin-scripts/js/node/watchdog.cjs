@@ -219,8 +219,9 @@ class Block {
     this.#describe(isGreedy);
 
     // Native code can't be interrupted. These then never return, and the heartbeats stop.
-    const cpuMsMax = this.#isRepeat() ? SLOW_MS : BLOCK_MS;
-    if (roomCpuMs >= cpuMsMax || this.#wallMs >= BLOCK_WALL_MS) await this.#interrupt("time");
+    const extraMs = Atomics.load(pulse.extraMs, 0);
+    const cpuMsMax = this.#isRepeat() ? SLOW_MS : BLOCK_MS + extraMs;
+    if (roomCpuMs >= cpuMsMax || this.#wallMs >= BLOCK_WALL_MS + extraMs) await this.#interrupt("time");
     else if (isGreedy && resident > memoryMax * MEMORY_SHARE_MAX) await this.#interrupt("memory");
     else if (isGrowing || this.#wallMs >= SLOW_MS) this.#inspect(isGreedy);
   }

@@ -42,7 +42,7 @@ export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3
 
 const JOB_HEAD_LEN = 36;
 const FRAME_HEAD_LEN = 16;
-const FRAME_LEN_MAX = 64 << 20;
+const FRAME_LEN_MAX = 128 << 20;
 const BUFFER_LEN = 256 << 10;
 /** In small calls. A read or write needs about a tenth of that stack. */
 const STACK_RESERVE = 200;

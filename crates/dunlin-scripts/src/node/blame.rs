@@ -40,7 +40,7 @@ pub(super) enum Blame {
         id: u32,
         cause: &'static str,
     },
-    /// The rooms whose state has grown beyond what can be saved.
+    /// The rooms whose state has grown to a large part of the heap.
     Oversized,
 }
 

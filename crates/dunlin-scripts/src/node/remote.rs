@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use dunlin::{Room, Session};
 
-use super::limits::POSTED_MAX;
+use super::limits::{OVERSIZED_HEAP_PARTS, POSTED_MAX, STATE_LEN_MAX};
 use super::outbox::Due;
 use super::process::{Process, Standing};
 use super::roster::Roster;
@@ -61,6 +61,12 @@ impl Remote {
 
     pub(super) fn tenant(&self) -> &Tenant {
         &self.line.tenant
+    }
+
+    /// Whether a state of this size is a likely cause if the process runs out of memory.
+    pub(super) fn is_oversized(&self, state_len: usize) -> bool {
+        let heap_max = self.line.process.reports.lock().usage.map_or(u64::MAX, |usage| usage.heap_bytes_max);
+        state_len > STATE_LEN_MAX || state_len as u64 > heap_max / OVERSIZED_HEAP_PARTS
     }
 
     pub(super) fn standing(&self) -> Standing {

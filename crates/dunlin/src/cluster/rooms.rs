@@ -9,7 +9,8 @@
 //! - `rooms/reentry.rs` makes writes to a lost room fail with a transient error.
 //! - `rooms/routing.rs` picks the gate for a moving session's calls. `rooms/orders.rs` shares call order.
 //! - `rooms/unfit.rs` handles unhealthy hosts. `rooms/holder.rs` shares the ID that claims stored rooms.
-//! - `rooms/readability.rs` checks that a joining node can read the cluster's rooms.
+//! - `rooms/readability.rs` checks that a joining node can read the cluster's rooms. `rooms/exchange.rs`
+//!   transfers its samples.
 //! - `rooms/strikes.rs` shares the strikes that park a failing room.
 //! - `rooms/gates.rs` checks that members can reach a room before they lose a turn or a seat.
 //!
@@ -20,6 +21,7 @@
 mod calls;
 mod entries;
 mod evacuation;
+mod exchange;
 mod follow;
 mod followers;
 mod frames;
@@ -47,6 +49,7 @@ use dunlin_lock::Mutex;
 
 pub(super) use self::calls::{TakesAddress, has_rooms};
 pub(super) use self::evacuation::{Patience, Wave};
+use self::exchange::Exchanges;
 pub(super) use self::follow::FOLLOW;
 use self::follow::NextAddresses;
 use self::leaves::Leaves;
@@ -74,6 +77,8 @@ pub(super) struct DistributedRooms {
     next_addresses: NextAddresses,
     /// What this node has found out about each service's rooms while joining.
     verdicts: Mutex<BTreeMap<String, Verdict>>,
+    /// The requests of other nodes that are joining.
+    sample_requests: Exchanges,
 }
 
 impl DistributedRooms {
@@ -89,6 +94,7 @@ impl DistributedRooms {
             orders: Orders::default(),
             next_addresses: NextAddresses::default(),
             verdicts: Mutex::default(),
+            sample_requests: Exchanges::default(),
         }
     }
 }

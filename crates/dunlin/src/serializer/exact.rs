@@ -50,6 +50,8 @@ pub(crate) enum ExactError {
     NeedsTags,
     #[error("the value has more than {0} levels")]
     TooDeep(usize),
+    #[error("the value is longer than its writer allows")]
+    TooLong,
     /// An error message from the value's type or from the parser.
     #[error("{0}")]
     Invalid(String),

@@ -10,6 +10,7 @@ mod functions;
 mod holds;
 mod hosted;
 mod idle;
+mod large;
 mod like_psql;
 mod live;
 mod locks;

@@ -4,12 +4,15 @@
 // recurses, so any depth works. Nothing throws: what can't be kept is reported, and marked for the reader.
 
 import { types } from "node:util";
+import { allowTimeFor } from "../pulse.js";
 import { classOf, hiddenKeys, hidesData, isOrdinary, kindOf } from "./classes.js";
 
 /** js/state.js can't save a deeper state, so it must not load one. */
 const PLAIN_DEPTH_MAX = 200;
 /** Stops a `save` that returns a clone of its object. */
 const NESTED_SAVES_MAX = 50_000;
+/** A long text is built in chunks of about this length. */
+const CHUNK_LEN = 64 << 10;
 /** These keep messages and marks short, whatever the state holds. */
 const PROBLEMS_MAX = 20;
 const PATH_END_LEN = 6;
@@ -47,6 +50,13 @@ export const pack = (state, options) => new Writer(options).run(state);
 /** Faster than `JSON.stringify` for short strings. @param {string} text */
 const quote = (text) => (NEEDS_ESCAPE.test(text) ? JSON.stringify(text) : `"${text}"`);
 
+/**
+ * Returns a chunk as one block of memory. V8 keeps a concatenation as a tree, at 32 bytes per part, until a method
+ * reads it. No chunk has whitespace at its ends.
+ * @param {string} chunk
+ */
+const flatten = (chunk) => chunk.trim();
+
 class Writer {
   #options;
   #lenMax;
@@ -77,8 +87,17 @@ class Writer {
   /** @param {unknown} state */
   run(state) {
     const stack = this.#stack;
-    let text = this.#begin(state);
-    while (stack.length > 0 && text.length <= this.#lenMax) text += this.#continue(stack[stack.length - 1]);
+    let text = "";
+    let chunk = this.#begin(state);
+    while (stack.length > 0 && text.length + chunk.length <= this.#lenMax) {
+      chunk += this.#continue(stack[stack.length - 1]);
+      if (chunk.length > CHUNK_LEN) {
+        allowTimeFor(chunk.length);
+        text += flatten(chunk);
+        chunk = "";
+      }
+    }
+    text += chunk;
 
     if (this.#isDeep || this.#fields.size > 0) {
       text = `{"$":"Root","v":${text},"fields":${JSON.stringify(Object.fromEntries(this.#fields))}}`;
@@ -86,7 +105,7 @@ class Writer {
     return { text, problems: this.#problems };
   }
 
-  /** Returns a frame's text up to its end, or up to the content of a nested object. @param {Frame} frame */
+  /** Returns a frame's next text: up to its end, a nested object's content, or a full chunk. @param {Frame} frame */
   #continue(frame) {
     const { content, keys, length } = frame;
     const depth = this.#stack.length;
@@ -102,7 +121,7 @@ class Writer {
       } catch (error) {
         text += this.#lose(`threw while it was saved: ${error}`);
       }
-      if (this.#stack.length > depth || text.length > this.#lenMax) return text;
+      if (this.#stack.length > depth || text.length > Math.min(this.#lenMax, CHUNK_LEN)) return text;
     }
 
     this.#stack.pop();

@@ -4,6 +4,7 @@
 // setter runs, and a constructor only to give its class's new fields their values. Nothing recurses, and neither does
 // V8's JSON parser.
 
+import { allowTimeFor } from "../pulse.js";
 import { hidesData, isObject } from "./classes.js";
 
 /**
@@ -28,6 +29,7 @@ const PENDING = Symbol("pending");
 
 /** @param {string} text @param {Options} options @returns {any} */
 export function unpack(text, options) {
+  allowTimeFor(text.length);
   const json = JSON.parse(text);
   const root = storedKind(json) === "Root" ? json : { v: json, fields: {} };
   return new Reader(options, root.fields).run(root.v);

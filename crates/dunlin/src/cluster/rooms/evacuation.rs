@@ -216,7 +216,7 @@ impl Evacuation<'_> {
             if is_waiting {
                 pass = Pass::Disturbed;
             }
-            if moved.swap(0, Ordering::Relaxed) > 0 || is_waiting {
+            if moved.swap(0, Ordering::Relaxed) > 0 || is_waiting || self.is_carrying_large_room() {
                 self.handle_progress();
             }
             if self.patience.is_over(self.began.elapsed()) {
@@ -228,6 +228,13 @@ impl Evacuation<'_> {
 
     fn handle_progress(&mut self) {
         self.patience.extend_to(self.began.elapsed() + self.node.mesh.waits.progress);
+    }
+
+    /// Such a move counts as progress, because the directory ends it as soon as it stalls.
+    fn is_carrying_large_room(&self) -> bool {
+        self.node.shell().read(|state, _| {
+            state.moves.iter().any(|(room, own)| own.is_large && self.services.contains(&room.key.service))
+        })
     }
 
     fn has_next_host(&self) -> bool {

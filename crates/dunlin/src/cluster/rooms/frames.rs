@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use dunlin_cluster::frame::{self, FoundStatus, Frame, Refusal, Said};
 use dunlin_directory::{
-    Carried, Carry, Find, FindMode, Found, Hosted, HostedRoom, OpenError, Partition, RoomError, RoomId,
-    RoomKey, RoomMessage, RoomToken,
+    Carried, Carry, Find, FindMode, Found, Hosted, HostedRoom, OpenError, Partition, PieceAck, RoomError,
+    RoomId, RoomKey, RoomMessage, RoomToken,
 };
 use dunlin_ids::NodeId;
 use prost::Message as _;
@@ -85,10 +85,15 @@ pub(super) fn frame_of(message: RoomMessage) -> Frame {
             let (service, key, token) = parts(&room);
             frame::Shut { service, key, token }.into()
         }
-        RoomMessage::Carry(Carry { room, next, state }) => {
+        RoomMessage::Carry(Carry { room, next, state_len, offset, piece }) => {
             let (service, key, token) = parts(&room);
             let next = token_bytes(next);
-            frame::Carry { service, key, token, state, next }.into()
+            let state_len = state_len as u64;
+            frame::Carry { service, key, token, piece, next, state_len, offset: offset as u64 }.into()
+        }
+        RoomMessage::PieceAck(PieceAck { room, received_len }) => {
+            let (service, key, token) = parts(&room);
+            frame::PieceAck { service, key, token, received_len: received_len as u64 }.into()
         }
         RoomMessage::Carried(Carried { room, is_taken }) => {
             let (service, key, token) = parts(&room);
@@ -162,10 +167,16 @@ pub(super) fn message_of(said: &Said) -> Option<RoomMessage> {
             RoomMessage::Opened { room: id_of(service, key, token)?, result }
         }
         Said::Shut(frame::Shut { service, key, token }) => RoomMessage::Shut(id_of(service, key, token)?),
-        Said::Carry(frame::Carry { service, key, token, state, next }) => RoomMessage::Carry(Carry {
-            room: id_of(service, key, token)?,
-            next: token_of(next)?,
-            state: state.clone(),
+        Said::Carry(carry) => RoomMessage::Carry(Carry {
+            room: id_of(&carry.service, &carry.key, &carry.token)?,
+            next: token_of(&carry.next)?,
+            state_len: carry.state_len.try_into().ok()?,
+            offset: carry.offset.try_into().ok()?,
+            piece: carry.piece.clone(),
+        }),
+        Said::PieceAck(ack) => RoomMessage::PieceAck(PieceAck {
+            room: id_of(&ack.service, &ack.key, &ack.token)?,
+            received_len: ack.received_len.try_into().ok()?,
         }),
         Said::Carried(frame::Carried { service, key, token, is_taken }) => {
             RoomMessage::Carried(Carried { room: id_of(service, key, token)?, is_taken: *is_taken })
@@ -205,7 +216,14 @@ mod tests {
             find(FindMode::Keep(room.token)),
             find(FindMode::Take(next)),
             find(FindMode::Confirm(room.token)),
-            RoomMessage::Carry(Carry { room: room.clone(), next, state: Bytes::from_static(b"{}") }),
+            RoomMessage::Carry(Carry {
+                room: room.clone(),
+                next,
+                state_len: 9,
+                offset: 7,
+                piece: "{}".into(),
+            }),
+            RoomMessage::PieceAck(PieceAck { room: room.clone(), received_len: 9 }),
             RoomMessage::Carried(Carried { room: room.clone(), is_taken: true }),
             found(Found::At { host: NodeId(5), token: room.token }),
             found(Found::NoRoom),

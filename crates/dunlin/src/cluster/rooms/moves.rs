@@ -26,7 +26,7 @@ use super::frames::frame_of;
 use super::node::{RoomNode, State, change_node};
 use crate::cluster::mesh::Mesh;
 use crate::context::Directory as _;
-use crate::room::{LocalService, OnStopped, RemoteRoom, run_decoding};
+use crate::room::{LocalService, OnStopped, RemoteRoom, is_large, run_decoding};
 
 /// Number of concurrent moves at first, and for large rooms.
 pub(super) const MOVES_MIN: usize = 64;
@@ -37,7 +37,7 @@ const MOVES_MAX: usize = 512;
 pub(super) const STOPS_MAX: usize = 32;
 /// After this time, a room that is still busy with a call no longer counts against that limit.
 const STOP_TIME: Duration = Duration::from_millis(20);
-/// Byte budget for concurrent moves beyond [`MOVES_MIN`]. A link buffers 16 MiB.
+/// Byte budget for concurrent moves beyond [`MOVES_MIN`], because small states have no flow control.
 const MOVES_LEN_MAX: usize = 1 << 20;
 /// The time between two attempts to move a room.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -47,6 +47,8 @@ pub(super) struct PendingMove {
     /// Reports whether the room moved.
     sender: oneshot::Sender<bool>,
     stage: Stage,
+    /// Whether the room has stopped, and has a state that takes a while to send and read.
+    pub(super) is_large: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,7 +71,8 @@ impl PendingMove {
     }
 
     /// Returns whether the stopped room's state may be carried to its next host.
-    fn begin_carry(&mut self) -> bool {
+    fn begin_carry(&mut self, state_len: usize) -> bool {
+        self.is_large = is_large(state_len);
         if self.stage == Stage::Preparing {
             self.stage = Stage::Carried;
         }
@@ -163,9 +166,10 @@ impl RoomNode {
         let (sender, moved) = oneshot::channel();
         self.with(|state, now| {
             // The directory continues an attempt that is still running, so keep its stage.
-            let is_carried = state.moves.get(room).is_some_and(|pending| pending.stage == Stage::Carried);
-            let stage = if is_carried { Stage::Carried } else { Stage::Preparing };
-            state.moves.insert(room.clone(), PendingMove { sender, stage });
+            let carried = state.moves.get(room).filter(|pending| pending.stage == Stage::Carried);
+            let stage = if carried.is_some() { Stage::Carried } else { Stage::Preparing };
+            let is_large = carried.is_some_and(|pending| pending.is_large);
+            state.moves.insert(room.clone(), PendingMove { sender, stage, is_large });
 
             if let Some(next) = wished {
                 state.wishes.insert(room.key.clone(), next);
@@ -184,8 +188,9 @@ impl RoomNode {
         let (is_stopping, stopped) = oneshot::channel::<()>();
         let on_stopped: OnStopped = Box::new(move |value| {
             change_node(&node, |state, now| {
-                state.moved_len_max = state.moved_len_max.max(value.as_ref().map_or(0, Bytes::len));
-                let may_carry = state.moves.get_mut(&id).is_none_or(PendingMove::begin_carry);
+                let len = value.as_ref().map_or(0, Bytes::len);
+                state.moved_len_max = state.moved_len_max.max(len);
+                let may_carry = state.moves.get_mut(&id).is_none_or(|pending| pending.begin_carry(len));
                 state.directory.handle_stopped(now, &id, value.filter(|_| may_carry));
             });
             drop(is_stopping);
@@ -213,9 +218,10 @@ impl RoomNode {
         tokio::spawn(async move {
             let key = room.key.key.clone();
             let token = room.token;
+            let state_len = state.len();
             let read = move |service: &dyn LocalService| service.read(&key, token, &state);
             let is_read = match service {
-                Some(service) => run_decoding(service, read).await.unwrap_or(false),
+                Some(service) => run_decoding(service, state_len, read).await.unwrap_or(false),
                 None => false,
             };
             change_node(&node, |state, now| state.directory.handle_read(now, &room, is_read));

@@ -76,7 +76,11 @@ impl Subsystem for Arc<DistributedRooms> {
         match route {
             // The gate makes this call, not the client. A layer that rejects it would leave a member behind.
             LEAVE => Some(router.built_in_without_layers(LEAVE, route_fn(leave))),
-            SAMPLES => Some(router.built_in_without_layers(SAMPLES, route_fn(serve_samples))),
+            SAMPLES => {
+                let rooms = Self::downgrade(self);
+                let serve = route_fn(move |call| serve_samples(rooms.clone(), call));
+                Some(router.built_in_without_layers(SAMPLES, serve))
+            }
             _ => None,
         }
     }

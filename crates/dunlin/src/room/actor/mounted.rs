@@ -15,6 +15,7 @@ use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::handle::node::table::{OpenRooms, Table};
 use crate::room::handle::node::{LocalService, OnOpened};
+use crate::room::large::is_large;
 use crate::room::state::codec::{Codec, CodecError};
 use crate::room::state::followers::Followers;
 use crate::room::state::packed::PackedRoom;
@@ -158,8 +159,8 @@ impl LocalService for MountedService {
         Box::pin(self.sample_open_rooms())
     }
 
-    fn decoding_tasks(&self) -> Option<Tasks> {
-        self.codec.as_ref().filter(|codec| codec.may_block())?;
+    fn decoding_tasks(&self, state_len: usize) -> Option<Tasks> {
+        self.codec.as_ref().filter(|codec| codec.may_block() || is_large(state_len))?;
         Some(self.table.started().ok()?.parts.tasks.clone())
     }
 

@@ -9,7 +9,7 @@ mod threads;
 mod wake_times;
 
 use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -331,6 +331,18 @@ impl RoomStore for FileStore {
     async fn stored_token(&self, service: &str, key: &str) -> Result<Option<RoomToken>, RoomStoreError> {
         let greatest = RoomToken::from_bytes([u8::MAX; 16]);
         self.run(service, key, move |file| Ok(file.open(greatest)?.map(|opened| opened.token))).await
+    }
+
+    async fn stored_len(&self, service: &str, key: &str) -> Result<Option<usize>, RoomStoreError> {
+        // This bypasses the file's lock, which a running load holds.
+        let path = RoomFile::new(&self.dir, service, key).path;
+        let measuring = self.threads.spawn(move || -> Result<_, RoomStoreError> {
+            let Some((_, mut reader)) = open_file(&path)? else { return Ok(None) };
+            let start = reader.stream_position().map_err(cannot("read", &path))?;
+            let end = reader.seek(SeekFrom::End(0)).map_err(cannot("read", &path))?;
+            Ok(usize::try_from(end.saturating_sub(start)).ok())
+        });
+        measuring.await.unwrap_or_else(|error| Err(RoomStoreError::failed(error)))
     }
 
     async fn expire(&self, service: &str, before: SystemTime) -> Result<(), RoomStoreError> {

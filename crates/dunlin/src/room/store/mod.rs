@@ -19,11 +19,12 @@ use dunlin_directory::RoomToken;
 use self::holds::{Hold, RoomHolder};
 use crate::service::BoxFuture;
 
-/// Persists the rooms of services with `#[service(room, saved = "..")]`. Register your store with
+/// Persists rooms, so that they survive a restart or a crash. Register your store with
 /// [`App::room_store`](crate::App::room_store).
 ///
 /// A room is identified by its service name and its key, which can contain any character, including NUL. Its
-/// value is at most 4 MiB of JSON.
+/// value is at most 96 MiB of JSON. A save times out after 10 s, and a load after 3 s. Both get another
+/// second for every 4 MiB, the load only if you implement [`stored_len`](Self::stored_len).
 ///
 /// Calls can arrive late. A call that times out is dropped but may still take effect, and after a network
 /// partition two nodes can briefly run a room with the same key. Your store must therefore keep a [`SaveId`]
@@ -129,6 +130,22 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Ok(None))
     }
 
+    /// Returns the size of the room's value in bytes, without waiting for a running [`load`](Self::load).
+    /// dunlin calls this if that takes a second, to give a large room more time. The default returns `None`,
+    /// as for a room that isn't stored.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`] if the store fails.
+    fn stored_len(
+        &self,
+        service: &str,
+        key: &str,
+    ) -> impl Future<Output = Result<Option<usize>, RoomStoreError>> + Send {
+        let _ = (service, key);
+        std::future::ready(Ok(None))
+    }
+
     /// Same as [`save_in_order`](Self::save_in_order) with a value, but without a save number.
     ///
     /// # Errors
@@ -190,6 +207,8 @@ pub trait RoomStore: Send + Sync + 'static {
     /// Returns the key and value of up to `count_max` of a service's stored rooms, without changing their IDs
     /// or holds. Prefer rooms with an early wake time. A joining node
     /// [checks](crate::GateConfig::checks_rooms) that it can read them. By default, it only tries open rooms.
+    ///
+    /// Limit the total size, but include one large room if there is any, since no small one may be like it.
     ///
     /// # Errors
     ///
@@ -412,6 +431,7 @@ any_store! {
         -> Vec<(String, String)>;
     fn claim_pause(services: &'a [&'a str], due: SystemTime, holder: &'a RoomHolder) -> Duration;
     fn stored_token(service: &'a str, key: &'a str) -> Option<RoomToken>;
+    fn stored_len(service: &'a str, key: &'a str) -> Option<usize>;
     fn contains(service: &'a str, key: &'a str) -> bool;
     fn check_health(service: &'a str, key: Option<&'a str>) -> ();
     fn expire(service: &'a str, before: SystemTime) -> ();

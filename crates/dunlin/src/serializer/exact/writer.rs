@@ -21,11 +21,24 @@ pub(crate) fn write_as<T: Serialize + ?Sized>(value: &T, format: Format, depth_m
     writer.into_document()
 }
 
-/// Returns the text that [`write_as`] produces for a value in a top-level field.
-pub(crate) fn write_field<T: Serialize>(value: &T, format: Format, depth_max: usize) -> Result<String> {
+/// Returns the text that [`write_as`] produces for a value in a top-level field. Fails with
+/// [`ExactError::TooLong`] soon after `len_max` bytes.
+pub(crate) fn write_field<T: Serialize>(
+    value: &T,
+    format: Format,
+    depth_max: usize,
+    len_max: usize,
+) -> Result<String> {
     let mut writer = Writer::new(format, 1, depth_max);
+    writer.len_max = len_max;
     writer.out.reserve(FIELD_CAPACITY);
-    value.serialize(&mut writer)?;
+    let written = value.serialize(&mut writer);
+
+    // The value's type may have replaced or ignored the error.
+    if writer.is_too_long {
+        return Err(ExactError::TooLong);
+    }
+    written?;
     writer.into_text()
 }
 
@@ -40,6 +53,8 @@ struct Writer {
     depth_max: usize,
     /// Whether a type of [`RAW_TYPES`] is open. Its only field is a string with its JSON.
     is_raw: bool,
+    len_max: usize,
+    is_too_long: bool,
 }
 
 /// An open array or object.
@@ -52,7 +67,16 @@ struct Items<'a> {
 
 impl Writer {
     fn new(format: Format, nesting: usize, depth_max: usize) -> Self {
-        Self { out: Vec::with_capacity(128), format, nesting, options: 0, depth_max, is_raw: false }
+        Self {
+            out: Vec::with_capacity(128),
+            format,
+            nesting,
+            options: 0,
+            depth_max,
+            is_raw: false,
+            len_max: usize::MAX,
+            is_too_long: false,
+        }
     }
 
     fn into_text(self) -> Result<String> {
@@ -80,7 +104,16 @@ impl Writer {
     }
 
     fn scalar<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+        self.check_len(0)?;
         Ok(serde_json::to_writer(&mut self.out, value)?)
+    }
+
+    fn check_len(&mut self, added_len: usize) -> Result<()> {
+        if self.out.len() + added_len > self.len_max {
+            self.is_too_long = true;
+            return Err(ExactError::TooLong);
+        }
+        Ok(())
     }
 
     fn check_tagged(&self) -> Result<()> {
@@ -155,6 +188,7 @@ impl<'a> Serializer for &'a mut Writer {
     }
 
     fn serialize_str(self, value: &str) -> Result<()> {
+        self.check_len(value.len())?;
         if !self.is_raw {
             return self.scalar(value);
         }
