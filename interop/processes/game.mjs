@@ -50,7 +50,7 @@ export function game() {
     /** @type {Synced<Pond>} */
     const pond = sync(client, "Pond.join", { pond: visitor.room, name: visitor.name }, { entered: (id) => entered((player.id = id)) });
     /** @type {Synced<Lobby>} */
-    const lobby = sync(client, "Lobby.enter", "all");
+    const lobby = sync(client, "Lobby.enter", "all", { startsOver: true });
     player.rooms = { pond, lobby };
     checkCallbacks(pond, [(value) => value.ducks, (value) => value.ducklings, (value) => value.me]);
     checkCallbacks(lobby, [(value) => value.ponds]);

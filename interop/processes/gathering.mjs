@@ -56,7 +56,7 @@ class Player {
     const pond = sync(client, "Pond.join", { pond: key, name: "duck" }, { tied: true });
     this.pond = pond;
     // The lobby is entered last, so its invitation would be the one that counts.
-    sync(client, "Lobby.enter", "all");
+    sync(client, "Lobby.enter", "all", { startsOver: true });
     for (const event of ["reconnect", "$gap", "$room.lost"]) client.on(event, () => this.faults.push(event));
     // Errors without a connection are failed attempts to connect.
     client.on("error", (error) => client.state === "connected" && this.faults.push(error.message));

@@ -168,13 +168,13 @@ for (const [mode, Mode] of [["default mode", Fragment], ["strict mode", StrictMo
       assert.deepEqual(await serve(), [["Table.leave", "lake"]]);
     });
 
-    test("a created room is entered again with `again`, and `entered` is that of the last render", async () => {
+    test("`entered` is that of the last render", async () => {
       const seen = [];
-      const props = (label) => ({ route: "Table.create", options: { again: ({ key }) => ["Table.join", key], entered: () => seen.push(label) } });
+      const props = (label) => ({ options: { entered: () => seen.push(label) } });
       await mount(props("first"));
       await render(props("second"));
       await deliver(() => socket.push("$session.gap", {}));
-      assert.deepEqual([await serve(), seen], [[["Table.join", "pond"], ["Table.$sync", {}]], ["first", "second"]]);
+      assert.deepEqual([await serve(), seen], [[["Table.join", { name: "pond" }], ["Table.$sync", {}]], ["first", "second"]]);
     });
 
     test("a channel is subscribed to once, keeps its newest items until a reset, and never shows those of the previous one", async () => {

@@ -17,11 +17,11 @@ const MODULES = {
     "admission", "receiver", "calls", "heartbeat", "login", "users", "identity",
     "page", "listeners", "ties", "stays",
     "stay", "leave", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays",
-    "errors", "../shared/status", "bodies", "bytes", "packet", "inflate", "message", "protobuf",
+    "errors", "../shared/status", "../shared/removed", "bodies", "bytes", "packet", "inflate", "message", "protobuf",
   ],
   sync: [
     "runtime", "enter", "live", "handle", "recent", "alarm",
-    "format", "replica", "decoder", "branch", "entries", "items", "values", "reader",
+    "format", "replica", "decoder", "branch", "entries", "items", "values", "reader", "../shared/removed",
   ],
   channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status"],
   changes: ["refetch", "follower", "tracker", "query", "mutations", "../shared/status"],

@@ -10,7 +10,7 @@ function read(name) {
   return JSON.parse(readFileSync(new URL(`../../../interop/golden/client-scripts/${name}.json`, import.meta.url), "utf8"));
 }
 
-for (const level of ["calls", "sessions", "gathering", "users", "state", "channels"]) {
+for (const level of ["calls", "sessions", "gathering", "users", "state", "tickets", "channels"]) {
   const file = read(level);
   describe(level, () => {
     for (const script of file.scripts) {

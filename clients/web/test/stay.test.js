@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { connect } from "../dunlin.js";
+import { sync } from "../sync.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
 let WebSocket;
@@ -110,4 +111,11 @@ test("temporary errors are retried after a pause, and others are reported", asyn
   time.tick(29_000);
   assert.deepEqual([await answer(2), answers, errors], [0, [], [409]]);
   client.close();
+});
+
+test("the removed option `again` throws, and names the upgrade step", () => {
+  const expected = { name: "TypeError", message: /delete it, .* safe to run twice/ };
+  const options = { again: () => ["Table.join", "pond"] };
+  assert.throws(() => stay(options), expected);
+  assert.throws(() => sync(stay().client, "Table.create", null, options), expected);
 });

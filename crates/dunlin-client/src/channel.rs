@@ -446,19 +446,16 @@ impl fmt::Debug for Subscription {
 impl Target {
     /// Runs the subscription's task.
     async fn run(self: Arc<Self>, mut visit: Visit) {
-        let report = |_: &str, outcome: Result<_, RequestError>| {
-            match outcome {
-                // Another call follows, for example for the next page.
-                Ok(_) if self.place.entry().is_none() => {}
-                Ok(_) => self.restore_info(),
-                Err(error) => {
-                    let is_denied = error.server().is_some_and(|error| matches!(error.code, 401 | 403));
-                    let waits = is_denied && self.inbox.retries_denied;
-                    let is_final = !waits && !is_repeated(&error, self.place.was_entered());
-                    self.handle_error(SubscriptionError::Request(Arc::new(error)), is_final);
-                }
+        let report = |_: &str, outcome: Result<_, RequestError>| match outcome {
+            // Another call follows, for example for the next page.
+            Ok(_) if self.place.entry().is_none() => {}
+            Ok(_) => self.restore_info(),
+            Err(error) => {
+                let is_denied = error.server().is_some_and(|error| matches!(error.code, 401 | 403));
+                let waits = is_denied && self.inbox.retries_denied;
+                let is_final = !waits && !is_repeated(&error, self.place.was_entered());
+                self.handle_error(SubscriptionError::Request(Arc::new(error)), is_final);
             }
-            None
         };
         visit.run(route(&self.name, "subscribe"), Bytes::new(), report).await;
         // Even after a rejection or removal, a previous or in-flight call may have left the session a member.

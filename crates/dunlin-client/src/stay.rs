@@ -72,14 +72,17 @@ impl Drop for Stay {
     }
 }
 
-/// Receives a join call's route and result, and may return a different call for rejoining.
-type Report = dyn FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)> + Send;
+/// Receives a join call's route and result.
+type Report = dyn FnMut(&str, Result<Bytes, RequestError>) + Send;
 
 impl Client {
     /// Makes a call that joins a room on a dunlin server, or subscribes to something else. The call is resent
     /// when a new session starts, when pushes may have been missed, and when the room is lost or shuts down
     /// with its node. The stay [ends](Stay::ended) when the service closes the room or removes the session. A
     /// connected client sends this call ahead of any later calls.
+    ///
+    /// A `create` route returns to the room that it has created, and runs its handler again there. If that
+    /// room is gone, `entered` receives 404 `no_room`, and the stay ends with [`StayEnd::Lost`].
     ///
     /// `entered` receives every response. It also receives permanent errors such as 403, after which the call
     /// is retried in the next session. Transient errors are retried with backoff. These include 503 and, once
@@ -95,40 +98,18 @@ impl Client {
         &self,
         route: &str,
         request: &Req,
-        entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
+        mut entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
     ) -> Stay
     where
         Req: Serialize + ?Sized,
         Res: DeserializeOwned + Send + 'static,
     {
-        self.start_stay(route, encode_request(request), |_| None, entered)
-    }
-
-    /// Like [`Client::stay`], but for a call that must not run twice, such as one that creates a room.
-    /// `again` receives each response and returns the route and request to rejoin with.
-    ///
-    /// ```no_run
-    /// # fn play(client: dunlin_client::Client) {
-    /// let join = |key: &String| ("Table.join".to_owned(), key.as_str().into());
-    /// let stay = client.stay_with("Table.create", &(), join, |key| println!("at table {key:?}"));
-    /// # }
-    /// ```
-    ///
-    /// # Panics
-    ///
-    /// Panics if called outside a tokio runtime.
-    pub fn stay_with<Req, Res>(
-        &self,
-        route: &str,
-        request: &Req,
-        mut again: impl FnMut(&Res) -> (String, Value) + Send + 'static,
-        entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
-    ) -> Stay
-    where
-        Req: Serialize + ?Sized,
-        Res: DeserializeOwned + Send + 'static,
-    {
-        self.start_stay(route, encode_request(request), move |answer| Some(again(answer)), entered)
+        let payload = encode_request(request);
+        let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
+        let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
+            entered(outcome.and_then(|answer| decode_answer(route, &answer)));
+        };
+        self.visit(place, route, payload, Box::new(report))
     }
 
     /// Leaves the session's rooms of a service, and waits until their leave hooks have finished. In a service
@@ -158,25 +139,7 @@ impl Client {
         self.request_raw(RELEASE_ROUTE, encode_request(&seat)?).await.map(drop)
     }
 
-    fn start_stay<Res: DeserializeOwned>(
-        &self,
-        route: &str,
-        payload: Result<Bytes, RequestError>,
-        mut again: impl FnMut(&Res) -> Option<(String, Value)> + Send + 'static,
-        mut entered: impl FnMut(Result<Res, RequestError>) + Send + 'static,
-    ) -> Stay {
-        let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
-        let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
-            let outcome = outcome.and_then(|answer| decode_answer(route, &answer));
-            let call = outcome.as_ref().ok().and_then(&mut again);
-            entered(outcome);
-            call
-        };
-        self.visit(place, route, payload, Box::new(report))
-    }
-
-    /// Starts a place's task. `report` receives each call's route and result, and may return the call to
-    /// rejoin with.
+    /// Starts a place's task. `report` receives each call's route and result.
     pub(crate) fn visit(
         &self,
         place: Arc<Place>,
@@ -188,7 +151,7 @@ impl Client {
         let route = route.to_owned();
         let task = match payload {
             Ok(payload) => spawn_started(async move { visit.run(route, payload, report).await }),
-            Err(error) => tokio::spawn(async move { drop(report(&route, Err(error))) }),
+            Err(error) => tokio::spawn(async move { report(&route, Err(error)) }),
         };
         Stay { task, place }
     }
@@ -240,9 +203,9 @@ impl Visit {
     /// Keeps rejoining until the place ends. A channel's place supplies a fresh payload for each call.
     pub(crate) async fn run(
         &mut self,
-        mut route: String,
-        mut payload: Bytes,
-        mut report: impl FnMut(&str, Result<Bytes, RequestError>) -> Option<(String, Value)>,
+        route: String,
+        payload: Bytes,
+        mut report: impl FnMut(&str, Result<Bytes, RequestError>),
     ) {
         let mut failures: Option<Failures> = None;
         while let Some(outcome) = self.call(&route, &payload).await {
@@ -250,6 +213,10 @@ impl Visit {
             // needs.
             yield_now().await;
             match outcome {
+                Err(error) if self.place.is_lost_by(&error) => {
+                    report(&route, Err(error));
+                    return self.place.finish(StayEnd::Lost);
+                }
                 Err(error) if is_repeated(&error, self.place.was_entered()) => {
                     let failures = failures.get_or_insert_with(Failures::new);
                     tracing::debug!(%route, error = ?error, "failed to enter, will retry");
@@ -267,11 +234,7 @@ impl Visit {
                 }
                 outcome => {
                     failures = None;
-                    if let Some((next_route, request)) = report(&route, outcome) {
-                        route = next_route;
-                        payload = request.to_string().into();
-                        self.place.set_call(&route, &payload);
-                    }
+                    report(&route, outcome);
                     self.place.due().await;
                 }
             }
@@ -395,10 +358,14 @@ pub(crate) fn is_too_early(error: &ServerError) -> bool {
 
 /// Returns the error's details if it reports that the room has finished.
 pub(crate) fn finished_details(error: &ServerError) -> Option<&Value> {
-    let is_absent = error.code == 404 && reason_of(error) == Some("no_room");
     // The details of a protobuf error are all strings.
     let is_true = |value: &Value| value.as_bool() == Some(true) || value.as_str() == Some("true");
-    error.details.as_ref().filter(|details| is_absent && details.get("finished").is_some_and(is_true))
+    error.details.as_ref().filter(|details| is_absent(error) && details.get("finished").is_some_and(is_true))
+}
+
+/// Whether the call has found no running room.
+fn is_absent(error: &ServerError) -> bool {
+    error.code == 404 && reason_of(error) == Some("no_room")
 }
 
 pub(crate) fn reason_of(error: &ServerError) -> Option<&str> {

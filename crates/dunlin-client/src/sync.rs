@@ -20,7 +20,6 @@ use bytes::Bytes;
 use dunlin_wire::sync::State as RoomState;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -118,14 +117,15 @@ impl Client {
     /// `T` has a field for each part that the program reads, or is [`serde_json::Value`].
     ///
     /// The client requests a snapshot after a missed patch and after each rejoin. Transient errors are
-    /// retried; a permanent error ends synchronization. Once you call this, the client's subscriptions no
-    /// longer receive `$patch` pushes.
+    /// retried; a permanent error ends synchronization. The handle follows one room: if that is lost, it
+    /// ends with [`StayEnd::Lost`], unless it [starts over](Synced::starts_over). Once you call this, the
+    /// client's subscriptions no longer receive `$patch` pushes.
     ///
     /// # Panics
     ///
     /// Panics if called outside a tokio runtime.
     pub fn sync<T>(&self, route: &str, request: &(impl Serialize + ?Sized)) -> Synced<T> {
-        self.start_sync(route, encode_request(request), None, |_, _| Ok(None))
+        self.start_sync(route, encode_request(request), None, |_, _| Ok(()))
     }
 
     /// Like [`Client::sync`], but for a service with `many`. `room` is the key of the room that the call
@@ -135,7 +135,7 @@ impl Client {
     ///
     /// Panics if called outside a tokio runtime.
     pub fn sync_room<T>(&self, route: &str, request: &(impl Serialize + ?Sized), room: &str) -> Synced<T> {
-        self.start_sync(route, encode_request(request), Some(room), |_, _| Ok(None))
+        self.start_sync(route, encode_request(request), Some(room), |_, _| Ok(()))
     }
 
     /// Like [`Client::sync`], but with any payload. `room` is only for a service with `many`.
@@ -144,12 +144,11 @@ impl Client {
     ///
     /// Panics if called outside a tokio runtime.
     pub fn sync_raw<T>(&self, route: &str, payload: impl Into<Bytes>, room: Option<&str>) -> Synced<T> {
-        self.start_sync(route, Ok(payload.into()), room, |_, _| Ok(None))
+        self.start_sync(route, Ok(payload.into()), room, |_, _| Ok(()))
     }
 
     /// Like [`Client::sync`], but passes the join call's responses and errors to `entered`, as
-    /// [`Client::stay`] does. If the call must not run twice, for example because it creates a room,
-    /// `entered` returns the route and request to rejoin with. `room` only applies to services with `many`.
+    /// [`Client::stay`] does. `room` only applies to services with `many`.
     ///
     /// # Panics
     ///
@@ -159,11 +158,14 @@ impl Client {
         route: &str,
         request: &(impl Serialize + ?Sized),
         room: Option<&str>,
-        mut entered: impl FnMut(Result<Res, &RequestError>) -> Option<(String, Value)> + Send + 'static,
+        mut entered: impl FnMut(Result<Res, &RequestError>) + Send + 'static,
     ) -> Synced<T> {
         self.start_sync(route, encode_request(request), room, move |route, outcome| match outcome {
             Ok(answer) => decode_answer(route, answer).map(|answer| entered(Ok(answer))),
-            Err(error) => Ok(entered(Err(error))),
+            Err(error) => {
+                entered(Err(error));
+                Ok(())
+            }
         })
     }
 
@@ -175,20 +177,19 @@ impl Client {
         mut entered: F,
     ) -> Synced<T>
     where
-        F: FnMut(&str, Result<&Bytes, &RequestError>) -> Result<Option<(String, Value)>, RequestError>,
-        F: Send + 'static,
+        F: FnMut(&str, Result<&Bytes, &RequestError>) -> Result<(), RequestError> + Send + 'static,
     {
         let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
         place.set_synced();
         let mut synced = Synced::follow(self.downgrade(), self.shared(), Arc::clone(&place), room);
         let reported = Arc::clone(&synced.mirror);
         let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
-            let again = entered(route, outcome.as_ref());
-            outcome.and(again).unwrap_or_else(|error| {
-                let is_final = !is_repeated(&error, reported.place.was_entered());
-                reported.handle_error(route, error, is_final);
-                None
-            })
+            let decoded = entered(route, outcome.as_ref());
+            if let Err(error) = outcome.and(decoded) {
+                let place = &reported.place;
+                let is_refused = !is_repeated(&error, place.was_entered()) && !place.is_lost_by(&error);
+                reported.handle_error(route, error, is_refused);
+            }
         };
         let stay = self.visit(place, route, payload, Box::new(report));
         synced.stay = Some(stay);
@@ -198,12 +199,12 @@ impl Client {
 
 impl<T: DeserializeOwned> Synced<T> {
     /// Deserializes and returns the latest value. It remains available while reconnecting and after
-    /// synchronization ends, unless its user has logged out.
+    /// synchronization ends. After [`StayEnd::Closed`], it is the room's final state.
     ///
     /// # Errors
     ///
-    /// [`SyncError::NoValue`] before the first snapshot, [`SyncError::Ended`] after a logout, or
-    /// [`SyncError::Deserialize`].
+    /// [`SyncError::NoValue`] before the first snapshot, or [`SyncError::Deserialize`]. [`SyncError::Ended`]
+    /// after a logout, and if the room has closed without its final state arriving.
     pub fn get(&self) -> Result<T, SyncError> {
         let state = self.changes.borrow().replica.state().cloned();
         self.read(state)
@@ -260,9 +261,12 @@ impl<T: DeserializeOwned> Synced<T> {
 
     /// Deserializes a state. The caller holds no lock, so the connection does not wait for this.
     fn read(&self, state: Option<RoomState>) -> Result<T, SyncError> {
-        // The state may have private parts, which the next user must not see.
-        if self.end() == Some(StayEnd::LoggedOut) {
-            return Err(SyncError::Ended(StayEnd::LoggedOut));
+        match self.end() {
+            // The state may have private parts, which the next user must not see.
+            Some(end @ StayEnd::LoggedOut) => return Err(SyncError::Ended(end)),
+            // Nobody must mistake a stale state for the result.
+            Some(end @ StayEnd::Closed) if !self.mirror.has_last_push() => return Err(SyncError::Ended(end)),
+            _ => {}
         }
 
         state.ok_or(SyncError::NoValue)?.read().map_err(|error| SyncError::Deserialize(Arc::new(error)))
@@ -294,8 +298,8 @@ impl<T> Synced<T> {
         }
     }
 
-    /// The room's clock as of the latest push, or `None` before the first snapshot. The clock restarts when a
-    /// lost room is reopened.
+    /// The room's clock as of the latest push, or `None` before the first snapshot. The clock goes backward
+    /// after a crash or a new start.
     #[must_use]
     pub fn time(&self) -> Option<Duration> {
         self.changes.borrow().replica.time().map(Duration::from_millis)
@@ -308,19 +312,31 @@ impl<T> Synced<T> {
         self.mirror.room_time()
     }
 
-    /// How much of the room's time a crash has undone, for a room with `rejoin`. It is returned once, when
-    /// the handle is [live](Self::is_live) again.
+    /// How much of the room's time a crash has undone. It is returned once, when the handle is
+    /// [live](Self::is_live) again or has ended.
     #[doc(alias = "rollback")]
     #[must_use]
     pub fn take_undone(&self) -> Option<Duration> {
-        if self.is_live() { self.mirror.take_undone() } else { None }
+        if self.is_settled() { self.mirror.take_undone() } else { None }
     }
 
     /// Whether that crash has undone one of this client's successful requests to the room. Like
     /// [`take_undone`](Self::take_undone), it reports each crash once.
     #[must_use]
     pub fn take_undone_calls(&self) -> bool {
-        self.is_live() && self.mirror.take_undone_calls()
+        self.is_settled() && self.mirror.take_undone_calls()
+    }
+
+    /// Whether a new room has replaced a lost one, for a handle that [starts over](Self::starts_over). Like
+    /// [`take_undone`](Self::take_undone), it reports that once.
+    #[must_use]
+    pub fn take_started_over(&self) -> bool {
+        self.is_settled() && self.mirror.take_started_over()
+    }
+
+    /// Whether the handle isn't waiting for its room.
+    fn is_settled(&self) -> bool {
+        self.is_live() || self.end().is_some()
     }
 
     /// Makes a request to the room once the handle is [live](Self::is_live), and retries it after 409
@@ -374,6 +390,13 @@ impl<T> Synced<T> {
     #[doc(alias = "leave_on_drop")]
     pub fn tied(self) -> Self {
         self.mirror.tie();
+        self
+    }
+
+    /// Lets the handle enter another room with the same key if its room is lost, instead of ending with
+    /// [`StayEnd::Lost`]. Use it for lobbies and queues. A `create` route never opens a second room.
+    pub fn starts_over(self) -> Self {
+        self.mirror.place.set_starts_over();
         self
     }
 

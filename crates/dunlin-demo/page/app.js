@@ -72,7 +72,8 @@ async function run() {
 /** Enters the pond. `sync` keeps its state current through lost connections, moves of the room and crashes. */
 function enterPond() {
   school = new School();
-  pond = sync(client, "Pond.enter", { pond: "pond", get at() { return mine.spot; } });
+  // A crash may take the pond with it, and each tadpole then brings its own position to the next one.
+  pond = sync(client, "Pond.enter", { pond: "pond", get at() { return mine.spot; } }, { startsOver: true });
   pond.each(({ tadpoles }) => tadpoles, {
     added: (tadpole, key) => Number(key) === pond.value.mine || school.handleAdded(key, tadpole),
     changed: (tadpole, key) => school.handleChanged(key, tadpole, pond.time),

@@ -106,7 +106,7 @@ impl Bot {
     async fn visit(&self, first: usize, home: usize, swimmer: &mut Swimmer) -> anyhow::Result<()> {
         let (client, attempts) = self.connect(first).await?;
         // A bot receives the pond's state as a page does, but ignores it.
-        let _pond = client.sync::<IgnoredAny>("Pond.enter", &Enter::of_bot(swimmer.spot()));
+        let _pond = client.sync::<IgnoredAny>("Pond.enter", &Enter::of_bot(swimmer.spot())).starts_over();
         let is_home = || (first + attempts.load(Ordering::Relaxed) - 1) % self.gates.len() == home;
         let homesick = async {
             while is_home() {

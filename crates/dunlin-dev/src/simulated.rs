@@ -191,15 +191,11 @@ impl Simulated {
             sender.take().map(|sender| sender.send(outcome));
         };
         let kept = if call.mode == Mode::Sync {
-            Kept::Sync(client.sync_with(
-                &call.route,
-                &body,
-                call.room.as_deref(),
-                move |answer: Result<Box<RawValue>, _>| {
-                    entered(answer.as_deref().map_err(|error| *error));
-                    None
-                },
-            ))
+            let entered = move |answer: Result<Box<RawValue>, &RequestError>| {
+                entered(answer.as_deref().map_err(|error| *error));
+            };
+            // A restart of the server must not end the simulated clients.
+            Kept::Sync(client.sync_with(&call.route, &body, call.room.as_deref(), entered).starts_over())
         } else {
             Kept::Stay(client.stay(&call.route, &body, move |answer: Result<Box<RawValue>, _>| {
                 entered(answer.as_deref());

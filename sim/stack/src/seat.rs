@@ -1,5 +1,6 @@
 //! How a device stays in a room or a feed, and the comparison of its synchronized value with the room's.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use dunlin_client::{Client, RequestError, Stay, StayEnd, SyncError, Synced};
@@ -11,7 +12,16 @@ use crate::observation::Seen;
 
 pub(crate) enum Seat {
     Feed { _stay: Stay },
-    Room(Arc<Synced<Value>>),
+    Room(Arc<Synced<Value>>, Progress),
+}
+
+/// What a handle last showed of its room, and what it has reported since.
+#[derive(Default)]
+pub(crate) struct Progress {
+    /// The room's life and count.
+    shown: Option<(Value, u64)>,
+    has_reported_start: bool,
+    has_reported_undo: bool,
 }
 
 impl Seat {
@@ -28,18 +38,37 @@ impl Seat {
             return Self::Feed { _stay: client.stay(&route, join, entered) };
         }
         let entered = move |answer: Result<IgnoredAny, &RequestError>| {
-            answer.map_err(&failed).ok();
-            None
+            if let Err(error) = answer {
+                failed(error);
+            }
         };
         let key = room.kind.is_many.then_some(&*join.key);
-        Self::Room(Arc::new(client.sync_with(&route, join, key, entered)))
+        Self::Room(Arc::new(client.sync_with(&route, join, key, entered).starts_over()), Progress::default())
+    }
+
+    /// Returns an observation if the handle now shows another room, or an earlier state of the same one.
+    pub(crate) fn setback(&mut self, room: RoomId) -> Option<Seen> {
+        let Self::Room(synced, progress) = self else { return None };
+        let board = synced.get().ok().filter(|_| synced.is_live())?.get("board")?.clone();
+        let (life, count) = (board["life"].clone(), board["count"].as_u64()?);
+        progress.has_reported_start |= synced.take_started_over();
+        progress.has_reported_undo |= synced.take_undone().is_some();
+
+        let (previous_life, previous_count) = progress.shown.replace((life.clone(), count))?;
+        if previous_life != life {
+            Some(Seen::StartedOver { room, is_reported: take(&mut progress.has_reported_start) })
+        } else if count < previous_count {
+            Some(Seen::RolledBack { room, is_reported: take(&mut progress.has_reported_undo) })
+        } else {
+            None
+        }
     }
 
     /// The error that has ended the synchronization.
     pub(crate) fn refusal(&self) -> Option<Arc<RequestError>> {
-        let Self::Room(synced) = self else { return None };
+        let Self::Room(synced, _) = self else { return None };
         match (synced.end(), synced.error()) {
-            (Some(StayEnd::Refused), Some(SyncError::Request { source, .. })) => Some(source),
+            (Some(StayEnd::Refused | StayEnd::Lost), Some(SyncError::Request { source, .. })) => Some(source),
             _ => None,
         }
     }

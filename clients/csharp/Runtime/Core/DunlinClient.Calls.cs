@@ -167,11 +167,15 @@ namespace Dunlin
         }
 
         /// <summary>Makes an internal request. The callback is always deferred.</summary>
-        internal void Call(Request request, Action<byte[], DunlinException?> done, Action? displaced = null)
+        internal void Call(Request request, Action<byte[], DunlinException?> done, Action? displaced = null, Func<IEnumerable<Request>>? announce = null)
         {
             try
             {
-                var call = new PendingCall((answer, error) => done(answer, error as DunlinException), _options.Timeout, default) { Displaced = displaced };
+                var call = new PendingCall((answer, error) => done(answer, error as DunlinException), _options.Timeout, default)
+                {
+                    Displaced = displaced,
+                    Announce = announce,
+                };
                 Send(request.Route, Serialize(request.Body), call);
             }
             catch (DunlinException error)
@@ -229,7 +233,7 @@ namespace Dunlin
             else
             {
                 call.SentOn = _link;
-                SendData(packet, call.Id);
+                SendRequest(packet, call);
             }
             _calls.Add(call);
         }
@@ -284,6 +288,18 @@ namespace Dunlin
             _link?.Socket.Send(packet);
         }
 
+        private void SendRequest(ReadOnlySpan<byte> packet, PendingCall call)
+        {
+            if (call.Announce != null)
+            {
+                // The announcements reuse the packet's buffer.
+                packet = packet.ToArray();
+                // With the request's ID, a resume resends either all of these packets or none.
+                foreach (var announcement in call.Announce()) SendData(Encode(0, announcement.Route, Serialize(announcement.Body)), call.Id);
+            }
+            SendData(packet, call.Id);
+        }
+
         private void SendQueued()
         {
             var messages = _queued.ToArray();
@@ -296,8 +312,13 @@ namespace Dunlin
         {
             try
             {
-                if (call != null) call.SentOn = _link;
-                SendData(Encode(call?.Id ?? 0, route, body), call?.Id ?? 0);
+                if (call == null)
+                {
+                    SendData(Encode(0, route, body), 0);
+                    return;
+                }
+                call.SentOn = _link;
+                SendRequest(Encode(call.Id, route, body), call);
             }
             catch (DunlinException error)
             {

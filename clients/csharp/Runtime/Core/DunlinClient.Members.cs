@@ -15,7 +15,11 @@ namespace Dunlin
         /// </summary>
         private readonly List<(string Service, string? Room)> _releases = new();
 
-        private bool TakesMemberCalls => Handshake["sys"]["caps"].Items.Any(static cap => cap.IsText("member/1"));
+        private int _lastStayId;
+
+        internal bool TakesMemberCalls => HasCapability("member/1");
+
+        internal bool TakesTickets => HasCapability("stay/1");
 
         /// <summary>
         /// Leaves the session's rooms of a service, and completes once their leave hooks have finished. It
@@ -43,13 +47,7 @@ namespace Dunlin
             }
         }
 
-        /// <summary>
-        /// Asks the next request's room to send its state right away, ahead of its next round's events.
-        /// </summary>
-        internal void FollowNext()
-        {
-            if (State == ClientState.Connected && TakesMemberCalls) _ = Notify("$member.follow");
-        }
+        internal int NextStayId() => ++_lastStayId;
 
         /// <summary>Releases an ended tied handle's seat, either now or on the next connection.</summary>
         internal void Release(string service, string? room)
@@ -57,6 +55,8 @@ namespace Dunlin
             if (!_releases.Contains((service, room))) _releases.Add((service, room));
             if (State == ClientState.Connected) SendReleases(true);
         }
+
+        private bool HasCapability(string name) => Handshake["sys"]["caps"].Items.Any(cap => cap.IsText(name));
 
         private void SendReleases(bool isSameSession)
         {

@@ -36,15 +36,15 @@ namespace Dunlin
         /// <param name="body">Its payload.</param>
         /// <param name="entered">Receives each response.</param>
         /// <param name="options">Additional callbacks.</param>
-        public Stay Stay(string route, JsonValue? body, Action<JsonValue>? entered = null, StayOptions<JsonValue>? options = null) =>
+        public Stay Stay(string route, JsonValue? body, Action<JsonValue>? entered = null, StayOptions? options = null) =>
             Stay(new Request(route, body), static answer => answer, entered, options);
 
         /// <summary>Stays in a room, and converts each response with <paramref name="read"/>.</summary>
-        public Stay Stay<T>(Request request, Func<JsonValue, T> read, Action<T>? entered = null, StayOptions<T>? options = null)
+        public Stay Stay<T>(Request request, Func<JsonValue, T> read, Action<T>? entered = null, StayOptions? options = null)
         {
             lock (SyncRoot)
             {
-                var stay = new Stay(this, request, answer => entered?.Invoke(read(answer)), (options ?? new()).Reading(read));
+                var stay = new Stay(this, request, answer => entered?.Invoke(read(answer)), options ?? new());
                 stay.Repeat();
                 return stay;
             }

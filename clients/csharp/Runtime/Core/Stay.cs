@@ -2,20 +2,14 @@
 //
 // Invariant: a stay has at most one request in flight.
 using System;
+using System.Collections.Generic;
 using System.Linq;
 
 namespace Dunlin
 {
     /// <summary>Optional callbacks of a <see cref="Stay"/>.</summary>
-    /// <typeparam name="TAnswer">The join request's response type.</typeparam>
-    public sealed class StayOptions<TAnswer>
+    public sealed class StayOptions
     {
-        /// <summary>
-        /// Receives each response and returns the request to rejoin with. Use it if the first request must
-        /// not run twice, for example because it creates a room.
-        /// </summary>
-        public Func<TAnswer, Request>? Again { get; set; }
-
         /// <summary>
         /// Runs when the request is due, and so before each attempt. Until the next response the session may
         /// not be a member.
@@ -25,7 +19,8 @@ namespace Dunlin
         /// <summary>
         /// Runs when the server ends the stay, with the reason <c>closed</c>, <c>removed</c>,
         /// <c>replaced</c> or <c>logged_out</c>. A finished room is <c>closed</c>, and
-        /// <see cref="DunlinClient.LeaveRoomAsync"/> ends it with <c>left</c>.
+        /// <see cref="DunlinClient.LeaveRoomAsync"/> ends it with <c>left</c>. If the room is gone and the
+        /// route can't open another, as with <c>create</c>, the error is reported and it ends with <c>lost</c>.
         /// </summary>
         public Action<string>? Ended { get; set; }
 
@@ -55,17 +50,18 @@ namespace Dunlin
         /// </summary>
         internal Action<string?>? Finished { get; set; }
 
-        internal StayOptions<JsonValue> Reading(Func<JsonValue, TAnswer> read) => new()
-        {
-            Again = Again is { } again ? answer => again(read(answer)) : null,
-            Entering = Entering,
-            Ended = Ended,
-            Failed = Failed,
-            Finished = Finished,
-            Room = Room,
-            IgnoresRooms = IgnoresRooms,
-            IsSilent = IsSilent,
-        };
+        /// <summary>Receives the <c>$room.opened</c> pushes, except those of other stays.</summary>
+        internal Action<JsonValue>? Opened { get; set; }
+
+        /// <summary>
+        /// Whether each request asks the room to send its state right away, ahead of its next round's events.
+        /// </summary>
+        internal bool Follows { get; set; }
+
+        /// <summary>
+        /// Whether another room may replace a lost one. A plain stay shows no state that it could contradict.
+        /// </summary>
+        internal bool Opens { get; set; } = true;
     }
 
     /// <summary>What has ended with the previous user.</summary>
@@ -103,9 +99,14 @@ namespace Dunlin
 
         private readonly DunlinClient _client;
         private readonly Action<JsonValue> _entered;
-        private readonly StayOptions<JsonValue> _options;
+        private readonly StayOptions _options;
         private readonly Scheduler.Alarm _pause;
-        private Request _request;
+        private readonly Request _request;
+        private readonly int _id;
+        /// <summary>Names the room that the stay has entered, so that later requests return to it.</summary>
+        private string? _ticket;
+        /// <summary>That room's key.</summary>
+        private string? _key;
         /// <summary>The last response; <c>null</c> before the first.</summary>
         private JsonValue? _answer;
         /// <summary>The current series of transient errors.</summary>
@@ -120,9 +121,10 @@ namespace Dunlin
         private bool _isEnded;
 
         /// <summary>The first <see cref="Repeat"/> starts it.</summary>
-        internal Stay(DunlinClient client, Request request, Action<JsonValue> entered, StayOptions<JsonValue> options)
+        internal Stay(DunlinClient client, Request request, Action<JsonValue> entered, StayOptions options)
         {
             (_client, _request, _entered, _options) = (client, request, entered, options);
+            _id = client.NextStayId();
             _pause = new(client.Scheduler, Repeat);
             if (client.State != ClientState.Closed) client.Stays.Add(this);
         }
@@ -160,7 +162,7 @@ namespace Dunlin
                 if (_isEnded || _isCalling || _client.State != ClientState.Connected) return;
                 (_isRepeatDeferred, _isCalling, _hasCalled) = (false, true, true);
                 // If the previous user's stay displaced the next user, two logins could replace each other forever.
-                _client.Call(_request, HandleResult, _answer == null ? null : () => HandleLeft(EndReasons.Replaced));
+                _client.Call(_request, HandleResult, _answer == null ? null : () => HandleLeft(EndReasons.Replaced), Announcements);
             }
         }
 
@@ -175,12 +177,20 @@ namespace Dunlin
             }
         }
 
-        /// <summary>All rooms of a service have the same pace, so the key doesn't matter.</summary>
         internal void HandleOpened(JsonValue push)
         {
-            if (_options.IgnoresRooms || !push["service"].IsText(_request.Service)) return;
+            if (_options.IgnoresRooms || _isEnded) return;
+            // All rooms of a service have the same pace, so the key doesn't matter.
             double pace = push["pace_ms"].NumberOr(0);
-            PaceMs = pace > 0 ? pace : double.PositiveInfinity;
+            if (push["service"].IsText(_request.Service)) PaceMs = pace > 0 ? pace : double.PositiveInfinity;
+            if (push["stay"].NumberOr(_id) != _id) return;
+
+            if (push["stay"].HasValue && push["ticket"].Text is string ticket)
+            {
+                _ticket = ticket;
+                _key = push["room"].Text;
+            }
+            _client.Scheduler.Call(_options.Opened, push);
         }
 
         /// <summary>Keeps the previous user's stay from entering as the next one.</summary>
@@ -242,14 +252,27 @@ namespace Dunlin
 
         /// <summary>
         /// A join request's key is its body or one of its fields. A newly created room's key can only be in
-        /// the response.
+        /// the response and in <c>$room.opened</c>.
         /// </summary>
         private bool HasKey(string key) =>
-            _options.Room == key || _request.Body.IsText(key) || _request.Body.Items.Any(field => field.IsText(key))
+            _options.Room == key || _key == key || _request.Body.IsText(key) || _request.Body.Items.Any(field => field.IsText(key))
             || (key.Length == CreatedKeyLength && _answer != null && _answer.ToString().Contains(key, StringComparison.Ordinal));
 
         private bool HasIntegerKey(string key) =>
             _options.Room == null && _request.Body.Items.Append(_request.Body).Any(field => field.IsInteger && field.ToString() == key);
+
+        /// <summary>The notifications that precede a request.</summary>
+        private IEnumerable<Request> Announcements()
+        {
+            if (!_options.IgnoresRooms && !_request.Route.StartsWith('$') && _client.TakesTickets)
+            {
+                var body = new JsonObject { ["id"] = _id, ["route"] = _request.Route };
+                if (_ticket != null) body["ticket"] = _ticket;
+                if (_options.Opens) body["opens"] = true;
+                yield return new Request("$member.stay", body);
+            }
+            if (_options.Follows && _client.TakesMemberCalls) yield return new Request("$member.follow", new JsonObject());
+        }
 
         private void HandleLeft(string reason)
         {
@@ -284,7 +307,6 @@ namespace Dunlin
         private void HandleAnswer(JsonValue answer)
         {
             (_answer, _failures, _isOutdated) = (answer, default, false);
-            if (_options.Again is { } again) _client.Scheduler.Call(() => _request = again(answer));
             _client.Scheduler.Call(_entered, answer);
         }
 
@@ -292,10 +314,17 @@ namespace Dunlin
         {
             // The details of a protobuf error are all strings.
             var finished = error.Details["finished"];
-            if ((error.Code, error.Reason) is (404, ErrorReasons.NoRoom) && (finished.DeepEquals(true) || finished.IsText("true")))
+            bool isAbsent = (error.Code, error.Reason) is (404, ErrorReasons.NoRoom);
+            if (isAbsent && (finished.DeepEquals(true) || finished.IsText("true")))
             {
                 _client.Scheduler.Call(_options.Finished, error.Details["room"].Text);
                 End(EndReasons.Closed);
+                return;
+            }
+            if (isAbsent && _ticket != null)
+            {
+                Report(error, false);
+                if (!_isEnded) End(EndReasons.Lost);
                 return;
             }
             if ((error.Code, error.Reason) is (409, EndReasons.LoggedOut))

@@ -32,12 +32,9 @@ namespace Chat
         public sys::Threading.Tasks.Task<string[]> JoinAsync(api::Join payload, sys::Threading.CancellationToken cancellationToken = default, sys::TimeSpan? timeout = null) =>
             client.RequestAsync<string[]>(new dn::Request("Chat.join", payload.ToJson()), static item => item.AsArray<string>(static item => item.AsString()), timeout, cancellationToken);
 
-        /// <summary>The request "Chat.join", for Again in the options of a stay.</summary>
-        public dn::Request JoinRequest(api::Join payload) => new("Chat.join", payload.ToJson());
-
         /// <summary>Enters a room with "Chat.join", and again whenever the session may have left it.</summary>
-        public dn::Stay StayJoin(api::Join payload, sys::Action<string[]>? entered = null, dn::StayOptions<string[]>? options = null) =>
-            client.Stay<string[]>(JoinRequest(payload), static item => item.AsArray<string>(static item => item.AsString()), entered, options);
+        public dn::Stay StayJoin(api::Join payload, sys::Action<string[]>? entered = null, dn::StayOptions? options = null) =>
+            client.Stay<string[]>(new dn::Request("Chat.join", payload.ToJson()), static item => item.AsArray<string>(static item => item.AsString()), entered, options);
 
         /// <summary>Route `Chat.say`: sends a line to all members of the caller's room.</summary>
         public bool Say(string payload) =>

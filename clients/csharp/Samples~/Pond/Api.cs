@@ -35,16 +35,13 @@ namespace Pond
         public sys::Threading.Tasks.Task<dn::JsonValue> EnterAsync(string payload, sys::Threading.CancellationToken cancellationToken = default, sys::TimeSpan? timeout = null) =>
             client.RequestAsync<dn::JsonValue>(new dn::Request("Lobby.enter", payload), static item => item, timeout, cancellationToken);
 
-        /// <summary>The request "Lobby.enter", for Again in the options of a stay.</summary>
-        public dn::Request EnterRequest(string payload) => new("Lobby.enter", payload);
-
         /// <summary>Enters a room with "Lobby.enter", and again whenever the session may have left it.</summary>
-        public dn::Stay StayEnter(string payload, sys::Action<dn::JsonValue>? entered = null, dn::StayOptions<dn::JsonValue>? options = null) =>
-            client.Stay<dn::JsonValue>(EnterRequest(payload), static item => item, entered, options);
+        public dn::Stay StayEnter(string payload, sys::Action<dn::JsonValue>? entered = null, dn::StayOptions? options = null) =>
+            client.Stay<dn::JsonValue>(new dn::Request("Lobby.enter", payload), static item => item, entered, options);
 
         /// <summary>Stays in a room with "Lobby.enter", and follows its state.</summary>
         public api::LobbyState SyncEnter(string payload, dn::SyncOptions<dn::JsonValue>? options = null) =>
-            new(client, EnterRequest(payload), (options ?? new()).Reading(static item => item));
+            new(client, new dn::Request("Lobby.enter", payload), (options ?? new()).Reading(static item => item));
     }
 
     /// <summary>The synchronized state of a room. Before the first snapshot its parts read as empty.</summary>
@@ -68,16 +65,13 @@ namespace Pond
         public sys::Threading.Tasks.Task<string> JoinAsync(api::Join payload, sys::Threading.CancellationToken cancellationToken = default, sys::TimeSpan? timeout = null) =>
             client.RequestAsync<string>(new dn::Request("Pond.join", payload.ToJson()), static item => item.AsString(), timeout, cancellationToken);
 
-        /// <summary>The request "Pond.join", for Again in the options of a stay.</summary>
-        public dn::Request JoinRequest(api::Join payload) => new("Pond.join", payload.ToJson());
-
         /// <summary>Enters a room with "Pond.join", and again whenever the session may have left it.</summary>
-        public dn::Stay StayJoin(api::Join payload, sys::Action<string>? entered = null, dn::StayOptions<string>? options = null) =>
-            client.Stay<string>(JoinRequest(payload), static item => item.AsString(), entered, options);
+        public dn::Stay StayJoin(api::Join payload, sys::Action<string>? entered = null, dn::StayOptions? options = null) =>
+            client.Stay<string>(new dn::Request("Pond.join", payload.ToJson()), static item => item.AsString(), entered, options);
 
         /// <summary>Stays in a room with "Pond.join", and follows its state.</summary>
         public api::PondState SyncJoin(api::Join payload, dn::SyncOptions<string>? options = null) =>
-            new(client, JoinRequest(payload), (options ?? new()).Reading(static item => item.AsString()));
+            new(client, new dn::Request("Pond.join", payload.ToJson()), (options ?? new()).Reading(static item => item.AsString()));
 
         /// <summary>Each input is a goal, towards which the player's duck swims for one tick.</summary>
         public sys::Threading.Tasks.Task<dn::JsonValue> SteerAsync(api::InputBatch payload, sys::Threading.CancellationToken cancellationToken = default, sys::TimeSpan? timeout = null) =>

@@ -35,6 +35,7 @@ player.State.Ducks.Removed += (_, duck) => Console.WriteLine($"{duck.Name} has l
 player.State.StatusChanged += status =>
 {
     if (status.Undone is { } undone) Console.WriteLine($"the pond went back by {undone.TotalSeconds:0.0} s");
+    if (status.Reason == EndReasons.Lost) Console.WriteLine("the pond no longer exists");
     if (status.State == SyncState.Ended) stop.Cancel();
 };
 

@@ -21,6 +21,8 @@ namespace Dunlin.Tests
 
         public static IEnumerable<Case> Level_state() => Scripts("state");
 
+        public static IEnumerable<Case> Level_state_with_tickets() => Scripts("tickets");
+
         public static IEnumerable<Case> Level_channels() => Scripts("channels");
 
         public static IEnumerable<Case> The_player_fails_at_a_wrong_last_step() => Cases("client-scripts/wrong.json", "scripts", (file, script) =>

@@ -37,7 +37,7 @@ export class Admission {
     // The `close` event follows, with a more specific code.
     link.socket.onerror = () => {};
 
-    const caps = ["away/1", "err/1", "member/1", "renew/1", "utf8/1"];
+    const caps = ["away/1", "err/1", "member/1", "renew/1", "stay/1", "utf8/1"];
     if (session) caps.push("resume/1");
     if (runtime.dunlinInflate ?? (runtime.DecompressionStream && runtime.Blob)) caps.push("zlib/1");
     caps.sort();

@@ -19,9 +19,12 @@ const REQUEST_ID_MAX = 0x7fff_ffff;
 const MESSAGE_OFFSET = 4;
 
 /**
- * `onDisplaced` replaces the retry of a request that tries to log in another user.
- * @typedef {import("../../dunlin.js").RequestOptions & { onDisplaced?: () => void }} RequestOptions
+ * `onDisplaced` replaces the retry of a request that tries to log in another user. `announce` returns the
+ * notifications that must directly precede the request, however long it waits in the queue.
+ * @typedef {import("../../dunlin.js").RequestOptions & { onDisplaced?: () => void, announce?: Announce }}
+ *   RequestOptions
  */
+/** @typedef {() => [route: string, body: unknown][]} Announce */
 /** @typedef {{ type: number, id: number | null, route: string, body: any, isEncoded?: boolean }} Outgoing */
 /**
  * @typedef {object} Pending
@@ -33,6 +36,7 @@ const MESSAGE_OFFSET = 4;
  * @property {Link | null} link The socket that owes the response.
  * @property {Bytes} [packet] What was sent, unless it was queued.
  * @property {() => void} [onDisplaced]
+ * @property {Announce} [announce]
  */
 /**
  * @typedef {object} CallHooks
@@ -107,7 +111,7 @@ export class Calls {
     if (link === null) return this.#waitFor(null, message.id, options, { queued: this.#queue(message) });
 
     const response = this.#waitFor(link, message.id, options, { packet });
-    link.sendData(packet, message.id);
+    this.#send(link, packet, message.id);
     return response;
   }
 
@@ -283,11 +287,24 @@ export class Calls {
     if (request) request.link = link;
 
     try {
-      link.sendData(this.encode(message), message.id);
+      this.#send(link, this.encode(message), message.id);
     } catch (error) {
       if (request) this.#settle(message.id, error);
       else this.#hooks.onError(error);
     }
+  }
+
+  /**
+   * @param {Link} link
+   * @param {Bytes} packet
+   * @param {number | null} id
+   */
+  #send(link, packet, id) {
+    for (const [route, body] of this.#pending.get(id)?.announce?.() ?? []) {
+      // With the request's ID, a resume resends either all of these packets or none.
+      link.sendData(this.encode({ type: MESSAGE.notify, id: null, route, body }), id);
+    }
+    link.sendData(packet, id);
   }
 
   /**
@@ -318,7 +335,7 @@ export class Calls {
    * @param {{ queued?: Outgoing, packet?: Bytes }} [content]
    * @returns {Promise<any>}
    */
-  #waitFor(link, id, { timeout = this.#options.timeout, signal, binary = false, onDisplaced }, content) {
+  #waitFor(link, id, { timeout = this.#options.timeout, signal, binary = false, onDisplaced, announce }, content) {
     return new Promise((resolve, reject) => {
       const beganAt = this.#options.now();
       const deadline = new Deadline(timeout, this.#options.now, () => {
@@ -333,7 +350,7 @@ export class Calls {
         deadline.clear();
         signal?.removeEventListener("abort", onAbort);
       };
-      this.#pending.set(id, { resolve, reject, release, binary, queued: null, link, onDisplaced, ...content });
+      this.#pending.set(id, { resolve, reject, release, binary, queued: null, link, onDisplaced, announce, ...content });
     });
   }
 

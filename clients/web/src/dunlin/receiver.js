@@ -121,7 +121,7 @@ export class Receiver {
     } else if (route === "$session.gap") {
       stays.handleGap(value.reason ?? null);
     } else if (route === "$room.opened") {
-      stays.setPace(value.service, value.pace_ms > 0 ? value.pace_ms : Infinity);
+      for (const stay of stays.list()) stay.handleOpened(value);
       if (client.state === "connected") heartbeat.checkSilence();
     } else if (route === "$session.invited") {
       gatherer?.handleInvitation(value);

@@ -9,6 +9,7 @@ import { runtime } from "./runtime.js";
 /** @import { DunlinError } from "./errors.js" */
 
 /** @typedef {{ service: string, room: string, reason?: string }} RoomEvent */
+/** @typedef {{ service: string, room: string, pace_ms: number, stay?: number, ticket?: string }} OpenedEvent */
 /**
  * What has ended with the previous user. `nothing`: this session began as a guest's, who keeps its seats.
  * @typedef {"session" | "seats" | "nothing"} Loss
@@ -40,6 +41,10 @@ export class Stay {
   #hooks;
   /** The last response as JSON; `null` before the first. */
   #answer = null;
+  /** Names the room that the stay has entered, so that later calls return to it. @type {string | undefined} */
+  #ticket;
+  /** That room's key. @type {string | undefined} */
+  #key;
   /** Whether a call is running. */
   #isCalling = false;
   #hasCalled = false;
@@ -54,7 +59,8 @@ export class Stay {
   /**
    * @param {Client} client
    * @param {[string, any?]} call Route and body.
-   * @param {{ now: () => number, room?: string, rooms: boolean, onDue: () => void,
+   * @param {{ id: number, now: () => number, room?: string, rooms: boolean, follows: boolean, opens: boolean,
+   *   onDue: () => void,
    *   onAnswer: (answer: any) => void, onError: (error: DunlinError, isRetried: boolean) => void,
    *   onEnd: (reason: string, error?: DunlinError) => void }} hooks
    */
@@ -72,12 +78,12 @@ export class Stay {
 
   /**
    * Whether this call's room has the given key. An entering call's key is its body or one of its fields,
-   * while a created room's key appears only in the response.
+   * while a created room's key appears only in the response and in `$room.opened`.
    * @param {string} key
    */
   hasKey(key) {
     const { body } = this;
-    if (key === this.#hooks.room) return true;
+    if (key === this.#hooks.room || key === this.#key) return true;
     if (key.length === CREATED_KEY_LENGTH && this.#answer?.includes(key)) return true;
     if (isBytes(body)) return new runtime.TextDecoder().decode(body).includes(key);
     return body === key || (typeof body === "object" && Object.values(body ?? {}).includes(key));
@@ -105,7 +111,7 @@ export class Stay {
     // If the previous user's stay displaced the next user, two logins could replace each other forever.
     const onDisplaced = this.#answer === null ? undefined : () => this.finish("replaced");
     try {
-      answer = await this.#client.request(this.route, this.body, { onDisplaced });
+      answer = await this.#client.request(this.route, this.body, { onDisplaced, announce: () => this.#announcements() });
     } catch (failure) {
       error = failure;
     }
@@ -122,11 +128,30 @@ export class Stay {
     else if (this.#failures) this.isDue = !this.#isCalling;
   }
 
+  /** The notifications that precede a call. */
+  #announcements() {
+    const { id, rooms, follows, opens } = this.#hooks;
+    const { route } = this;
+
+    /** @type {[string, unknown][]} */
+    const announcements = [];
+    if (rooms && !route.startsWith("$") && this.#client.handshake?.sys?.caps?.includes("stay/1")) {
+      announcements.push(["$member.stay", { id, route, ticket: this.#ticket, opens: opens || undefined }]);
+    }
+    if (follows && this.#client.takesMemberCalls) announcements.push(["$member.follow", {}]);
+    return announcements;
+  }
+
   /** @param {DunlinError} error */
   #handleError(error) {
     const { code, details } = error;
+    const isAbsent = code === 404 && details?.reason === "no_room";
     // The details of a protobuf error are all strings.
-    if (code === 404 && details?.reason === "no_room" && [true, "true"].includes(details.finished)) return this.#hooks.onEnd("closed", error);
+    if (isAbsent && [true, "true"].includes(details.finished)) return this.#hooks.onEnd("closed", error);
+    if (isAbsent && this.#ticket !== undefined) {
+      this.#hooks.onError(error, false);
+      return this.finish("lost");
+    }
     if (code === 409 && details?.reason === LOGGED_OUT) return this.#hooks.onEnd(LOGGED_OUT);
     if (code === "dropped" || this.#client.state !== "connected") {
       // The client's state already reports this.
@@ -149,6 +174,16 @@ export class Stay {
     else if (isOverdue && failures.reported === "nothing") failures.reported = "delay";
     else return;
     this.#hooks.onError(error, true);
+  }
+
+  /** @param {OpenedEvent} event */
+  handleOpened({ service, room, pace_ms: pace, stay, ticket }) {
+    // All rooms of a service have the same pace, so the key doesn't matter.
+    if (service === this.service) this.pace = pace > 0 ? pace : Infinity;
+    if (stay !== this.#hooks.id || typeof ticket !== "string") return;
+
+    this.#ticket = ticket;
+    this.#key = room;
   }
 
   /** @param {string} reason Why the session is no longer a member and must not rejoin. */

@@ -1,4 +1,5 @@
 // A client's running calls of `stay`, and their callbacks.
+import { rejectRemovedOptions } from "../shared/removed.js";
 import { Stay, staysOfRoom } from "./stay.js";
 
 /** @import { DunlinError } from "./errors.js" */
@@ -15,6 +16,7 @@ export class Stays {
   #parts;
   /** @type {Set<Stay>} */
   #stays = new Set();
+  #lastId = 0;
 
   /** @param {Parts} parts */
   constructor(parts) {
@@ -39,17 +41,24 @@ export class Stays {
    * @param {(response: any) => void} entered
    * @param {StayOptions} [options]
    */
-  add(route, body, entered, { again, ended, entering, failed, room, rooms = true, silent } = {}) {
-    const { client, listeners, options } = this.#parts;
+  add(route, body, entered, options = {}) {
+    rejectRemovedOptions(options);
+    const { ended, entering, failed, moduleSync, room, rooms = true, silent } = options;
+    const { client, listeners } = this.#parts;
+    this.#lastId += 1;
+
     const stay = new Stay(client, [route, body], {
-      now: options.now,
+      id: this.#lastId,
+      now: this.#parts.options.now,
       room,
       rooms,
+      follows: moduleSync !== undefined,
+      // A plain stay shows no state that a new room could contradict.
+      opens: moduleSync?.startsOver ?? true,
       onDue() {
         if (entering) listeners.call(entering);
       },
       onAnswer(response) {
-        if (again) listeners.call(() => ([stay.route, stay.body] = again(response)));
         listeners.call(entered, response);
       },
       onError(error, isRetried) {
@@ -67,22 +76,12 @@ export class Stays {
       stay.end();
     };
     end.repeat = () => stay.enter();
+    end.moduleId = this.#lastId;
 
     if (client.state === "closed") stay.end();
     else this.#stays.add(stay);
     stay.enter();
     return end;
-  }
-
-  /**
-   * All rooms of a service have the same pace, so the key doesn't matter.
-   * @param {string} service
-   * @param {number} pace
-   */
-  setPace(service, pace) {
-    for (const stay of this.#stays) {
-      if (stay.service === service) stay.pace = pace;
-    }
   }
 
   /** @param {{ service: string, room?: string }} seat */

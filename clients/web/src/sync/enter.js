@@ -1,4 +1,5 @@
 // The functions that enter a room.
+import { rejectRemovedOptions } from "../shared/removed.js";
 import { Synced } from "./handle.js";
 import { remember, textsOf } from "./recent.js";
 
@@ -12,24 +13,27 @@ import { remember, textsOf } from "./recent.js";
  * @param {SyncOptions} [options]
  */
 export function sync(client, route, body, options = {}) {
+  rejectRemovedOptions(options);
   const service = route.slice(0, route.lastIndexOf("."));
   // The call enters its room even if the handle is closed before the response.
   if (options.room === undefined) remember(client, service, JSON.stringify(textsOf(body)));
-  return new Synced(client, service, options, (hooks) => [
-    // `stay` recognizes its room only if the call or the response contains the key.
-    client.on("$room.left", hooks.left),
-    client.on("$room.ended", (event) => event?.reason === "closed" && hooks.left(event)),
-    client.stay(route, body, (answer) => hooks.entered(body, answer), {
+  return new Synced(client, service, options, (hooks) => {
+    const stay = client.stay(route, body, (answer) => hooks.entered(body, answer), {
       ...hooks,
-      again: options.again,
       room: options.room,
-      entering() {
-        hooks.entering(true);
-        // The room then sends its state without waiting for `$sync`, ahead of the next round's events.
-        if (client.state === "connected" && client.takesMemberCalls) client.notify("$member.follow", {});
-      },
-    }),
-  ]);
+      moduleSync: { startsOver: options.startsOver ?? false },
+      entering: () => hooks.entering(true),
+    });
+    const isOwn = (/** @type {{ stay?: number }} */ event) => (event.stay ?? stay.moduleId) === stay.moduleId;
+
+    return [
+      client.on("$room.opened", (event) => event && isOwn(event) && hooks.opened(event)),
+      // `stay` doesn't know the key from a snapshot.
+      client.on("$room.left", hooks.left),
+      client.on("$room.ended", (event) => event?.reason === "closed" && hooks.left(event)),
+      stay,
+    ];
+  });
 }
 
 /**

@@ -28,14 +28,14 @@ const SLEEP_MIN_MS = 500;
 /** How many `$sync` rejections may arrive before the notice that the room was lost. */
 const NOT_IN_ROOM_MAX = 2;
 /** The reasons with which the server ends a membership. */
-const UNSEATED_REASONS = ["changed", "closed", "logged_out", "removed", "replaced"];
+const UNSEATED_REASONS = ["changed", "closed", "logged_out", "lost", "removed", "replaced"];
 
 /** @typedef {import("../../dunlin.js").Client<any>} Client */
 /** @typedef {import("../../sync.js").SyncOptions} SyncOptions */
 /** @typedef {import("../../sync.js").SyncStatus} SyncStatus */
 /** @typedef {import("../../sync.js").Head} Head */
 /** @typedef {import("../../sync.js").Entrance} Entrance */
-/** @typedef {{ service: string, room: string, id: string, time: number, kept?: Record<string, number> }} Opened */
+/** @typedef {import("../../sync.js").Opened} Opened */
 /** @typedef {{ (): void, moduleForget?: () => void }} Release */
 /**
  * @typedef {{ count: number, lastEntered: Synced | null, release?: Release }} Seat A session's membership
@@ -87,10 +87,21 @@ export class Synced {
    * @type {Uint8Array | null}
    */
   #lastState = null;
+  /**
+   * The kind of the last applied push, or `null` if a later one may have been lost. It decides whether the
+   * value is final when the room closes.
+   * @type {"snapshot" | "patch" | null}
+   */
+  #lastPush = null;
   /** The last `$room.opened`. @type {Opened | null} */
   #opened = null;
-  /** What a crash has undone, until a status reports it. @type {Partial<SyncStatus> | null} */
-  #undone = null;
+  /**
+   * What a crash has undone, and whether the room has started over, until a status reports it.
+   * @type {Partial<SyncStatus> | null}
+   */
+  #setback = null;
+  /** The time of the last push, or 0 if it came from a previous room with this key. */
+  #pushedAt = 0;
   /** The time of the last `$room.called` since the room opened, or 0. */
   #calledAt = 0;
   /** Set while the room's tick keeps failing. @type {DunlinError | null} */
@@ -124,15 +135,15 @@ export class Synced {
     this.#cleanups.push(
       client.on("state", ({ resume }) => this.#handleConnection(resume?.outcome === "resumed")),
       client.on("$patch", (bytes) => this.#handlePush(bytes), { binary: true, copy: false, moduleVersion: VERSION }),
-      client.on("$room.opened", (event) => this.#handleOpened(event)),
       client.on("$room.called", (event) => this.#handleReceipt(event)),
       client.on("$room.lost", (event) => this.#handleLoss(event)),
       client.on("$room.ended", (event) => this.#handleLoss(event)),
       ...entrance({
         entered: (body, answer) => this.#handleEntered(body, answer),
+        opened: (event) => this.#handleOpened(event),
         left: (event) => this.#handleLeft(event),
         entering: (reportsLoss) => this.#handleEntering(reportsLoss !== true),
-        failed: (error, isRetried) => (isRetried ? this.#update(error) : this.#end("refused", error)),
+        failed: (error, isRetried) => (isRetried ? this.#update(error) : this.#handleRejection(error)),
         ended: (reason, error) => (error?.details?.finished ? this.#handleFinished(error.details.room) : this.#end(reason, error)),
       }),
     );
@@ -330,6 +341,7 @@ export class Synced {
    */
   #handleEntering(mayBeOut) {
     this.#mayBeOut ||= mayBeOut;
+    this.#lastPush = null;
     this.#reset(null);
   }
 
@@ -340,7 +352,11 @@ export class Synced {
   #handleEntered(body, answer) {
     this.#seat.lastEntered = this;
     if (this.#mayBeOut) this.#isCurrent = false;
-    if (!this.#isCurrent) this.#ack.clear();
+    if (!this.#isCurrent) {
+      // Patches are ignored until the next snapshot.
+      this.#lastPush = null;
+      this.#ack.clear();
+    }
     [this.#mayBeOut, this.#isInDoubt, this.#lastState] = [false, true, null];
     this.#enteredAt = runtime.performance.now();
     this.#lastEntry = JSON.stringify([body, answer]);
@@ -349,6 +365,12 @@ export class Synced {
     // The callback runs first, so that it can close the handle.
     this.#client.callListener(() => this.#options.entered?.(answer));
     this.#requestSnapshot();
+  }
+
+  /** @param {DunlinError} error The entering call's permanent error. */
+  #handleRejection(error) {
+    const isLost = this.#opened?.ticket !== undefined && error.code === 404 && error.details?.reason === "no_room";
+    this.#end(isLost ? "lost" : "refused", error);
   }
 
   /** @param {{ service: string, room: string, reason: string } | undefined} event */
@@ -369,19 +391,39 @@ export class Synced {
     return this.#key === null ? namesKey(this.#lastEntry, key) : key === this.#key;
   }
 
-  /** @param {Opened | undefined} event */
+  /** @param {Opened} event */
   #handleOpened(event) {
-    if (!event || !this.#mayConcern(event.service, event.room)) return;
+    if (!this.#mayConcern(event.service, event.room)) return;
     const before = this.#opened;
     this.#opened = event;
-    if (event.room !== this.#key || event.room !== before?.room || event.id === before.id) return;
-    // A client can miss a load. An ID that the room doesn't know was never saved.
-    const keptUntil = event.kept ? (event.kept[before.id] ?? Math.min(event.time, before.time)) : event.time;
-    // After two crashes without a snapshot between them, the earlier save counts.
-    const undoneMs = Math.max(this.#undone?.undoneMs ?? 0, Math.max(this.time ?? 0, this.#calledAt) - keptUntil);
-    this.#undone = { ...this.#undone, undoneMs, ...(this.#calledAt > keptUntil && { hasUndoneCalls: true }) };
+    // A snapshot follows, unless the room has finished without this member.
+    this.#lastPush = null;
+    this.#lastState = null;
+
+    if (before?.ticket !== undefined && event.ticket !== before.ticket) {
+      // The two rooms' clocks are unrelated.
+      this.#setback = { ...this.#setback, hasStartedOver: true };
+      this.#pushedAt = 0;
+    } else if (event.room === this.#key && event.room === before?.room && event.id !== before.id) {
+      this.#countUndone(before, event);
+    } else {
+      return;
+    }
     this.#calledAt = 0;
     this.#resync(null);
+  }
+
+  /**
+   * The room was loaded from a save between these two events.
+   * @param {Opened} before
+   * @param {Opened} now
+   */
+  #countUndone(before, now) {
+    // A client can miss a load. An ID that the room doesn't know was never saved.
+    const keptUntil = now.kept ? (now.kept[before.id] ?? Math.min(now.time, before.time)) : now.time;
+    // After two crashes without a snapshot between them, the earlier save counts.
+    const undoneMs = Math.max(this.#setback?.undoneMs ?? 0, Math.max(this.#pushedAt, this.#calledAt) - keptUntil);
+    this.#setback = { ...this.#setback, undoneMs, ...(this.#calledAt > keptUntil && { hasUndoneCalls: true }) };
   }
 
   /** @param {{ id: string, time: number } | undefined} event */
@@ -391,11 +433,18 @@ export class Synced {
 
   /** @param {string | undefined} key The room that the entering call found finished. */
   #handleFinished(key) {
+    // A finished room sends its final state as a snapshot.
+    if (this.#lastPush === "patch") this.#lastPush = null;
+
     const bytes = this.#lastState;
     try {
-      if (bytes && (key === undefined || key === readHead(bytes).key) && this.#replica.apply(bytes)) this.#setClock(readHead(bytes));
+      if (bytes && (key === undefined || key === readHead(bytes).key) && this.#replica.apply(bytes)) {
+        this.#setClock(readHead(bytes));
+        this.#lastPush = "snapshot";
+      }
     } catch (error) {
       if (!(error instanceof DunlinError)) throw error;
+      this.#lastPush = null;
       return this.#end("closed", error);
     }
     this.#end("closed");
@@ -478,6 +527,8 @@ export class Synced {
    */
   #handleApplied(head, length, isRival) {
     this.#setClock(head);
+    this.#lastPush = head.key === null ? "patch" : "snapshot";
+    this.#pushedAt = head.time;
     if (head.key !== null) {
       [this.#key, this.#isCurrent, this.#isInDoubt, this.#attempts] = [head.key, true, isRival, { all: 0, notInRoom: 0 }];
       this.#retry.clear();
@@ -528,6 +579,7 @@ export class Synced {
    */
   #resync(error) {
     this.#isCurrent = false;
+    this.#lastPush = null;
     this.#planRequest();
     this.#update(error ?? this.status.error);
   }
@@ -587,7 +639,10 @@ export class Synced {
     const isLive = this.#isCurrent && isInRoom && this.#tickError === null;
     const state = isLive ? "live" : this.value === undefined ? "joining" : "returning";
     if (state !== this.status.state || error !== this.status.error) this.status = { state, reason: null, error };
-    if (isLive && this.#undone !== null) [this.status, this.#undone] = [{ ...this.status, ...this.#undone }, null];
+    if (isLive && this.#setback !== null) {
+      this.status = { ...this.status, ...this.#setback };
+      this.#setback = null;
+    }
     for (const observer of Array.from(this.#observers)) observer();
   }
 
@@ -597,10 +652,10 @@ export class Synced {
    */
   #end(reason, error = null) {
     if (this.status.state === "ended") return;
-    this.status = { state: "ended", reason, error };
+    this.status = { state: "ended", reason, error, ...this.#setback };
     this.#entry = this.#request = this.#lastState = null;
-    // The value may have private parts, which the tab's next user must not see.
-    if (reason === "logged_out") this.#replica = new Replica(this.#options);
+    // The tab's next user must not see private parts, and nobody must mistake a stale value for the result.
+    if (reason === "logged_out" || (reason === "closed" && this.#lastPush === null)) this.#replica = new Replica(this.#options);
     this.#retry.clear();
     this.#ack.clear();
     for (const cleanup of this.#cleanups.splice(0)) cleanup();

@@ -79,7 +79,7 @@ export class Application {
       case "stay":
         return { close: this.#stay(step, report) };
       case "sync":
-        return reportValues(sync(client, route, body, { room: step.room, tied: step.tied }), report);
+        return reportValues(sync(client, route, body, { room: step.room, tied: step.tied, startsOver: step.starts_over }), report);
       case "subscribe":
         return reportItems(subscribe(client, step.channel, { since: step.position, last: step.last, retryDenied: step.retry_denied }), report);
       case "presence":
@@ -107,9 +107,8 @@ export class Application {
    * @param {Step} step
    * @param {(seen: Step) => void} report
    */
-  #stay({ route, body, again }, report) {
+  #stay({ route, body }, report) {
     return this.#client.stay(route, body, (answer) => report({ event: "entered", body: answer }), {
-      again: again && (() => [again.route, again.body]),
       ended: (reason) => reason === "left" || report({ event: "ended", reason }),
       failed: (error) => report(failureOf(error)),
     });
@@ -197,8 +196,17 @@ function reportEnd({ state, reason, error }, report) {
 
 /** @param {any} handle */
 function statusOf(handle) {
-  const { state, undoneMs: undone, hasUndoneCalls = false } = handle.status;
-  return { event: "status", live: state === "live", position: handle.position, now: handle.now?.(), undone, undone_calls: hasUndoneCalls };
+  const { state, undoneMs: undone, hasUndoneCalls = false, hasStartedOver = false } = handle.status;
+  return {
+    event: "status",
+    live: state === "live",
+    has_value: handle.value !== undefined,
+    position: handle.position,
+    now: handle.now?.(),
+    undone,
+    undone_calls: hasUndoneCalls,
+    started_over: hasStartedOver,
+  };
 }
 
 /** @param {DunlinError} error */

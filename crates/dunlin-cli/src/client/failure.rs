@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use dunlin_client::{
-    Client, CloseReason, ConnectError, NotifyError, RequestError, State, Subscription, SubscriptionError,
-    SyncError, Synced,
+    Client, CloseReason, ConnectError, NotifyError, RequestError, State, StayEnd, Subscription,
+    SubscriptionError, SyncError, Synced,
 };
 use dunlin_files::chain;
 use serde_json::{Value, json};
@@ -100,6 +100,11 @@ impl Failure {
             (_, State::Closed { reason }) => Self::closed(&reason),
             (error, _) => Self::new(Kind::Server, error, ""),
         }
+    }
+
+    /// The room has closed, and the last value that was shown may not be its result.
+    pub(super) fn no_final_state() -> Self {
+        Self::new(Kind::Server, &SyncError::Ended(StayEnd::Closed), "; its final state didn't arrive")
     }
 
     pub(super) fn subscription(error: &SubscriptionError, client: &Client) -> Self {

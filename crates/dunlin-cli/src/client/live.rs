@@ -70,6 +70,9 @@ impl<'a, Out: Write> View<'a, Out> {
                     Err(error) => {
                         self.draw(&room, &value)?;
                         let is_complete = matches!(error, SyncError::Ended(StayEnd::Closed)) && is_enough(count);
+                        if is_complete && count > 0 && room.get().is_err() {
+                            return Ok(Err(Failure::no_final_state()));
+                        }
                         return Ok(if is_complete { Ok(()) } else { Err(Failure::sync(&error, client)) });
                     }
                 },

@@ -231,7 +231,9 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
     }
 
     fn show_push(&mut self, push: &Push) -> Result<()> {
-        if !self.filter.matches(&push.route) {
+        // These are the bookkeeping of `sync`, like its patches.
+        let is_internal = matches!(&*push.route, "$room.opened" | "$room.called");
+        if is_internal || !self.filter.matches(&push.route) {
             return Ok(());
         }
         let line = format_push(push, self.output.is_json);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dunlin_wire::SendError;
 use dunlin_wire::login::REFRESH_ROUTE;
-use dunlin_wire::member::FOLLOW_NEXT_ROUTE;
+use dunlin_wire::member::{CAP_STAY, FOLLOW_NEXT_ROUTE, STAY_ROUTE};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
@@ -14,6 +14,7 @@ use crate::error::{NotifyError, RequestError};
 use crate::limits::STAY_FIRST_WAIT;
 use crate::session::{PendingRequest, remove_cancelled};
 use crate::state::CloseReason;
+use crate::stay::{Place, encode_request};
 use crate::sync::takes_member_calls;
 
 impl Connection {
@@ -89,9 +90,8 @@ impl Connection {
         let left = deadline.saturating_duration_since(Instant::now());
         let left_ms = u64::try_from(left.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
         let now = self.now();
-        if place.as_ref().is_some_and(|place| place.is_synced()) && takes_member_calls(&self.handshake) {
-            // If this fails, so does the request.
-            self.protocol.notify(FOLLOW_NEXT_ROUTE, b"{}").ok();
+        if let Some(place) = &place {
+            self.announce(place, &route);
         }
         let mut sent = self.protocol.request(now, &route, &payload, left_ms);
         if matches!(sent, Err(SendError::TooManyInFlight { .. })) {
@@ -107,6 +107,21 @@ impl Connection {
             Err(error) => {
                 reply.send(Err(RequestError::from_send(error))).ok();
             }
+        }
+    }
+
+    /// Sends the notifications that precede a stay's call. If they fail, so does the call.
+    fn announce(&mut self, place: &Place, route: &str) {
+        let takes_tickets =
+            self.handshake.sys.as_ref().is_some_and(|sys| sys.caps.iter().any(|cap| cap == CAP_STAY));
+        if takes_tickets
+            && !route.starts_with('$')
+            && let Ok(payload) = encode_request(&place.announcement(route))
+        {
+            self.protocol.notify(STAY_ROUTE, &payload).ok();
+        }
+        if place.is_synced() && takes_member_calls(&self.handshake) {
+            self.protocol.notify(FOLLOW_NEXT_ROUTE, b"{}").ok();
         }
     }
 

@@ -5,7 +5,7 @@
 //! no event queue to overflow.
 //!
 //! Events identify a room by key. For a join call, the key is the payload or one of its fields. For a newly
-//! created room, it can only be in the response. Snapshots of a synchronized room include the key.
+//! created room, it can only be in the response. `$room.opened` and snapshots include the key.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -13,11 +13,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_lock::Mutex;
+use dunlin_wire::member::StayBody;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{Notify, watch};
 
+use super::is_absent;
 use crate::channel::Inbox;
+use crate::error::RequestError;
 
 /// Length of the key of a created room: 128 random bits in hexadecimal.
 const CREATED_KEY_LEN: usize = 32;
@@ -28,6 +31,9 @@ const CREATED_KEY_LEN: usize = 32;
 pub enum StayEnd {
     /// The service has closed the room, or the call has found it finished.
     Closed,
+    /// The room is gone, and hasn't finished. A [`Stay`](crate::Stay) ends this way only if its route can't
+    /// open another room, as with `create`.
+    Lost,
     /// The service has removed the session from the room.
     Removed,
     /// A later session of the same user has taken the seat.
@@ -51,6 +57,7 @@ impl fmt::Display for StayEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Closed => "the room was closed",
+            Self::Lost => "the room was lost",
             Self::Removed => "the session was removed from the room",
             Self::Replaced => "the user's newer session took over the seat",
             Self::ClientClosed => "the client is closed",
@@ -70,12 +77,15 @@ pub(crate) struct Places(Mutex<Registered>);
 #[derive(Debug, Default)]
 struct Registered {
     places: Vec<Weak<Place>>,
+    last_id: u64,
     is_closed: bool,
 }
 
 /// State of one `stay`.
 #[derive(Debug)]
 pub(crate) struct Place {
+    /// Identifies the stay in `$member.stay` and `$room.opened`.
+    pub(crate) id: u64,
     state: watch::Sender<PlaceState>,
     resumed: Notify,
     /// Set if the room is a channel.
@@ -89,8 +99,14 @@ struct PlaceState {
     names: Vec<String>,
     /// The integers in the payload, in decimal. One of them can be the key instead.
     integers: Vec<String>,
-    /// The key in the last snapshot of the room.
+    /// The room's key, from the last `$room.opened` or snapshot.
     key: Option<String>,
+    /// Names the room that the stay has entered, so that later calls return to it.
+    ticket: Option<String>,
+    /// Whether a `Synced` accepts another room in place of a lost one.
+    starts_over: bool,
+    /// Number of events after which pushes may be missing.
+    gaps: u64,
     /// Number of successful calls.
     entries: u64,
     /// Number of events after which the client may have been outside of the room.
@@ -126,6 +142,8 @@ struct RoomEvent {
     room: String,
     reason: Option<String>,
     pace_ms: Option<u32>,
+    stay: Option<u64>,
+    ticket: Option<String>,
 }
 
 impl Places {
@@ -145,7 +163,8 @@ impl Places {
         let mut registered = self.0.lock();
         let end = registered.is_closed.then_some(StayEnd::ClientClosed);
         let state = watch::Sender::new(PlaceState { end, ..PlaceState::default() });
-        let place = Arc::new(Place { state, resumed: Notify::new(), inbox });
+        registered.last_id += 1;
+        let place = Arc::new(Place { id: registered.last_id, state, resumed: Notify::new(), inbox });
         place.set_call(route, payload);
         registered.places.retain(|place| place.strong_count() > 0);
         registered.places.push(Arc::downgrade(&place));
@@ -186,7 +205,7 @@ impl Places {
                 Some(_) => state.end = end.filter(|_| state.answer.is_some()),
                 None => {
                     state.absences += u64::from(state.has_key(&event.room));
-                    state.is_due = true;
+                    state.handle_gap();
                 }
             });
         }
@@ -217,11 +236,19 @@ impl Places {
         }
     }
 
-    /// All rooms of a service have the same pace, so the key doesn't matter.
     fn handle_opened(&self, event: &RoomEvent) {
         let pace = event.pace_ms.filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms.into()));
-        for place in self.open_places().iter().filter(|place| place.service() == event.service) {
-            place.state.send_modify(|state| state.pace = pace);
+        for place in self.open_places() {
+            place.state.send_modify(|state| {
+                // All rooms of a service have the same pace, so the key doesn't matter.
+                if state.service == event.service {
+                    state.pace = pace;
+                }
+                if event.stay == Some(place.id) && event.ticket.is_some() {
+                    state.ticket.clone_from(&event.ticket);
+                    state.key = Some(event.room.clone());
+                }
+            });
         }
     }
 
@@ -237,7 +264,7 @@ impl Places {
             if place.inbox.is_some() {
                 place.repeat();
             } else {
-                place.state.send_modify(|state| state.is_due = true);
+                place.state.send_modify(PlaceState::handle_gap);
             }
         }
     }
@@ -245,7 +272,10 @@ impl Places {
     /// A new session has begun, or pushes may be missing.
     pub(crate) fn repeat_all(&self) {
         for place in self.open_places() {
-            place.repeat();
+            place.state.send_modify(|state| {
+                state.absences += 1;
+                state.handle_gap();
+            });
         }
     }
 
@@ -291,7 +321,7 @@ fn places_of_room(places: Vec<Arc<Place>>, key: &str) -> Vec<Arc<Place>> {
 
 impl Place {
     /// Sets the call that room events are matched against.
-    pub(super) fn set_call(&self, route: &str, payload: &[u8]) {
+    fn set_call(&self, route: &str, payload: &[u8]) {
         let request = serde_json::from_slice(payload).unwrap_or_default();
         let texts: Vec<&Value> = match &request {
             Value::Object(fields) => fields.values().collect(),
@@ -314,6 +344,28 @@ impl Place {
     /// Lets each call announce that the client follows the state of the room.
     pub(crate) fn set_synced(&self) {
         self.state.send_modify(|state| state.is_synced = true);
+    }
+
+    pub(crate) fn set_starts_over(&self) {
+        self.state.send_modify(|state| state.starts_over = true);
+    }
+
+    /// The payload of the `$member.stay` that precedes a call.
+    pub(crate) fn announcement(&self, route: &str) -> StayBody {
+        let state = self.state.borrow();
+        // A plain stay shows no state that a new room could contradict.
+        let opens = !state.is_synced || state.starts_over;
+        StayBody::new(self.id, route, state.ticket.as_deref(), opens)
+    }
+
+    /// Whether a call's error means that the room of the ticket is gone.
+    pub(crate) fn is_lost_by(&self, error: &RequestError) -> bool {
+        error.server().is_some_and(is_absent) && self.state.borrow().ticket.is_some()
+    }
+
+    /// Changes whenever pushes may have been lost.
+    pub(crate) fn gaps(&self) -> u64 {
+        self.state.borrow().gaps
     }
 
     pub(super) fn pace(&self) -> Option<Duration> {
@@ -434,6 +486,11 @@ impl Place {
 }
 
 impl PlaceState {
+    const fn handle_gap(&mut self) {
+        self.gaps += 1;
+        self.is_due = true;
+    }
+
     fn handle_user_change(&mut self) {
         if self.caller == Caller::CurrentUser && self.entry().is_none() {
             self.caller = Caller::PreviousUser;

@@ -68,9 +68,24 @@ pub(super) struct MirrorState {
     undone: Option<Duration>,
     /// Whether that includes a successful request, until the program takes it.
     has_undone_calls: bool,
+    /// Whether a new room has replaced a lost one, until the program takes it.
+    has_started_over: bool,
+    /// The last applied push, unless a later one is known to be missing.
+    last_push: Option<LastPush>,
+    /// The time of the last push, or 0 if it came from a previous room with this key.
+    pushed_at: u64,
     /// The time of the last `$room.called` since the room opened, or 0.
     called_at: u64,
     clock: RoomClock,
+}
+
+/// Decides whether the value is final when the room closes.
+#[derive(Debug, Clone, Copy)]
+struct LastPush {
+    stream: [u8; 4],
+    is_snapshot: bool,
+    /// The [gaps](Place::gaps) before it.
+    gaps: u64,
 }
 
 /// Body of the pushes `$room.opened` and `$room.called`.
@@ -81,6 +96,8 @@ struct Opened {
     id: String,
     time: u64,
     kept: Option<BTreeMap<String, u64>>,
+    stay: Option<u64>,
+    ticket: Option<String>,
 }
 
 impl Opened {
@@ -118,6 +135,9 @@ impl Mirrors {
             opened: None,
             undone: None,
             has_undone_calls: false,
+            has_started_over: false,
+            last_push: None,
+            pushed_at: 0,
             called_at: 0,
             clock: RoomClock::new(time_of_day),
         };
@@ -183,7 +203,8 @@ impl Mirrors {
     pub(crate) fn handle_opened(&self, payload: &[u8]) {
         let Ok(opened) = serde_json::from_slice::<Opened>(payload) else { return };
         for mirror in self.open_mirrors() {
-            if mirror.may_concern(&opened.service, &opened.room) {
+            let is_own = opened.stay.is_none_or(|id| id == mirror.place.id);
+            if is_own && mirror.may_concern(&opened.service, &opened.room) {
                 mirror.update(|state| state.handle_opened(&opened));
                 mirror.rescheduled.notify_one();
             }
@@ -193,6 +214,8 @@ impl Mirrors {
     /// The join call of a place has found its room finished. `key` is that room's, if the error names it.
     pub(crate) fn handle_finished(&self, place: &Arc<Place>, key: Option<&str>) {
         for mirror in self.open_mirrors().iter().filter(|mirror| Arc::ptr_eq(&mirror.place, place)) {
+            // A finished room sends its final state as a snapshot.
+            mirror.update(|state| state.last_push = state.last_push.filter(|last| last.is_snapshot));
             mirror.state.send_if_modified(|state| match state.last_state.take() {
                 Some((room, push)) if key.is_none_or(|key| key == room.as_str()) => {
                     state.replica.start();
@@ -285,6 +308,18 @@ impl Mirror {
         has_any
     }
 
+    pub(super) fn take_started_over(&self) -> bool {
+        let mut has_started_over = false;
+        self.update(|state| has_started_over = std::mem::take(&mut state.has_started_over));
+        has_started_over
+    }
+
+    /// Whether nothing suggests that the room has sent a push after the last applied one.
+    pub(super) fn has_last_push(&self) -> bool {
+        let gaps = self.place.gaps();
+        self.state.borrow().last_push.is_some_and(|last| last.gaps == gaps)
+    }
+
     pub(super) fn has_value(&self) -> bool {
         self.state.borrow().replica.state().is_some()
     }
@@ -328,11 +363,11 @@ impl Mirror {
         of_replica.into_iter().chain(state.confirmation().map(|(due, _)| due)).min()
     }
 
-    /// Stores a call's error for the application. A final error ends synchronization.
-    pub(super) fn handle_error(&self, route: &str, error: RequestError, is_final: bool) {
+    /// Stores a call's error for the application. A refusal ends synchronization.
+    pub(super) fn handle_error(&self, route: &str, error: RequestError, is_refused: bool) {
         let error = SyncError::Request { route: route.to_owned(), source: Arc::new(error) };
         self.update(|state| state.error = Some(error));
-        if is_final {
+        if is_refused {
             self.place.finish(StayEnd::Refused);
         }
     }
@@ -372,8 +407,16 @@ impl Mirror {
     fn apply(&self, state: &mut MirrorState, push: &[u8]) -> bool {
         let outcome = state.replica.handle_push(millis_since(self.epoch), push);
         match (&outcome, Head::decode(push)) {
-            (Err(error), _) => tracing::warn!(%error, "failed to apply a patch, will ask for a snapshot"),
+            (Err(error), _) => {
+                tracing::warn!(%error, "failed to apply a patch, will ask for a snapshot");
+                state.last_push = None;
+            }
             (Ok(Outcome::Changed | Outcome::Unchanged), Ok((head, _))) => {
+                let is_snapshot = matches!(head.kind, PushKind::Snapshot { .. });
+                state.last_push =
+                    Some(LastPush { stream: head.stream, is_snapshot, gaps: self.place.gaps() });
+                state.pushed_at = head.time;
+
                 if state.clock.handle_push(&head) {
                     state.confirm();
                 }
@@ -382,6 +425,10 @@ impl Mirror {
                     state.key = Some(key.to_owned());
                     state.confirmation = None;
                 }
+            }
+            // The value lacks this push, if it is the room's.
+            (Ok(_), Ok((head, _))) if head.time > state.pushed_at => {
+                state.last_push = state.last_push.filter(|last| last.stream != head.stream);
             }
             (Ok(_), _) => {}
         }
@@ -431,21 +478,34 @@ impl MirrorState {
     }
 
     fn handle_opened(&mut self, opened: &Opened) {
+        // A snapshot follows, unless the room has finished without this member.
+        self.last_push = None;
+        self.last_state = None;
         let Some(before) = self.opened.replace(opened.clone()) else { return };
+
         let is_reopened = before.room == opened.room && before.id != opened.id;
-        if !is_reopened || self.key.as_ref() != Some(&opened.room) {
+        if before.ticket.is_some() && before.ticket != opened.ticket {
+            // The two rooms' clocks are unrelated.
+            self.has_started_over = true;
+            self.pushed_at = 0;
+        } else if is_reopened && self.key.as_ref() == Some(&opened.room) {
+            self.count_undone(opened.kept_until(&before));
+        } else {
             return;
         }
 
-        let kept_until = opened.kept_until(&before);
-        let called_at = std::mem::take(&mut self.called_at);
-        self.has_undone_calls |= called_at > kept_until;
-        let seen_at = self.replica.time().unwrap_or(0).max(called_at);
-        let undone = Duration::from_millis(seen_at.saturating_sub(kept_until));
-        // After two crashes without a snapshot between them, the earlier save counts.
-        self.undone = self.undone.max(Some(undone));
+        self.called_at = 0;
         if self.replica.is_live() {
             self.replica.start();
         }
+    }
+
+    /// The room was loaded from a save, which has kept its changes up to this time.
+    fn count_undone(&mut self, kept_until: u64) {
+        self.has_undone_calls |= self.called_at > kept_until;
+        let seen_at = self.pushed_at.max(self.called_at);
+        let undone = Duration::from_millis(seen_at.saturating_sub(kept_until));
+        // After two crashes without a snapshot between them, the earlier save counts.
+        self.undone = self.undone.max(Some(undone));
     }
 }

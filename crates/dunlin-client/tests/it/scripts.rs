@@ -51,6 +51,11 @@ fn client_passes_the_level_state() {
 }
 
 #[test]
+fn client_passes_the_scripts_of_tickets() {
+    assert_passes("tickets");
+}
+
+#[test]
 fn client_passes_the_level_channels() {
     assert_passes("channels");
 }

@@ -110,24 +110,14 @@ impl Method<'_> {
         let reader = answer.reader();
         let path = &self.path;
         let is_create = room.target == Target::Create;
-        let warning =
-            if is_create { " Set Again in the options, or each return creates another room." } else { "" };
-        let request = scope.claim(&format!("{}Request", self.name), "");
-        let call = format!("{request}({})", if self.payload.is_some() { "payload" } else { "" });
+        let call = format!("new dn::Request({})", self.message());
         let stay = self.parameters(&[
             &format!("sys::Action<{kind}>? entered = null"),
-            &format!("dn::StayOptions<{kind}>? options = null"),
+            "dn::StayOptions? options = null",
         ]);
         let mut methods = vec![
-            docs(&format!("The request {path}, for Again in the options of a stay."))
-                + &format!(
-                    "public dn::Request {request}({}) => new({});",
-                    self.parameters(&[]),
-                    self.message()
-                ),
-            docs(&format!(
-                "Enters a room with {path}, and again whenever the session may have left it.{warning}"
-            )) + &format!("public dn::Stay {}({stay}) =>\n", scope.claim(&format!("Stay{}", self.name), ""))
+            docs(&format!("Enters a room with {path}, and again whenever the session may have left it."))
+                + &format!("public dn::Stay {}({stay}) =>\n", scope.claim(&format!("Stay{}", self.name), ""))
                 + &format!("    client.Stay<{kind}>({call}, {reader}, entered, options);"),
         ];
         // With `many`, the handle needs the key up front, which isn't known when creating a room.
@@ -137,7 +127,7 @@ impl Method<'_> {
             let name = scope.claim(&format!("Sync{}", self.name), "");
             let sync = self.parameters(&[&format!("dn::SyncOptions<{kind}>? options = null")]);
             methods.push(
-                docs(&format!("Stays in a room with {path}, and follows its state.{warning}"))
+                docs(&format!("Stays in a room with {path}, and follows its state."))
                     + &format!("public api::{class} {name}({sync}) =>\n")
                     + &format!("    new(client, {call}, (options ?? new()).Reading({reader}{key}));"),
             );

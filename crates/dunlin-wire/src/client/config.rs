@@ -6,7 +6,7 @@ use crate::handshake::{CAP_AWAY, CAP_ERROR, CAP_UTF8, CAP_ZLIB, ClientSys};
 use crate::limits::{
     CLIENT_TIMEOUT_MS_DEFAULT, IN_FLIGHT_MAX_DEFAULT, PACKET_BODY_LEN_MAX, UNSENT_LEN_MAX_DEFAULT,
 };
-use crate::member::CAP_MEMBER;
+use crate::member::{CAP_MEMBER, CAP_STAY};
 
 /// Client settings. The default is a dunlin client with all of this crate's capabilities.
 #[derive(Debug, Clone, PartialEq)]
@@ -37,7 +37,7 @@ impl Default for ClientConfig {
         let sys = ClientSys {
             kind: Some("dunlin-rust".to_owned()),
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
-            caps: [CAP_AWAY, CAP_ERROR, CAP_MEMBER, CAP_UTF8, CAP_ZLIB].map(str::to_owned).to_vec(),
+            caps: [CAP_AWAY, CAP_ERROR, CAP_MEMBER, CAP_STAY, CAP_UTF8, CAP_ZLIB].map(str::to_owned).to_vec(),
             ..ClientSys::default()
         };
         Self {

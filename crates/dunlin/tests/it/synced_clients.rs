@@ -1,6 +1,7 @@
 //! `sync` in the Rust client and the test client, with real rooms.
 
 mod faults;
+mod one_room;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +37,7 @@ struct View {
 #[event("onSplash")]
 struct Splash(String);
 
-#[service(room, moves)]
+#[service(room)]
 impl Pond {
     #[synced]
     const fn birds(&self) -> &Birds {
@@ -89,7 +90,7 @@ struct Topic {
     posts: u32,
 }
 
-#[service(room, many)]
+#[service(room, ephemeral, many)]
 impl Topic {
     #[synced]
     const fn posts(&self) -> u32 {
@@ -112,7 +113,7 @@ impl Topic {
 #[derive(Default)]
 struct Hall;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Hall {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -166,7 +167,9 @@ async fn value_stays_current_while_the_program_reads_neither_it_nor_its_pushes()
     drop(pond);
     ann.request::<()>("Pond.set", ("knot", 1)).await.unwrap();
     sleep(QUIET).await;
-    assert_eq!(ann.try_push(), None);
+    while let Some(push) = ann.try_push() {
+        assert_ne!(push.route, "$patch");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -236,17 +239,4 @@ async fn another_room_of_the_service_ends_the_earlier_handles_and_the_same_room_
     for pond in handles {
         assert_eq!((pond.end(), pond.get().unwrap().birds.len()), (Some(StayEnd::Switched), 1));
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn created_room_is_joined_after_a_new_session() {
-    let line = faults::Line::to(app().local().await.unwrap());
-    let client = line.builder().without_resume().connect().await.unwrap();
-    let rejoin = |key: std::result::Result<String, &_>| Some(("Pond.join".to_owned(), key.ok()?.into()));
-    let mut pond = client.sync_with::<View, String>("Pond.create", &(), None, rejoin);
-    soon(pond.changed()).await.unwrap();
-    client.request::<_, ()>("Pond.set", &("dunlin", 3)).await.unwrap();
-    soon(pond.wait_for(|pond| pond.own.is_some())).await.unwrap();
-    line.cut();
-    assert_eq!(soon(pond.changed()).await.unwrap(), View { birds: [("dunlin".into(), 3)].into(), own: None });
 }

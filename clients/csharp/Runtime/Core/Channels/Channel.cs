@@ -45,7 +45,7 @@ namespace Dunlin
             lock (client.SyncRoot)
             {
                 _seat = ChannelSeat.Take(client, name);
-                var hooks = new StayOptions<JsonValue> { IgnoresRooms = true, Entering = HandleEntering, Failed = HandleFailure };
+                var hooks = new StayOptions { IgnoresRooms = true, Entering = HandleEntering, Failed = HandleFailure };
                 if (options?.RetryDenied == true)
                 {
                     hooks.Failed = (error, isRetried) => HandleFailure(error, isRetried || error.Code is 401 or 403);

@@ -79,7 +79,7 @@ namespace Dunlin
         private void Call(Request request, bool isSilent, Action<DunlinException?> done)
         {
             CancelCall();
-            var options = new StayOptions<JsonValue> { IgnoresRooms = true, IsSilent = isSilent, Failed = Finish };
+            var options = new StayOptions { IgnoresRooms = true, IsSilent = isSilent, Failed = Finish };
             _call = _client.Stay(request.Route, request.Body, _ => Finish(null, false), options);
 
             void Finish(DunlinException? error, bool isRetried)

@@ -41,6 +41,12 @@ namespace Dunlin
         /// <summary>Runs instead of that repetition.</summary>
         public Action? Displaced { get; set; }
 
+        /// <summary>
+        /// Returns the notifications that must directly precede the request, however long it waits in the
+        /// queue.
+        /// </summary>
+        public Func<IEnumerable<Request>>? Announce { get; set; }
+
         public double BeganAt { get; set; }
 
         public Scheduler.Alarm? Deadline { get; set; }

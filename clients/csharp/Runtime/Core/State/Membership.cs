@@ -11,6 +11,8 @@ namespace Dunlin
     /// </summary>
     public abstract class Membership : IDisposable
     {
+        /// <summary>Kept until a live or ended status reports it.</summary>
+        private protected Setback _setback;
         private readonly Listeners<Action<SyncStatus>> _statusChanged;
 
         private protected Membership(DunlinClient client)
@@ -46,12 +48,6 @@ namespace Dunlin
         /// </summary>
         private protected virtual bool IsStalled => false;
 
-        /// <summary>What a crash has undone, until a status reports it.</summary>
-        private protected TimeSpan? Undone { get; set; }
-
-        /// <summary>Whether that includes a successful request.</summary>
-        private protected bool HasUndoneCalls { get; set; }
-
         /// <summary>Whether it has been current before.</summary>
         private protected abstract bool HasBegun { get; }
 
@@ -65,7 +61,7 @@ namespace Dunlin
         internal void End(string reason, DunlinException? error = null)
         {
             if (IsEnded) return;
-            (Status, IsCurrent) = (new SyncStatus(SyncState.Ended, reason, error), false);
+            (Status, IsCurrent) = (new SyncStatus(SyncState.Ended, reason, error, _setback), false);
             Client.StateChanged -= HandleConnection;
             Owned.ForEach(static owned => owned.Dispose());
             Release();
@@ -99,8 +95,8 @@ namespace Dunlin
             bool isLive = IsCurrent && !IsStalled && Client.State == ClientState.Connected;
             var state = isLive ? SyncState.Live : HasBegun ? SyncState.Returning : SyncState.Joining;
             if (IsEnded || (state == Status.State && error == Status.Error)) return;
-            Status = new SyncStatus(state, null, error, isLive ? Undone : null, isLive && HasUndoneCalls);
-            if (isLive) (Undone, HasUndoneCalls) = (null, false);
+            Status = new SyncStatus(state, null, error, isLive ? _setback : default);
+            if (isLive) _setback = default;
             _statusChanged.Raise(Status);
         }
 

@@ -17,10 +17,11 @@ namespace Dunlin
         public Action<TAnswer>? Entered { get; set; }
 
         /// <summary>
-        /// Receives each response and returns the request to rejoin with. Use it if the first request must
-        /// not run twice, for example because it creates a room.
+        /// Whether to enter another room with the same key if the room is lost, instead of ending with
+        /// <see cref="EndReasons.Lost"/>. Use it for lobbies and queues. A <c>create</c> route never opens a
+        /// second room.
         /// </summary>
-        public Func<TAnswer, Request>? Again { get; set; }
+        public bool StartsOver { get; set; }
 
         /// <summary>
         /// Ties room membership to the handle. When the client's last handle for the service (or, with
@@ -42,7 +43,7 @@ namespace Dunlin
         {
             Room = Room ?? (room is { HasValue: true } ? room.Text ?? room.ToString() : null),
             Entered = Entered is { } entered ? answer => entered(read(answer)) : null,
-            Again = Again is { } again ? answer => again(read(answer)) : null,
+            StartsOver = StartsOver,
             IsTied = IsTied,
             Leave = Leave,
         };
@@ -64,8 +65,10 @@ namespace Dunlin
     /// <summary>The state of a synchronized room or a subscription, with its cause.</summary>
     public readonly struct SyncStatus
     {
-        internal SyncStatus(SyncState state, string? reason, DunlinException? error, TimeSpan? undone = null, bool hasUndoneCalls = false) =>
-            (State, Reason, Error, Undone, HasUndoneCalls) = (state, reason, error, undone, hasUndoneCalls);
+        private readonly Setback _setback;
+
+        internal SyncStatus(SyncState state, string? reason, DunlinException? error, Setback setback) =>
+            (State, Reason, Error, _setback) = (state, reason, error, setback);
 
         /// <summary>Whether the handle is in sync with the server.</summary>
         public SyncState State { get; }
@@ -81,21 +84,35 @@ namespace Dunlin
         public DunlinException? Error { get; }
 
         /// <summary>
-        /// How much of the room's time a crash has undone. Only on the live status that follows the crash of
-        /// a room with <c>rejoin</c>.
+        /// How much of the room's time a crash has undone. Only on the first live or ended status after the
+        /// crash.
         /// </summary>
-        public TimeSpan? Undone { get; }
+        public TimeSpan? Undone => _setback.Undone;
 
         /// <summary>
         /// Whether that crash has undone one of this client's successful requests to the room.
         /// </summary>
-        public bool HasUndoneCalls { get; }
+        public bool HasUndoneCalls => _setback.HasUndoneCalls;
+
+        /// <summary>
+        /// With <see cref="SyncOptions{TAnswer}.StartsOver"/>, whether this is the first live or ended status
+        /// after a new room has replaced a lost one.
+        /// </summary>
+        public bool HasStartedOver => _setback.HasStartedOver;
+    }
+
+    /// <summary>What a room has lost since a status last reported it.</summary>
+    internal struct Setback
+    {
+        public TimeSpan? Undone;
+        public bool HasUndoneCalls;
+        public bool HasStartedOver;
     }
 
     /// <summary>Values of <see cref="SyncStatus.Reason"/>.</summary>
     public static class EndReasons
     {
-        /// <summary>The room was closed, or the join request found it finished.</summary>
+        /// <summary>The room has finished. The value is its final state, or missing if that hasn't arrived.</summary>
         public const string Closed = "closed";
         /// <summary>The client is closed.</summary>
         public const string Disconnected = "disconnected";
@@ -103,6 +120,8 @@ namespace Dunlin
         public const string Left = "left";
         /// <summary>The user logged out, or another one logged in.</summary>
         public const string LoggedOut = "logged_out";
+        /// <summary>The room is gone, and hasn't finished. The value is the last one that arrived.</summary>
+        public const string Lost = "lost";
         /// <summary>The server returned a permanent error.</summary>
         public const string Refused = "refused";
         /// <summary>The room or the application removed this session.</summary>

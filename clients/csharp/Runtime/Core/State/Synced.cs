@@ -81,7 +81,11 @@ namespace Dunlin
         /// </summary>
         private byte[]? _lastState;
         /// <summary>From the last <c>$room.opened</c>.</summary>
-        private (string? Room, string? Id, double Time) _opened;
+        private (string? Room, string? Id, double Time, string? Ticket) _opened;
+        /// <summary>Decides whether the value is final when the room closes.</summary>
+        private LastPush _lastPush;
+        /// <summary>The time of the last push, or 0 if it came from a previous room with this key.</summary>
+        private double _pushedAt;
         /// <summary>The time of the last <c>$room.called</c> since the room opened, or 0.</summary>
         private double _calledAt;
         /// <summary>Set while the room's tick keeps failing.</summary>
@@ -107,25 +111,22 @@ namespace Dunlin
             lock (client.SyncRoot)
             {
                 if (IsEnded) return;
-                // A stay recognizes its room only if the request or the response contains the key.
+                // A stay doesn't know the key from a snapshot.
                 Owned.Add(client.On("$room.left", HandleLeft));
                 Owned.Add(client.On("$room.ended", push => HandleLeft(push["reason"].IsText(EndReasons.Closed) ? push : JsonValue.Missing)));
                 Owned.Add(client.On("$room.ended", HandleLoss));
                 Owned.Add(client.On("$room.lost", HandleLoss));
-                Owned.Add(client.On("$room.opened", HandleOpened));
                 Owned.Add(client.On("$room.called", HandleReceipt));
                 // The request enters its room even if the handle is disposed before the response.
                 Remember(string.Concat(request.Body.Items.Append(request.Body).Where(static field => field.Text != null)));
-                var hooks = new StayOptions<JsonValue>
+                var hooks = new StayOptions
                 {
-                    Again = _options.Again,
                     Room = _options.Room,
-                    Entering = () =>
-                    {
-                        Reset(null);
-                        client.FollowNext();
-                    },
-                    Failed = HandleFailure,
+                    Follows = true,
+                    Opens = _options.StartsOver,
+                    Entering = () => Reset(null),
+                    Opened = HandleOpened,
+                    Failed = HandleEntryFailure,
                     Finished = HandleFinished,
                     Ended = reason => End(reason),
                 };
@@ -147,14 +148,25 @@ namespace Dunlin
             }
         }
 
+        private enum LastPush
+        {
+            /// <summary>A push may have been lost after the last applied one.</summary>
+            Unknown,
+            Patch,
+            Snapshot,
+        }
+
         /// <summary>Raised once per push that changes the value, after the node events.</summary>
         public event Action Updated { add => _updated.Add(value); remove => _updated.Remove(value); }
 
-        /// <summary>An object with a field for each part; missing before the first snapshot, and after a logout.</summary>
+        /// <summary>
+        /// An object with a field for each part. It is missing before the first snapshot, after a logout, and
+        /// if the room has closed without its final state arriving.
+        /// </summary>
         public StateNode Value => _replica.Root;
 
         /// <summary>
-        /// The room's clock as of the last push. It can go backward if the room is lost and reopened.
+        /// The room's clock as of the last push. It goes backward after a crash or a new start.
         /// </summary>
         public TimeSpan Time => TimeSpan.FromTicks(unchecked(_replica.Time * TimeSpan.TicksPerMillisecond));
 
@@ -254,7 +266,12 @@ namespace Dunlin
         {
             foreach (var room in Client.SyncedRooms.FindAll(HasSameSeat)) room._isLastEntered = room == this;
             (IsCurrent, _mayBeOut, _isInDoubt, _lastState) = (IsCurrent && !_mayBeOut, false, true, null);
-            if (!IsCurrent) _acks.Stop();
+            if (!IsCurrent)
+            {
+                // Patches are ignored until the next snapshot.
+                _lastPush = LastPush.Unknown;
+                _acks.Stop();
+            }
             _enteredAt = Client.Scheduler.Now;
             _lastEntry = $"{body}{answer}";
             Reset(_lastEntry);
@@ -270,9 +287,9 @@ namespace Dunlin
             _acks.Stop();
             _lastState = null;
             Client.SyncedRooms.Remove(this);
-            if (Status.Reason == EndReasons.LoggedOut)
+            if (Status.Reason == EndReasons.LoggedOut || (Status.Reason == EndReasons.Closed && _lastPush == LastPush.Unknown))
             {
-                // The value may have private parts, which the next user must not see.
+                // The next user must not see private parts, and nobody must mistake a stale value for the result.
                 _replica.Clear();
                 Value.Watchers.Raise();
             }
@@ -282,7 +299,7 @@ namespace Dunlin
             // A release names only the service, so it would also end a seat that the server has assigned
             // since. Another handle still inherits the tie.
             bool isUnseated = _lastEntry != null && Status.Reason is "changed" or EndReasons.Closed or EndReasons.LoggedOut
-                or EndReasons.Removed or EndReasons.Replaced;
+                or EndReasons.Lost or EndReasons.Removed or EndReasons.Replaced;
             if (IsTied && (!isUnseated || Client.SyncedRooms.Exists(HasSameSeat))) Client.Release(_service, _options.Room);
             if (Status.Reason == EndReasons.Left && !Client.SyncedRooms.Exists(HasSameSeat)) Client.Scheduler.Call(_options.Leave);
         }
@@ -339,6 +356,13 @@ namespace Dunlin
             if (push["id"].Text == _opened.Id) _calledAt = push["time"].AsDouble();
         }
 
+        private void HandleEntryFailure(DunlinException error, bool isRetried)
+        {
+            bool isLost = _opened.Ticket != null && (error.Code, error.Reason) is (404, ErrorReasons.NoRoom);
+            if (isLost) End(EndReasons.Lost, error);
+            else HandleFailure(error, isRetried);
+        }
+
         private void HandleLeft(JsonValue push)
         {
             if (NamesRoom(push)) End(push["reason"].Text ?? "");
@@ -360,22 +384,44 @@ namespace Dunlin
         {
             if (!MayConcern(push["service"].Text, push["room"].Text)) return;
             var before = _opened;
-            _opened = (push["room"].Text, push["id"].Text, push["time"].AsDouble());
-            if (!NamesRoom(push) || _opened.Room != before.Room || _opened.Id == before.Id) return;
+            _opened = (push["room"].Text, push["id"].Text, push["time"].AsDouble(), push["ticket"].Text);
+            // A snapshot follows, unless the room has finished without this member.
+            _lastPush = LastPush.Unknown;
+            _lastState = null;
 
-            // An ID that the room doesn't know was never saved.
-            var kept = push["kept"];
-            double savedAt = kept.HasValue
-                ? kept[before.Id ?? ""].NumberOr(Math.Min(_opened.Time, before.Time))
-                : _opened.Time;
-            // After two crashes without a snapshot between them, the earlier save counts.
-            Undone = TimeSpan.FromMilliseconds(Math.Max(Undone?.TotalMilliseconds ?? 0, Math.Max(_replica.Time, _calledAt) - savedAt));
-            (HasUndoneCalls, _calledAt) = (HasUndoneCalls || _calledAt > savedAt, 0);
+            if (before.Ticket != null && _opened.Ticket != before.Ticket)
+            {
+                // The two rooms' clocks are unrelated.
+                _setback.HasStartedOver = true;
+                _pushedAt = 0;
+            }
+            else if (NamesRoom(push) && _opened.Room == before.Room && _opened.Id != before.Id)
+            {
+                // An ID that the room doesn't know was never saved.
+                var kept = push["kept"];
+                CountUndone(kept.HasValue ? kept[before.Id ?? ""].NumberOr(Math.Min(_opened.Time, before.Time)) : _opened.Time);
+            }
+            else
+            {
+                return;
+            }
+            _calledAt = 0;
             Resync(null);
+        }
+
+        /// <summary>The room was loaded from a save, which was made at this time.</summary>
+        private void CountUndone(double savedAt)
+        {
+            // After two crashes without a snapshot between them, the earlier save counts.
+            double undoneMs = Math.Max(_setback.Undone?.TotalMilliseconds ?? 0, Math.Max(_pushedAt, _calledAt) - savedAt);
+            _setback.Undone = TimeSpan.FromMilliseconds(undoneMs);
+            _setback.HasUndoneCalls |= _calledAt > savedAt;
         }
 
         private void HandleFinished(string? key)
         {
+            // A finished room sends its final state as a snapshot.
+            if (_lastPush == LastPush.Patch) _lastPush = LastPush.Unknown;
             if (_lastState is not { } push) return;
             try
             {
@@ -383,10 +429,12 @@ namespace Dunlin
                 var head = new PushHead(ref reader);
                 if ((key ?? head.Key) != head.Key || !_replica.TryApply(push, out bool isChanged)) return;
                 SetClock(head);
+                _lastPush = LastPush.Snapshot;
                 if (isChanged) RaiseChanges();
             }
             catch (FormatException cause)
             {
+                _lastPush = LastPush.Unknown;
                 End(EndReasons.Closed, DunlinException.Malformed("push of $patch", cause));
             }
         }
@@ -448,6 +496,8 @@ namespace Dunlin
                 if (isRival) PlanRequest();
             }
             SetClock(head);
+            _lastPush = head.IsSnapshot ? LastPush.Snapshot : LastPush.Patch;
+            _pushedAt = head.Time;
             _acks.HandleApplied(head.Time, length);
             var failed = Value["$failed"];
             if (failed.Count == 0 || !failed.Items.Any(static name => name.IsText("$tick"))) _tickError = null;
@@ -487,6 +537,7 @@ namespace Dunlin
         private void Resync(DunlinException? error)
         {
             IsCurrent = false;
+            _lastPush = LastPush.Unknown;
             PlanRequest();
             UpdateStatus(error ?? Status.Error);
         }
@@ -531,6 +582,7 @@ namespace Dunlin
         private void Reset(string? entry)
         {
             if (IsEnded) return;
+            if (entry == null) _lastPush = LastPush.Unknown;
             Forget(entry);
             UpdateStatus(entry == null ? Status.Error : null);
         }

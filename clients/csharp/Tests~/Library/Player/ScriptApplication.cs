@@ -120,6 +120,8 @@ namespace Dunlin.Tests
             ["now"] = handle is Synced synced ? (JsonValue)(long)synced.Now.TotalMilliseconds : JsonValue.Null,
             ["undone"] = handle.Status.Undone is { } undone ? (JsonValue)(long)undone.TotalMilliseconds : JsonValue.Null,
             ["undone_calls"] = handle.Status.HasUndoneCalls,
+            ["started_over"] = handle.Status.HasStartedOver,
+            ["has_value"] = handle is Synced { Value: { HasValue: true } },
         };
 
         private IDisposable? Call(JsonValue step, IDisposable? handle, Report report)
@@ -146,14 +148,15 @@ namespace Dunlin.Tests
                 case "stay":
                     return Client.Stay(route, body, answer => report("entered", new() { ["body"] = answer }), new()
                     {
-                        Again = step["again"].HasValue ? _ => new Request(step["again"]["route"].AsString(), step["again"]["body"]) : null,
                         Ended = reason =>
                         {
                             if (reason != EndReasons.Left) report("ended", new() { ["reason"] = reason });
                         },
                         Failed = (error, _) => ReportFailure(error, report),
                     });
-                case "sync": return ReportValues(Client.Sync(route, body, new() { Room = step["room"].Text, IsTied = step["tied"].HasValue }), report);
+                case "sync":
+                    var settings = new SyncOptions<JsonValue> { Room = step["room"].Text, IsTied = step["tied"].HasValue, StartsOver = step["starts_over"].HasValue };
+                    return ReportValues(Client.Sync(route, body, settings), report);
                 case "presence": return ReportValues(((Channel)handle!).Presence(), report);
                 case "subscribe":
                     var options = new SubscribeOptions { Since = step["position"].Text, Last = step["last"].HasValue ? step["last"].AsInt32() : null };

@@ -192,6 +192,7 @@ impl Call {
                     None => client.sync(route, body),
                 };
                 let synced = if step["tied"] == true { synced.tied() } else { synced };
+                let synced = if step["starts_over"] == true { synced.starts_over() } else { synced };
                 self.follow(synced, |value| value).await;
             }
             "subscribe" => self.subscribe(&client).await,
@@ -214,13 +215,7 @@ impl Call {
     async fn stay(mut self, client: &Client) {
         let (route, body, reporter) = (text(&self.step["route"]), &self.step["body"], self.reporter.clone());
         let entered = move |outcome| reporter.outcome("entered", outcome);
-        let stay = match self.step.get("again").cloned() {
-            Some(again) => {
-                let again = move |_: &Value| (text(&again["route"]).to_owned(), again["body"].clone());
-                client.stay_with(route, body, again, entered)
-            }
-            None => client.stay(route, body, entered),
-        };
+        let stay = client.stay(route, body, entered);
         tokio::select! {
             end = stay.ended() => self.reporter.end(end, None),
             _ = self.later.recv() => {}
@@ -239,7 +234,9 @@ impl Call {
                     Ok(value) => self.reporter.report(json!({ "event": "value", "value": to_json(value) })),
                     Err(error) => {
                         is_open = false;
-                        self.reporter.end(synced.end().unwrap(), error.server());
+                        let end = synced.end().unwrap();
+                        let error = if end == StayEnd::Lost { synced.error().unwrap() } else { error };
+                        self.reporter.end(end, error.server());
                     }
                 },
                 call = self.later.recv() => match call {
@@ -283,10 +280,17 @@ impl Reporter {
     }
 }
 
-fn status_of<T>(synced: &Synced<T>) -> Value {
+fn status_of<T: DeserializeOwned>(synced: &Synced<T>) -> Value {
     let [now, undone] = [synced.now(), synced.take_undone()].map(|time| time.map(|time| time.as_millis()));
-    let (live, calls) = (synced.is_live(), synced.take_undone_calls());
-    json!({ "event": "status", "live": live, "now": now, "undone": undone, "undone_calls": calls })
+    json!({
+        "event": "status",
+        "live": synced.is_live(),
+        "has_value": synced.get().is_ok(),
+        "now": now,
+        "undone": undone,
+        "undone_calls": synced.take_undone_calls(),
+        "started_over": synced.take_started_over(),
+    })
 }
 
 fn connected(client: &Client) -> Value {

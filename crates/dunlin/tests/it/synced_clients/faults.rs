@@ -52,7 +52,8 @@ impl Line {
         self.state.lock().unwrap().connections.abort_all();
     }
 
-    fn route(&self, gate: Option<&Arc<Node>>) {
+    /// Sets the gate of the next connections.
+    pub(super) fn route(&self, gate: Option<&Arc<Node>>) {
         self.state.lock().unwrap().gate = gate.cloned();
     }
 
@@ -98,13 +99,13 @@ impl Line {
 }
 
 /// A member that changes the room.
-async fn keeper(node: &Node) -> LocalClient {
+pub(super) async fn keeper(node: &Node) -> LocalClient {
     let keeper = node.connect_with(dunlin::ClientConfig::default()).await.unwrap();
     keeper.request::<String>("Pond.join", "a").await.unwrap();
     keeper
 }
 
-async fn set(keeper: &LocalClient, bird: &str, place: u32) {
+pub(super) async fn set(keeper: &LocalClient, bird: &str, place: u32) {
     keeper.request::<()>("Pond.set", (bird, place)).await.unwrap();
 }
 
@@ -112,7 +113,7 @@ fn place_of(pond: &Synced<View>, bird: &str) -> Option<u32> {
     pond.get().ok()?.birds.get(bird).copied()
 }
 
-fn resumable(app: App) -> App {
+pub(super) fn resumable(app: App) -> App {
     app.configure(|gate| gate.resume = Some(Resume::default()))
 }
 
@@ -196,13 +197,13 @@ async fn reconnect_causes_no_change_and_absence_causes_one() {
 
 #[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
-async fn restart_of_the_gates_and_a_move_cause_no_change_and_a_crash_causes_one() {
+async fn restart_of_the_gates_and_a_move_cause_no_change_and_a_new_start_causes_one() {
     let mut cluster = dunlin::TestCluster::new();
     cluster.start("b1", app()).await.unwrap();
     cluster.start("g1", resumable(App::for_tests())).await.unwrap();
     let line = Line::to(Arc::clone(cluster.node("g1")));
     let client = line.builder().connect().await.unwrap();
-    let mut pond = client.sync::<View>("Pond.join", "a");
+    let mut pond = client.sync::<View>("Pond.join", "a").starts_over();
     soon(pond.changed()).await.unwrap();
     let assert_follows = async |pond: &mut Synced<View>, place: u32| {
         assert_no_change(pond).await;
@@ -220,9 +221,12 @@ async fn restart_of_the_gates_and_a_move_cause_no_change_and_a_crash_causes_one(
     cluster.stop("b1").await;
     assert_follows(&mut pond, 3).await;
 
+    assert!(!pond.take_started_over());
+
     cluster.start("b3", app()).await.unwrap();
     cluster.kill("b2");
     assert!(soon(pond.changed()).await.unwrap().birds.is_empty());
+    assert!(pond.take_started_over());
     assert_follows(&mut pond, 4).await;
 
     let local = cluster.connect("g2").await.unwrap();
