@@ -14,8 +14,8 @@ import { claim, newPage, verdict } from "./claims.mjs";
 
 /** @import { Page } from "playwright-core" */
 
-/** Time in which a room with `saveEvery: 1000` is saved. */
-const SAVE_MS = 3000;
+/** Time in which a room is saved. */
+const SAVE_MS = 4000;
 
 const [folder, project, dunlin] = process.argv.slice(2);
 const launcher = new Launcher(project, dunlin, folder);

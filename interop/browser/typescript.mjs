@@ -20,8 +20,8 @@ import { checkMovement } from "./movement.mjs";
 /** @import { AddressInfo } from "node:net" */
 /** @import { Page } from "playwright-core" */
 
-/** Time in which a room with `saveEvery: 1000` is saved. */
-const SAVE_MS = 3000;
+/** Time in which a room is saved. */
+const SAVE_MS = 4000;
 /** Statements in rooms.ts, before which the checks insert their own. */
 const TICK = "player.absentMs = ";
 const JOIN = "this.player(client.userId!).duck.name";

@@ -30,19 +30,25 @@ export class Forge extends Mill {
   static options = { saveEvery: 1000, rejoin: 30_000 };
 }
 
+/** Each barn's memory beside its state: 1 MB on Node, and over 2 MB on QuickJS. */
+const bales = new WeakMap<Room, number[][]>();
+
 export class Barn extends Room {
   static options = { saveEvery: 1000 };
 
   state = { visits: 0 };
-  /** 1 MB on Node, and over 2 MB on QuickJS. */
-  #bales = Array.from({ length: 512 }, () => new Array(256).fill(1));
 
   messages = {
     close: () => this.end(),
-    bales: () => this.#bales.length,
+    bales: () => bales.get(this)!.length,
     /** On Node, a loop outside a handler makes all rooms move to a fresh process. */
     loop: () => void setImmediate(() => compute(Infinity)),
   };
+
+  constructor() {
+    super();
+    bales.set(this, Array.from({ length: 512 }, () => new Array(256).fill(1)));
+  }
 
   onJoin() {
     return ++this.state.visits;

@@ -32,6 +32,8 @@ export { toJson } from "./payloads.js";
  * @property {(state: object, lenMax?: number) => string} save
  * @property {(text: string, migrate?: (state: any) => any, initialFields?: string[]) => any} restore
  * @property {(state: object) => void} check Throws unless the state would come back unchanged.
+ * @property {() => string[]} [knownNames] The keys of `known`, if the engine can store their values.
+ * @property {(value: unknown) => boolean} [isConstant]
  */
 
 /** @type {Readonly<Record<string, string | undefined>>} */

@@ -74,7 +74,7 @@ export function placeOf(places, source, problem) {
   if (typeof source !== "function") return undefined;
 
   const text = Function.prototype.toString.call(source);
-  const quoted = /^class\b/.test(text) ? problem.match(/`([\w$.]+)/)?.[1] : undefined;
+  const quoted = /^class\b/.test(text) ? problem.match(/`([#\w$.]+)/)?.[1] : undefined;
   let offset = 0;
   for (const name of quoted?.split(".", 2) ?? []) {
     offset += Math.max(0, text.slice(offset).search(`(?<![\\w$.])${name.replaceAll("$", "[$]")}\\s*[:=(;]`));

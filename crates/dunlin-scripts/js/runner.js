@@ -5,14 +5,26 @@ import { Room } from "./api.js";
 import { explain, placeOf } from "./errors.js";
 import { addNewFields, withFieldLists } from "./fields.js";
 import { adviceForField, checkClass, TABLES, unusedMembers } from "./foreign.js";
+import { closures, privateData } from "./hidden.js";
 import { announce } from "./hooks.js";
+import { Joins } from "./joins.js";
 import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./embedder.js";
 import { optionsOf, versionText } from "./synced.js";
 
 /** The variants of `Handler` in src/handler.rs. */
-export const Handler = Object.freeze({ AUTH: 0, CREATE: 1, JOIN: 2, LEAVE: 3, MESSAGE: 4, TIMER: 5, TICK: 6, DISPOSE: 7 });
+export const Handler = Object.freeze({
+  AUTH: 0,
+  CREATE: 1,
+  JOIN: 2,
+  LEAVE: 3,
+  MESSAGE: 4,
+  TIMER: 5,
+  TICK: 6,
+  DISPOSE: 7,
+  FAILED_JOIN: 8,
+});
 
-const HANDLER_NAMES = ["onAuth", "onCreate", "onJoin", "onLeave", "messages", "timers", "onTick", "onDispose"];
+const HANDLER_NAMES = ["onAuth", "onCreate", "onJoin", "onLeave", "messages", "timers", "onTick", "onDispose", "onLeave"];
 
 /** Returns a module's room classes, by service. @param {Record<string, any>} exports @returns {Map<string, any>} */
 export function classesOf(exports) {
@@ -41,6 +53,7 @@ export class Runner {
   /** @type {string | undefined} */
   #service;
   #hasWarnedOfSessions = false;
+  #joins = new Joins();
   #embedder;
 
   /** @param {import("./embedder.js").Embedder} embedder @param {Map<string, any>} classes */
@@ -53,6 +66,15 @@ export class Runner {
   /** Unlike `room.state`, this doesn't tell the embedder. */
   get state() {
     return this.#holder.state;
+  }
+
+  /** Whether the room is never saved or moved, so that it may hold anything. */
+  get isEphemeral() {
+    return this.room?.constructor.options?.ephemeral === true;
+  }
+
+  get service() {
+    return this.#service;
   }
 
   get partCount() {
@@ -69,13 +91,23 @@ export class Runner {
     this.construct(service);
     const { room } = this;
     checkClass(room);
+    if (!this.isEphemeral) rejectLostFields(privateData(room, Room));
     this.checkSavable();
 
     const { options = {}, onAuth, migrate, name } = room.constructor;
     const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
     const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
     const description = { name: service, options, ...tables, ...hooks, hasDispose: !!room.onDispose };
-    return { service, className: String(name), description, ...unusedMembers(room, Room) };
+    const known = this.codec.knownNames?.() ?? [];
+    return { service, className: String(name), description, known, warnings: this.#warnings(), ...unusedMembers(room, Room) };
+  }
+
+  /** A function that only caches or forwards looks the same, so a closure is no error. */
+  #warnings() {
+    if (this.isEphemeral) return [];
+
+    const names = closures(this.room, Room, (value) => this.codec.isConstant?.(value) ?? false);
+    return names.map((name) => `\`${name}\` is a closure, whose variables start over after a move: put them in \`state\``);
   }
 
   /** @param {string} service */
@@ -83,10 +115,14 @@ export class Runner {
     this.#service = service;
     this.#current = this.classes.get(service);
     const room = constructRoom(this.#current, this.link);
-    checkFields(room);
-
     this.room = room;
-    this.codec = this.#embedder.codec.open(room, (level, text) => this.#embedder.log(level, text));
+    const dataFields = checkFields(room);
+    if (!this.isEphemeral) rejectLostFields(dataFields);
+
+    this.codec = this.#embedder.codec.open(room, (level, text) => {
+      // Node packs even an ephemeral room, to notice what its callbacks change.
+      if (!this.isEphemeral) this.#embedder.log(level, text);
+    });
     this.#initialFields = Object.keys(room.state ?? {});
     this.#holder = this.#embedder.touch ? watchState(room, this.link) : room;
     links.set(Object.seal(room), this.link);
@@ -112,6 +148,8 @@ export class Runner {
    * @param {string} cause The error that such code receives.
    */
   rebuild(cause) {
+    if (this.isEphemeral) throw new Error("a handler timed out, and an ephemeral room can't continue with a new object");
+
     const text = this.save();
     if (this.codec.flaw) throw new TypeError(this.codec.flaw);
 
@@ -140,7 +178,7 @@ export class Runner {
 
   /** Finds more mistakes than `save`, but is too slow for every save. */
   checkSavable() {
-    this.codec.check(this.#checkedState());
+    if (!this.isEphemeral) this.codec.check(this.#checkedState());
   }
 
   #checkedState() {
@@ -195,12 +233,14 @@ export class Runner {
         return this.#authorize(data, slot, detail);
       case Handler.CREATE:
         return this.#invoke(room.onCreate, data, link.clientAt(slot ?? ANONYMOUS));
-      case Handler.JOIN: {
-        const auth = detail ? this.#embedder.codec.unpack(detail, room.constructor).auth : undefined;
-        return this.#invoke(room.onJoin, link.clientAt(slot), data, auth);
-      }
+      case Handler.JOIN:
+        return this.#join(link.clientAt(slot), data, detail);
       case Handler.LEAVE:
-        return this.#invoke(room.onLeave, link.clientAt(slot), detail);
+        return this.#leave(link.clientAt(slot), detail);
+      case Handler.FAILED_JOIN: {
+        const client = link.clientAt(slot);
+        return this.#joins.needsLeave(client, this.state, detail) ? this.#leave(client, detail) : undefined;
+      }
       case Handler.TIMER:
         return this.#invoke(room.timers[detail], data);
       case Handler.DISPOSE:
@@ -221,6 +261,20 @@ export class Runner {
     if (!handler) return undefined;
     this.#current = handler;
     return handler.apply(this.room, values);
+  }
+
+  /** @param {import("./embedder.js").Client} client @param {unknown} options @param {string} packedAuth */
+  #join(client, options, packedAuth) {
+    const { room } = this;
+    const auth = packedAuth ? this.#embedder.codec.unpack(packedAuth, room.constructor).auth : undefined;
+    const onJoin = () => this.#invoke(room.onJoin, client, options, auth);
+    return room.onJoin && room.onLeave ? this.#joins.run(client, this.state, onJoin) : onJoin();
+  }
+
+  /** @param {import("./embedder.js").Client} client @param {string} why */
+  #leave(client, why) {
+    this.#joins.handleLeave(client, why);
+    return this.#invoke(this.room.onLeave, client, why);
   }
 
   /**
@@ -292,7 +346,7 @@ export class Runner {
   /** A player that the state knows by session is a new player after a crash. This is too slow for production. */
   warnOfSessionIds() {
     const ids = this.link.sessionIds();
-    if (this.#hasWarnedOfSessions || ids.length === 0) return;
+    if (this.isEphemeral || this.#hasWarnedOfSessions || ids.length === 0) return;
 
     const text = this.codec.save(this.state);
     this.#hasWarnedOfSessions = ids.some((id) => text.includes(id));
@@ -344,9 +398,9 @@ const isState = (value) => Object.prototype.toString.call(value) === "[object Ob
 /** Returns a table's functions in the order of `describe`. @param {Record<string, Function>} table */
 const functionsOf = (table) => Object.keys(table).sort().map((name) => table[name]);
 
-/** Rejects fields that wouldn't move, and freezes the tables. @param {object} room */
+/** Freezes the tables, and returns the fields that hold data beside `state`. @param {object} room */
 function checkFields(room) {
-  const lost = [];
+  const dataFields = [];
   for (const [field, value] of Object.entries(room)) {
     if (TABLES.includes(field)) {
       const wrong = Object.keys(Object.freeze(value)).find((name) => typeof value[name] !== "function");
@@ -356,13 +410,20 @@ function checkFields(room) {
     } else if (adviceForField(field) && typeof value !== "function") {
       throw new TypeError(`the field \`${field}\` has no effect: ${adviceForField(field)}`);
     } else if (field !== "state" && typeof value !== "function") {
-      lost.push(`\`${field}\``);
+      dataFields.push(field);
     }
   }
-  if (lost.length === 0) return;
+  return dataFields;
+}
 
-  const others = lost.length > 1 ? `. The same goes for ${lost.slice(1).join(", ")}` : "";
-  throw new TypeError(`the field ${lost[0]} would be lost when the room moves: put it in \`state\`${others}`);
+/** @param {string[]} fields */
+function rejectLostFields(fields) {
+  if (fields.length === 0) return;
+
+  const [first, ...rest] = fields.map((field) => `\`${field}\``);
+  const others = rest.length > 0 ? `. The same goes for ${rest.join(", ")}` : "";
+  const ways = "If the room needn't survive, set `ephemeral: true`. A timer's handle or a socket can go in a `WeakMap` keyed by the room";
+  throw new TypeError(`the field ${first} would be lost when the room moves: put it in \`state\`${others}. ${ways}`);
 }
 
 /**

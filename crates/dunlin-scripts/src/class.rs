@@ -36,6 +36,7 @@ pub(crate) struct Options {
     pub(crate) max_clients: Option<usize>,
     tick_rate: Option<f64>,
     sync_every: Option<Millis>,
+    pub(crate) ephemeral: bool,
     pub(crate) save_every: Option<Millis>,
     pub(crate) expires: Option<Millis>,
     pub(crate) rejoin: Option<Millis>,
@@ -109,6 +110,7 @@ impl Class {
             (options.max_clients == Some(0), "`maxClients` must be at least 1"),
             (options.save_every == Some(Millis(Duration::ZERO)), "`saveEvery` must be more than 0"),
             (options.expires.is_some() && options.save_every.is_none(), "`expires` needs `saveEvery`"),
+            (options.ephemeral && options.save_every.is_some(), "`saveEvery` can't save an `ephemeral` room"),
             (self.version() == 0, "`version` must be at least 1"),
             (self.version() > 1 && !self.has_migrate, "`version` needs `static migrate(state, from)`"),
         ];

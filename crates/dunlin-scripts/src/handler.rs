@@ -32,6 +32,11 @@ pub(crate) enum Handler<'a> {
     },
     Tick,
     Dispose,
+    /// Runs `onLeave` if the session's failed join may have left it in the state.
+    FailedJoin {
+        session: &'a Session,
+        why: &'a str,
+    },
 }
 
 impl Handler<'_> {

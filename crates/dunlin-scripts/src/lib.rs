@@ -23,6 +23,7 @@ mod class;
 mod embedder;
 mod fault;
 mod handler;
+mod joining;
 mod limits;
 mod log;
 mod node;

@@ -27,6 +27,8 @@ use crate::warnings::Warnings;
 pub(crate) struct Program {
     code: Code,
     pub(crate) classes: Vec<Class>,
+    /// The keys of each service's `known`. Unlike a [`Class`], they can change in a reload.
+    pub(crate) known: BTreeMap<String, Vec<String>>,
     pub(crate) warnings: Warnings,
     pub(crate) room_cost: Option<RoomCost>,
     env: BTreeMap<String, String>,
@@ -55,6 +57,9 @@ struct Described {
     class_name: String,
     /// A [`Class`], if the options are valid.
     description: Value,
+    known: Vec<String>,
+    /// The fields that may lose data in a move.
+    warnings: Vec<String>,
     /// The methods that are PartyKit's main hooks, with their replacements.
     foreign_hooks: BTreeMap<String, String>,
     /// Other members that would do nothing, with the problem of each.
@@ -106,6 +111,7 @@ impl Program {
         Self {
             code,
             classes: Vec::new(),
+            known: BTreeMap::new(),
             warnings: Warnings::default(),
             room_cost: None,
             env: options.env.clone(),
@@ -142,8 +148,16 @@ impl Program {
     }
 
     fn add_class(&mut self, described: Described, script: &mut Script) -> Result<(), ScriptError> {
-        let Described { service, class_name, description, foreign_hooks, foreign_members, unknown_hooks } =
-            described;
+        let Described {
+            service,
+            class_name,
+            description,
+            known,
+            warnings,
+            foreign_hooks,
+            foreign_members,
+            unknown_hooks,
+        } = described;
         let texts: Vec<&str> = match &self.code {
             Code::QuickJs(sources) => sources.texts().map(|(_, text)| text).collect(),
             Code::Node(project) => project.texts().collect(),
@@ -165,6 +179,10 @@ impl Program {
         for (_, problem) in unknown_hooks.iter().filter(|(name, _)| !refers_to(name, &texts)) {
             self.warnings.warn(&place_of(problem)?, problem);
         }
+        for problem in &warnings {
+            self.warnings.warn(&place_of(problem)?, problem);
+        }
+        self.known.insert(service.clone(), known);
 
         let class =
             serde_json::from_value::<Class>(description).map_err(|error| format!("invalid options: {error}"));

@@ -22,6 +22,7 @@ use crate::class::Class;
 use crate::embedder::{Handles, is_server};
 use crate::fault::Thrown;
 use crate::handler::Handler;
+use crate::joining::{TimeoutGuard, clean_up};
 use crate::limits::{INPUT_LEN_MAX, TICKLESS_HANDLER_TIME};
 use crate::log::ScriptLog;
 use crate::node::{Calls, Unfinished};
@@ -83,6 +84,8 @@ pub(crate) struct ScriptRoom {
     program: Arc<Program>,
     handles: Option<Handles>,
     pub(crate) inputs: Inputs<Input>,
+    /// A session whose join has begun, and has neither succeeded nor been cleaned up.
+    joiner: Option<Session>,
     /// In development, the task that waits for reloads.
     watcher: JoinSet<()>,
     /// In development, the last logged reason why the state can't be saved.
@@ -112,6 +115,14 @@ impl Service {
         Ok(script)
     }
 
+    /// Returns the names that a saved room can refer to. Other releases compare them, so their form is fixed.
+    pub(crate) fn declared_names(&self) -> Vec<String> {
+        let program = self.program();
+        let known = program.known.get(&self.class.name).into_iter().flatten();
+        let timers = self.class.timers.iter().map(|name| format!("timers.{name}"));
+        known.map(|name| format!("known.{name}")).chain(timers).collect()
+    }
+
     /// Fails if the latest program can't restore a room.
     pub(crate) fn check(&self, stored: Stored, version: u32) -> Result<()> {
         let Some(state) = stored.script_state else { return Ok(()) };
@@ -138,6 +149,7 @@ impl ScriptRoom {
             script: RefCell::new(None),
             handles: None,
             inputs: Inputs::default(),
+            joiner: None,
             watcher: JoinSet::new(),
             unsavable: None,
         }
@@ -204,8 +216,16 @@ impl ScriptRoom {
         *program = service.program();
         let (Some(script), Some(handles)) = (script.get_mut(), handles) else { return };
 
-        let reloading =
-            async { service.start(program, Some((script.save().await?, service.class.version()))).await };
+        // As after a deployment, its clients meet in a new room.
+        if service.class.options.ephemeral {
+            handles.room.abort();
+            return;
+        }
+
+        let reloading = async {
+            let state = script.save_for_reload().await?;
+            service.start(program, Some((state, service.class.version()))).await
+        };
         match reloading.await {
             Ok(reloaded) => {
                 reloaded.attach(handles);
@@ -221,6 +241,10 @@ impl ScriptRoom {
 
     /// Reports in development what would only fail in a deployment.
     pub(crate) async fn check_savable(&mut self, room: &Room) {
+        if self.service.class.options.ephemeral {
+            return;
+        }
+
         let Some(script) = self.script.get_mut() else { return };
         let checked = script.check_savable().await;
         let error = checked.err().map(|error| error.to_string());
@@ -232,8 +256,18 @@ impl ScriptRoom {
         self.unsavable = error;
     }
 
+    /// Cleans up after a join that has failed or timed out, if there is one.
+    pub(crate) async fn clean_up_join(&mut self) {
+        let Some(session) = self.joiner.take() else { return };
+        if let (Some(script), Some(handles)) = (self.script.get_mut(), &self.handles) {
+            // Boxed to keep the enclosing future small, since every call allocates it.
+            Box::pin(clean_up(script, &handles.room, &session)).await;
+        }
+    }
+
     /// Returns the script for a handler.
     async fn script(&mut self) -> Result<&mut Script> {
+        self.clean_up_join().await;
         self.follow_reload().await;
         let no_room = || Error::not_found("no such room").with_details(json!({ "reason": "no_room" }));
         self.script.get_mut().as_mut().ok_or_else(no_room)
@@ -246,9 +280,9 @@ impl ScriptRoom {
     /// Sends a handler to Node without waiting for it. Returns `false` if it has to [`run`](Self::run)
     /// instead.
     pub(crate) fn post(&mut self, handler: Handler<'_>, payload: &[u8]) -> bool {
-        let is_outdated = self.is_outdated();
+        let must_run = self.is_outdated() || self.joiner.is_some();
         match self.script.get_mut() {
-            Some(Script::Node(script)) if !is_outdated => script.post(handler, payload),
+            Some(Script::Node(script)) if !must_run => script.post(handler, payload),
             _ => false,
         }
     }
@@ -292,13 +326,23 @@ impl ScriptRoom {
             return self.script().await.map(|_| "null".to_owned());
         }
 
-        let script = self.script().await?;
-        let _welcome = script.embedder().welcome(session);
-        let result = script.run(Handler::Join { session, auth }, payload).await.map_err(Error::from);
-        if result.is_err() && !room.contains(session) {
-            self.forget(session);
+        self.script().await?;
+        let script = self.script.get_mut().as_mut().expect("the room has just returned its script");
+        // A member stays, even if it fails to join again.
+        self.joiner = (!room.contains(session)).then(|| session.clone());
+
+        let guard = TimeoutGuard::new(self.handles.as_ref());
+        let welcome = script.embedder().welcome(session);
+        let result = script.run(Handler::Join { session, auth }, payload).await;
+        drop(welcome);
+        guard.disarm();
+
+        // A strike has aborted the room.
+        if result.as_ref().is_err_and(|thrown| !thrown.is_strike) {
+            self.clean_up_join().await;
         }
-        result
+        self.joiner = None;
+        Ok(result?)
     }
 
     pub(crate) async fn leave(&mut self, session: &Session, why: Left) -> Result<()> {

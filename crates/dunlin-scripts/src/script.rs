@@ -63,10 +63,10 @@ impl Script {
         }
     }
 
-    pub(crate) async fn save(&mut self) -> Result<String, Thrown> {
+    pub(crate) async fn save_for_reload(&mut self) -> Result<String, Thrown> {
         match self {
             Self::QuickJs { .. } => self.save_drained(),
-            Self::Node(script) => script.save().await,
+            Self::Node(script) => script.save_for_reload().await,
         }
     }
 

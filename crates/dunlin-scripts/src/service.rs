@@ -16,6 +16,7 @@ use dunlin_wire::sync::Encoded;
 use self::entrances::add_entrances;
 use crate::class::{Class, INPUTS, timer_method};
 use crate::handler::Handler;
+use crate::joining::CLEAN_UP;
 use crate::payload::{check, check_as_value, parse, payload};
 use crate::room::{RELOAD, ScriptRoom, Service};
 
@@ -63,7 +64,7 @@ impl ExternalRooms<ScriptRoom> for OnNode {
         Box::pin(async {
             // Decoding a stored room blocks a room thread, which a frozen process must not hold.
             if let Some(supervisor) = self.0.program().supervisor()
-                && self.0.class.options.save_every.is_some()
+                && !self.0.class.options.ephemeral
             {
                 supervisor.ping().await?;
             }
@@ -105,7 +106,10 @@ pub(crate) fn mount(app: App, service: Service) -> App {
         if service.is_on_node() {
             mount = mount.external(OnNode(service.clone()));
         }
-        with_options(mount, &service)
+        mount = with_options(mount, &service);
+
+        // In development, an edit may remove whatever no room uses.
+        if service.is_dev { mount } else { mount.declares(service.declared_names()) }
     })
 }
 
@@ -117,13 +121,14 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
         ReadPurpose::Check => shared.check(stored, version).map(|()| ScriptRoom::new(shared.clone())),
         _ => ScriptRoom::read(shared.clone(), stored, version),
     };
-    mount = mount.codec_with(class.version(), options.save_every.map(|time| time.0), ScriptRoom::write, read);
+    mount = mount.codec_with(class.version(), ScriptRoom::write, read);
+    mount = options.save_every.iter().fold(mount, |mount, time| mount.saved(time.0));
     mount = options.max_clients.into_iter().fold(mount, Mount::members_max);
     mount = options.expires.iter().fold(mount, |mount, time| mount.expires(time.0));
     mount = options.rejoin.iter().fold(mount, |mount, time| mount.rejoin(time.0));
     mount = options.idle.iter().fold(mount, |mount, time| mount.idle(time.0));
     mount = options.lingers.iter().fold(mount, |mount, time| mount.lingers(time.0));
-    mount = if options.save_every.is_some() { mount.store_optional() } else { mount };
+    mount = if options.ephemeral { mount.ephemeral() } else { mount };
     mount = if options.gathers { mount.gathers() } else { mount };
     mount = if options.leaves_first { mount.leaves_first() } else { mount };
     mount.tags_bytes().sync_every(class.sync_every())
@@ -187,6 +192,15 @@ fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
             }))
         });
     }
+
+    mount.route_with(CLEAN_UP, RoomRoute::default().internal(), |request| {
+        request.run(RoomTarget::OfSession, |value, _, _| {
+            Box::pin(async {
+                value.clean_up_join().await;
+                Ok(nothing())
+            })
+        })
+    });
 
     if class.has_input {
         // This route runs no script, so it needn't leave the thread that received it.

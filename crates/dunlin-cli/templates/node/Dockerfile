@@ -1,4 +1,5 @@
 # Builds the game's image: npm install && docker build -t {{name}} . && docker run -p 3250:3250 {{name}}
+# To keep the rooms when you replace the container, add `-v {{name}}:/app/data`.
 # First build the `dunlin` image in dunlin's repository: docker build -f packaging/Dockerfile -t dunlin .
 
 FROM node:24-slim AS build
@@ -7,7 +8,7 @@ COPY package.json package-lock.json ./
 COPY third-party third-party
 RUN npm ci
 COPY . .
-RUN npm run build && npm ci --omit=dev
+RUN npm run build && npm ci --omit=dev && mkdir -p data
 
 FROM node:24-slim
 COPY --from=dunlin /dunlin /usr/local/bin/dunlin

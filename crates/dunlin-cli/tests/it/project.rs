@@ -231,6 +231,9 @@ fn check_config_compiles_the_typescript_game_and_keeps_its_rooms_private() {
     assert!(text(&made.stdout).contains("dunlin dev rooms.ts"), "{}", text(&made.stderr));
     assert_settings_are_valid(&folder);
 
+    let shown = dunlin(&folder, &["check-config", "--config", "dunlin.toml", "--show"]);
+    assert!(text(&shown.stdout).contains("directory = \"data\""), "{}", text(&shown.stdout));
+
     fs::write(folder.join("broken.ts"), "\nconst = 1;").unwrap();
     fs::write(folder.join("page/token.txt"), "a".repeat(32)).unwrap();
     for (script, setting, error) in [

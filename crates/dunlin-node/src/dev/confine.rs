@@ -53,12 +53,13 @@ pub(super) fn confine(config: Config, role: &Role<'_>) -> Result<Config, Problem
         ..ClusterSection::default()
     };
     if let Some(directory) = role.store.filter(|_| config.store.is_set()) {
-        if role.voter.is_some() {
+        if role.voter.is_some() && config.store.directory.is_none() {
             let message = "multiple nodes need a shared database; \
                            add --store to let them write to the one in store.postgres_url_file";
             return Err(Problem::error("store", message));
         }
-        let directory = Some(directory.to_owned());
+        // Multiple nodes share the playground's own store instead.
+        let directory = role.voter.is_none().then(|| directory.to_owned());
         let history_memory_max = config.store.history_memory_max;
         config.store = StoreSection { directory, history_memory_max, ..StoreSection::default() };
     }
@@ -99,7 +100,9 @@ mod tests {
             admin = { listen = '0.0.0.0:7070', advertise = 'http://0.0.0.0:7070' }
             api.listen = '0.0.0.0:7080'
             cluster = { listen = '0.0.0.0:7001', voters.1 = 'http://[::1]:7001', voter = { id = 1, dir = 'precious' } }";
-        for (store, voter) in [("store.directory = 'precious'", None), ("", Some("http://127.0.0.1:1"))] {
+        let directory = "store.directory = 'precious'";
+        let voter = Some("http://127.0.0.1:1");
+        for (store, voter) in [(directory, None), (directory, voter), ("", voter)] {
             let config = confined(&format!("{settings}\n{store}"), Some("temporary"), voter).unwrap();
             let text = toml::to_string(&config).unwrap();
             assert!(["0.0.0.0", "[::", "precious"].iter().all(|part| !text.contains(part)), "{text}");

@@ -285,7 +285,8 @@ pub(crate) async fn serve(
 fn not_started(error: StartError) -> anyhow::Error {
     let context = match &error {
         StartError::Routes(BuildError::MissingRoomStore { .. }) => {
-            "cannot start the node without store.directory or store.postgres_url_file"
+            "cannot start the node without store.directory or store.postgres_url_file; set one of them, or \
+             remove `saveEvery` or `saved` from the rooms that needn't outlive their last client"
         }
         _ => "cannot start the node",
     };

@@ -48,15 +48,17 @@ const slowTickMs = (tick) => Math.max(Number.parseFloat(tick.payload.slice(1)), 
 export class NodeRoom {
   /** Whether ticks synchronize and save the room anyway. */
   ticks = false;
-  timers = new PendingTimers();
+  #timers = new PendingTimers();
   /** The handler that is awaiting something. @type {{ job: Job, timer?: NodeJS.Timeout } | undefined} */
   #pending;
   /** The jobs behind it. @type {Job[]} */
   #queue = [];
   /** Why the room was aborted. @type {string | undefined} */
   #fault;
-  /** Whether the room can continue from a save after it has left this process. */
-  #isSaved = false;
+  /** Whether the room continues from its next save, in another process. */
+  #isLeaving = false;
+  /** Whether the room stays in the store when it idles out. */
+  #isStored = false;
   #changes = new Changes(this);
   #parts;
   #jobs;
@@ -77,6 +79,13 @@ export class NodeRoom {
   /** Whether a handler is awaiting something, or a callback has just used the room. */
   get hasPendingWork() {
     return this.#pending !== undefined || this.#changes.hasRecentCallback;
+  }
+
+  /** Where to record a timer that is set now. One that comes with the room's object returns after each move. */
+  get timers() {
+    const { job } = this.embedder;
+    const isConstructing = job?.kind === Kind.CONSTRUCT || job?.kind === Kind.RESTORE || job?.kind === Kind.RESUME;
+    return isConstructing || this.runner.isEphemeral ? undefined : this.#timers;
   }
 
   /** @param {Job} job */
@@ -161,7 +170,9 @@ export class NodeRoom {
       case Kind.SAVE: {
         const text = runner.save(number || Infinity);
         this.#changes.handleSave(text);
-        this.#isSaved = true;
+        this.#isStored = runner.room.constructor.options?.saveEvery !== undefined;
+        if (this.#isLeaving) this.#reportDroppedTimers();
+        this.#isLeaving = false;
         return runner.codec.flaw ? `${text}\n${toJson(runner.codec.flaw)}` : text;
       }
       case Kind.CONSTRUCT:
@@ -170,13 +181,15 @@ export class NodeRoom {
       case Kind.RESUME:
         this.#construct(detail);
         runner.restore(payload, number);
+        this.#changes.handleSize(payload.length);
         return number < runner.room.constructor.options?.version ? runner.checkSavable() : undefined;
       case Kind.CHECK:
         runner.codec.warn(runner.state);
         runner.warnOfSessionIds();
         return runner.checkSavable();
       case Kind.LEAVING:
-        return this.#warnOfTimers();
+        this.#isLeaving = true;
+        return String(this.#timers.hasDue(number));
       case Kind.PLACE:
         return runner.placeInClass(detail, payload);
       case Kind.DROP:
@@ -185,13 +198,16 @@ export class NodeRoom {
         this.#pending = undefined;
         this.#changes.stop();
         this.#parts.forgetAll();
-        runner.dispose();
-        return this.#isSaved ? this.#warnOfTimers() : undefined;
+        if (this.#isLeaving || this.#isStored) this.#reportDroppedTimers();
+        return runner.dispose();
     }
   }
 
-  #warnOfTimers() {
-    if (!this.embedder.hasEnded) this.timers.warnOfPending((text) => this.embedder.log("warn", text));
+  #reportDroppedTimers() {
+    const places = this.embedder.hasEnded ? [] : this.#timers.takePlaces();
+    if (places.length === 0) return;
+
+    notify(this.id, { DroppedTimers: { service: this.runner.service, place: places[0], count: places.length } });
   }
 
   /** @param {string} service */
@@ -215,9 +231,11 @@ export class NodeRoom {
     }
     if (kind === Handler.TICK && embedder.hasEnded) return this.#finish(job, undefined);
     if (kind === Handler.JOIN) embedder.removed.delete(slot);
-    if (kind === Handler.DISPOSE) this.#isSaved = false;
-    // A node without peers stops its rooms instead of moving them.
-    if (kind === Handler.LEAVE && job.detail === "ended" && runner.room.constructor.options?.saveEvery) this.#warnOfTimers();
+    if (kind === Handler.DISPOSE) {
+      // The room is over, so its timers are no loss.
+      this.#isLeaving = false;
+      this.#isStored = false;
+    }
 
     this.#changes.handleJob();
     /** @type {any} */
@@ -292,7 +310,7 @@ export class NodeRoom {
   #leaveHandlerBehind() {
     const name = this.#pending && this.#nameOf(this.#pending.job);
     this.embedder.log("warn", `${name}: still running after its timeout, so the room drops all callbacks and continues`);
-    this.#warnOfTimers();
+    this.#reportDroppedTimers();
 
     try {
       this.runner.rebuild("a handler timed out, so its room has continued with a new object");

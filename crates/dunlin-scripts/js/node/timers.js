@@ -1,16 +1,20 @@
-// Remembers the timers that a room's own code has set, because a move drops them without any error.
+// Remembers the timers that a room's own code has set, so that a move can wait for them or report their loss.
 
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
 import promises from "node:timers/promises";
 import { places } from "./project.js";
 
-/** @typedef {{ site: { stack?: string }, isPending: () => boolean }} Timer */
+/**
+ * @typedef {object} Timer
+ * @property {{ stack?: string }} site
+ * @property {() => boolean} isPending
+ * @property {number} lastRun When it runs for the last time, by `performance.now()`. Infinite for an interval.
+ */
 
 const PRUNE_LEN_MIN = 16;
 
 export class PendingTimers {
-  hasWarned = false;
   /** @type {Timer[]} */
   #timers = [];
   #pruneLen = PRUNE_LEN_MIN;
@@ -22,34 +26,43 @@ export class PendingTimers {
     this.#pruneLen = Math.max(2 * this.#timers.length, PRUNE_LEN_MIN);
   }
 
-  /** Warns once per room. A package's timers belong to its pools and sockets, which stay. @param {(text: string) => void} warn */
-  warnOfPending(warn) {
-    const sites = this.#timers.filter(({ isPending }) => isPending()).map(({ site }) => site);
-    const own = sites.find((site) => !site.stack?.includes("/node_modules/") && places.framesOf(site).length > 0);
-    if (!own) return;
-
-    this.hasWarned = true;
-    this.#timers = [];
-    warn(`${places.framesOf(own)[0]}: this timer is dropped, because its room is moving or stopping: use \`this.setTimer\` or \`onTick\``);
+  /** Whether a timeout is due within this time. @param {number} ms */
+  hasDue(ms) {
+    const end = performance.now() + ms;
+    return this.#timers.some((timer) => timer.lastRun <= end && isPendingInRoom(timer));
   }
+
+  /** Forgets the timers, and returns the place of each pending one. */
+  takePlaces() {
+    return this.#timers.splice(0).filter(isPendingInRoom).map(({ site }) => places.framesOf(site)[0]);
+  }
+}
+
+/** A package's timers belong to its pools and sockets, which stay. @param {Timer} timer */
+function isPendingInRoom({ site, isPending }) {
+  return isPending() && !site.stack?.includes("/node_modules/") && places.framesOf(site).length > 0;
 }
 
 /** @param {() => PendingTimers | undefined} currentTimers Those of the room whose code is running. */
 export function followTimers(currentTimers) {
+  const { setInterval } = timers;
+
   /** @param {Function} set @param {unknown} receiver @param {unknown[]} values */
   function apply(set, receiver, values) {
     const result = Reflect.apply(set, receiver, values);
     const pending = currentTimers();
-    if (!pending || pending.hasWarned) return result;
+    if (!pending) return result;
 
     const site = callerOf(apply);
+    const delay = values[result instanceof Promise ? 0 : 1];
+    const lastRun = set === setInterval ? Infinity : performance.now() + (Number(delay) || 0);
     if (!(result instanceof Promise)) {
-      pending.add({ site, isPending: () => !result._destroyed });
+      pending.add({ site, lastRun, isPending: () => !result._destroyed });
       return result;
     }
 
     let isPending = true;
-    pending.add({ site, isPending: () => isPending });
+    pending.add({ site, lastRun, isPending: () => isPending });
     return result.finally(() => {
       isPending = false;
     });

@@ -44,9 +44,15 @@ export class TestEmbedder {
 
     const [described] = JSON.parse(this.runner.describe());
     this.#warnOfUnused(described);
+    for (const warning of described.warnings) this.log("warn", warning);
     /** A `Class` of src/class.rs. */
     this.description = described.description;
     this.version = this.description.options.version ?? 1;
+    /** The names that a saved room can refer to. @type {string[]} */
+    this.declared = [
+      ...described.known.map((/** @type {string} */ name) => `known.${name}`),
+      ...this.description.timers.map((/** @type {string} */ name) => `timers.${name}`),
+    ];
     this.runner.construct(context.service);
   }
 
@@ -75,7 +81,10 @@ export class TestEmbedder {
 
     const text = older.#inJob(() => older.runner.save());
     this.#inJob(() => this.runner.restore(text, older.version));
-    if (older.version < this.version) this.check();
+    if (older.version < this.version) return this.check();
+
+    const lacking = older.declared.find((name) => !this.declared.includes(name));
+    if (lacking) throw new Error(`the new code lacks \`${lacking}\`: keep a stand-in with that name, or raise \`version\``);
   }
 
   /**
@@ -119,6 +128,8 @@ export class TestEmbedder {
 
   /** Collects the warnings of development, and throws if the state can't be saved. */
   check() {
+    if (this.runner.isEphemeral) return;
+
     this.#noticeCallback();
     this.#inJob(() => {
       this.runner.checkSavable();
@@ -139,7 +150,7 @@ export class TestEmbedder {
   touch() {
     if (this.#isInJob) return;
     if (this.isGone) throw new Error("a callback used a room that has ended or moved: await it, or use `setTimer`");
-    this.#beforeCallback ??= this.#inJob(() => this.runner.save());
+    if (!this.runner.isEphemeral) this.#beforeCallback ??= this.#inJob(() => this.runner.save());
   }
 
   /** @param {string} name @param {object} rawFields @param {string} body */

@@ -9,7 +9,7 @@ import type { ListedRoom, Room } from "dunlin";
  *
  * Each awaited step ends by moving the room into fresh modules, as a deployment does. A step rejects with its
  * handler's exception, or with any error that a server would only log, such as a state that can't be saved.
- * The reference for rooms in TypeScript lists what isn't imitated.
+ * An ephemeral room stays in its modules. The reference for rooms in TypeScript lists what isn't imitated.
  */
 export function open<Module, Service extends ServiceOf<Module>>(
   load: () => Promise<Module>,
@@ -58,9 +58,9 @@ export interface TestRoom<Class extends RoomClass = typeof Room, Service extends
   /** Deploys other code, and returns this room with its types. If a rollout would halt, it rejects instead. */
   move<Module>(load: () => Promise<Module>): Promise<TestRoom<ClassOf<Module, Service>, Service>>;
   /**
-   * Crashes the server just after a save, so the room needs `saveEvery`. It is loaded again, and each member,
-   * even a disconnected one, repeats its `join` with a new session. Before that, `onLeave` runs for the old one:
-   * with `"replaced"` if the option `rejoin` has kept its user's seat, and otherwise with `"closed"`.
+   * Crashes a server that has a store, just after a save. The room is loaded again, and each member, even a
+   * disconnected one, repeats its `join` with a new session. Before that, `onLeave` runs for the old one: with
+   * `"replaced"` if the room has kept its user's seat, and with `"closed"` if it has no user, or `rejoin` is 0.
    *
    * Keep using the same `TestClient`s. This rejects if the room doesn't admit one of them again.
    */
@@ -75,7 +75,10 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
   readonly userId: string | undefined;
   /** The result of `onJoin`. */
   readonly joined: Result<Hook<InstanceType<Class>, "onJoin">>;
-  /** The parts of `sync` and `syncPrivate`. A client that is away or has left keeps its last view. */
+  /**
+   * The parts of `sync` and `syncPrivate`. A client that is away or has left keeps its last view.
+   * If the room ends while it is away, `reconnect` brings the final one.
+   */
   readonly view: Parts<InstanceType<Class>["sync"]> & Parts<InstanceType<Class>["syncPrivate"]>;
   /** The received events, oldest first. */
   readonly events: { name: string; data: any }[];

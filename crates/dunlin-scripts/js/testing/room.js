@@ -142,6 +142,8 @@ export class TestRoom {
   move(load) {
     return this.#enqueue(async () => {
       if (this.hasEnded) throw noRoom();
+      if (this.#embedder.runner.isEphemeral) throw new Error("an ephemeral room can't move: remove `ephemeral` from its options");
+
       this.#embedder.check();
       await this.#moveTo(load ?? this.#load);
       return this;
@@ -151,9 +153,9 @@ export class TestRoom {
   crash() {
     return this.#step(async () => {
       const server = this.#server;
-      const { saveEvery, rejoin } = this.#embedder.description.options;
+      const { ephemeral, rejoin } = this.#embedder.description.options;
       if (this.hasEnded) throw noRoom();
-      if (saveEvery === undefined) throw new Error("a crash loses a room that isn't saved: set `saveEvery` in `static options`");
+      if (ephemeral) throw new Error("a crash loses an ephemeral room: remove `ephemeral` from its options");
 
       this.#embedder.check();
       if (this.#context.settings.moves === false) this.#replaceEmbedder(this.#embedder.Class);
@@ -164,7 +166,7 @@ export class TestRoom {
       const lost = [...server.members];
       const renewed = lost.map((session) => server.renewSession(session));
       for (const session of lost) {
-        if (rejoin === undefined || session.userId === undefined) server.remove(session, "closed");
+        if (rejoin === 0 || session.userId === undefined) server.remove(session, "closed");
         await this.#finishJob();
       }
 
@@ -276,7 +278,7 @@ export class TestRoom {
     if (this.#embedder.isGone) return;
 
     this.#embedder.check();
-    if (this.#context.settings.moves !== false) {
+    if (this.#context.settings.moves !== false && !this.#embedder.runner.isEphemeral) {
       // A real move computes all parts again, but here that would hide each forgotten version.
       const { versioned } = this.#embedder;
       await this.#moveTo(this.#load);
@@ -293,7 +295,7 @@ export class TestRoom {
     await this.#dismissLeavers();
     if (!server.hasEnded) return;
 
-    for (const member of server.members) await this.#attempt(() => this.#sync(member));
+    for (const member of server.members) await this.#attempt(() => this.#syncFinalState(member));
     const members = [...server.members];
     server.members.clear();
     for (const [index, member] of members.entries()) await this.#runOnLeave(member, "ended", members.slice(index + 1));
@@ -313,17 +315,30 @@ export class TestRoom {
     }
   }
 
-  /** @param {Session} session @param {string} why @param {Session[]} others Those that stay, or leave later. */
-  #runOnLeave({ slot, userId }, why, others) {
+  /**
+   * @param {Session} session
+   * @param {string} why
+   * @param {Session[]} others Those that stay, or leave later.
+   * @param {number} kind
+   */
+  #runOnLeave({ slot, userId }, why, others, kind = Handler.LEAVE) {
     const hasOtherSeat = Boolean(userId) && others.some((other) => other.userId === userId);
     const detail = hasOtherSeat ? "replaced" : why;
-    return this.#attempt(() => this.#embedder.run({ kind: Handler.LEAVE, slot, detail }));
+    return this.#attempt(() => this.#embedder.run({ kind, slot, detail }));
   }
 
   /** Updates a connected client's view, and returns it. @param {Session} session */
   #sync(session) {
     if (session.isConnected) session.view = this.#embedder.viewOf(session.slot);
     return session.view;
+  }
+
+  /** A member that is away receives it when it reconnects. @param {Session} session */
+  #syncFinalState(session) {
+    const { ephemeral, lingers } = this.#embedder.description.options;
+    const isKept = lingers === undefined ? !ephemeral : lingers > 0;
+    if (!session.isConnected && isKept) session.finalView = this.#embedder.viewOf(session.slot);
+    this.#sync(session);
   }
 
   /** If this throws, the room keeps its old code. @param {Load} load */
@@ -416,6 +431,10 @@ export class TestRoom {
       return joined;
     } catch (error) {
       server.leavers.delete(session);
+      server.joiner = undefined;
+      // The join's own error comes first.
+      if (!(error instanceof ApiError)) this.#context.failures.push(error);
+      await this.#runOnLeave(session, "failed", [...server.members], Handler.FAILED_JOIN);
       throw error;
     } finally {
       server.joiner = undefined;

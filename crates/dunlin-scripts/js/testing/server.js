@@ -16,6 +16,8 @@ export class Session {
   inputs = [];
   /** The last state that it has received. @type {Record<string, unknown> | undefined} */
   view;
+  /** The state of a room that ended while it was away. @type {Record<string, unknown> | undefined} */
+  finalView;
   claims = {};
   /** The options of its `join`, as sent. @type {unknown} */
   payload;
@@ -37,6 +39,7 @@ export class Session {
 
   reconnect() {
     this.isConnected = true;
+    this.view = this.finalView ?? this.view;
     for (const event of this.#buffered.splice(0)) this.events.push(event);
   }
 }

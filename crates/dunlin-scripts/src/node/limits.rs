@@ -11,8 +11,8 @@ pub(super) const BEAT_JITTER: Duration = Duration::from_millis(2);
 pub(super) const POSTED_MAX: u32 = 64;
 /// The unsent bytes from which no room posts. Each can then add only the one job that it awaits.
 pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
-/// A frame from the process: 16 times the largest state that dunlin saves.
-pub(super) const FRAME_LEN_MAX: usize = 64 << 20;
+/// A frame from the process: more than the largest state that dunlin saves.
+pub(super) const FRAME_LEN_MAX: usize = 128 << 20;
 /// A room's unanswered `call` and `listRooms`: enough for a lobby to notify all rooms that it can list.
 pub(super) const CALLS_MAX: usize = 1024;
 /// The period of the watchdog's heartbeats. The next two limits count such periods instead of reading a
@@ -36,10 +36,17 @@ pub(super) const VACATE_TIME: Duration = Duration::from_secs(3);
 pub(super) const ARRIVAL_TIME: Duration = Duration::from_secs(3);
 /// How long a room that changes its process waits for the responses to its own calls, as it does in a move.
 pub(super) const RESPONSES_TIME: Duration = Duration::from_secs(1);
+/// How long a leaving room waits for a `setTimeout`. It leaves time for the calls that the callback makes.
+pub(super) const TIMEOUTS_TIME: Duration = Duration::from_millis(800);
+/// How often it asks whether the callback has run.
+pub(super) const TIMEOUTS_CHECK_TIME: Duration = Duration::from_millis(20);
 /// How often a room that can't be saved tries to leave a leaking process.
 pub(super) const LEAVE_EVERY: Duration = Duration::from_secs(2);
 /// The largest state that dunlin saves or moves.
-pub(super) const STATE_LEN_MAX: usize = 4 << 20;
+pub(super) const STATE_LEN_MAX: usize = 96 << 20;
+/// A room whose packed state exceeds this part of the heap is blamed if that fills up. Its objects, and a
+/// save's copies, take several times as much.
+pub(super) const OVERSIZED_HEAP_PARTS: u64 = 16;
 /// A longer line of the process's output is relayed in pieces.
 pub(super) const LINE_LEN_MAX: u64 = 64 << 10;
 /// How long the last frames and output of an ended process are awaited. A stray child may keep its pipes.

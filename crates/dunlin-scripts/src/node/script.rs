@@ -12,10 +12,11 @@ use dunlin::Session;
 use dunlin::service::{BoxFuture, Drain};
 use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
+use tokio::time::{Instant, sleep};
 
 use self::parts::{Parts, Request};
 use self::transfer::Transfer;
-use super::limits::STATE_LEN_MAX;
+use super::limits::{TIMEOUTS_CHECK_TIME, TIMEOUTS_TIME};
 use super::remote::Remote;
 use super::supervisor::Supervisor;
 use super::tenant::Tenant;
@@ -88,7 +89,13 @@ impl NodeScript {
         self.ask(Job { detail: service, payload: problem.as_bytes(), ..Job::new(Kind::Place) }).await
     }
 
-    pub(crate) async fn save(&mut self) -> Result<String, Thrown> {
+    /// Same as [`save`](Self::save), but reports the timers that a reload drops.
+    pub(crate) async fn save_for_reload(&mut self) -> Result<String, Thrown> {
+        self.remote.post(Job::new(Kind::Leaving));
+        self.save().await
+    }
+
+    async fn save(&mut self) -> Result<String, Thrown> {
         match self.transfer.suspended_state() {
             Some(state) => Ok(state.to_owned()),
             None => self.pack(0).await,
@@ -98,7 +105,7 @@ impl NodeScript {
     /// Fetches the state. If `len_max` isn't 0, a longer state fails, before it takes much memory.
     async fn pack(&mut self, len_max: usize) -> Result<String, Thrown> {
         let mut state = self.ask(Job { number: len_max as u32, ..Job::new(Kind::Save) }).await?;
-        self.remote.tenant().is_oversized.store(state.len() > STATE_LEN_MAX, Ordering::Relaxed);
+        self.remote.tenant().is_oversized.store(self.remote.is_oversized(state.len()), Ordering::Relaxed);
 
         // A second line names the flaw.
         let flaw = state.rfind('\n').map(|at| state.split_off(at));
@@ -199,8 +206,27 @@ impl NodeScript {
     }
 
     async fn prepare_to_leave(&mut self) {
-        self.remote.post(Job::new(Kind::Leaving));
+        self.await_timeouts().await;
         self.settle_operations().await;
+    }
+
+    /// Waits for the timeouts that are about to fire. The next save reports the others as lost.
+    async fn await_timeouts(&mut self) {
+        let deadline = Instant::now() + TIMEOUTS_TIME;
+        loop {
+            let left = deadline.saturating_duration_since(Instant::now());
+            let job = Job { number: left.as_millis() as u32, ..Job::new(Kind::Leaving) };
+            let has_due = self.ask(job).await.is_ok_and(|reply| reply == "true");
+            if !has_due || left.is_zero() {
+                return;
+            }
+
+            sleep(TIMEOUTS_CHECK_TIME).await;
+            // The callback's own notice may come too late for the last save.
+            if let Some(room) = self.remote.tenant().room() {
+                room.mark_changed();
+            }
+        }
     }
 
     /// Waits for the room's operations and their callbacks, which may start further ones.
@@ -247,6 +273,7 @@ impl NodeScript {
             Handler::Timer { name } => (Kind::Timer, None, name),
             Handler::Tick => (Kind::Tick, None, ""),
             Handler::Dispose => (Kind::Dispose, None, ""),
+            Handler::FailedJoin { session, why } => (Kind::FailedJoin, Some(session), why),
         };
         let number = if let Handler::Message { index, .. } = handler { index as u32 } else { 0 };
         let slot = session.map_or(0, |session| self.remote.introduce(session));

@@ -44,6 +44,12 @@ enum Notice {
         kind: u32,
         number: u32,
     },
+    /// The room continues without `count` of its timers, the first of which was set at `place`.
+    DroppedTimers {
+        service: String,
+        place: String,
+        count: u64,
+    },
     Abort(Thrown),
     Process(Report),
 }
@@ -182,12 +188,27 @@ impl Tenant {
             }
             Ok(Notice::Awaits { index }) => self.awaiting.insert(Kind::Message as u32, index),
             Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
+            Ok(Notice::DroppedTimers { service, place, count }) => {
+                self.report_dropped_timers(service, &place, count);
+            }
             Ok(Notice::Process(report)) => report.handle(process),
             Ok(Notice::Abort(thrown)) => self.embedder.abort(&thrown),
             Err(error) => {
                 self.embedder.log("mistake", &format!("the Node process sent an invalid notice: {error}"));
             }
         });
+    }
+
+    /// The notice names the service, because the room may be gone by now.
+    fn report_dropped_timers(&self, service: String, place: &str, count: u64) {
+        let advice = "use `this.setTimer` or `onTick`";
+        let text =
+            format!("{place}: this timer is dropped, because its room is moving or stopping: {advice}");
+        self.embedder.log("mistake", &format!("a callback of {service} is lost: {text}"));
+
+        let labels =
+            [("service", service), ("kind", "callback".to_owned()), ("reason", "dropped".to_owned())];
+        metrics::counter!("dunlin_room_timers_failed_total", &labels).increment(count);
     }
 
     fn write_line(&self, level: &str, text: &str) {

@@ -23,6 +23,7 @@ pub(super) enum Kind {
     Timer,
     Tick,
     Dispose,
+    FailedJoin,
     Construct = 16,
     Restore,
     Save,
@@ -40,7 +41,8 @@ pub(super) enum Kind {
     Open,
     /// Like `Restore`, for a room from the previous process.
     Resume,
-    /// The room is about to move, or to stop with its node.
+    /// The room is about to move, or to stop with its node. The reply tells whether one of its timeouts is
+    /// due within `number` milliseconds.
     Leaving,
     /// For the process, not for a room.
     Shutdown,

@@ -50,6 +50,7 @@ impl Handler<'_> {
             Self::Timer { name } => begin.call((5, data, (), name)),
             Self::Tick => begin.call((6, data)),
             Self::Dispose => begin.call((7, data)),
+            Self::FailedJoin { session, why } => begin.call((8, data, embedder.slot_of(session), why)),
         }
     }
 }

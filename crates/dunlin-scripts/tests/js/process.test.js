@@ -20,6 +20,7 @@ export class Game extends Room {
   messages = {
     fail: () => JSON.parse("{"),
     run: (_: unknown, code: Code) => eval(code),
+    wait: () => void [setTimeout(() => {}, 1e6), setInterval(() => {}, 1e6)],
   };
   onJoin() { return process.pid; }
 }`;
@@ -53,12 +54,13 @@ function start(t, command, { flags = [], env = {}, rooms = ROOMS }) {
 async function serve(t, options = {}) {
   const node = start(t, "serve", options);
   const { fields } = JSON.parse((await node.logged(/.*"message":"serving".*\n/))[0]);
-  const client = connect(`ws://127.0.0.1:${fields.clients.match(/:(\d+)/)[1]}/`, { timeout: 60_000 });
+  const url = `ws://127.0.0.1:${fields.clients.match(/:(\d+)/)[1]}/`;
+  const client = connect(url, { timeout: 60_000 });
   t.after(() => client.close());
 
   await client.ready();
   const pid = await client.request("Game.join", "a");
-  return Object.assign(node, { client, pid, metricsUrl: `http://127.0.0.1:${fields.admin.match(/:(\d+)/)[1]}/metrics` });
+  return Object.assign(node, { client, pid, url, metricsUrl: `http://127.0.0.1:${fields.admin.match(/:(\d+)/)[1]}/metrics` });
 }
 
 test("the rooms get the application's variables, but not the node's secrets", async (t) => {
@@ -66,7 +68,8 @@ test("the rooms get the application's variables, but not the node's secrets", as
   const env = { DUNLIN_API__KEY: secret, DUNLIN_API__LISTEN: "127.0.0.1:0", API_KEY: secret, PGPASSWORD: secret.slice(1) };
   const node = await serve(t, { env: { ...env, REGION: "north", SCRIPT_DATABASE_URL: "for rooms" } });
 
-  const seen = await node.client.request("Game.run", "({ ...process.env })");
+  const { ROOMS_PROCESS_MARK: mark, ...seen } = await node.client.request("Game.run", "({ ...process.env })");
+  assert.equal(typeof mark, "string");
   assert.deepEqual(seen, { REGION: "north", SCRIPT_DATABASE_URL: "for rooms", DATABASE_URL: "for rooms" });
   await node.logged(/hides the variable API_KEY .* set SCRIPT_API_KEY/);
 });
@@ -114,7 +117,7 @@ test("with tsx, an exception and a mistake in a class name their lines", async (
   for (const [member, wanted] of Object.entries(mistakes)) {
     const check = start(t, "check-config", { flags, rooms: ROOMS.replace("onJoin", `${member}; onJoin`) });
     assert.notEqual((await check.closed)[0], 0);
-    assert(check.log.includes(`: rooms.ts:10: ${wanted}`), check.log);
+    assert(check.log.includes(`: rooms.ts:11: ${wanted}`), check.log);
   }
 });
 
@@ -141,4 +144,26 @@ test("a debugger gets its port once that is free, and a breakpoint doesn't count
   await sleep(10_000);
   socket.close();
   assert.deepEqual(await node.client.request("Game.run", "[process.pid, this.state]"), [node.pid, { hasResumed: true }]);
+});
+
+test("a change of process counts each timer that it drops", async (t) => {
+  const node = await serve(t);
+  const { client } = node;
+  const looper = connect(node.url, { timeout: 60_000 });
+  t.after(() => looper.close());
+  await client.request("Game.wait");
+
+  await looper.ready();
+  await looper.request("Game.join", "b");
+  await looper.request("Game.run", "void setImmediate(() => { for (;;); })");
+
+  await node.logged(/rooms.ts:9: this timer is dropped.*"level":"ERROR"/);
+  const metrics = await (await fetch(node.metricsUrl)).text();
+  assert.match(metrics, /dunlin_room_timers_failed_total{.*kind="callback".*} 2/);
+});
+
+test("`saveEvery` without a store fails at startup, and names both ways out", async (t) => {
+  const node = start(t, "serve", { env: { DUNLIN_STORE__DIRECTORY: "" } });
+  await node.closed;
+  assert.match(node.log, /without store.directory.*remove `saveEvery`/);
 });

@@ -38,7 +38,8 @@ export class RealHost {
   async crash({ key }, saved) {
     const store = join(this.node.folder, "store");
     await eventually(() => {
-      const files = readdirSync(store, { recursive: true, withFileTypes: true }).filter((file) => file.isFile());
+      // A save is complete once its file has this extension.
+      const files = readdirSync(store, { recursive: true, withFileTypes: true }).filter((file) => file.name.endsWith(".room"));
       const texts = files.map((file) => readFileSync(join(file.parentPath, file.name), "utf8"));
       if (!texts.some((text) => text.includes(key) && text.includes(saved))) throw new Error(`no save has ${saved}: ${texts}`);
     });
@@ -96,8 +97,10 @@ export class RealHost {
 
     const joined = new Promise((entered, reject) => {
       state = sync(client, `${service}.joinExisting`, payload, { entered });
-      state.watchStatus(({ error }) => {
+      state.watchStatus(({ error, reason }) => {
         if (error) reject(error);
+        // A handle reports a finished room without the call's error.
+        else if (reason === "closed") reject(Object.assign(new Error("no such room"), { code: 404, details: { reason: "no_room" } }));
       });
     });
     member.joined = await joined.catch(throwWithReason);

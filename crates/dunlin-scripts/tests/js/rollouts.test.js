@@ -1,4 +1,4 @@
-// On real nodes, a state that a release can't restore is kept, and halts that release's rollout.
+// On real nodes, a state that a release can't restore never replaces a good save, and halts that release's rollout.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -33,38 +33,45 @@ async function clusterSettings() {
   return { voter: `${shared}\nlisten = "${address}"\nvoter = { id = 1, dir = "voter" }`, other: `${shared}\nlisten = "127.0.0.1:0"` };
 }
 
-test("the store keeps an unlisted instance or a function until a release can load it", async (t) => {
+test("a room with an unlisted instance or a function is aborted, and continues from its last good save", async (t) => {
   const node = startNode(t, "first");
-  await play(node, "pet", "play", "adopt");
-  await play(node, "spell", "play", "enchant");
-  await node.logged(/can't be saved in full until its code is fixed: `state.pet` is an instance of Pet/);
-  await node.logged(/can't be saved in full until its code is fixed: `state.spell` is a function/);
-
+  const flaws = { adopt: "`state.pet` is an instance of Pet", enchant: "`state.spell` is a function" };
+  for (const key of Object.keys(flaws)) await play(node, key, "play");
   await node.restart("first");
-  await assert.rejects(play(node, "pet"), { code: 503 });
-  await node.logged(/`static known` lacks the class `Pet`/);
 
-  await node.restart("listed");
-  assert.deepEqual(await play(node, "pet", "adopt"), ["Rex barks", 1]);
-  await assert.rejects(play(node, "spell"), { code: 503 });
+  for (const [message, flaw] of Object.entries(flaws)) {
+    await play(node, message, message);
+    await node.logged(new RegExp(`${flaw}.*counted a strike`));
 
-  await node.restart("migrated");
-  assert.equal(await play(node, "spell", "spell"), "version 1 had 1 win");
+    const [wins] = await play(node, message, "play");
+    assert.equal(wins, 2);
+  }
 });
 
-for (const [running, mistake] of [["listed", "has dropped"], ["first", "still lacks"]]) {
-  test(`a release that ${mistake} a class halts, and the room moves to the one that lists it`, async (t) => {
-    const { voter, other } = await clusterSettings();
-    const older = startNode(t, running, voter);
-    await play(older, "pet", "play", "adopt");
-
-    const newer = startNode(t, "first", other);
-    assert.match(await newer.logged(/this release cannot read the cluster's rooms/), /lacks the class `Pet`/);
-
-    await newer.restart("listed", other);
-    const { client } = await newer.connect("bob");
-    await client.request("Saga.joinExisting", "pet");
-    await older.stop();
-    assert.deepEqual(await client.request("Saga.adopt"), ["Rex barks", 1]);
-  });
+/** Stops the older node, and checks that the newer one continues with the room's pet. */
+async function assertMoves(older, newer) {
+  const { client } = await newer.connect("bob");
+  await client.request("Saga.joinExisting", "pet");
+  await older.stop();
+  assert.deepEqual(await client.request("Saga.adopt"), ["Rex barks", 1]);
 }
+
+test("a release that has dropped a class halts, and the room moves to the one that lists it", async (t) => {
+  const { voter, other } = await clusterSettings();
+  const older = startNode(t, "listed", voter);
+  await play(older, "pet", "play", "adopt");
+
+  const newer = startNode(t, "first", other);
+  assert.match(await newer.logged(/this release cannot read the cluster's rooms/), /lacks `known.Pet`/);
+
+  await newer.restart("listed", other);
+  await assertMoves(older, newer);
+});
+
+test("without a store, a room with an unlisted instance moves to a release that lists its class", async (t) => {
+  const { voter, other } = await clusterSettings();
+  const older = startNode(t, "first", voter);
+  await play(older, "pet", "play", "adopt");
+
+  await assertMoves(older, startNode(t, "listed", other));
+});

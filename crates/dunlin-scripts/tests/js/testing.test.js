@@ -19,11 +19,11 @@ test("moves expose data outside the state, but not a cache", async () => {
   for (const moves of [false, true]) {
     const { ann } = await enter(mistakes, "Careless", { moves });
     const changed = [];
-    for (const name of ["module", "hidden", "closure", "constant", "cached", "imported"]) {
+    for (const name of ["module", "closure", "constant", "cached", "imported"]) {
       await ann.request(name);
       if ((await ann.request(name)) !== 2) changed.push(name);
     }
-    assert.deepEqual(changed, moves ? ["module", "hidden", "closure", "constant"] : []);
+    assert.deepEqual(changed, moves ? ["module", "closure", "constant"] : []);
   }
 });
 
@@ -58,7 +58,7 @@ test("a callback throws after a move, and is otherwise one of the warnings", asy
   await ann.request("listen");
   process.emit("careless:callback");
   await room.advance(0);
-  assert.match(room.warnings.join(), /`#count` starts over.*`roll` is a closure.*`state.phase` is shared.*a callback changed/);
+  assert.match(room.warnings.join(), /`roll` is a closure.*`state.phase` is shared.*a callback changed/);
 });
 
 test("a call that isn't awaited holds no step, and its callback is a warning", async () => {
@@ -210,7 +210,7 @@ function duel(options) {
 }
 
 test("a crash keeps the clients' handles, brings back those that were away, and restarts the turn", async () => {
-  const room = await duel({ saveEvery: 1000, rejoin: 1000 });
+  const room = await duel({});
   const ann = await room.join("ann");
   const bob = await room.join("bob");
   const { sessionId } = ann;
@@ -226,11 +226,73 @@ test("a crash keeps the clients' handles, brings back those that were away, and 
 });
 
 test("a crash fails the test if the room is lost, or locks its own players out", async () => {
-  await assert.rejects((await duel({})).crash(), /set `saveEvery`/);
+  await assert.rejects((await duel({ ephemeral: true })).crash(), /remove `ephemeral`/);
 
-  const room = await duel({ saveEvery: 1000 });
+  const room = await duel({ rejoin: 0 });
   const ann = await room.join("ann");
   await room.join("bob");
   await assert.rejects(room.crash(), { reason: "full" });
   assert.equal(ann.isMember, false);
+});
+
+test("an ephemeral room keeps anything in its fields, and stays in its modules", async () => {
+  class Relay extends Room {
+    static options = { ephemeral: true };
+    state = { pending: Promise.resolve() };
+    #count = 0;
+    listeners = [() => {}];
+    messages = { count: () => ++this.#count };
+  }
+  const { room, ann } = await enter(async () => ({ Relay }), "Relay");
+
+  assert.deepEqual([await ann.request("count"), await ann.request("count"), room.warnings], [1, 2, []]);
+  await assert.rejects(room.move(), /can't move/);
+});
+
+test("a player that was away at the end receives the final state", async () => {
+  class Match extends Room {
+    state = { winner: "" };
+    sync = { winner: () => this.state.winner };
+    messages = {
+      win: (client) => {
+        this.state.winner = client.userId;
+        this.end();
+      },
+    };
+  }
+  const { room, ann } = await enter(async () => ({ Match }), "Match", { moves: false });
+  const bob = await room.join("bob");
+  bob.disconnect();
+
+  await ann.request("win");
+  assert.equal(bob.view.winner, "");
+  bob.reconnect();
+  assert.equal(bob.view.winner, "ann");
+});
+
+test("a failed join runs `onLeave` only if it has changed the state", async () => {
+  class Table extends Room {
+    state = { players: new Set(), left: [] };
+
+    onJoin(client, { password, name }) {
+      if (password !== "swordfish") throw new ApiError(403, "wrong password");
+      this.state.players.add(client.userId);
+      return name.trim();
+    }
+
+    onLeave(client, why) {
+      this.state.players.delete(client.userId);
+      this.state.left.push(`${client.userId} ${why}`);
+    }
+  }
+  const room = await open(async () => ({ Table }), "Table", { moves: false });
+
+  await assert.rejects(room.join("ann"), { code: 403 });
+  await assert.rejects(room.join("bob", { password: "swordfish" }), TypeError);
+  assert.deepEqual(room.state, { players: new Set(), left: ["bob failed"] });
+});
+
+test("a deployment that lacks an unused class is rejected", async () => {
+  const room = await open(() => import("./rooms/listed.ts"), "Saga");
+  await assert.rejects(room.move(first), /lacks `known.Pet`: keep a stand-in/);
 });

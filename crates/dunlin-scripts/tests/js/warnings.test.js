@@ -1,10 +1,11 @@
-// The development warnings about data that won't move, and the harmless code that must raise none.
+// The warnings and errors about data that won't move, and the harmless code that must raise none.
 
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { closures, privateData } from "../../js/hidden.js";
 import { StateCodec } from "../../js/node/state/codec.js";
 import { counterWarnings } from "../../js/node/state/warnings.js";
 
@@ -62,7 +63,38 @@ test("a room's private data and foreign closures are reported, but not its own f
       return this.#top() + this.#shuffle();
     }
   }
-  assert.deepEqual(warnedNames(class extends Game {}), ["#deck", "#shuffle", "roll"]);
+  const room = new (class extends Game {})();
+  assert.deepEqual(privateData(room, Base), ["#deck", "#shuffle"]);
+  assert.deepEqual(closures(room, Base, () => false), ["roll"]);
+});
+
+test("only a declaration counts as private data, whatever text surrounds it", () => {
+  class Game extends Base {
+    static #rooms = 0;
+    // #commented = 1;
+    color = "#fff";
+    pattern = /[{'"]#hex = /;
+    half = Game.#rooms / 2 / 1;
+    text = `} #quoted = ${this.color ? `it's {${this.half}` : "`"};`;
+    #bound = this.#deal.bind(this);
+    #later = async (first = [1]) => first;
+    #bare;
+    is = #bare in this;
+
+    get #size() {
+      return class {
+        #nested = 1;
+        size = this.#nested;
+      };
+    }
+
+    *#deal() {
+      yield [this.#size, this.#bound, this.#later, this.#bare, this.#last];
+    }
+
+    #last = { at: 1 };
+  }
+  assert.deepEqual(privateData(new Game(), Base), ["#bare", "#last"]);
 });
 
 test("a module's object in the state is reported, unless it is listed", () => {

@@ -60,9 +60,8 @@ fn counters(reads: Arc<AtomicU32>) -> App {
         "Game",
         || Counter(0),
         |mount| {
-            mount.rejoin(Duration::from_secs(9)).codec(
+            mount.rejoin(Duration::from_secs(9)).saved(Duration::from_secs(5)).codec(
                 1,
-                Some(Duration::from_secs(5)),
                 |counter| Ok(counter.0),
                 read,
             )
@@ -113,11 +112,8 @@ async fn replace_node(rooms: usize, on_read: impl Fn() + Clone + Send + Sync + '
             on_read();
             Ok(Counter(count))
         };
-        let app = gate().rooms_as(
-            "Game",
-            || Counter(0),
-            |mount| mount.codec(1, None, |counter| Ok(counter.0), read),
-        );
+        let app =
+            gate().rooms_as("Game", || Counter(0), |mount| mount.codec(1, |counter| Ok(counter.0), read));
         let app = app.configure(|gate| gate.room_threads = 2).cluster(config(name, "127.0.0.1:0"));
         let node = Box::pin(app.listen("127.0.0.1:0").start()).await.unwrap();
         node.ready(Duration::from_secs(60)).await.unwrap();

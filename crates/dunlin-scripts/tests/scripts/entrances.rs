@@ -111,7 +111,7 @@ async fn a_public_list_shows_the_listed_rooms_after_a_key() {
 }
 
 /// Its rooms decide for themselves whether they are listed.
-const LISTING: &str = "static options = { publicList: true, saveEvery: 300, idle: 1000 };
+const LISTING: &str = "static options = { publicList: true, idle: 1000 };
     messages = { info: () => this.setInfo({}), show: (_, isListed) => this.setListed(isListed) }";
 
 async fn listed_keys(client: &LocalClient) -> Vec<Value> {
@@ -169,7 +169,9 @@ async fn a_stored_room_is_listed_only_if_it_had_asked_for_that() {
     let with_info = include_str!("stored-room.json").replace("Cards.", "Game.");
     store.0.lock().insert("old-info".to_owned(), Some(with_info.into()));
     store.0.lock().insert("old-silent".to_owned(), Some(include_str!("stored-deletion.json").into()));
-    let members = format!("{LISTING}; timers = {{ turn() {{}} }}");
+    // The first one is full, unless it frees its stored members' seats.
+    let saved = LISTING.replace("idle", "saveEvery: 300, rejoin: 0, idle");
+    let members = format!("{saved}; timers = {{ turn() {{}} }}");
 
     let first = app(&members).room_store(store.clone());
     let clients = (join(&first, "ann", "shown").await, join(&first, "bob", "silent").await);

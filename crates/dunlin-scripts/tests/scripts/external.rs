@@ -116,7 +116,7 @@ impl ExternalRooms<Counter> for Elsewhere {
 fn counters(store: &Store, rooms: Elsewhere) -> App {
     gate().room_store(store.clone()).rooms_as("Game", Counter::default, |mount| {
         let read = |count, _| Ok(Counter { count, posted: Vec::new() });
-        mount.external(rooms).codec(1, Some(Duration::from_secs(100)), |counter| Ok(counter.count), read)
+        mount.external(rooms).saved(Duration::from_secs(100)).codec(1, |counter| Ok(counter.count), read)
     })
 }
 

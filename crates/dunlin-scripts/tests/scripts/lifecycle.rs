@@ -73,7 +73,7 @@ async fn a_deployment_migrates_the_state_and_keeps_inputs_and_timers() {
 
 #[tokio::test(start_paused = true)]
 async fn after_a_crash_a_match_continues_and_its_turn_starts_over() {
-    let members = "static options = { saveEvery: 1000, rejoin: 30_000 }; state = { created: 0, ran: [] };
+    let members = "state = { created: 0, ran: [] };
         sync = { all: () => this.state, turn: () => this.dueTime('note:turn'),
             away: () => this.clients.filter((c) => !c.isConnected).map((c) => c.userId) };
         timers = { note: (data) => this.state.ran.push(data) };
@@ -88,7 +88,7 @@ async fn after_a_crash_a_match_continues_and_its_turn_starts_over() {
         (ann.sync("Game.join", "a"), cluster.node("old").connect_with(user("bob")).await.unwrap());
     ask(&bob, "join", "a").await;
     cluster.start("new", app(members).room_store(store)).await.unwrap();
-    pass(2).await;
+    pass(3).await;
     cluster.kill("old");
     let waiting = until(&mut view, |view| view["all"]["ran"] != json!([])).await;
     assert_eq!(
@@ -104,7 +104,8 @@ async fn after_a_crash_a_match_continues_and_its_turn_starts_over() {
 #[tokio::test(start_paused = true)]
 async fn a_release_that_cannot_read_a_room_halts_its_rollout() {
     let releases = [
-        ("timers = { renamed() {} }", "Game.timer:ring"),
+        ("timers = { renamed() {} }", "lacks `timers.ring`"),
+        ("static options = { version: 2 }; static migrate(state) { return state }", "Game.timer:ring"),
         (
             "static options = { version: 2 }; static migrate(state) { return state.a.b }",
             "rooms.ts:2: TypeError",

@@ -5,7 +5,7 @@ import { saveResult } from "./results";
 import { AuctionState, Bidder } from "./state";
 
 export class Auction extends Room {
-  static options: RoomOptions = { maxClients: 2, saveEvery: 1000, rejoin: 30_000, lingers: 60_000, expires: 86_400_000 };
+  static options: RoomOptions = { maxClients: 2 };
   static known = { AuctionState, Bidder };
 
   state = new AuctionState();

@@ -3,7 +3,6 @@
 import { Known } from "./known.js";
 import { pack } from "./pack.js";
 import { unpack } from "./unpack.js";
-import { fieldWarnings } from "./warnings.js";
 
 /** Per room and level. Paths contain keys, so one mistake can cause any number of messages. */
 const MESSAGES_MAX = 20;
@@ -44,7 +43,6 @@ export class StateCodec {
   #logged = { warn: new Set(), error: new Set() };
   /** Stands for the room in `owners`, without keeping it alive. */
   #owner = Symbol("room");
-  #hasCheckedFields = false;
   /** Why this code couldn't restore the last save. @type {string | undefined} */
   flaw;
 
@@ -58,6 +56,15 @@ export class StateCodec {
     this.#known = knownOf(room.constructor);
     this.#log = log;
     this.#initialPrototype = Object.getPrototypeOf(Reflect.get(room, "state") ?? {});
+  }
+
+  knownNames() {
+    return Object.keys(Reflect.get(this.#room.constructor, "known") ?? {});
+  }
+
+  /** @param {unknown} value */
+  isConstant(value) {
+    return this.#known.paths.has(value);
   }
 
   /**
@@ -102,11 +109,6 @@ export class StateCodec {
 
   /** Warns of data that a move would reset or separate. @param {object} state */
   warn(state) {
-    if (!this.#hasCheckedFields) {
-      this.#hasCheckedFields = true;
-      for (const warning of fieldWarnings(this.#room, this.#known)) this.#logOnce("warn", warning);
-    }
-
     /** @type {string | undefined} */
     let sharedPath;
     /** @type {import("./pack.js").Options["visit"]} */

@@ -27,6 +27,7 @@ use crate::node::wire::{Job, Kind};
 pub(super) struct Transfer {
     /// The room's class and version, once it has an object. `onAuth` has none, and finishes where it is.
     class: Option<(String, u32)>,
+    is_ephemeral: bool,
     /// Set while the room is suspended.
     state: Option<String>,
     /// When a room that couldn't be packed tries again.
@@ -36,6 +37,7 @@ pub(super) struct Transfer {
 impl Transfer {
     pub(super) fn allow(&mut self, class: &Class) {
         self.class = Some((class.name.clone(), class.version()));
+        self.is_ephemeral = class.options.ephemeral;
     }
 
     pub(super) fn suspended_state(&self) -> Option<&str> {
@@ -86,6 +88,11 @@ impl NodeScript {
     async fn suspend(&mut self) -> Result<(), Thrown> {
         if self.transfer.state.is_some() {
             return Ok(());
+        }
+
+        // Its fields would start over.
+        if self.transfer.is_ephemeral {
+            return self.stay(&Thrown::new("an ephemeral room cannot change its process"));
         }
 
         // As in a move, a callback that waits longer than this never runs.

@@ -119,7 +119,7 @@ export class Table extends Room {
 
 /** It keeps gold both by user and, mistakenly, by session. */
 export class Mine extends Room {
-  static options: RoomOptions = { maxClients: 2, saveEvery: 50 };
+  static options: RoomOptions = { maxClients: 2, rejoin: 0 };
 
   state = { notes: [] as string[], gold: new Map<string | undefined, number>() };
   sync = { notes: () => this.state.notes };
@@ -140,7 +140,7 @@ export class Mine extends Room {
 }
 
 export class GuardedMine extends Mine {
-  static options: RoomOptions = { ...Mine.options, rejoin: 60_000 };
+  static options: RoomOptions = { maxClients: 2 };
 }
 
 export class Office extends Room {
@@ -178,7 +178,6 @@ export class Race extends Room {
 }
 
 export class Saga extends Room {
-  static options: RoomOptions = { saveEvery: 50 };
   static known: object = { Player, PHASE, Deck: Deck.stored };
 
   state = {

@@ -9,7 +9,6 @@ const seeded = (seed: number) => () => ++seed;
 export class Careless extends Room {
   state = { value: undefined as unknown, phase: PHASE.wait, isBroken: false };
   sync = { part: () => (this.state.isBroken ? Promise.resolve() : null) };
-  #count = 0;
   roll = seeded(0);
 
   timers = {
@@ -22,7 +21,6 @@ export class Careless extends Room {
   messages = {
     // These return 2 the second time, unless a move changes that.
     module: () => ++ids.next,
-    hidden: () => ++this.#count,
     closure: () => this.roll(),
     constant: () => (this.state.phase === PHASE.wait ? 2 : 0),
     cached: () => cache.get("two") ?? cache.set("two", 2).get("two"),

@@ -131,7 +131,7 @@ async fn a_leak_costs_no_room() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn an_unsavable_state_is_listed_and_keeps_the_last_good_save() {
+async fn an_unsavable_room_earns_a_strike_and_keeps_its_last_good_save() {
     let store = Store::default();
     let scripts = Project::new(&game(&format!(
         "{LEDGER} messages = {{ pay: () => ++this.state.debits, spoil: () => {{ this.state.last = new Error() }} }}"
@@ -146,7 +146,8 @@ async fn an_unsavable_state_is_listed_and_keeps_the_last_good_save() {
     pass(1).await;
     let node = app.local().await.unwrap();
     assert!(node.failing_rooms()[0].cause.contains("`state.last`"), "{:?}", node.failing_rooms());
-    assert!(!node.stop().await.is_clean);
+    assert_eq!(ask(&ann, "pay", ()).await, 409);
+    node.stop().await;
 
     let app = scripts.mount(gate()).room_store(store);
     assert_eq!(ask(&join(&app, "ann", "a").await, "pay", ()).await, 2);

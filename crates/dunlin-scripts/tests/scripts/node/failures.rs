@@ -280,7 +280,7 @@ async fn a_frozen_process_costs_its_node_no_room_thread_link_or_lease() {
 #[derive(Default)]
 struct Tally(u32);
 
-#[dunlin::service(room, strict)]
+#[dunlin::service(room, ephemeral, strict)]
 impl Tally {
     #[request(enter)]
     async fn join(&mut self, dunlin::Msg(_key): dunlin::Msg<String>) -> dunlin::Result<u32> {

@@ -26,7 +26,7 @@ const WARMUP: Duration = Duration::from_millis(600);
 const KINDS: [&str; 9] =
     ["posted", "request", "async", "promise", "timer", "input", "join", "leave", "callback"];
 
-const MEMBERS: &str = "static options = { saveEvery: 100, rejoin: 60_000, tickRate: 10 };
+const MEMBERS: &str = "static options = { saveEvery: 100, rejoin: 60_000, lingers: 0, tickRate: 10 };
     state = { last: 0, faults: [] };
     step(n) {
         while (fs.existsSync(`${import.meta.dirname}/${process.pid}`)) this.stall(2);

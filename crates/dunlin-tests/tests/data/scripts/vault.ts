@@ -44,8 +44,6 @@ function describe(root: unknown): string {
 export class Vault extends Room {
   static options = OPTIONS;
   state = { values: {} as Record<string, unknown>, log: [] as unknown[], ...(env.LATER ? { added: "initial" } : {}) };
-  /** What can't be saved may live in a private field. */
-  #cache = new WeakMap<object, () => void>();
   sync = { log: () => this.state.log };
   timers = { ring: (data: unknown) => this.state.log.push([data, env.LATER ? "later" : "too early"]) };
   messages = {
@@ -68,7 +66,6 @@ export class Vault extends Room {
   };
 
   onCreate() {
-    this.#cache.set(this, () => {});
     this.state.values = sample();
     this.state.log.push(env.LATER ? "created again" : "created");
     this.setInfo({ mode: "kept" });
