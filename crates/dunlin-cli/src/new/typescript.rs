@@ -49,6 +49,7 @@ const SETTINGS: Settings = Settings {
     compose: Compose::PROGRAM,
     has_rooms: true,
 };
+
 const SHARED_FILES: [(&str, &str); 7] = [
     ("page/api.d.ts", include_str!("../../templates/typescript/page/api.d.ts")),
     ("page/game.css", include_str!("../../templates/game/page/game.css")),
