@@ -24,7 +24,7 @@ impl Serial {
 #[derive(Default)]
 struct Room;
 
-#[service(room, name = "BenchRoom", members_max = 100_000)]
+#[service(room, ephemeral, name = "BenchRoom", members_max = 100_000)]
 impl Room {
     #[request(enter, name = "Join")]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -26,7 +26,7 @@ impl Disk {
 #[derive(Default)]
 struct Archive;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Archive {
     #[request(enter)]
     async fn read(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -33,7 +33,7 @@ const PONDS = ["meadow", "mill", "moss"];
 /** The node that starts again before the others can have noticed its crash. */
 const RESTARTED_AT_ONCE = 2;
 /** Time on a pond's clock between two kills, so that it is saved with its players. */
-const PLAY_MS = 2000;
+const PLAY_MS = 3000;
 const FRAME_MS = 16;
 /** As in the game: the period of a tick, and the distance for one input. */
 const [TICK_MS, STEP] = [50, 12];
@@ -94,7 +94,7 @@ export class Player {
     const pond = sync(client, "Pond.join", { [names.key]: key, name }, { tied: true, entered: (id) => this.#handleEntered(id) });
     this.client = client;
     this.pond = pond;
-    this.lobby = sync(client, names.lobby, "all", { tied: true });
+    this.lobby = sync(client, names.lobby, "all", { tied: true, startsOver: true });
     client.on("reconnect", () => (this.experience.hasNewSession = true));
     client.on("$room.opened", (event) => event.service === "Pond" && this.#handleOpened(event));
     pond.watchStatus(({ undoneMs }) => (this.experience.undoneMs ??= undoneMs));
@@ -227,7 +227,7 @@ export async function runCrashes(logs, folder, program, { names, claims, laterCl
   deployment.describe = (id) => ({
     config: "dunlin.toml",
     listeners: ["clients", "admin", "cluster"],
-    settings: { "node.name": `node-${id}`, "store.postgres_url": database, "cluster.registry": "postgres" },
+    settings: { "node.name": `node-${id}`, "store.directory": "", "store.postgres_url": database, "cluster.registry": "postgres" },
   });
   const label = `${deployment.name}, crashes`;
   let claim = "the nodes start, and all players score";

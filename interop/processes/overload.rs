@@ -16,7 +16,7 @@ struct Mill {
     ticks: u64,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Mill {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -57,7 +57,7 @@ struct Forge {
     ticks: u64,
 }
 
-#[service(room, moves, saved = "1s", store_optional, rejoin = "30s")]
+#[service(room, rejoin = "30s")]
 impl Forge {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -90,7 +90,7 @@ struct Barn {
     bales: Vec<Vec<u8>>,
 }
 
-#[service(room, saved = "1s", store_optional)]
+#[service(room)]
 impl Barn {
     #[after_init]
     async fn fill(&mut self) {

@@ -45,7 +45,7 @@ pub(super) struct Arena {
     players: BTreeMap<SessionId, Player>,
 }
 
-#[service(room, moves, gathers)]
+#[service(room, gathers)]
 impl Arena {
     #[synced]
     fn players(&self) -> &BTreeMap<SessionId, Player> {
@@ -88,7 +88,7 @@ pub(super) struct Ranked {
     players: BTreeMap<String, Player>,
 }
 
-#[service(room, moves, gathers)]
+#[service(room, gathers)]
 impl Ranked {
     #[synced]
     fn players(&self) -> &BTreeMap<String, Player> {

@@ -58,7 +58,7 @@ struct Table {
     calls: u64,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Table {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -99,7 +99,7 @@ impl Match {
     }
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Match {
     #[request(enter)]
     async fn join(&mut self, Msg(key): Msg<String>) -> Result<()> {
@@ -122,7 +122,7 @@ impl Match {
 #[derive(Default)]
 struct Busy(Match);
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Busy {
     #[request(enter)]
     async fn join(&mut self, Msg(key): Msg<String>) -> Result<()> {
@@ -162,7 +162,5 @@ pub fn app() -> App {
         .rooms::<Busy>()
         .rooms::<Arena>()
         .rooms::<Ranked>()
-        .rooms_as("SavedRanked", Ranked::default, |room| {
-            room.saved(Duration::from_secs(1)).rejoin(Duration::from_secs(10)).store_optional()
-        })
+        .rooms_as("UnsavedRanked", Ranked::default, |rooms| rooms.in_memory())
 }

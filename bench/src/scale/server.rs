@@ -54,7 +54,7 @@ struct Match {
     moves: u64,
 }
 
-#[service(room, moves, idle = "10m")]
+#[service(room, idle = "10m")]
 impl Match {
     /// Returns the number of moves so far.
     #[request(enter)]

@@ -121,7 +121,10 @@ impl Item {
     /// because nothing is left to compare.
     pub(crate) fn check_duplicate_of(&self, original: &Self) -> Result<()> {
         let is_erased = original.event == ERASED && original.from.is_none();
-        let is_same = self.event == original.event && self.body.is_same_as(&original.body);
+        // A database doesn't return an item's author.
+        let is_same_author = original.author.is_none() || self.author == original.author;
+        let is_same_sender = is_same_author && self.from == original.from;
+        let is_same = is_same_sender && self.event == original.event && self.body.is_same_as(&original.body);
         if is_erased || is_same { Ok(()) } else { Err(refusal::id_conflict()) }
     }
 

@@ -66,6 +66,14 @@ impl WithChannels for App {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the stored channel namespace `{namespace}` would keep no items; set its `history`, or add a history store"
+)]
+struct NoHistory {
+    namespace: String,
+}
+
 #[derive(Default)]
 struct Setup {
     rules: BTreeMap<String, ChannelRules>,
@@ -87,6 +95,9 @@ impl Extension for Setup {
         let mut namespaces = HashMap::new();
         for (name, rules) in self.rules {
             check_namespace(&name)?;
+            if rules.is_stored && rules.history_count == 0 && self.store.is_none() {
+                return Err(NoHistory { namespace: name }.into());
+            }
             let namespace = Arc::new(Namespace::new(name.clone(), rules, shared.clone(), self.store.clone()));
             namespaces.insert(name.clone(), namespace.clone());
             app = app.rooms_as(&format!("{SERVICE_PREFIX}{name}"), Channel::default, move |rooms| {
@@ -148,5 +159,5 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         Some(_) => rooms.durable().checks_history_store(move || checked.clone().check_store()),
         None => rooms,
     };
-    if namespace.is_saved() { rooms.saved(SAVE_EVERY).expires(rules.history_age) } else { rooms.moves() }
+    if namespace.is_saved() { rooms.saved(SAVE_EVERY).expires(rules.history_age) } else { rooms.in_memory() }
 }

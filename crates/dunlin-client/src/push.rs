@@ -165,6 +165,11 @@ impl Subscriptions {
         }
     }
 
+    /// Whether the application has asked for this route by name.
+    pub(crate) fn has_route(&self, route: &str) -> bool {
+        self.inner.lock().by_route.contains_key(route)
+    }
+
     /// Ends all subscriptions. Queued pushes can still be received.
     pub(crate) fn close(&self) {
         let mut inner = self.inner.lock();

@@ -27,7 +27,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 
 pub use self::calls::{
     Alive, Altered, Answer, Approval, Attributes, Call, CallingRoom, Client, Close, Ended, Hurry, Outcome,
-    Push, Refusal, Reply, SessionCall, Version, Versions,
+    Push, Refusal, Reply, SessionCall, Stay, Version, Versions,
 };
 pub use self::handover::{
     Claim, ClaimStatus, Claimed, Installed, Late, LoginProof, QueuedPacket, Rehome, Revoke, SeenNumbers,
@@ -40,8 +40,8 @@ pub use self::logins::{
 };
 pub use self::replay::{Draining, Gap, Parting, Position};
 pub use self::rooms::{
-    Address, Carried, Carry, Find, FindMode, Found, FoundStatus, Hosted, HostedRoom, List, Listed, Open,
-    Opened, RoomState, Shut, StayState,
+    Address, Carried, Carry, ExchangeCall, ExchangeReply, Find, FindMode, Found, FoundStatus, Hosted,
+    HostedRoom, List, Listed, Open, Opened, PieceAck, RoomState, Shut, StayState,
 };
 use crate::error::FrameError;
 use crate::limits::{BATCH_FRAMES_MAX, FRAME_OVERHEAD};
@@ -87,7 +87,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 61, 62, 63, 64, 65, 66, 67, 70, 71"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 57, 61, 62, 63, 64, 65, 66, 67, 70, 71"
     )]
     pub said: Option<Said>,
 }
@@ -216,6 +216,9 @@ pub enum Said {
     /// Call keys and their holder.
     #[prost(message, tag = "56")]
     Keys(Keys),
+    /// Acknowledges a piece of a moving room.
+    #[prost(message, tag = "57")]
+    PieceAck(PieceAck),
     /// Sessions have missed pushes or lost state.
     #[prost(message, tag = "61")]
     Gap(Gap),
@@ -263,7 +266,7 @@ macro_rules! said {
 said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry, SessionCall);
 said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, BindResult, UserPush, UserPushed);
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
-said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, Carried, List, Listed);
+said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, PieceAck, Carried, List, Listed);
 said!(ClaimKey, KeyClaimed, Keys);
 said!(Gap, Parting, Draining);
 
@@ -301,7 +304,8 @@ impl Frame {
             }
             Some(Said::Opened(opened)) => opened.encoded_len(),
             Some(Said::Hosted(hosted)) => hosted.encoded_len(),
-            Some(Said::Carry(Carry { service, key, state, .. })) => service.len() + key.len() + state.len(),
+            Some(Said::Carry(Carry { service, key, piece, .. })) => service.len() + key.len() + piece.len(),
+            Some(Said::PieceAck(PieceAck { service, key, .. })) => service.len() + key.len(),
             Some(Said::Carried(Carried { service, key, .. })) => service.len() + key.len(),
             Some(Said::RoomState(state)) => state.service.len() + state.key.len(),
             Some(Said::List(list)) => list.service.len(),

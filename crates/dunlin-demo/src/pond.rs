@@ -25,7 +25,7 @@ pub(crate) struct Pond {
     tadpoles: BTreeMap<SessionId, (u32, Tadpole)>,
 }
 
-#[service(room, moves, sync_every = "60ms")]
+#[service(room, sync_every = "60ms")]
 impl Pond {
     /// The same for all members. Only the numbers that have changed are sent.
     #[synced]

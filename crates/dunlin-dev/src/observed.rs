@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use dunlin_channels::SERVICE_PREFIX;
-use dunlin_wire::member::FOLLOW_NEXT_ROUTE;
+use dunlin_wire::member::{FOLLOW_NEXT_ROUTE, STAY_ROUTE};
 use dunlin_wire::resume::{ResumeAnswer, ResumeOutcome, ResumeReason, Returned, missed_kick};
 use dunlin_wire::sync::{ACK_METHOD, PATCH_ROUTE, SYNC_METHOD};
 use dunlin_wire::{
@@ -190,7 +190,10 @@ impl Observed {
             return None;
         }
         // The client library resends a request after a resume.
-        if route == FOLLOW_NEXT_ROUTE || id.is_some_and(|id| self.pending.contains_key(&id)) {
+        if route == FOLLOW_NEXT_ROUTE
+            || route == STAY_ROUTE
+            || id.is_some_and(|id| self.pending.contains_key(&id))
+        {
             return None;
         }
         if let Some(id) = id {

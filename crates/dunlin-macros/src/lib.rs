@@ -51,12 +51,12 @@ use proc_macro::TokenStream;
 /// | `idle = "5m"` | a room ends after this long without members or calls | `"30s"` |
 /// | `many` | a session can be in several of the service's rooms | entering a room leaves the previous one |
 /// | `leaves_first` | an entering handler waits for the previous room's `#[left]` | that hook runs after the entry |
-/// | `moves` | a room migrates live to another node when its host shuts down. Requires serde's `Serialize` and `Deserialize` | the room ends |
+/// | `ephemeral` | a room needn't survive, and ends with its host | a room moves and is saved, which requires serde's `Serialize` and `Deserialize` |
+/// | `in_memory` | a room moves, but is never saved | it is saved every 2 s, if there is a store |
 /// | `gathers` | in a cluster, members reconnect to the room's host | they stay on their gates |
-/// | `saved = "10s"` | a room is saved at this interval and outlives its host. Requires `Serialize` and `Deserialize` | the room ends with its host |
-/// | `store_optional` | with `saved`: the application can start without a store | startup fails |
-/// | `rejoin = "10s"` | logged-in members keep their seats this long after a crash | they leave immediately |
-/// | `lingers = "10m"` | the key stays finished this long after `Room::end` | it can be reused immediately |
+/// | `saved = "10s"` | a room outlives its last member in the store, and is saved at this interval | its record is deleted when it ends |
+/// | `rejoin = "10s"` | logged-in members keep their seats this long after a crash | 30 s |
+/// | `lingers = "10m"` | the key stays finished this long after `Room::end` | its final state lasts 10 minutes, and the key reopens once all members know |
 /// | `version = 2, migrate = Self::migrate` | the type's version, and the function that converts rooms from older versions. See `EarlierRoom` | version 1 |
 /// | `writes = 1, downgrade = Self::downgrade` | writes an older version to allow a rollback | `version` |
 /// | `strict` | two instances of a room never run at once, at the cost of pauses | two may briefly run after a network partition |

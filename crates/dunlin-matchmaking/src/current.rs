@@ -94,7 +94,7 @@ impl CurrentMatch {
     }
 }
 
-#[service(room, name = "$current_match", moves, saved = "10s", store_optional)]
+#[service(room, name = "$current_match", stored_if_possible = "10s")]
 impl CurrentMatch {
     #[request(internal)]
     async fn look_up(&mut self, rooms: Rooms) -> Result<Option<MatchInfo>> {

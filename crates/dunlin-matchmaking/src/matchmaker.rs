@@ -83,7 +83,7 @@ impl Matchmaker {
     }
 }
 
-#[service(room, name = "$matchmaker", moves, mailbox = 8192)]
+#[service(room, in_memory, name = "$matchmaker", mailbox = 8192)]
 impl Matchmaker {
     /// This room's key is the name of the game's service.
     #[request(internal, open, deferred)]

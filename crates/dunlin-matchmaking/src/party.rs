@@ -62,7 +62,7 @@ impl PartyRoom {
     }
 }
 
-#[service(room, moves, json_fallback)]
+#[service(room, json_fallback)]
 impl PartyRoom {
     /// Enters the party with this key. Its first user is the leader.
     #[request(enter)]

@@ -65,7 +65,7 @@ struct Admission<T> {
     lookup: Option<Lookup>,
 }
 
-#[service(room, name = "Queue", moves, members_max = 10_000, json_fallback)]
+#[service(room, in_memory, name = "Queue", members_max = 10_000, json_fallback)]
 impl<R: QueueRules> QueueRoom<R> {
     async fn admit(
         rooms: Rooms,

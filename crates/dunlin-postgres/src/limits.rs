@@ -102,6 +102,9 @@ pub(crate) const ERASE_WAIT_MS: i32 = 50;
 /// Maximum number of queued commands that a node runs concurrently.
 pub(crate) const ORDERS_MAX: i64 = 64;
 
+/// Timeout for reading a large room as a sample. A joining node waits 20 s for all of them.
+pub(crate) const LARGE_SAMPLE_TIME: Duration = Duration::from_secs(15);
+
 /// Extra time for a value of this size: enough at 4 MiB per second. Matches the room's own.
 pub(crate) const fn size_allowance(len: usize) -> Duration {
     Duration::from_millis(250 * (len >> 20) as u64)

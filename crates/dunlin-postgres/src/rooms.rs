@@ -10,7 +10,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSql, Type};
 
 use crate::error::Failure;
-use crate::limits::{CALL_TIME, FORGET_EVERY, LOAD_PATIENCE, size_allowance};
+use crate::limits::{CALL_TIME, FORGET_EVERY, LARGE_SAMPLE_TIME, LOAD_PATIENCE, size_allowance};
 use crate::pool::{Parameters, bigint};
 use crate::saves::Save;
 use crate::store::Postgres;
@@ -55,7 +55,7 @@ const SAMPLE: &str = "WITH picked AS (
 ), sized AS (
     SELECT key, value, due_ms, octet_length(value) AS len
     FROM picked JOIN dunlin.rooms USING (key) WHERE service = $1 AND value IS NOT NULL
-) SELECT key, value, len FROM (
+) SELECT key, value FROM (
     SELECT key, value, len, sum(len) OVER (ORDER BY due_ms, key) AS total FROM sized WHERE len <= 4 << 20
     UNION ALL (SELECT key, NULL, len, 0 FROM sized WHERE len > 4 << 20 ORDER BY len LIMIT 1)
 ) chosen WHERE total <= 8 << 20 ORDER BY total LIMIT $2";
@@ -141,11 +141,16 @@ impl Postgres {
         time
     }
 
-    /// Reads a large room, without changing its ID.
-    async fn large_sample(&self, service: &str, key: &[u8], len: i32) -> Result<Option<Bytes>, Failure> {
-        let time = CALL_TIME + size_allowance(len.try_into().unwrap_or(0));
-        let row = self.pool.query(time, VALUE, &[(&service, Type::TEXT), (&key, Type::BYTEA)]).await?.pop();
-        row.map_or(Ok(None), value_of)
+    /// Reads a large room, without changing its ID. A failure must not cost the other samples.
+    async fn large_sample(&self, service: &str, key: &[u8]) -> Option<Bytes> {
+        let rows =
+            self.pool.query(LARGE_SAMPLE_TIME, VALUE, &[(&service, Type::TEXT), (&key, Type::BYTEA)]).await;
+        let value = rows.and_then(|mut rows| rows.pop().map_or(Ok(None), value_of));
+        value.unwrap_or_else(|error| {
+            let error = dunlin_files::chain(&error);
+            tracing::warn!(service, error, "cannot sample a large stored room");
+            None
+        })
     }
 }
 
@@ -296,7 +301,7 @@ impl RoomStore for Postgres {
             let key: &[u8] = column(&row, 0)?;
             let value = match column::<Option<&[u8]>>(&row, 1)? {
                 Some(value) => Some(Bytes::copy_from_slice(value)),
-                None => self.large_sample(service, key, column(&row, 2)?).await?,
+                None => self.large_sample(service, key).await,
             };
             rooms.extend(value.map(|value| (String::from_utf8_lossy(key).into_owned(), value)));
         }

@@ -12,10 +12,10 @@ const DEPTH_MAX = 8;
 const OBJECT = Symbol("object");
 
 /** @typedef {{ userId?: string, sessionId: string }} Identity */
-/** @typedef {{ size: number, entries: Iterable<unknown[]>, find: (id: string) => unknown }} Contents */
+/** @typedef {{ size: number, entries: Iterable<unknown[]>, find: (id: string) => unknown, last?: () => unknown }} Contents */
 
 export class Joins {
-  /** @type {{ client: Identity, before: unknown[], hasReplaced: boolean, hasReturned: boolean } | undefined} */
+  /** @type {{ client: Identity, before: unknown[], hasReplaced: boolean, hasReturned: boolean, beforeAwait?: unknown[] } | undefined} */
   #latest;
   /** The user whose `onLeave` has just been told that another session takes over. @type {string | undefined} */
   #replacedUser;
@@ -38,7 +38,8 @@ export class Joins {
     const result = onJoin();
     // The engine reports a rejection.
     if (result instanceof Promise) result.then(handleReturn, () => {});
-    else if (typeof Object(result).then !== "function") handleReturn();
+    if (typeof Object(result).then === "function") this.#latest.beforeAwait = fingerprint(state, client);
+    else handleReturn();
     return result;
   }
 
@@ -52,8 +53,22 @@ export class Joins {
     if (join.hasReturned || (join.hasReplaced && why !== "replaced")) return true;
 
     const after = fingerprint(state, client);
-    return after.length !== join.before.length || after.some((value, index) => !Object.is(value, join.before[index]));
+    if (!join.beforeAwait) return differ(join.before, after);
+
+    // A callback can change the state while the hook awaits, but has no reason to add this client.
+    const mentions = (/** @type {unknown[]} */ values) => values.filter((value) => isIdOf(client, value)).length;
+    return differ(join.before, join.beforeAwait) || mentions(after) > mentions(join.before);
   }
+}
+
+/** @param {unknown[]} one @param {unknown[]} other */
+function differ(one, other) {
+  return one.length !== other.length || one.some((value, index) => !Object.is(value, other[index]));
+}
+
+/** @param {Identity} client @param {unknown} value */
+function isIdOf({ userId, sessionId }, value) {
+  return value !== undefined && (value === userId || value === sessionId);
 }
 
 /**
@@ -78,9 +93,16 @@ function fingerprint(state, { userId, sessionId }) {
   }
 
   /** @param {Contents} contents @param {number} depth */
-  function addContents({ size, entries, find }, depth) {
+  function addContents({ size, entries, find, last }, depth) {
     values.push(size);
-    for (const id of ids) add(find(id), depth);
+    for (const id of ids) {
+      const held = find(id);
+      if (held === undefined) continue;
+      values.push(id);
+      add(held, depth);
+    }
+    // A list grows at its end.
+    if (last) add(last(), depth);
 
     const end = Math.min(count + ENTRIES_MAX, TOTAL_MAX);
     for (const [key, value] of entries) {
@@ -112,7 +134,7 @@ function contentsOf(object) {
   }
   if (object instanceof Set) {
     const { entries, has } = Set.prototype;
-    return { size: Reflect.get(Set.prototype, "size", object), entries: entries.call(object), find: (id) => has.call(object, id) };
+    return { size: Reflect.get(Set.prototype, "size", object), entries: entries.call(object), find: (id) => has.call(object, id) || undefined };
   }
 
   const find = (/** @type {string | number} */ key) => Object.getOwnPropertyDescriptor(object, key)?.value;
@@ -121,7 +143,7 @@ function contentsOf(object) {
   const isList = Array.isArray(object) || ArrayBuffer.isView(object);
   const keys = isList ? undefined : Object.keys(object);
   const size = keys?.length ?? Reflect.get(object, "length") ?? 0;
-  return { size, entries: entriesOf(size, keys, find), find };
+  return { size, entries: entriesOf(size, keys, find), find, last: isList ? () => find(size - 1) : undefined };
 }
 
 /** @param {number} size @param {string[] | undefined} keys None for a list. @param {(key: string | number) => unknown} find */

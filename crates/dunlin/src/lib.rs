@@ -27,11 +27,11 @@
 //!     text: String,
 //! }
 //!
-//! /// One chat room. With `moves` it continues on another node when its own node stops.
+//! /// One chat room. It continues on another node when its own node stops.
 //! #[derive(Default, Serialize, Deserialize)]
 //! struct Chat {}
 //!
-//! #[service(room, moves)]
+//! #[service(room)]
 //! impl Chat {
 //!     /// Route `Chat.join`: logs in, enters the room that the payload names, and returns its members.
 //!     #[request(enter = room)]

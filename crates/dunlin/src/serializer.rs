@@ -8,6 +8,7 @@ mod custom;
 pub(crate) mod exact;
 mod id;
 mod json;
+pub(crate) mod outline;
 mod payload;
 
 use std::any::type_name;

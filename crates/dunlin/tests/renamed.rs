@@ -45,7 +45,7 @@ struct Table {
     calls: u32,
 }
 
-#[service(room, crate = prelude::framework)]
+#[service(room, ephemeral, crate = prelude::framework)]
 impl Table {
     #[request(enter)]
     async fn join(&mut self, Msg(_table): Msg<String>) -> Result<u32> {

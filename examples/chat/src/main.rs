@@ -25,11 +25,11 @@ struct Line {
     text: String,
 }
 
-/// One chat room. `moves` migrates it to another node when its host shuts down, so it must be serializable.
+/// One chat room. It moves to another node when its host shuts down, so it must be serializable.
 #[derive(Default, Serialize, Deserialize)]
 struct Chat {}
 
-#[service(room, moves, events(Line))]
+#[service(room, events(Line))]
 impl Chat {
     /// Route `Chat.join`: logs in, enters the room that the payload names, and returns its members.
     #[request(enter = room)]

@@ -30,7 +30,7 @@ pub(crate) struct Desk {
     board: Board,
 }
 
-#[service(room, moves, idle = "5m", rename = "PascalCase")]
+#[service(room, idle = "5m", rename = "PascalCase")]
 impl Desk {
     #[request(internal, enter = code)]
     async fn open(&mut self, Uid(name): Uid, Msg(opening): Msg<Opening>) -> Result<Proto<Board>> {

@@ -25,7 +25,7 @@ pub(crate) struct Board {
     pub(crate) is_over: bool,
 }
 
-#[service(room, moves, saved = "1s", store_optional, rejoin = "10s", lingers = "10m")]
+#[service(room)]
 impl Match {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<u64>>) -> Result<LineupState> {

@@ -47,7 +47,7 @@ pub(crate) struct Round {
     pub(crate) is_confirmed: bool,
 }
 
-#[service(room, moves, saved = "1s", store_optional, rejoin = "10s", lingers = "10m")]
+#[service(room)]
 impl Match {
     /// The queue calls this route to create the match and to check its progress.
     #[request(internal, open)]

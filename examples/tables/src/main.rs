@@ -42,7 +42,7 @@ struct Table {
     round: usize,
 }
 
-#[service(room, moves, members_max = 4)]
+#[service(room, members_max = 4)]
 impl Table {
     /// Route `Table.join`: joins a table, which is opened if it does not exist.
     #[request(enter = table)]

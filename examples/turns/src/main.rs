@@ -61,7 +61,7 @@ struct Table {
     is_over: bool,
 }
 
-#[service(room, moves, members_max = 2)]
+#[service(room, members_max = 2)]
 impl Table {
     #[synced]
     fn game(&self) -> &Game {

@@ -119,7 +119,7 @@ struct Table {
     players: BTreeMap<String, Player>,
 }
 
-#[service(room, events(Line))]
+#[service(room, ephemeral, events(Line))]
 impl Table {
     #[synced]
     fn round(&self) -> u32 {
@@ -202,7 +202,7 @@ mod boards {
         visits: u32,
     }
 
-    #[service(room, many)]
+    #[service(room, ephemeral, many)]
     impl Board {
         #[synced]
         fn visits(&self) -> u32 {

@@ -41,22 +41,32 @@ pub(crate) struct Kind {
     pub(crate) is_room: bool,
     pub(crate) moves: bool,
     pub(crate) is_saved: bool,
+    /// Whether a room stays in the store after its last member has left.
+    pub(crate) is_stored: bool,
     pub(crate) is_strict: bool,
     pub(crate) is_many: bool,
 }
 
-const PLAIN: Kind =
-    Kind { service: "Table", is_room: true, moves: false, is_saved: false, is_strict: false, is_many: false };
+/// A room without options.
+const MATCH: Kind = Kind {
+    service: "Match",
+    is_room: true,
+    moves: true,
+    is_saved: true,
+    is_stored: false,
+    is_strict: false,
+    is_many: false,
+};
 
 /// All services that clients enter.
 pub(crate) static KINDS: [Kind; 7] = [
-    PLAIN,
-    Kind { service: "Match", moves: true, ..PLAIN },
-    Kind { service: "Topic", moves: true, is_many: true, ..PLAIN },
-    Kind { service: "Farm", is_saved: true, ..PLAIN },
-    Kind { service: "Guild", moves: true, is_saved: true, ..PLAIN },
-    Kind { service: "Vault", is_saved: true, is_strict: true, ..PLAIN },
-    Kind { service: "Feed", is_room: false, ..PLAIN },
+    Kind { service: "Table", moves: false, is_saved: false, ..MATCH },
+    MATCH,
+    Kind { service: "Topic", is_many: true, ..MATCH },
+    Kind { service: "Farm", is_stored: true, ..MATCH },
+    Kind { service: "Guild", is_stored: true, ..MATCH },
+    Kind { service: "Vault", is_stored: true, is_strict: true, ..MATCH },
+    Kind { service: "Feed", is_room: false, moves: false, is_saved: false, ..MATCH },
 ];
 
 /// A room, or the feed of a user.
@@ -161,10 +171,10 @@ fn new_life() -> String {
     format!("life-{:08x}", fastrand::u32(..))
 }
 
-/// The life of a stored room, found without knowledge of the format.
-pub(crate) fn life_in(stored: &[u8]) -> String {
+/// The life of a stored room, found without knowledge of the format. A finished room has none.
+pub(crate) fn life_in(stored: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(stored);
-    text.split('"').find(|word| word.starts_with("life-")).unwrap_or("no life").to_owned()
+    text.split('"').find(|word| word.starts_with("life-")).map(str::to_owned)
 }
 
 /// What all nodes share outside of the cluster.

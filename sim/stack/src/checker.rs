@@ -2,6 +2,7 @@
 //!
 //! In every run:
 //! - A client has missed no push, or was notified before the next one arrives. After the faults it is back in its rooms.
+//! - No reset is silent: a handle that shows a new room, or an earlier state of its room, reports that.
 //! - No call runs twice, and each one runs as its user.
 //! - A member has its seat, and a user is never refused by a room in which their own earlier session has the seat.
 //! - A stored room opens again with all its values and scheduled calls. A room that was removed from the store does not come back.
@@ -331,6 +332,15 @@ impl Checker {
                 ensure!(!(is_deployment && room.kind.moves), "out of {room:?} in a deployment: {reason}");
                 self.handle_notice(user, Some(*room));
             }
+            Seen::StartedOver { room, is_reported } => {
+                ensure!(*is_reported, "{room:?} has started over, and its handle says nothing");
+            }
+            Seen::RolledBack { room, is_reported } => {
+                ensure!(
+                    *is_reported,
+                    "{room:?} has gone back to an earlier state, and its handle says nothing"
+                );
+            }
             Seen::NotEntered { room, error } => return Err(format!("was refused by {room:?}: {error}")),
             Seen::Pushed(room, snapshot) => self.handle_push(now, user, *room, snapshot)?,
             Seen::Called { call, room, ends } => {
@@ -439,7 +449,7 @@ impl Checker {
                 view.own_call = call;
             }
         }
-        if snapshot.cause == Cause::Entered && self.phase == Phase::Return && room.kind.is_saved {
+        if snapshot.cause == Cause::Entered && self.phase == Phase::Return && room.kind.is_stored {
             self.rooms.entry(room).or_default().check_reopened(room, snapshot)?;
         }
         let (has_faults, is_after_faults) = (self.scenario == Scenario::Faults, now > self.recovery_at);

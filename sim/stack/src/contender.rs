@@ -78,7 +78,7 @@ async fn play(
     sleep(ms(rng, 0..1_000)).await;
 
     report(InQueue::Entering);
-    let queue = client.sync::<View>("Ranked.wait", "duel");
+    let queue = client.sync::<View>("Ranked.wait", "duel").starts_over();
     let (mut queue, mut room, mut has_come) = (if is_exclusive { queue.tied() } else { queue }, None, false);
     while queue.end().is_none() {
         let Ok(View { status }) = queue.changed().await else {

@@ -167,7 +167,7 @@ fn report_end(user: usize, key: &str, bout: &Synced<View>) {
         Some(StayEnd::Closed) => {
             report(key, InBout::Closed { user, step: bout.get().ok().map(|view| view.progress.step) });
         }
-        Some(StayEnd::Refused) if is_lost => report(key, InBout::Lost),
+        Some(StayEnd::Refused | StayEnd::Lost) if is_lost => report(key, InBout::Lost),
         _ => {}
     }
 }

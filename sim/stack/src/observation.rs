@@ -257,6 +257,16 @@ pub(crate) enum Seen {
     Closed {
         reason: String,
     },
+    /// A handle shows another room with the same key.
+    StartedOver {
+        room: RoomId,
+        is_reported: bool,
+    },
+    /// A handle shows an earlier state of its room than before.
+    RolledBack {
+        room: RoomId,
+        is_reported: bool,
+    },
     /// The server has refused a call of `stay` or `sync`, and not for a passing reason.
     NotEntered {
         room: RoomId,

@@ -87,7 +87,7 @@ struct Maze {
     moves: u32,
 }
 
-#[service(room, moves, saved = "100ms", idle = "1h")]
+#[service(room, saved = "100ms", idle = "1h")]
 impl Maze {
     #[request(enter)]
     async fn play(&mut self, Msg(_key): Msg<String>) -> dunlin::Result<u32> {

@@ -206,6 +206,7 @@ impl Player {
         for room in device.unserved.lock().drain(..) {
             device.stays.remove(&room);
         }
+        device.stays.retain(|_, seat| !seat.is_closed());
         for &room in &self.habits().rooms {
             device.stays.entry(room).or_insert_with(|| {
                 let join = Join { key: room.key.to_string(), seats: self.plan.seats(room) };
@@ -262,6 +263,10 @@ impl Player {
     }
 
     fn call(&mut self, device: &mut Device) {
+        for setback in device.stays.iter_mut().filter_map(|(room, seat)| seat.setback(*room)) {
+            report(self.user, setback);
+        }
+
         let has_faults = self.phase() == Phase::Faults;
         if !has_faults || self.rng.u8(..40) == 0 {
             self.enter(device);
@@ -305,7 +310,7 @@ impl Player {
 
     fn compare(&self, device: &mut Device) {
         for (&room, seat) in &device.stays {
-            let Seat::Room(synced) = seat else { continue };
+            let Seat::Room(synced, _) = seat else { continue };
             let (user, client, synced) = (self.user, device.client.clone(), synced.clone());
             device.calls.spawn(async move {
                 if let Some(compared) = compare(&client, room, &synced).await {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use dunlin::service::RoomService;
 use dunlin::{App, LocalClient, Msg, Room, State, TestCluster, service};
 use dunlin_lock::Mutex;
 use serde::{Deserialize, Serialize};
@@ -142,7 +143,7 @@ macro_rules! release {
             $($fields)*
         }
 
-        #[service(room, name = "Duel", idle = "1s", saved = "10s", store_optional)]
+        #[service(room, name = "Duel", idle = "1s")]
         impl $name {
             #[request(enter)]
             async fn play(&mut self, room: Room, Msg(_key): Msg<String>) -> dunlin::Result<u32> {
@@ -164,6 +165,14 @@ macro_rules! release {
             }
         }
     };
+}
+
+fn with_duels<S: RoomService + Default>(app: App, is_stored: bool) -> App {
+    app.rooms_as(
+        S::NAME,
+        S::default,
+        move |rooms| if is_stored { rooms.saved(Duration::from_secs(10)) } else { rooms },
+    )
 }
 
 release!(Original { arena: u32 }, "forfeit", u32);
@@ -255,14 +264,15 @@ impl Scene {
     async fn start(&mut self, name: &'static str, change: Change, can_read: bool) -> Result<(), String> {
         trace::note(format!("START of {name}, which changes {change:?}"));
         let mut app = App::new().state(self.forfeits.clone());
+        let is_stored = self.cell.duels != Duels::Moving;
         app = match change {
-            Change::Nothing => app.rooms::<Original>(),
-            Change::Field => app.rooms::<NewField>(),
-            Change::Route => app.rooms::<NewRoute>(),
-            Change::Payload => app.rooms::<NewPayload>(),
-            Change::OneWay => app.rooms::<NewArena>(),
+            Change::Nothing => with_duels::<Original>(app, is_stored),
+            Change::Field => with_duels::<NewField>(app, is_stored),
+            Change::Route => with_duels::<NewRoute>(app, is_stored),
+            Change::Payload => with_duels::<NewPayload>(app, is_stored),
+            Change::OneWay => with_duels::<NewArena>(app, is_stored),
         };
-        if self.cell.duels != Duels::Moving {
+        if is_stored {
             app = app.room_store(self.store.clone());
         }
         if self.sabotage == Some(Sabotage::RoomsNotChecked) {

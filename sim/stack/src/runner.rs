@@ -41,7 +41,7 @@ pub(crate) async fn run(balancer: Balancer, mut phase: watch::Receiver<Phase>) {
 
 /// Sends a new input in each step, together with all unconfirmed ones.
 async fn steer(client: &Client) {
-    let track: Synced<View> = client.sync("Track.enter", "track").tied();
+    let track: Synced<View> = client.sync("Track.enter", "track").tied().starts_over();
     let mut newest = 0;
     loop {
         sleep(STEP).await;

@@ -64,6 +64,11 @@ impl Seat {
         }
     }
 
+    /// Whether the entering call has found the room finished.
+    pub(crate) fn is_closed(&self) -> bool {
+        matches!(self, Self::Room(synced, _) if synced.end() == Some(StayEnd::Closed))
+    }
+
     /// The error that has ended the synchronization.
     pub(crate) fn refusal(&self) -> Option<Arc<RequestError>> {
         let Self::Room(synced, _) = self else { return None };

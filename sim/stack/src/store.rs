@@ -157,9 +157,9 @@ impl Store {
             let value = row.value.clone();
             let earlier = rows.insert(room, row).and_then(|row| row.value);
             let Some(room) = checked else { return Ok(()) };
-            match (value, earlier) {
-                (Some(value), _) => trace::observe(Observation::Saved { room, life: life_in(&value) }),
-                (None, Some(value)) => trace::observe(Observation::Removed { room, life: life_in(&value) }),
+            match (value.as_deref().and_then(life_in), earlier.as_deref().and_then(life_in)) {
+                (Some(life), _) => trace::observe(Observation::Saved { room, life }),
+                (None, Some(life)) => trace::observe(Observation::Removed { room, life }),
                 (None, None) => {}
             }
             Ok(())

@@ -179,7 +179,7 @@ struct Counter {
     count: u32,
 }
 
-#[service(room, many, sync_every = "5ms")]
+#[service(room, ephemeral, many, sync_every = "5ms")]
 impl Counter {
     #[synced]
     const fn count(&self) -> u32 {

@@ -214,7 +214,7 @@ mod tests {
     #[derive(Default, Serialize, Deserialize)]
     struct Table;
 
-    #[dunlin::service(room, moves)]
+    #[dunlin::service(room)]
     impl Table {
         #[request(enter)]
         async fn join(&mut self, Msg(_table): Msg<String>) -> dunlin::Result<()> {
@@ -236,7 +236,7 @@ mod tests {
     #[derive(Default)]
     struct Maze;
 
-    #[dunlin::service(room)]
+    #[dunlin::service(room, ephemeral)]
     impl Maze {
         #[request(enter)]
         async fn join(&mut self, room: dunlin::Room, Msg(_maze): Msg<String>) -> dunlin::Result<()> {

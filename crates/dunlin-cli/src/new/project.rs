@@ -20,6 +20,7 @@ const SETTINGS: Settings = Settings {
     template: include_str!("../../templates/common/dunlin.toml"),
     serve: "cargo run -- serve",
     compose: Compose::PROGRAM,
+    has_rooms: true,
 };
 
 /// The kind of a project.

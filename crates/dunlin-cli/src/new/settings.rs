@@ -4,6 +4,7 @@ use super::compose::Compose;
 use super::{File, fill};
 
 const CLUSTER: &str = include_str!("../../templates/cluster/node.toml");
+const STORE: &str = include_str!("../../templates/common/store.toml");
 const HAPROXY: &str = include_str!("../../templates/cluster/haproxy.cfg");
 const NGINX: &str = include_str!("../../templates/cluster/nginx.conf");
 const README: &str = include_str!("../../templates/cluster/README.md");
@@ -21,12 +22,15 @@ pub(super) struct Settings {
     /// Command that starts a node, without its flags.
     pub(super) serve: &'static str,
     pub(super) compose: Compose,
+    /// Whether the single node gets a store for its rooms. A cluster can't use its directory.
+    pub(super) has_rooms: bool,
 }
 
 impl Settings {
     /// Returns the configuration files for all nodes and load balancers.
     pub(super) fn files(&self) -> Vec<File> {
-        let mut files = vec![self.file("dunlin.toml", "a single node", "0", self.template)];
+        let alone = [self.template, if self.has_rooms { STORE } else { "" }].concat();
+        let mut files = vec![self.file("dunlin.toml", "a single node", "0", &alone)];
         let in_cluster = self.template.replacen("[clients]\n", BEHIND_BALANCER, 1) + CLUSTER;
         for number in ["1", "2", "3"] {
             let path = format!("cluster/node-{number}.toml");

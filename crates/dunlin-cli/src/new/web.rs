@@ -27,8 +27,12 @@ pub(crate) enum Framework {
     Spring,
 }
 
-const SETTINGS: Settings =
-    Settings { template: template!("dunlin.toml"), serve: "dunlin serve", compose: Compose::WEB };
+const SETTINGS: Settings = Settings {
+    template: template!("dunlin.toml"),
+    serve: "dunlin serve",
+    compose: Compose::WEB,
+    has_rooms: false,
+};
 
 /// The files common to all frameworks.
 const FILES: [(&str, &str); 7] = [

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin_wire::ClientEvent;
 use dunlin_wire::login::USER_ROUTE;
+use dunlin_wire::sync::PATCH_ROUTE;
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -132,7 +133,11 @@ impl Connection {
         }
         shared.channels.handle_push(route, &payload);
 
-        if !shared.channels.takes(route) && route != USER_ROUTE {
+        // State handles report what these mean, so they would only crowd a subscription to all routes.
+        let is_handled = matches!(route, "$room.opened" | "$room.called")
+            && shared.mirrors.takes(PATCH_ROUTE)
+            && !shared.subscriptions.has_route(route);
+        if !is_handled && !shared.channels.takes(route) && route != USER_ROUTE {
             shared.subscriptions.publish(route, payload);
         }
     }

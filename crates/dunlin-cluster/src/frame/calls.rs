@@ -67,6 +67,23 @@ pub struct Call {
     /// Whether the gate ends the session if this call fails because it logs another user in.
     #[prost(bool, tag = "18")]
     pub yields_to_next_user: bool,
+    /// Set if the client has announced that the call belongs to one of its stays.
+    #[prost(message, optional, boxed, tag = "19")]
+    pub stay: Option<Box<Stay>>,
+}
+
+/// What a client has said about the stay that a [`Call`] belongs to.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Stay {
+    /// The client's number for the stay.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The ticket of the room that the client returns to.
+    #[prost(string, optional, tag = "2")]
+    pub ticket: Option<String>,
+    /// Whether the call may enter another room with the same key.
+    #[prost(bool, tag = "3")]
+    pub opens: bool,
 }
 
 impl Call {

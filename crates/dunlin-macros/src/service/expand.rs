@@ -84,7 +84,7 @@ fn trait_of(self_ty: &Type, options: &ServiceOptions) -> (TokenStream, TokenStre
         Some(room) => (
             quote!(RoomService),
             quote!(mount: __dunlin::service::RoomMount<'_, Self>),
-            room.mounted(options.mailbox),
+            room.mounted(options.mailbox, self_ty.span()),
         ),
         None => {
             (quote!(Service), quote!(self, mount: __dunlin::service::Mount<'_>), mounted(self_ty, options))

@@ -203,11 +203,13 @@ mod tests {
             (quote!(linger = "1m", room), "`rejoin`, `lingers`"),
             (quote!(room, saved = "1s", version = 2), "add `migrate = "),
             (quote!(room, saved = "1s", migrate = upgrade), "add `version = 2`"),
-            (quote!(room, version = 2, migrate = upgrade), "add `saved` or `moves`"),
-            (quote!(room, moves, version = 2, migrate = up, writes = 1), "add `downgrade = "),
-            (quote!(room, moves, version = 2, migrate = up, downgrade = down), "add `writes = 1`"),
-            (quote!(room, moves, version = 2, migrate = up, writes = 2, downgrade = down), "must be lower"),
-            (quote!(room, moves, writes = 1, downgrade = down), "must be lower"),
+            (quote!(room, ephemeral, version = 2, migrate = upgrade), "remove `ephemeral`"),
+            (quote!(room, ephemeral, saved = "1s"), "use only one of"),
+            (quote!(room, moves), "unknown option `moves`"),
+            (quote!(room, version = 2, migrate = up, writes = 1), "add `downgrade = "),
+            (quote!(room, version = 2, migrate = up, downgrade = down), "add `writes = 1`"),
+            (quote!(room, version = 2, migrate = up, writes = 2, downgrade = down), "must be lower"),
+            (quote!(room, writes = 1, downgrade = down), "must be lower"),
         ] {
             let code = crate::service::expand(options, &block).to_string();
             assert!(code.matches("compile_error").count() == 1 && code.contains(expected), "{code}");
@@ -220,10 +222,10 @@ mod tests {
             #[every("60Hz")] async fn tick(&mut self) {}
             #[synced] fn size(&self) -> u8 {}
         });
-        let options = quote!(room, store_optional, rejoin = "10s", lingers = "1m", sync_every = "60Hz");
+        let options = quote!(room, in_memory, rejoin = "10s", lingers = "1m", sync_every = "60Hz");
         let code = crate::service::expand(options, &block).to_string().replace(' ', "");
         for call in [
-            ".store_optional()",
+            ".serialized().in_memory()",
             ".rejoin(::core::time::Duration::new(10u64,0u32))",
             ".lingers(::core::time::Duration::new(60u64,0u32))",
             ".sync_every(::core::time::Duration::new(0u64,16666667u32))",

@@ -14,8 +14,8 @@ use super::options::{ServiceOptions, value};
 use super::stubs::is_named;
 
 /// The room-only options, listed in the error for an unknown option.
-pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `moves`, `gathers`, \
-    `strict`, `saved`, `store_optional`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, `downgrade`, \
+pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `gathers`, `strict`, \
+    `ephemeral`, `in_memory`, `saved`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, `downgrade`, \
     `sync_every`, `leaves_first`";
 
 /// Options of `#[service(room, ..)]`.
@@ -30,17 +30,19 @@ pub(super) struct RoomOptions {
     idle: Option<Duration>,
     /// Whether a session may be in several rooms.
     pub(super) has_many: bool,
-    /// Whether rooms move to other nodes.
-    may_move: bool,
+    /// Whether rooms end with their node, and so needn't be serializable.
+    is_ephemeral: bool,
+    /// Whether rooms move, but are never saved.
+    is_in_memory: bool,
     /// Whether rooms invite their members to their nodes.
     gathers: bool,
     leaves_first: bool,
     /// Whether two rooms with one key never run at the same time.
     is_strict: bool,
-    /// The interval between saves.
+    /// The interval between saves, for rooms that outlive their members.
     saved: Option<Duration>,
-    /// Whether a saved room also runs without a store.
-    is_store_optional: bool,
+    /// The same for the framework's own rooms, whose application may have no store.
+    stored_if_possible: Option<Duration>,
     /// How long a member keeps its seat after a crash.
     rejoin: Option<Duration>,
     /// How long a room's key stays finished after the room ends.
@@ -69,12 +71,15 @@ impl RoomOptions {
             "spectators_max" => self.spectators_max = Some(value(input, option)?),
             "idle" => self.idle = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "many" => self.has_many = true,
-            "moves" => self.may_move = true,
+            "ephemeral" => self.is_ephemeral = true,
+            "in_memory" => self.is_in_memory = true,
             "gathers" => self.gathers = true,
             "leaves_first" => self.leaves_first = true,
             "strict" => self.is_strict = true,
             "saved" => self.saved = Some(period::parse(&value::<LitStr>(input, option)?)?),
-            "store_optional" => self.is_store_optional = true,
+            "stored_if_possible" => {
+                self.stored_if_possible = Some(period::parse(&value::<LitStr>(input, option)?)?);
+            }
             "rejoin" => self.rejoin = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "lingers" => self.lingers = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "version" => self.version = Some(version(value(input, option)?)?),
@@ -105,6 +110,9 @@ impl RoomOptions {
                 let message = "with `many`, entering a room leaves no other: remove `leaves_first` or `many`";
                 mistakes.push(Error::new(Span::call_site(), message));
             }
+            (Some(span), _) if self.has_conflicting_survival() => {
+                mistakes.push(Error::new(span, "use only one of `ephemeral`, `in_memory` and `saved`"));
+            }
             // An invalid option would look like a missing one.
             _ if mistakes.is_empty() => {
                 mistakes.extend(self.check_version().and_then(|()| self.check_writes()).err());
@@ -112,6 +120,14 @@ impl RoomOptions {
             _ => {}
         }
         self.room.is_some().then_some(self)
+    }
+
+    fn has_conflicting_survival(&self) -> bool {
+        [self.is_ephemeral, self.is_in_memory, self.saved.is_some()]
+            .into_iter()
+            .filter(|is_set| *is_set)
+            .count()
+            > 1
     }
 
     fn check_version(&self) -> Result<()> {
@@ -123,9 +139,7 @@ impl RoomOptions {
                     "`migrate` converts rooms from older versions: add `version = 2`",
                 ));
             }
-            _ if self.saved.is_none() && !self.may_move => {
-                "only rooms that are saved or moved have a version: add `saved` or `moves`"
-            }
+            _ if self.is_ephemeral => "only rooms that survive have a version: remove `ephemeral`",
             (Some(version), None) if version.base10_parse::<u32>()? > 1 => {
                 "rooms from older versions must be converted: add `migrate = Self::migrate`, with `fn \
                  migrate(earlier: dunlin::EarlierRoom<'_>) -> dunlin::Result<Self>`"
@@ -162,20 +176,22 @@ impl RoomOptions {
         }
     }
 
-    /// Generates the builder with the given options.
-    pub(super) fn mounted(&self, mailbox: usize) -> TokenStream {
+    /// Generates the builder with the given options. A type without serde's traits is reported at `type_span`.
+    pub(super) fn mounted(&self, mailbox: usize, type_span: Span) -> TokenStream {
         let members_max = self.members_max.as_ref().map(|count| quote!(.members_max(#count)));
         let spectators_max = self.spectators_max.as_ref().map(|count| quote!(.spectators_max(#count)));
         let time = period::expression;
         let idle = self.idle.map(time).map(|time| quote!(.idle(#time)));
         let saved = self.saved.map(time).map(|time| quote!(.saved(#time)));
+        let stored_if_possible =
+            self.stored_if_possible.map(time).map(|time| quote!(.stored_if_possible(#time)));
         let sync_every = self.sync_every.map(|(every, _)| time(every)).map(|time| quote!(.sync_every(#time)));
         let rejoin = self.rejoin.map(time).map(|time| quote!(.rejoin(#time)));
         let lingers = self.lingers.map(time).map(|time| quote!(.lingers(#time)));
-        let store_optional = self.is_store_optional.then(|| quote!(.store_optional()));
+        let serialized = (!self.is_ephemeral).then(|| quote_spanned!(at(type_span)=> .serialized()));
         let many = self.has_many.then(|| quote!(.many()));
         let strict = self.is_strict.then(|| quote!(.strict()));
-        let moves = self.may_move.then(|| quote!(.moves()));
+        let in_memory = self.is_in_memory.then(|| quote!(.in_memory()));
         let gathers = self.gathers.then(|| quote!(.gathers()));
         let leaves_first = self.leaves_first.then(|| quote!(.leaves_first()));
         let version = self.version.as_ref().zip(self.migrate.as_ref());
@@ -183,8 +199,8 @@ impl RoomOptions {
         let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
         let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
         quote! {
-            mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #moves #strict #saved
-                #gathers #leaves_first #store_optional #rejoin #lingers #version #writes #sync_every
+            mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #strict #serialized #in_memory
+                #saved #stored_if_possible #gathers #leaves_first #rejoin #lingers #version #writes #sync_every
         }
     }
 }

@@ -22,7 +22,7 @@ struct Table {
     hands: BTreeMap<String, Vec<usize>>,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Table {
     #[synced]
     fn players(&self) -> Vec<&String> {

@@ -45,6 +45,11 @@ const COLLATERAL = {
 /** A tick's payload starts with its period. @param {Job} tick */
 const slowTickMs = (tick) => Math.max(Number.parseFloat(tick.payload.slice(1)), SLOW_TICK_MS_MIN);
 
+/** A timeout that is further away than this is part of the match, and no guard of a request. */
+const LASTING_MS = 15_000;
+/** The places whose lasting timers this process has warned of. @type {Set<string>} */
+const lastingPlaces = new Set();
+
 export class NodeRoom {
   /** Whether ticks synchronize and save the room anyway. */
   ticks = false;
@@ -172,6 +177,7 @@ export class NodeRoom {
         this.#changes.handleSave(text);
         this.#isStored = runner.room.constructor.options?.saveEvery !== undefined;
         if (this.#isLeaving) this.#reportDroppedTimers();
+        else this.#warnOfLastingTimers();
         this.#isLeaving = false;
         return runner.codec.flaw ? `${text}\n${toJson(runner.codec.flaw)}` : text;
       }
@@ -200,6 +206,15 @@ export class NodeRoom {
         this.#parts.forgetAll();
         if (this.#isLeaving || this.#isStored) this.#reportDroppedTimers();
         return runner.dispose();
+    }
+  }
+
+  /** A crash drops these timers before anything can report that, and the room then continues without them. */
+  #warnOfLastingTimers() {
+    for (const place of this.#timers.lastingPlaces(LASTING_MS)) {
+      if (lastingPlaces.has(place)) continue;
+      lastingPlaces.add(place);
+      this.embedder.log("warn", `the timer at ${place} would not survive a crash or a deployment: use \`setTimer\` or \`onTick\``);
     }
   }
 

@@ -32,6 +32,13 @@ export class PendingTimers {
     return this.#timers.some((timer) => timer.lastRun <= end && isPendingInRoom(timer));
   }
 
+  /** Returns the places of the intervals, and of the timeouts that aren't due within this time. @param {number} ms */
+  lastingPlaces(ms) {
+    const end = performance.now() + ms;
+    const lasting = this.#timers.filter((timer) => timer.lastRun > end && isPendingInRoom(timer));
+    return lasting.map(({ site }) => places.framesOf(site)[0]);
+  }
+
   /** Forgets the timers, and returns the place of each pending one. */
   takePlaces() {
     return this.#timers.splice(0).filter(isPendingInRoom).map(({ site }) => places.framesOf(site)[0]);

@@ -72,3 +72,19 @@ test("a join that has taken the user's only seat needs `onLeave`, even without a
   assert(needsLeave({}, () => {}, joins));
   assert(!needsLeave({}, () => {}, joins));
 });
+
+test("after an await, only a change that names the client counts", async () => {
+  const changes = [(state) => state.clock++, (state) => state.players.push({ id: ANN.userId }), (state) => state.ready.add(ANN.userId)];
+  const outcomes = [];
+  for (const change of changes) {
+    const [joins, state] = [new Joins(), { clock: 0, players: Array.from({ length: 50 }, () => ({})), ready: new Set() }];
+    const joining = joins.run(ANN, state, async () => {
+      await null;
+      change(state);
+      throw new Error("full");
+    });
+    await assert.rejects(joining);
+    outcomes.push(joins.needsLeave(ANN, state, "failed"));
+  }
+  assert.deepEqual(outcomes, [false, true, true]);
+});

@@ -3,7 +3,7 @@ use dunlin::{Msg, Result, Session, service};
 
 struct Match;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Match {
     async fn rating(_session: Session) -> Result<u64> {
         Ok(1_500)

@@ -31,7 +31,7 @@ impl Idle {
 
 struct Many;
 
-#[service(room, many)]
+#[service(room, ephemeral, many)]
 impl Many {
     #[request]
     async fn speak(&mut self) -> Result<()> {

@@ -14,7 +14,7 @@ impl Plain {
 
 struct Table;
 
-#[service(room, sync_every = "20ms")]
+#[service(room, ephemeral, sync_every = "20ms")]
 impl Table {
     #[synced]
     async fn waits(&self) -> u32 {
@@ -73,7 +73,7 @@ impl Table {
 
 struct Empty;
 
-#[service(room, sync_every = "20ms")]
+#[service(room, ephemeral, sync_every = "20ms")]
 impl Empty {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

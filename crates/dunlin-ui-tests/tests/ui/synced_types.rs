@@ -11,7 +11,7 @@ struct Table {
     zoom: f32,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Table {
     #[synced]
     fn board(&self) -> &Board {

@@ -98,7 +98,7 @@ impl App {
     /// can back several services.
     ///
     /// ```
-    /// # #[derive(Default)]
+    /// # #[derive(Default, serde::Serialize, serde::Deserialize)]
     /// # struct Table;
     /// # #[dunlin::service(room)]
     /// # impl Table {
@@ -119,8 +119,8 @@ impl App {
         self.with(|parts| parts.services.rooms_as(name, make, options))
     }
 
-    /// Sets the store for `#[service(room, saved = "..")]` services. Their rooms survive a shutdown. They
-    /// also survive a crash, except for the latest changes.
+    /// Sets the store for the rooms, which then survive a shutdown. They also survive a crash, except for the
+    /// latest changes.
     ///
     /// ```no_run
     /// use dunlin::{App, FileStore};

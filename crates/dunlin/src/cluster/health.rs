@@ -56,15 +56,6 @@ impl Mesh {
         output.await.ok()
     }
 
-    /// Checks the room store one last time before a shutdown. If it fails, saved rooms move to other nodes.
-    pub(super) async fn check_room_store(&self, time: Duration) {
-        let rooms = &self.router.parts().rooms;
-        let saved_only = rooms.services(|service| service.is_saved() && !service.may_move());
-        if saved_only.values().any(|service| !service.movable().is_empty()) {
-            rooms.check_store(time).await;
-        }
-    }
-
     /// Returns why this node's voter stopped unexpectedly. `None` if it is running, or if there is no voter.
     pub(crate) fn voter_failure(&self) -> Option<String> {
         failure(&self.links.voter()?.registry().state().health)

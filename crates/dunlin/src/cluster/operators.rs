@@ -155,7 +155,7 @@ impl Operator {
         self.ask(url, &Request::Release { service: service.to_owned(), key: key.to_owned() }).await
     }
 
-    /// Moves a node's rooms to other nodes. Rooms of services without `moves` stay.
+    /// Moves a node's rooms to other nodes. `ephemeral` rooms stay.
     ///
     /// # Errors
     ///

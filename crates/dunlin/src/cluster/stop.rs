@@ -40,7 +40,6 @@ impl ClusterHub {
         let clients_wait_until = Instant::now() + share(deadline, 4);
 
         self.announce_stop(share(deadline, 5)).await;
-        self.mesh.check_room_store(share(deadline, 10)).await;
 
         let late_services = self.rooms.begin_late_moves();
         let (is_moving_late, late_moves) = oneshot::channel::<()>();

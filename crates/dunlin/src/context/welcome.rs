@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin_wire::api::{put_outdated, version_of};
 use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, Renewal, put_user_tag};
-use dunlin_wire::member::CAP_MEMBER;
+use dunlin_wire::member::{CAP_MEMBER, CAP_STAY};
 use dunlin_wire::resume::ResumeAnswer;
 use dunlin_wire::{
     CAP_AWAY, CAP_ERROR, CAP_RENEW, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientSys, EncodedSys, HandshakeResponse,
@@ -87,7 +87,17 @@ impl AppContext {
     }
 
     pub(crate) fn wanted_by(&self, client: &ClientSys) -> Wanted {
-        let known = [CAP_AWAY, CAP_ERROR, CAP_IDENTITY, CAP_MEMBER, CAP_RENEW, CAP_USER, CAP_UTF8, CAP_ZLIB];
+        let known = [
+            CAP_AWAY,
+            CAP_ERROR,
+            CAP_IDENTITY,
+            CAP_MEMBER,
+            CAP_RENEW,
+            CAP_STAY,
+            CAP_USER,
+            CAP_UTF8,
+            CAP_ZLIB,
+        ];
         let caps = client.caps.iter().filter(|cap| known.contains(&cap.as_str())).cloned().collect();
         let version = self.dictionary_fields.as_ref().map(|fields| &fields.version);
         let has_dictionary = version.is_some() && client.dict_version.as_ref() == version;

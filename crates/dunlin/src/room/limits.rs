@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub(super) use dunlin_directory::limits::{STATE_LEN_MAX, size_allowance};
+
 /// Maximum room key length in bytes. Clients choose keys, so they must stay short.
 pub(crate) const KEY_LEN_MAX: usize = 128;
 /// Default room limit per service and node: about 300 MB, not counting application data or scripts.
@@ -11,6 +13,22 @@ pub(super) const MEMBERS_MAX_DEFAULT: usize = 1_000;
 pub(super) const SPECTATORS_MAX_DEFAULT: usize = 1_000;
 /// Default idle timeout: long enough for a disconnected player to return.
 pub(super) const IDLE_DEFAULT: Duration = Duration::from_secs(30);
+/// Default save interval, and so the most that a crash undoes. A save costs about as much as a few ticks.
+pub(super) const SAVE_EVERY_DEFAULT: Duration = Duration::from_secs(2);
+/// A large room without `saved` is serialized less often: at about this many bytes per second.
+pub(super) const SAVE_RATE: usize = 1 << 20;
+/// The longest pause that follows from that rate.
+pub(super) const SAVE_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// How often a busy room without saves checks that it could move.
+pub(super) const MOVE_CHECK_EVERY: Duration = Duration::from_secs(10);
+/// Default time for which a member keeps its seat after an outage: enough for a restart and a few retries.
+pub(super) const REJOIN_DEFAULT: Duration = Duration::from_secs(30);
+/// Default time for which a finished room keeps its final state.
+pub(super) const LINGERS_DEFAULT: Duration = Duration::from_secs(10 * 60);
+/// The store wakes an abandoned room one to two of these after it would have idled out.
+pub(super) const CLEANUP_STEP: Duration = Duration::from_secs(10 * 60);
+/// Maximum size of a stay's announcement. It contains a route, and a key that JSON may have to escape.
+pub(super) const STAY_BODY_LEN_MAX: usize = 4_096;
 /// Maximum idle timeout, small enough to add to any clock without overflow.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 /// How long a room waits to learn whether other opening rooms leave it any memory. An owner waits for 5 s.
@@ -23,15 +41,15 @@ pub(super) const CROWDED_DELAY: Duration = Duration::from_millis(5);
 
 /// Idle timeout before a room's first call. The node that requested it learns its address in milliseconds.
 pub(super) const FIRST_CALL_TIME: Duration = Duration::from_secs(10);
-/// Maximum JSON size of a moved or saved room. A link buffers 16 MiB.
-pub(super) const STATE_LEN_MAX: usize = 4 << 20;
-/// Maximum nesting of arrays, structs and options in such a room. Dropping a deeper value could overflow the
-/// stack.
+/// Writing or reading a room with this much JSON takes a few milliseconds. A larger one gets its own thread.
+pub(super) const SMALL_STATE_LEN_MAX: usize = 1 << 20;
+/// Maximum nesting of arrays, structs and options in a moved or saved room. Dropping a deeper value could
+/// overflow the stack.
 pub(super) const STATE_DEPTH_MAX: usize = 2_048;
 /// How many loads of a room a client can miss, and still learn exactly what was undone. Each adds about 50
 /// bytes to a save.
 pub(super) const PAST_TIMELINES_MAX: usize = 8;
-/// Total bytes of entering calls that move with a room, for reviews. As JSON, they take a tenth of its limit.
+/// Total bytes of entering calls that move with a room, for reviews. As JSON, they take about 400 KiB.
 pub(super) const MOVED_PAYLOADS_LEN_MAX: usize = 96 * 1024;
 /// How often `admit` may fail transiently in a review. A short outage of your database must not end a match.
 pub(super) const REVIEW_ATTEMPTS_MAX: u32 = 3;
@@ -52,10 +70,12 @@ pub(super) const MOVE_TIME: Duration = Duration::from_secs(15);
 /// Rooms per service that a joining node tries from each host, and from the store. A state that one room in
 /// 25 has is then nearly always among them.
 pub(super) const SAMPLES_MAX: usize = 128;
-/// A batch of samples is complete at this size. With one more room, it still fits in a link's buffer.
+/// A batch of samples is complete at this size, so it includes at most one large room.
 pub(super) const SAMPLES_LEN: usize = 1 << 20;
 /// How long a host waits for busy rooms to provide their samples.
 pub(super) const SAMPLE_TIME: Duration = Duration::from_secs(1);
+/// How long it waits for those that are being serialized, which takes seconds for the largest.
+pub(super) const LARGE_SAMPLE_TIME: Duration = Duration::from_secs(20);
 /// Rooms that are sampled, or looked up in the store for an operator, concurrently.
 pub(super) const INSPECTIONS_MAX: usize = 16;
 /// Unreadable rooms that a node remembers per service. A forgotten one returns with its next call.
@@ -96,8 +116,7 @@ pub(super) const USERS_PER_ADDRESS: usize = 20;
 pub(super) const MISSES_MAX: u8 = 60;
 /// Maximum scheduled calls and timers per room.
 pub(super) const SCHEDULED_MAX: usize = 64;
-/// Total size of their payloads in a room that moves or is saved. As JSON, they use up to half of
-/// [`STATE_LEN_MAX`].
+/// Total size of their payloads in a room that moves or is saved. As JSON, they use up to 2 MiB.
 pub(super) const SCHEDULED_LEN_MAX: usize = 512 << 10;
 /// Delay before resending a scheduled call that found the room paused or its mailbox full.
 pub(super) const SCHEDULED_PAUSE: Duration = Duration::from_millis(50);
@@ -144,6 +163,8 @@ pub(super) const WAKE_BATCH_MAX: usize = 64;
 pub(super) const SHUTDOWN_TIME: Duration = Duration::from_secs(5);
 /// Timeout for loading a room. In a cluster, another node opens the room after 5 s.
 pub(super) const LOAD_TIME: Duration = Duration::from_secs(3);
+/// After this time, the node asks the store for the room's size, and extends that timeout for a large one.
+pub(super) const LOAD_PATIENCE: Duration = Duration::from_secs(1);
 /// How long a standalone server delays its start for its store: enough to wake and migrate a database. After
 /// that, it serves what needs no store, as a cluster does if no node has one.
 pub(super) const STORE_START_TIME: Duration = Duration::from_secs(10);
@@ -186,7 +207,7 @@ pub(super) const ACK_WAIT_MS: u64 = 1_500;
 /// after a resume carries a stale time.
 pub(super) const RECENT_PUSH_MS: u64 = 50;
 /// Total size of the distinct snapshots that a finished room keeps: one maximum-size snapshot. As JSON, they
-/// use up to half of [`STATE_LEN_MAX`].
+/// use up to 2 MiB.
 pub(super) const FINAL_STATES_LEN_MAX: usize = 512 << 10;
 /// Time without an acknowledgement after which a member receives an empty push. That probe reveals whether
 /// the last push or its acknowledgement was lost.

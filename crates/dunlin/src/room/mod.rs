@@ -24,6 +24,7 @@ mod actor;
 mod call;
 mod handle;
 mod inputs;
+mod large;
 mod limits;
 mod mount;
 mod rooms;
@@ -39,6 +40,7 @@ pub(crate) use self::{
     handle::membership::{Membership, RemoteRoom},
     handle::node::pauses::Pauses,
     handle::node::{LocalService, OnStopped, checks::StoreFailure, run_decoding, strikes::SharedStrikes},
+    large::{is_large, without_stalling},
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample, Source},
     state::strikes::StrikeRecord,
@@ -66,7 +68,7 @@ pub(crate) use handle::node::{LocalServices, cluster::RoomCluster};
 pub(crate) use handle::{RoomAddress, due_call, own_room};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub(crate) use limits::ROOMS_MAX_DEFAULT;
-pub use mount::{LeftHook, RoomHook, RoomMount, RoomService};
+pub use mount::{LeftHook, RoomHook, RoomMount, RoomService, SerializableRoom};
 pub use rooms::lobby::{ListedRoom, RoomList};
 pub use rooms::seats::NewRoom;
 pub use rooms::{RoomRef, Rooms};

@@ -25,12 +25,14 @@ use super::handle::node::table::{Options, Table};
 use super::rooms::seats;
 use super::state::Parting;
 use super::state::codec::{Codec, Downgrade, EarlierRoom, Migrate, ReadPurpose, Version};
+use super::state::samples::Declared;
+use super::state::survival::Survival;
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn};
 use crate::error::Result;
 use crate::serializer::SerializerKind;
 use crate::service::{
     AnyValue, AppParts, BoxFuture, CallFuture, Hooks, Mount, Needs, RoomOrder, RouteFn, RouteKind,
-    RouteOwner, RouteSpec, Stage, route_fn,
+    RouteOwner, RouteSpec, Stage, is_application_name, route_fn,
 };
 use crate::session::Session;
 
@@ -47,6 +49,29 @@ pub trait RoomService: Sized + Send + 'static {
     /// Adds the service's routes and hooks to the application.
     fn mount(mount: RoomMount<'_, Self>);
 }
+
+/// A room type that can be moved and saved. Every type with serde's `Serialize` and `Deserialize` is one.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be serialized, so its rooms would not survive a deployment",
+    label = "this room type lacks serde's traits",
+    note = "add `#[derive(serde::Serialize, serde::Deserialize)]`, and `#[serde(skip)]` for fields that `#[after_init]` can rebuild",
+    note = "if its rooms needn't survive, write `#[service(room, ephemeral)]`"
+)]
+pub trait SerializableRoom {
+    #[doc(hidden)] // Hidden because only this crate implements and calls it.
+    fn codec() -> SerdeCodec;
+}
+
+#[diagnostic::do_not_recommend]
+impl<S: Serialize + DeserializeOwned + Send + 'static> SerializableRoom for S {
+    fn codec() -> SerdeCodec {
+        SerdeCodec(Codec::of::<S>())
+    }
+}
+
+/// The functions that write and read a [`SerializableRoom`].
+#[expect(missing_debug_implementations, reason = "it only holds functions")]
+pub struct SerdeCodec(Codec);
 
 /// A room's lifecycle hook or tick.
 pub type RoomHook<S> = for<'a> fn(&'a mut S, &'a Room, &'a AppParts) -> BoxFuture<'a, Result<()>>;
@@ -209,7 +234,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Declares that the [saved](Self::saved) rooms set no deadlines, so the store isn't polled for due ones.
+    /// Declares that the [stored](Self::saved) rooms set no deadlines, so the store isn't polled for due ones.
     #[must_use]
     pub fn never_wakes(mut self) -> Self {
         self.options.wakes = false;
@@ -271,7 +296,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// At shutdown, [moves](Self::moves) these rooms after those of other services, and lets clients leave
+    /// At shutdown, moves these rooms after those of other services, and lets clients leave
     /// without waiting for all of them. Use it for numerous rooms that matter less than a match, as channels
     /// do. They may then end after the node's clients have left. It has no effect on external rooms.
     #[must_use]
@@ -280,14 +305,35 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Moves the rooms to other nodes (live migration) when their node shuts down.
+    /// Lets the rooms survive through their serde traits. The macro calls this, unless they are `ephemeral`.
     #[must_use]
-    pub fn moves(mut self) -> Self
+    pub fn serialized(self) -> Self
     where
-        S: Serialize + DeserializeOwned,
+        S: SerializableRoom,
     {
-        self.options.may_move = true;
-        self.spec.codec = Some(Codec::of::<S>());
+        self.with_codec(S::codec().0)
+    }
+
+    fn with_codec(mut self, codec: Codec) -> Self {
+        self.spec.codec = Some(codec);
+        if self.options.survival == Survival::Ephemeral {
+            self.options.survival = Survival::WhileRunning;
+        }
+        self
+    }
+
+    /// Declares that the rooms needn't survive: they are neither moved nor saved, and end with their node.
+    #[must_use]
+    pub const fn ephemeral(mut self) -> Self {
+        self.options.survival = Survival::Ephemeral;
+        self
+    }
+
+    /// Never saves the rooms, although they move. A crash then loses them, and keeps no seats. Use it for a
+    /// lobby or a queue, which its clients fill again.
+    #[must_use]
+    pub const fn in_memory(mut self) -> Self {
+        self.options.survival = Survival::InMemory;
         self
     }
 
@@ -301,21 +347,23 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Saves each room in the application's store: once per `time` if it has changed, and when it ends for
-    /// any reason other than [`Room::end`].
+    /// Lets a room outlive its last member: it stays in the application's store until [`Room::end`], and is
+    /// saved once per `time` if it has changed. An application without a store then fails to start.
     #[must_use]
-    pub fn saved(mut self, time: Duration) -> Self
-    where
-        S: Serialize + DeserializeOwned,
-    {
-        self.options.saved = Some(time);
-        self.spec.needs.room_store = true;
-        self.spec.codec = Some(Codec::of::<S>());
+    pub const fn saved(mut self, time: Duration) -> Self {
+        self.options.survival = Survival::Stored(time);
         self
     }
 
-    /// Replaces [`moves`](Self::moves), [`saved`](Self::saved) and [`version`](Self::version) for a type that
-    /// serde can't handle. The rooms move as a `T`, and are saved if `saved` is set.
+    /// Same as [`saved`](Self::saved), but an application without a store starts too.
+    #[doc(hidden)] // Hidden because only `dunlin-matchmaking` can't know whether its application has one.
+    #[must_use]
+    pub const fn stored_if_possible(mut self, time: Duration) -> Self {
+        self.spec.needs.is_room_store_optional = true;
+        self.saved(time)
+    }
+
+    /// Lets a type that serde can't handle survive as a `T`. This replaces [`version`](Self::version).
     ///
     /// `read` also receives the version that wrote the value, which is at most `version`. It runs when a room
     /// loads or arrives, and when a joining node checks its release, but not to check a save. It never runs on
@@ -324,28 +372,22 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     pub fn codec<T: Serialize + DeserializeOwned + Send + 'static>(
         self,
         version: u32,
-        saved: Option<Duration>,
         write: impl Fn(&S) -> Result<T> + Send + Sync + 'static,
         read: impl Fn(T, u32) -> Result<S> + Send + Sync + 'static,
     ) -> Self {
-        self.codec_with(version, saved, write, move |written, version, _| read(written, version))
+        self.codec_with(version, write, move |written, version, _| read(written, version))
     }
 
     /// Same as [`codec`](Self::codec), but `read` also learns why it runs. A joining node checks hundreds of
     /// samples, so use this if a running room is expensive to build.
     #[must_use]
     pub fn codec_with<T: Serialize + DeserializeOwned + Send + 'static>(
-        mut self,
+        self,
         version: u32,
-        saved: Option<Duration>,
         write: impl Fn(&S) -> Result<T> + Send + Sync + 'static,
         read: impl Fn(T, u32, ReadPurpose) -> Result<S> + Send + Sync + 'static,
     ) -> Self {
-        self.options.may_move = true;
-        self.options.saved = saved;
-        self.spec.needs.room_store = saved.is_some();
-        self.spec.codec = Some(Codec::through(version, write, read));
-        self
+        self.with_codec(Codec::through(version, write, read))
     }
 
     /// Declares that the rooms' code runs elsewhere, such as in another process. A room then waits for
@@ -357,17 +399,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Lets [saved](Self::saved) rooms run in an application without a store, where they only
-    /// [move](Self::moves). By default, such an application fails to start.
-    #[must_use]
-    pub fn store_optional(mut self) -> Self {
-        self.options.is_store_optional = true;
-        self.spec.needs.is_room_store_optional = true;
-        self
-    }
-
     /// Keeps a logged-in member's seat for `time` after its gate or the room's host crashes; see
-    /// [`Room::expected`]. Every session that enters receives [`RoomOpened`](crate::RoomOpened).
+    /// [`Room::expected`]. The default is 30 s, and none for `ephemeral` and `in_memory` rooms.
     ///
     /// Seats also survive a shutdown, and clients adapt their heartbeats and retries to `time`.
     #[must_use]
@@ -378,10 +411,14 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Keeps the key *finished* for `time` after [`Room::end`]. Calls fail with 404 `no_room` and the detail
     /// `"finished": true`. A former member that tries to enter first receives its final state.
+    ///
+    /// By default, a room keeps its final state for 10 minutes, but its key opens again once all members have
+    /// learned of the end.
     #[must_use]
     #[doc(alias = "keep_final_state")]
     pub fn lingers(mut self, time: Duration) -> Self {
         self.options.lingers = Some(time).filter(|time| !time.is_zero());
+        self.options.keeps_keys_finished = true;
         self
     }
 
@@ -408,6 +445,18 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn writes<T: Serialize + 'static>(mut self, number: u32, downgrade: fn(&S) -> Result<T>) -> Self {
         self.spec.downgrade = Some(Downgrade::new(number, downgrade));
+        self
+    }
+
+    /// Declares the names that a room's written form can refer to, such as those of an interpreter's classes.
+    /// Call it after [`codec`](Self::codec). A joining node then halts if it lacks a running host's version,
+    /// or one of its names without having a higher version, even if no room uses that yet.
+    #[must_use]
+    pub fn declares(mut self, names: impl IntoIterator<Item = String>) -> Self {
+        if let Some(codec) = &mut self.spec.codec {
+            let version = codec.newest_version();
+            codec.declared = Some(Declared { version, names: names.into_iter().collect() });
+        }
         self
     }
 
@@ -540,13 +589,19 @@ impl RoomSpec {
     }
 
     fn add_to(self, mut mount: Mount<'_>, mut options: Options) {
-        let Self { make, hooks, left, synced, mut codec, history_check, routes, needs, .. } = self;
+        let Self { make, hooks, left, synced, mut codec, history_check, routes, mut needs, .. } = self;
         if let Some(codec) = &mut codec {
             codec.set_version(self.version, self.downgrade);
         }
 
-        options.is_store_optional &= options.saved.is_some();
-        let may_move = options.may_move || options.is_store_optional;
+        let survival = options.survival;
+        needs.room_store = survival.save_interval().is_some();
+        needs.is_room_store_optional |= !survival.outlives_members();
+        needs.lacks_room_codec = survival.moves() && codec.is_none();
+        if is_application_name(mount.name()) {
+            options.apply_survival_defaults();
+        }
+
         let mut table = Table::new(mount.name().clone(), self.value_type, options);
         table.order.clone_from(&needs.room_order);
 
@@ -556,7 +611,7 @@ impl RoomSpec {
             hooks,
             left,
             synced,
-            codec,
+            codec: codec.filter(|_| survival.moves()),
             external: self.external,
             arriving: Mutex::default(),
             quarantine: Quarantine::default(),
@@ -564,11 +619,11 @@ impl RoomSpec {
         });
 
         let sync_routes = options.has_parts.then(|| sync_routes::specs(options.has_many));
-        let wake_route = (options.saved.is_some() && options.wakes).then(waking::route);
+        let wake_route = (needs.room_store && options.wakes).then(waking::route);
         let built_in = sync_routes.into_iter().flatten().chain([seats::route()]).chain(wake_route);
         for route in routes.into_iter().chain(built_in.map(|spec| AddedRoute::new(spec, None))) {
             let AddedRoute { method, function, mut spec, serializer } = route;
-            spec.may_move = may_move;
+            spec.may_move = survival.moves();
             let service = Arc::new(mounted.clone());
             let owner = RouteOwner { service, serializer, is_serial: true, is_room: true };
             mount.add_route_as(&method, function, &spec, owner);

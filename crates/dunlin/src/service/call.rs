@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dunlin_ids::NodeId;
 
+use super::announcement::Announcement;
 use super::clearance::Clearance;
 use super::closure::RouteOptions;
 use super::entry::{RouteEntry, RouteInfo};
@@ -55,8 +56,8 @@ pub struct Call {
     kind: CallKind,
     body: Bytes,
     pub(crate) wait: Wait,
-    /// Whether the client subscribes to the state of the room that this call enters.
-    pub(crate) is_followed: bool,
+    /// Set if the client has announced this call to a room.
+    pub(crate) announcement: Option<Box<Announcement>>,
     /// Whether the call only repeats its route's `admit` function, for a session that already has its seat.
     pub(crate) is_review: bool,
     /// Set if the call enters a room, and its route has an `admit` function.
@@ -81,7 +82,7 @@ impl Call {
             kind,
             body,
             wait: Wait::UNLIMITED,
-            is_followed: false,
+            announcement: None,
             is_review: false,
             clearance: None,
             calling_room: None,
@@ -97,7 +98,7 @@ impl Call {
             kind: self.kind,
             body: self.body.clone(),
             wait: self.wait,
-            is_followed: self.is_followed,
+            announcement: self.announcement.clone(),
             is_review: self.is_review,
             clearance: self.clearance.clone(),
             calling_room: self.calling_room.clone(),
@@ -151,7 +152,8 @@ impl Call {
     /// Takes the payload without copying it.
     #[must_use]
     pub fn take_body(&mut self) -> Bytes {
-        std::mem::take(&mut self.body)
+        // A room recognizes its creator's call by its payload.
+        if self.entry.info().names_room { self.body.clone() } else { std::mem::take(&mut self.body) }
     }
 
     /// Replaces the payload.

@@ -34,6 +34,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use dunlin_wire::Millis;
 
+use super::announcement::Announcement;
 use super::call::{CallKind, ReplyTo};
 use super::entry::RouteEntry;
 use super::room_order::CallRole;
@@ -73,6 +74,8 @@ pub(crate) struct QueuedCall<C> {
     pub(crate) per_room: Option<PerRoomCall>,
     /// How long it waited before this queue.
     pub(crate) wait: Wait,
+    /// On a gate, only set for a room call that has joined its strand. Others take theirs when they run.
+    pub(crate) announcement: Option<Box<Announcement>>,
     pub(crate) context: C,
 }
 
@@ -208,14 +211,14 @@ impl CallOrder {
     }
 
     /// Dequeues a call that can start now. A room call counts as running until [`CallQueue::finish`].
-    /// `may_start` says whether the driver has capacity for another application call. `is_followed` runs once
-    /// for each room call, in arrival order, after all previous application calls.
+    /// `may_start` says whether the driver has capacity for another application call. `take_announcement` runs
+    /// once for each room call, in arrival order, after all previous application calls.
     pub(crate) fn next_call<C>(
         self,
         queue: &mut CallQueue<C>,
         may_start: bool,
         patience: Patience,
-        is_followed: impl Fn(&RouteEntry) -> bool,
+        take_announcement: impl Fn(&RouteEntry) -> Option<Box<Announcement>>,
     ) -> Option<QueuedCall<C>> {
         while self.has_next(queue, may_start) {
             // Ready strands go first: their calls arrived before everything in the main queue.
@@ -232,7 +235,9 @@ impl CallOrder {
             };
 
             // A room call must join its strand, behind previous calls to that room, before it can start.
-            call.per_room = Some(PerRoomCall { is_followed: is_followed(&call.entry), ..per_room });
+            if let Some(announcement) = take_announcement(&call.entry) {
+                call.announcement = Some(announcement);
+            }
             queue.add_to_strand(per_room, call, patience);
         }
 
@@ -326,7 +331,7 @@ impl<C> CallQueue<C> {
         self.strands.iter().any(|calls| match (calls.barrier, call) {
             (None, _) => false,
             (Some(Patience::Unlimited), _) | (Some(_), None) => true,
-            (Some(_), Some(PerRoomCall { strand, role, .. })) => {
+            (Some(_), Some(PerRoomCall { strand, role })) => {
                 role == CallRole::Write && strand != calls.strand && self.write_wait != WriteWait::Over
             }
         })
@@ -334,7 +339,7 @@ impl<C> CallQueue<C> {
 
     fn add_to_strand(
         &mut self,
-        PerRoomCall { strand, role, .. }: PerRoomCall,
+        PerRoomCall { strand, role }: PerRoomCall,
         call: QueuedCall<C>,
         patience: Patience,
     ) {

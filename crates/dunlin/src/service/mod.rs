@@ -12,6 +12,7 @@
 //! `call_order.rs` and `room_order.rs` to order a session's calls, and `wait.rs` to limit queueing time.
 
 mod abort;
+mod announcement;
 mod any_value;
 mod blocking;
 mod call;
@@ -63,6 +64,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 pub(crate) use abort::{Abort, Expiry, watch_layers};
+pub(crate) use announcement::Announcement;
 pub(crate) use any_value::AnyValue;
 pub(crate) use blocking::{Code, Run, SeenRun, ThreadNote};
 pub(crate) use call::ReplyTo;
@@ -120,7 +122,8 @@ pub use crate::room::{
     AdmitFn, Deferred, Drain, EarlierRoom, ExternalRooms, ExternalUsage, FileStore, FileStoreError,
     FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, NewRoom, Opener, OpeningCharge, ReadPurpose,
     Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened, RoomRef,
-    RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId, Strike,
+    RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId,
+    SerializableRoom, Strike,
 };
 
 /// A boxed future.

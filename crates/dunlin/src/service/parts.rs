@@ -129,7 +129,9 @@ pub struct Needs {
     pub(super) reply: Option<ValueType>,
     /// Whether the route uses JSON if its serializer is protobuf and it has serde types.
     pub(super) has_json_fallback: bool,
-    /// Whether the service needs a room store.
+    /// Whether the service's rooms are meant to move or be saved, but can't be serialized.
+    pub(crate) lacks_room_codec: bool,
+    /// Whether the service uses a room store.
     pub(crate) room_store: bool,
     /// Whether the application can start without that store anyway.
     pub(crate) is_room_store_optional: bool,

@@ -137,6 +137,11 @@ pub(crate) trait Job<S>: Send {
         None
     }
 
+    /// Whether the job is only meant for a previous room with this one's key, and will fail.
+    fn is_for_other_room(&self, _service: &S) -> bool {
+        false
+    }
+
     /// Whether the job is a call to a route that is new or slow.
     fn may_take_long(&self) -> bool {
         false

@@ -53,6 +53,12 @@ pub enum BuildError {
         /// The state's type.
         type_name: &'static str,
     },
+    /// A builder asks to save or move the rooms of an `ephemeral` type.
+    #[error("the rooms of `{service}` cannot be serialized: remove `ephemeral`, or give them a `codec`")]
+    UnserializableRooms {
+        /// The service's name.
+        service: String,
+    },
     /// A service's rooms are `saved`, but the application has no room store.
     #[error(
         "the rooms of `{service}` are `saved`, and the application has no store for them: add `.room_store(..)`"
@@ -168,7 +174,7 @@ impl ServiceSet {
         S::mount(RoomMount::new(Mount::new(self, name.into()), make, options));
     }
 
-    /// Sets the store for `saved` rooms.
+    /// Sets the store for the rooms.
     pub fn room_store(&mut self, store: impl RoomStore) {
         self.storage = Some(Arc::new(Storage::new(store)));
     }
@@ -288,6 +294,10 @@ impl ServiceSet {
     /// Validates the services and builds the router. Fails on the first problem.
     pub(crate) fn build(self, groups: Groups) -> Result<Services, BuildError> {
         self.check()?;
+        if let Some(pending) = self.components.iter().find(|pending| pending.needs.lacks_room_codec) {
+            return Err(BuildError::UnserializableRooms { service: pending.component.name().to_string() });
+        }
+
         // This isn't part of `check`, because tools list the routes before the settings add a store.
         let mut saved = self.components.iter().filter(|pending| pending.needs.room_store);
         let saves_rooms = saved.clone().next().is_some();

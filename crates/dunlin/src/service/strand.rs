@@ -20,8 +20,6 @@ pub(crate) struct Strand {
 pub(crate) struct PerRoomCall {
     pub(crate) strand: Strand,
     pub(crate) role: CallRole,
-    /// Whether `$member.follow` preceded the call. The gate sets this when the call joins its strand.
-    pub(crate) is_followed: bool,
 }
 
 impl Strand {
@@ -65,7 +63,7 @@ impl PerRoomCall {
     pub(super) fn read(order: &RoomOrder, route: &str, body: &[u8]) -> Self {
         let (role, key) = order.read_call(route, body);
         // The service rejects a payload without a key.
-        Self { strand: Strand::of_room(&order.service, &key.unwrap_or_default()), role, is_followed: false }
+        Self { strand: Strand::of_room(&order.service, &key.unwrap_or_default()), role }
     }
 
     pub(crate) const fn enters_or_leaves(self) -> bool {

@@ -16,6 +16,7 @@ mod hints;
 mod internal;
 mod joining;
 mod keys;
+mod large_rooms;
 mod liveness;
 mod lobby;
 mod logins;

@@ -39,7 +39,7 @@ async fn a_node_on_port_0_closes_its_port_without_a_delay() {
 #[derive(Default)]
 struct Table;
 
-#[dunlin::service(room)]
+#[dunlin::service(room, ephemeral)]
 impl Table {
     #[request(internal, open)]
     async fn open(&mut self) -> dunlin::Result<()> {

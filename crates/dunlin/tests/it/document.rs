@@ -87,7 +87,7 @@ struct Untyped(u8);
 #[derive(Default)]
 struct Loose;
 
-#[service(room, events(Plain))]
+#[service(room, ephemeral, events(Plain))]
 impl Loose {
     #[synced]
     fn part(&self) -> Untyped {

@@ -157,7 +157,7 @@ async fn a_client_that_calls_unknown_routes_without_end_gets_one_line_a_second()
 #[derive(Default)]
 struct Slow;
 
-#[service(room, mailbox = 1)]
+#[service(room, ephemeral, mailbox = 1)]
 impl Slow {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -11,6 +11,7 @@ pub(crate) mod order;
 mod outside;
 mod seats;
 pub(crate) mod stored;
+mod survival;
 mod threads;
 mod turns;
 
@@ -42,7 +43,7 @@ struct Join {
     name: String,
 }
 
-#[service(room, client, json_fallback, members_max = 3, idle = "30s")]
+#[service(room, ephemeral, client, json_fallback, members_max = 3, idle = "30s")]
 impl Table {
     #[init]
     async fn open(&mut self, room: Room, State(journal): State<Journal>) -> Result<()> {
@@ -275,7 +276,7 @@ async fn other_services_call_rooms_by_their_keys_and_clients_cannot_call_what_is
 /// A service whose sessions can be in any number of rooms.
 struct Channel(Arc<AtomicU32>);
 
-#[service(room, many, mailbox = 4)]
+#[service(room, ephemeral, many, mailbox = 4)]
 impl Channel {
     #[request(enter)]
     async fn subscribe(&mut self, room: Room, Msg(_channel): Msg<String>) -> Result<usize> {

@@ -35,7 +35,7 @@ fn note(text: &str) -> Proto<Note> {
 #[derive(Default, Serialize, Deserialize)]
 struct Desk {}
 
-#[service(room, moves, client)]
+#[service(room, client)]
 impl Desk {
     #[request(enter = text)]
     async fn sit(&mut self, Proto(_key): Proto<Note>) -> Result<()> {
@@ -113,7 +113,7 @@ impl Secret {
 #[derive(Default)]
 struct Mixed;
 
-#[service(room, json_fallback)]
+#[service(room, ephemeral, json_fallback)]
 impl Mixed {
     #[request(enter = text)]
     async fn sit(&mut self, Proto(_key): Proto<Note>) -> Result<()> {

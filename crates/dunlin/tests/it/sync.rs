@@ -45,7 +45,7 @@ struct AtOnce(String);
 #[event("onAfter")]
 struct After;
 
-#[service(room, moves)]
+#[service(room, in_memory)]
 impl Table {
     #[request(enter)]
     async fn join(&mut self, room: Room, Msg(_table): Msg<String>) -> Result<()> {
@@ -248,7 +248,7 @@ async fn only_members_may_ask_for_the_state() {
 #[derive(Default)]
 struct PlainTable;
 
-#[service(room, name = "Table")]
+#[service(room, ephemeral, name = "Table")]
 impl PlainTable {
     #[request(enter)]
     async fn join(&mut self, Msg(_table): Msg<String>) -> Result<()> {

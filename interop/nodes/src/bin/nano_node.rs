@@ -66,7 +66,7 @@ impl Room {
 #[derive(Default, Serialize, Deserialize)]
 struct Scene;
 
-#[service(room, moves, rename = "PascalCase")]
+#[service(room, rename = "PascalCase")]
 impl Scene {
     #[request(enter)]
     async fn enter(&mut self, session: Session, Msg(key): Msg<String>) -> Result<()> {

@@ -119,7 +119,7 @@ struct Memory {
     entries: Vec<u32>,
 }
 
-#[service(room, moves)]
+#[service(room, in_memory)]
 impl Memory {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<Vec<u32>> {
@@ -138,7 +138,7 @@ struct Saved {
     entries: Vec<u32>,
 }
 
-#[service(room, moves, saved = "10s", store_optional)]
+#[service(room)]
 impl Saved {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<Vec<u32>> {

@@ -35,7 +35,7 @@ fn rule(tickets: &[Ticket<()>]) -> Option<Teams<'_, ()>> {
 #[derive(Default, Serialize, Deserialize)]
 struct Ranked(Queue<()>);
 
-#[service(room, moves)]
+#[service(room)]
 impl Ranked {
     #[after_init]
     async fn arrive(&mut self) {
@@ -100,7 +100,7 @@ impl Duel {
     }
 }
 
-#[service(room, moves, members_max = 2)]
+#[service(room, members_max = 2)]
 impl Duel {
     #[init]
     async fn init(&mut self, State(mode): State<Mode>) {
@@ -139,7 +139,7 @@ impl Duel {
 #[derive(Default, Serialize, Deserialize)]
 struct Bench {}
 
-#[service(room, moves, members_max = 2)]
+#[service(room, members_max = 2)]
 impl Bench {
     #[request(internal, open)]
     async fn open(&mut self) -> Result<()> {

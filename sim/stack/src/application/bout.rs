@@ -116,7 +116,7 @@ impl Bout {
 }
 
 // Each round is longer than `idle`, so only its deadline ends a bout that its players have abandoned.
-#[service(room, moves, saved = "2s", lingers = "1h", idle = "1s", members_max = 2)]
+#[service(room, saved = "2s", lingers = "1h", idle = "1s", members_max = 2)]
 impl Bout {
     #[synced]
     fn progress(&self) -> Progress {

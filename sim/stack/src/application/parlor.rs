@@ -34,7 +34,7 @@ pub(crate) struct Sit {
 #[event("onSeated")]
 struct Seated;
 
-#[service(room, moves, members_max = 1, idle = "8s")]
+#[service(room, members_max = 1, idle = "8s")]
 impl Parlor {
     #[synced]
     fn parlor(&self) -> &Self {

@@ -51,7 +51,7 @@ pub(crate) struct Visit {
 #[derive(Default)]
 struct Booth;
 
-#[service(room, idle = "1s")]
+#[service(room, ephemeral, idle = "1s")]
 impl Booth {
     #[request(enter = key)]
     async fn visit(&mut self, Msg(_visit): Msg<Visit>) -> Result<()> {
@@ -64,7 +64,7 @@ struct Locker {
     mark: String,
 }
 
-#[service(room, many, moves, saved = "500ms", idle = "1s")]
+#[service(room, many, saved = "500ms", idle = "1s")]
 impl Locker {
     #[request(enter = key)]
     async fn visit(&mut self, Msg(visit): Msg<Visit>) -> Result<()> {
@@ -76,7 +76,7 @@ impl Locker {
 #[derive(Default)]
 struct Mill;
 
-#[service(room, idle = "1s")]
+#[service(room, ephemeral, idle = "1s")]
 impl Mill {
     #[request(enter = key)]
     async fn visit(&mut self, State(load): State<Load>, Msg(_visit): Msg<Visit>) -> Result<()> {

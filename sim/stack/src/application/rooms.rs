@@ -220,11 +220,11 @@ macro_rules! game {
 }
 
 // A patch for each call would make a run half as long again, so most rooms have slow rounds. Then more faults meet a change that is not sent yet.
-game!(Table, [sync_every = "1s"], [request]);
-game!(Match, [moves, gathers], [request]);
-game!(Topic, [moves, many, sync_every = "1s"], [request(to = key)]);
+game!(Table, [ephemeral, sync_every = "1s"], [request]);
+game!(Match, [gathers], [request]);
+game!(Topic, [many, sync_every = "1s"], [request(to = key)]);
 game!(Farm, [saved = "3s", sync_every = "1s"], [request]);
-game!(Guild, [moves, gathers, saved = "1s", sync_every = "1s"], [request]);
+game!(Guild, [gathers, saved = "1s", sync_every = "1s"], [request]);
 game!(Vault, [strict, saved = "500ms", sync_every = "1s"], [request]);
 
 pub(super) fn add_to(app: App, plan: &Plan) -> App {

@@ -18,7 +18,7 @@ pub(super) struct Track {
     places: BTreeMap<SessionId, (u64, u64)>,
 }
 
-#[service(room, moves, idle = "8s")]
+#[service(room, idle = "8s")]
 impl Track {
     #[after_init]
     async fn arrive(&mut self) {

@@ -189,7 +189,7 @@ impl GridClient {
 
     /// A part has only its latest value, which stands for all previous ones.
     async fn read_part(self: Rc<Self>) {
-        let (mut part, mut next) = (self.connection.sync::<Value>("Pond.join", &self.room), 1);
+        let (mut part, mut next) = (self.connection.sync::<Value>("Pond.join", &self.room).starts_over(), 1);
         while let Ok(value) = part.changed().await {
             while Some(next) <= value["last"].as_u64() {
                 self.history.record(Event::Received(next));

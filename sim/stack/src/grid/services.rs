@@ -182,7 +182,7 @@ struct Pond {
     logins: BTreeMap<String, Login>,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Pond {
     /// Returns the room's host.
     #[request(enter)]
@@ -226,7 +226,7 @@ impl Pond {
 #[derive(Default, Serialize, Deserialize)]
 struct Magnet {}
 
-#[service(room, moves, gathers)]
+#[service(room, gathers)]
 impl Magnet {
     /// Returns the room's host.
     #[request(enter)]

@@ -40,7 +40,7 @@ struct Welcome {
 #[derive(Default, Serialize, Deserialize)]
 struct Zone {}
 
-#[service(room, moves)]
+#[service(room)]
 impl Zone {
     #[request(enter)]
     async fn enter(&mut self, session: Session, Msg(key): Msg<String>) -> Result<()> {

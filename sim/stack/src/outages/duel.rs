@@ -45,7 +45,7 @@ fn begin_turn(room: &Room, host: &Host) -> Result<()> {
     room.set_turn_deadline("turn", TURN, "Duel.forfeit", &())
 }
 
-#[service(room, moves, saved = "1s", idle = "600s", members_max = 2)]
+#[service(room, saved = "1s", idle = "600s", members_max = 2)]
 impl Duel {
     /// Returns the room's host and value.
     #[request(internal, open)]

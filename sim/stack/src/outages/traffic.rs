@@ -88,8 +88,8 @@ macro_rules! tally {
     };
 }
 
-tally!(Memory, moves);
-tally!(Saved, moves, saved = "10s");
+tally!(Memory, in_memory);
+tally!(Saved, saved = "10s");
 
 #[derive(Clone)]
 pub(super) struct Traffic {

@@ -68,7 +68,7 @@ struct Played {
     has_previous: bool,
 }
 
-#[service(room, moves, saved = "5s", store_optional, rejoin = "120s")]
+#[service(room, rejoin = "120s")]
 impl Match {
     #[after_init]
     async fn start(&mut self, State(time): State<StartTime>, State(count): State<MatchCount>) -> Result<()> {
@@ -135,7 +135,8 @@ impl Player {
     /// Plays until the cell ends. Recovery is left to the client.
     pub(super) async fn play(self) {
         let client = self.connect().await;
-        let room: Synced<Value> = client.sync("Match.join", &format!("match-{}", self.user / 2));
+        let room: Synced<Value> =
+            client.sync("Match.join", &format!("match-{}", self.user / 2)).starts_over();
 
         let mut previous = None;
         for number in 0.. {
@@ -160,7 +161,8 @@ impl Player {
         let mut experience = self.experience.lock();
         experience.is_waiting =
             room.error().is_some_and(|error| error.server().is_some_and(ServerError::is_node_full));
-        if room.take_undone_calls() {
+        let has_undone_calls = room.take_undone_calls();
+        if room.take_started_over() || has_undone_calls {
             trace::note(format!("user {} learns that a move was undone", self.user));
             experience.notices += 1;
         }

@@ -82,10 +82,10 @@ macro_rules! services {
 
             room!(
                 Scene,
-                [serializer = $serializer, moves, gathers, rejoin = "3s"],
+                [serializer = $serializer, gathers, rejoin = "3s"],
                 $payload, $event, $respond -> $($response)+
             );
-            room!(Camp, [serializer = $serializer], $payload, $event, $respond -> $($response)+);
+            room!(Camp, [ephemeral, serializer = $serializer], $payload, $event, $respond -> $($response)+);
 
             struct Master(Arc<Cast>);
 

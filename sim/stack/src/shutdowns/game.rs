@@ -27,7 +27,7 @@ struct Match {
     moves: u32,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Match {
     #[request(enter)]
     async fn play(&mut self, Msg(_key): Msg<String>) -> Result<u32> {

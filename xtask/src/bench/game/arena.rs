@@ -258,7 +258,7 @@ fn measure_restart(programs: &Programs, trial: &Trial<Setting>) -> Result<Readin
 fn measure_saved(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
     let database = Postgres::start(programs)?;
     let nodes = nodes::start_on_postgres(programs, vec![Vec::new(); 3], &database)?;
-    let service = if side == Ours { "SavedRanked" } else { "Ranked" };
+    let service = if side == Ours { "Ranked" } else { "UnsavedRanked" };
     let mut arguments = words(&format!("--round-robin --service={service} --parent={}", database.pid()?));
     arguments.extend(nodes.iter().flat_map(|node| node.server.load_arguments()));
     arguments.extend(admin_arguments(&nodes));
@@ -272,7 +272,7 @@ fn measure_crash(programs: &Programs, trial: &Trial<Setting>) -> Result<Reading>
     let database = Postgres::start(programs)?;
     let nodes = nodes::start_on_postgres(programs, vec![Vec::new(); 3], &database)?;
     let balancer = haproxy::start(programs, &nodes)?;
-    let mut arguments = words(&format!("--crash --service=SavedRanked --target={}", balancer.addr));
+    let mut arguments = words(&format!("--crash --service=Ranked --target={}", balancer.addr));
     arguments.extend(admin_arguments(&nodes));
     run_load(programs, trial, &arguments, || {
         nodes.first().context("there is no node")?.server.kill()?;

@@ -27,7 +27,7 @@ struct Add {
     room: String,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Counter {
     #[request(enter = room)]
     async fn add(&mut self, room: Room, Msg(_add): Msg<Add>) -> Result<(u64, [u8; 16])> {

@@ -15,7 +15,7 @@ struct Vault {
     coins: u32,
 }
 
-#[service(room, moves, saved = "10m", idle = "100ms")]
+#[service(room, saved = "10m", idle = "100ms")]
 impl Vault {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<u32> {

@@ -5,7 +5,7 @@ use super::*;
 #[derive(Default)]
 struct Table;
 
-#[dunlin::service(room)]
+#[dunlin::service(room, ephemeral)]
 impl Table {
     #[request(enter)]
     async fn join(&mut self, dunlin::Msg(_table): dunlin::Msg<String>) -> dunlin::Result<()> {
@@ -36,7 +36,7 @@ struct Mill {
     has_ground: bool,
 }
 
-#[dunlin::service(room)]
+#[dunlin::service(room, ephemeral)]
 impl Mill {
     #[request(enter)]
     async fn join(&mut self, dunlin::Msg(_mill): dunlin::Msg<String>) -> dunlin::Result<()> {
@@ -72,7 +72,7 @@ async fn metrics_show_blocked_threads_of_rooms_at_once_and_the_time_of_the_tick_
 #[derive(Default)]
 struct Desk;
 
-#[dunlin::service(room)]
+#[dunlin::service(room, ephemeral)]
 impl Desk {
     #[request(enter)]
     async fn join(&mut self, dunlin::Msg(_desk): dunlin::Msg<String>) -> dunlin::Result<()> {

@@ -18,7 +18,7 @@ struct Table {
     calls: u64,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Table {
     #[request(create)]
     async fn create(&mut self, _room: Room) -> Result<()> {

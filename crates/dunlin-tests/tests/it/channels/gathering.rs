@@ -17,7 +17,7 @@ struct Duel {
     calls: u64,
 }
 
-#[service(room, moves, gathers, idle = "1h")]
+#[service(room, gathers, idle = "1h")]
 impl Duel {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -34,7 +34,7 @@ impl Duel {
 #[derive(Default)]
 struct Lobby;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Lobby {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -149,7 +149,7 @@ fn role_of(session: &Session) -> Value {
 #[derive(Default, Serialize, Deserialize)]
 struct Office {}
 
-#[service(room, moves)]
+#[service(room)]
 impl Office {
     async fn check(session: Session, State(world): State<World>, Msg(key): Msg<String>) -> Result<()> {
         world.note(format!("admit {key}"));
@@ -201,7 +201,7 @@ impl Office {
 #[derive(Default)]
 struct Mirror {}
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Mirror {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

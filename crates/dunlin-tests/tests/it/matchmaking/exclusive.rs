@@ -18,7 +18,7 @@ use crate::matchmaking::support::{NODES, Site, pause};
 #[derive(Default, Serialize, Deserialize)]
 struct Ranked(Queue<()>);
 
-#[service(room, moves)]
+#[service(room)]
 impl Ranked {
     #[request(enter)]
     async fn wait(&mut self, room: Room, Uid(user): Uid, Msg(_mode): Msg<String>) -> Result<()> {
@@ -58,7 +58,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Duel(Lineup<()>);
 
-#[service(room, moves, members_max = 2)]
+#[service(room, members_max = 2)]
 impl Duel {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<()>>) -> Result<LineupState> {

@@ -9,7 +9,7 @@ use crate::matchmaking::support::pause;
 #[derive(Default)]
 struct Small(Lineup<()>);
 
-#[service(room, members_max = 1)]
+#[service(room, ephemeral, members_max = 1)]
 impl Small {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<()>>) -> Result<LineupState> {
@@ -40,7 +40,7 @@ fn rule(tickets: &[Ticket<()>]) -> Option<Teams<'_, ()>> {
     fill_teams(tickets, 2, 1)
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Waiting {
     #[request(enter)]
     async fn wait(&mut self, room: Room, session: Session, Msg(_route): Msg<String>) -> Result<()> {

@@ -19,7 +19,7 @@ use crate::matchmaking::support::{Site, pause};
 #[derive(Default, Serialize, Deserialize)]
 struct Duel(Lineup<()>);
 
-#[service(room, moves, members_max = 2)]
+#[service(room, members_max = 2)]
 impl Duel {
     #[request(internal, open)]
     async fn open(&mut self, room: Room, Msg(mode): Msg<String>) -> Result<()> {

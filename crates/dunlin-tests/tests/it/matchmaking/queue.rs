@@ -28,7 +28,7 @@ fn rule(tickets: &[Ticket<()>]) -> Option<Teams<'_, ()>> {
     fill_teams(tickets, 2, 2)
 }
 
-#[service(room, moves, json_fallback)]
+#[service(room, json_fallback)]
 impl Ranked {
     #[request(enter = mode)]
     async fn wait(&mut self, room: Room, Uid(user): Uid, Msg(wish): Msg<Wish>) -> Result<()> {
@@ -55,7 +55,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Match(Lineup<()>);
 
-#[service(room, moves, json_fallback, members_max = 4)]
+#[service(room, json_fallback, members_max = 4)]
 impl Match {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<()>>) -> Result<LineupState> {
@@ -98,7 +98,8 @@ struct Player {
 impl Player {
     async fn new(site: &Site, user: &str, party: Option<Party>) -> Self {
         let client = site.connect(user).await;
-        let mut queue = client.sync("Ranked.wait", &json!({ "mode": "duel", "party": party })).tied();
+        let mut queue =
+            client.sync("Ranked.wait", &json!({ "mode": "duel", "party": party })).tied().starts_over();
         queue.changed().await.unwrap();
         Self { client, queue }
     }

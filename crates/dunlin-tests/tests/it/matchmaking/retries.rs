@@ -16,7 +16,7 @@ struct Attempts(Arc<AtomicUsize>);
 #[derive(Default)]
 struct Arena;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Arena {
     #[request(internal, open)]
     async fn fail(&mut self, State(attempts): State<Attempts>, Msg(code): Msg<u32>) -> Result<()> {
@@ -46,7 +46,7 @@ impl Arena {
 #[derive(Default)]
 struct Ruin;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Ruin {
     #[init]
     async fn allocate(&mut self, State(attempts): State<Attempts>) -> Result<()> {

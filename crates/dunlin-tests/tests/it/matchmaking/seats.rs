@@ -15,7 +15,7 @@ use crate::variants::Variant;
 #[derive(Default, Serialize, Deserialize)]
 struct Table(Value);
 
-#[service(room, moves, json_fallback, members_max = 4)]
+#[service(room, json_fallback, members_max = 4)]
 impl Table {
     #[request(internal, open)]
     async fn open(&mut self, room: Room, Msg(wish): Msg<Value>) -> Result<()> {

@@ -23,7 +23,7 @@ struct Search {
 #[derive(Default)]
 struct Game(Lineup<u32>);
 
-#[service(room, members_max = 2, json_fallback)]
+#[service(room, ephemeral, members_max = 2, json_fallback)]
 impl Game {
     #[request(internal, open)]
     async fn open(&mut self, room: Room, Msg(search): Msg<Search>) -> Result<()> {

@@ -32,7 +32,7 @@ struct Arena {
     failures: u32,
 }
 
-#[service(room, moves, saved = "1h", rejoin = "1h")]
+#[service(room, saved = "1h", rejoin = "1h")]
 impl Arena {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -72,7 +72,7 @@ impl Arena {
 #[derive(Default, Serialize, Deserialize)]
 struct Ranked(Queue<u64>);
 
-#[service(room, moves, saved = "100ms")]
+#[service(room, saved = "100ms")]
 impl Ranked {
     #[request(to)]
     async fn status(&mut self, session: Session, Msg(_mode): Msg<String>) -> Result<Status> {
@@ -83,7 +83,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Match(Lineup<u64>);
 
-#[service(room, moves, saved = "100ms", rejoin = "1h")]
+#[service(room, saved = "100ms", rejoin = "1h")]
 impl Match {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<u64>>) -> Result<LineupState> {

@@ -21,7 +21,7 @@ struct Desk {
     rung: Vec<String>,
 }
 
-#[service(room, moves, saved = "1s", rejoin = "60m")]
+#[service(room, saved = "1s", rejoin = "60m")]
 impl Desk {
     #[request(enter = text)]
     async fn sit(&mut self, Proto(_key): Proto<Note>) -> Result<()> {
@@ -99,6 +99,7 @@ async fn the_rooms_of_each_release_keep_their_timelines_and_their_timers_under_o
 
             let check = async |node: &_| {
                 let ann = login(node, "ann").await;
+                ann.notify_raw("$member.stay", r#"{"id":1,"route":"Desk.sit"}"#).await.unwrap();
                 ann.request::<()>("Desk.sit", Proto(Note { text: "pond".to_owned() })).await.unwrap();
                 let opened: RoomOpened = ann.expect().await.unwrap();
                 let [first, second, third] = timelines.map(|id| opened.kept[&id]);

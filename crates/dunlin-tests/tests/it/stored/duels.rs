@@ -30,7 +30,7 @@ struct Duel {
     extra: Option<Value>,
 }
 
-#[service(room, moves, saved = "100ms", idle = "10m", members_max = 2, spectators_max = 1)]
+#[service(room, saved = "100ms", idle = "10m", members_max = 2, spectators_max = 1)]
 impl Duel {
     #[every("20ms")]
     async fn tick(&mut self) {}
@@ -65,7 +65,7 @@ impl Duel {
 #[derive(Default, Serialize, Deserialize)]
 struct Ranked(Queue<u32>);
 
-#[service(room, moves, saved = "100ms", idle = "10m")]
+#[service(room, saved = "100ms", idle = "10m")]
 impl Ranked {
     #[request(to)]
     async fn status(&mut self, session: Session, Msg(_mode): Msg<String>) -> Result<Status> {
@@ -76,7 +76,7 @@ impl Ranked {
 #[derive(Default, Serialize, Deserialize)]
 struct Match(Lineup<u32>);
 
-#[service(room, moves, saved = "100ms", idle = "10m")]
+#[service(room, saved = "100ms", idle = "10m")]
 impl Match {
     /// Returns whether the match has started, its queue, the caller's team, and all players.
     #[request(to)]

@@ -113,7 +113,7 @@ impl RoomStore for Table {
 }
 
 fn app() -> App {
-    gate().rooms::<Farm>()
+    gate().rooms_as("Farm", Farm::default, |rooms| rooms.rejoin(Duration::ZERO))
 }
 
 async fn check(node: &Arc<Node>) {
@@ -136,7 +136,10 @@ async fn check(node: &Arc<Node>) {
 
     sleep(Duration::from_secs(101)).await;
     for key in KEYS {
-        assert_eq!(ask(&eve, "Farm.look", key).await["history"][4], "ripe");
+        let mut farm: Farm = serde_json::from_value(ask(&eve, "Farm.look", key).await).unwrap();
+        // A cluster may have moved the room since.
+        farm.history.retain(|entry| entry != "opened");
+        assert_eq!(farm.history[2..], ["ripe"]);
     }
     let listed = node.rooms().list::<Value>("Farm").page(None, 10).await.unwrap();
     let listed: Vec<_> = listed.iter().map(|room| (&*room.key, room.info["crop"].as_str())).collect();

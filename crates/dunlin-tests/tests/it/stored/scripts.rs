@@ -40,7 +40,7 @@ struct Match {
     moves: u32,
 }
 
-#[service(room, moves, saved = "1s", rejoin = "60m", lingers = "10m")]
+#[service(room, saved = "1s", rejoin = "60m", lingers = "10m")]
 impl Match {
     #[request(internal, open)]
     async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<u64>>) -> Result<LineupState> {

@@ -54,7 +54,7 @@ impl App {
         self.with(|parts| parts.cluster.config = Some(Box::new(config)))
     }
 
-    /// Turns rebalancing on or off: while this node has more than its share of sessions, rooms with `moves`,
+    /// Turns rebalancing on or off: while this node has more than its share of sessions, movable rooms
     /// or channels, as it may after a deployment, it moves some to other nodes. It moves only what clients
     /// won't notice, at a limited rate, and never during a rollout. Set it on all nodes. Default: `true`.
     #[must_use]
@@ -172,8 +172,6 @@ impl ClusterSettings {
         for service in &mut offer.rooms {
             let Some(rooms) = router.parts().rooms.get(&service.name) else { continue };
             service.is_strict = rooms.table().options.is_strict;
-            // Stored rooms move when their store fails.
-            service.may_move |= rooms.is_saved();
             offer.features.extend(rooms.is_stored().then(|| stored_feature(&service.name)));
             offer.features.extend(rooms.outlasts_logout().then(|| logout_feature(&service.name)));
         }

@@ -97,7 +97,7 @@ impl State {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LoadShare {
-    /// `sessions`, `rooms` (those with `moves`), or a [category](crate::service::RoomMount::category) such
+    /// `sessions`, `rooms` (those that can move), or a [category](crate::service::RoomMount::category) such
     /// as `channels`.
     pub kind: String,
     /// The number of sessions or rooms of this kind on the node.

@@ -44,10 +44,10 @@ struct Label {
 impl Label {
     /// Splits a job into its label, its call and its trace context.
     fn of(session: &Session, job: Job) -> (Self, Call, String) {
-        let Job { entry, reply_to, body, per_room, wait, context } = job;
+        let Job { entry, reply_to, body, per_room, wait, announcement, context } = job;
         let mut call = Call::new(context.origin, session.clone(), entry.clone(), reply_to.kind, body);
         call.wait = wait;
-        call.is_followed = context.is_followed;
+        call.announcement = announcement;
         call.calling_room = context.calling_room;
         let deadline = context.arrival + context.timeout;
         let JobContext { origin, is_patient, yields_to_next_user, queue_id, .. } = context;
@@ -112,7 +112,8 @@ impl Runner {
             return self.gate.answer(call.id, Ok(Reply::address(NodeId::default())));
         }
 
-        let frame::Call { id, body, trace, is_followed, is_patient, .. } = call;
+        let announcement = convert::announcement(&call);
+        let frame::Call { id, body, trace, is_patient, .. } = call;
         let kind = if call.is_notify { CallKind::Notify } else { CallKind::Request };
         let timeout = Duration::from_millis(call.timeout_ms.into());
         let wait = Wait::within(timeout).of_kind(kind).plus(call.waited_ms);
@@ -123,7 +124,6 @@ impl Runner {
             arrival: Instant::now(),
             timeout,
             trace,
-            is_followed,
             is_patient,
             logouts,
             yields_to_next_user: call.yields_to_next_user,
@@ -131,7 +131,7 @@ impl Runner {
             calling_room,
             queue_id: None,
         };
-        let job = Job { entry, reply_to: ReplyTo { kind, id }, body, per_room, wait, context };
+        let job = Job { entry, reply_to: ReplyTo { kind, id }, body, per_room, wait, announcement, context };
         self.start_or_queue(&session, job, starters);
     }
 
@@ -312,7 +312,7 @@ impl Runner {
         let now = self.gate.now();
         let patience = Patience::new(now, self.gate.app().gate.strict_call_order);
         waiting.handle_time(now);
-        while let Some(mut job) = order.next_call(waiting, true, patience, |_| false) {
+        while let Some(mut job) = order.next_call(waiting, true, patience, |_| None) {
             job.context.is_displaced = displaced_until.is_some_and(|until| job.context.arrival < until);
             if job.per_room.is_none() {
                 order.begin();

@@ -297,7 +297,7 @@ struct Table {
     games: u32,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Table {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<u32> {

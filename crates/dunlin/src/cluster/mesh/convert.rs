@@ -2,12 +2,13 @@
 
 use std::borrow::Cow;
 
-use dunlin_cluster::frame::{Address, Close, Ended, Outcome, Push, Refusal, Reply as SentReply};
+use dunlin_cluster::frame::{self, Address, Close, Ended, Outcome, Push, Refusal, Reply as SentReply};
 use dunlin_ids::NodeId;
+use dunlin_wire::member::StayBody;
 use serde::Serialize;
 
 use crate::error::{Error, ROOM_REASONS, Result};
-use crate::service::{CallingRoom, Reply};
+use crate::service::{Announcement, CallingRoom, Reply};
 use crate::session::{Addressee, CloseReason, PushContent, SessionId};
 
 /// Wire codes for close reasons. A code never changes its meaning.
@@ -213,12 +214,24 @@ pub(in crate::cluster) fn reply(value: &impl Serialize) -> Result<Reply> {
     body.map(Reply::raw).map_err(|error| Error::internal("internal error").with_cause(error))
 }
 
-pub(in crate::cluster) fn calling_room_frame(room: &CallingRoom) -> dunlin_cluster::frame::CallingRoom {
-    dunlin_cluster::frame::CallingRoom { service: room.service.clone(), key: room.key.clone() }
+pub(in crate::cluster) fn calling_room_frame(room: &CallingRoom) -> frame::CallingRoom {
+    frame::CallingRoom { service: room.service.clone(), key: room.key.clone() }
 }
 
-pub(in crate::cluster) fn calling_room(room: dunlin_cluster::frame::CallingRoom) -> CallingRoom {
+pub(in crate::cluster) fn calling_room(room: frame::CallingRoom) -> CallingRoom {
     CallingRoom { service: room.service, key: room.key }
+}
+
+/// Returns what the client has announced about a forwarded call, if anything.
+pub(in crate::cluster) fn announcement(call: &frame::Call) -> Option<Box<Announcement>> {
+    let stay = call.stay.as_deref();
+    let stay = stay.map(|stay| StayBody::new(stay.id, &call.route, stay.ticket.as_deref(), stay.opens));
+    let is_followed = call.is_followed;
+    (is_followed || stay.is_some()).then(|| Box::new(Announcement { is_followed, stay }))
+}
+
+pub(in crate::cluster) fn stay_frame(stay: &StayBody) -> frame::Stay {
+    frame::Stay { id: stay.id, ticket: stay.ticket.clone(), opens: stay.opens }
 }
 
 #[cfg(test)]

@@ -34,8 +34,6 @@ pub(in crate::cluster) struct JobContext {
     pub(in crate::cluster) timeout: Duration,
     /// The OpenTelemetry context of the call; empty without one.
     pub(in crate::cluster) trace: String,
-    /// Whether the client follows the state of the room that the call enters.
-    pub(in crate::cluster) is_followed: bool,
     /// Whether the response may be delayed and batched with other frames.
     pub(in crate::cluster) is_patient: bool,
     /// The session's number of logouts when the gate sent the call.

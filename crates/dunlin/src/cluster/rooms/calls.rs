@@ -52,10 +52,8 @@ struct Here {
 impl DistributedRooms {
     /// Wraps the routes of room services, so that calls for remote rooms are sent to their hosts.
     pub(in crate::cluster) fn distribute(self: &Arc<Self>, router: Router) -> Router {
-        // Saved rooms move when their store fails.
-        let saved = router.parts().rooms.services(|service| service.is_saved());
         router.with_functions(|info, function| {
-            let may_move = info.may_move || saved.contains_key(service_name(&info.name));
+            let may_move = info.may_move;
             info.is_room.then(|| self.handler(Some(Here { function, may_move }), info.names_room))
         })
     }

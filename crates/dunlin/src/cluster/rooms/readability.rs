@@ -1,34 +1,31 @@
 //! Checks that a joining node can read the cluster's rooms, so that a rollout halts at its first bad node.
 //!
 //! The node decodes samples from the running hosts and from the store. It sends those that fail back to the
-//! hosts, and halts if a room's own host can read it ([`Sample::halts`]). So a node can always join its own
-//! release, and a rollback that would lose the newer release's rooms halts too.
+//! hosts, and halts if a room's own host can read it ([`Sample::halts`]). So a node can always join a
+//! cluster that runs only its release, and a rollback that would lose the newer release's rooms halts too. A host's declarations
+//! count as a sample, because its rooms can start to use them after the check.
 //!
 //! Invariants: the check changes no room. Only a joining node runs it, so no room makes a running node unfit.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{FaultKind, NodeFault, NodeState};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
-use super::DistributedRooms;
-use crate::cluster::mesh::{convert, own};
+use super::{DistributedRooms, exchange};
+use crate::cluster::mesh::Mesh;
 use crate::error::{Error, Result};
-use crate::room::{LocalService, Mismatch, Sample, Source, run_decoding};
-use crate::service::{Call, CallOrigin, Reply, is_application_name};
+use crate::room::{LocalService, Mismatch, Sample, Source, run_decoding, without_stalling};
+use crate::service::{BoxFuture, Call, CallOrigin, Reply, is_application_name};
 
 /// Route for a joining node's [`Request`]s.
 pub(super) const SAMPLES: &str = "$room.samples";
-
-/// Timeout for one request, of which a host may spend a second on busy rooms. Scales with the link timing.
-const REQUEST_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Serialize, Deserialize)]
 struct Request {
@@ -51,7 +48,8 @@ type Failing = (Vec<Sample>, Vec<Vec<Mismatch>>);
 
 /// A room that keeps this node from joining.
 struct Halt {
-    key: String,
+    /// `None` for a host's declarations.
+    key: Option<String>,
     error: String,
 }
 
@@ -60,7 +58,7 @@ impl DistributedRooms {
     pub(in crate::cluster) async fn check_readability(self: Arc<Self>) -> Option<NodeFault> {
         self.mesh.app.upgrade().filter(|app| app.gate.checks_rooms)?;
         let mut unreadable = Vec::new();
-        // One service at a time, so that the samples don't overflow a link.
+        // One service at a time, so that the samples take little memory.
         for service in &self.mesh.record.rooms {
             let rooms = self.clone();
             let name = service.name.clone();
@@ -92,14 +90,15 @@ impl DistributedRooms {
             return before.is_unreadable;
         }
 
-        let failing = run_decoding(service, move |service| failing_samples(service, batches)).await;
+        let len = batches.iter().map(|batch| Sample::total_len(batch)).sum();
+        let failing = run_decoding(service, len, move |service| failing_samples(service, batches)).await;
         let Some(failing) = failing else { return before.is_unreadable };
         let halt = self.find_halt(&name, failing, &mut hosts).await;
         if let Some(Halt { key, error }) = halt.as_ref().filter(|_| !before.is_unreadable) {
             let hint = "deploy a release that can read them; `node.checks_rooms = false` joins anyway";
             tracing::error!(
                 service = &*name,
-                key,
+                key = key.as_deref(),
                 error,
                 hint,
                 "this release cannot read the cluster's rooms"
@@ -131,7 +130,7 @@ impl DistributedRooms {
             batches.push(storage.sample(name).await);
         }
 
-        let rooms: usize = batches.iter().map(Vec::len).sum();
+        let rooms = batches.iter().flatten().filter(|sample| sample.declared.is_none()).count();
         if rooms > 0 {
             tracing::info!(
                 service = name,
@@ -160,19 +159,20 @@ impl DistributedRooms {
             let by_host: Vec<_> =
                 by_host.filter_map(|(host, found)| Some((host.node_id(), &**found.get(index)?))).collect();
             let halting = own.into_iter().find(|mismatch| sample.halts(mismatch, &by_host))?;
-            Some(Halt { key: sample.key.clone(), error: halting.error })
+            let key = sample.declared.is_none().then(|| sample.key.clone());
+            Some(Halt { key, error: halting.error })
         })
     }
 
     /// Sends a request to all hosts, and removes those that don't respond.
     async fn ask_hosts<T: DeserializeOwned>(&self, hosts: &mut Vec<Arc<Peer>>, request: &Request) -> Vec<T> {
-        let body = serde_json::to_vec(request).expect("a request contains only strings");
-        let deadline = Instant::now() + REQUEST_TIME * self.mesh.waits.slowness;
+        let body = encode(request, request.samples.as_deref().map_or(0, Sample::total_len));
+        let slowness = self.mesh.waits.slowness;
         let replies =
-            join_all(hosts.iter().map(|host| own::ask(host, SAMPLES, body.clone(), deadline))).await;
+            join_all(hosts.iter().map(|host| exchange::ask(host, SAMPLES, body.clone(), slowness))).await;
         let mut responses = Vec::new();
         for (host, reply) in std::mem::take(hosts).into_iter().zip(replies) {
-            if let Some(response) = reply.and_then(|reply| serde_json::from_slice(reply.body()).ok()) {
+            if let Some(response) = reply.and_then(|reply| decode(&reply)) {
                 responses.push(response);
                 hosts.push(host);
             } else {
@@ -207,25 +207,47 @@ fn failing_samples(service: &dyn LocalService, batches: Vec<Vec<Sample>>) -> Fai
 }
 
 /// Handles [`SAMPLES`] on a running host.
-pub(super) async fn serve_samples(call: Call) -> Result<Reply> {
+pub(super) async fn serve_samples(rooms: Weak<DistributedRooms>, call: Call) -> Result<Reply> {
     // Samples contain everything that rooms hide from clients.
     if call.origin() != CallOrigin::Server {
         return Err(Error::unknown_route());
     }
-    let request: Request =
-        serde_json::from_slice(call.body()).map_err(|error| Error::bad_request(error.to_string()))?;
-    let service = call.entry().parts().rooms.get(&request.service).ok_or_else(Error::unknown_route)?;
-    match request.samples {
-        None => convert::reply(&service.sample().await),
-        Some(samples) => {
-            let found = run_decoding(service, move |service| {
-                samples.iter().map(|sample| service.confirm_mismatches(sample)).collect::<Vec<_>>()
-            });
-            let found = found.await.ok_or_else(|| Error::unavailable("the node is stopping"))?;
 
-            // It logs a failure.
-            call.entry().parts().rooms.share_strikes().await.ok();
-            convert::reply(&found)
-        }
-    }
+    let rooms = rooms.upgrade().ok_or_else(|| Error::unavailable("the node is stopping"))?;
+    let mesh = rooms.mesh.clone();
+    let start = move |request: Vec<u8>| -> BoxFuture<'static, Option<Bytes>> {
+        Box::pin(async move { mesh.on_app_runtime(respond(mesh.clone(), request)).await? })
+    };
+    rooms.sample_requests.serve(call.body().clone(), rooms.mesh.waits.slowness, start).await
+}
+
+async fn respond(mesh: Arc<Mesh>, request: Vec<u8>) -> Option<Bytes> {
+    let Request { service, samples } = decode(&request)?;
+    drop(request);
+    let rooms = &mesh.router.parts().rooms;
+    let service = rooms.get(&service)?;
+
+    let Some(samples) = samples else {
+        let samples = service.sample().await;
+        return Some(encode(&samples, Sample::total_len(&samples)));
+    };
+
+    let found = run_decoding(service, Sample::total_len(&samples), move |service| {
+        samples.iter().map(|sample| service.confirm_mismatches(sample)).collect::<Vec<_>>()
+    });
+    let found = found.await?;
+
+    // It logs a failure.
+    rooms.share_strikes().await.ok();
+    Some(encode(&found, 0))
+}
+
+/// Encodes a request or response whose samples have `samples_len` bytes.
+fn encode(message: &impl Serialize, samples_len: usize) -> Bytes {
+    let body = without_stalling(samples_len, || serde_json::to_vec(message));
+    body.expect("its maps have only strings as keys").into()
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
+    without_stalling(body.len(), || serde_json::from_slice(body).ok())
 }

@@ -39,7 +39,7 @@ impl Reentry {
             return result;
         }
 
-        let Some(PerRoomCall { strand, role, .. }) = PerRoomCall::of(&entry, &body) else { return result };
+        let Some(PerRoomCall { strand, role }) = PerRoomCall::of(&entry, &body) else { return result };
         let is_awaited = session.read_scratch(|rooms: &Awaited| rooms.0.contains(&strand)) == Some(true);
         match (role, &result) {
             // After its gate has crashed, a client subscribes again with a new session.

@@ -124,11 +124,14 @@ impl Agent {
         let may_start = self.may_run_more(ctx.app());
         let patience = Patience::new(ctx.now, ctx.app().gate.strict_call_order);
         let session = self.session.as_ref();
-        let is_followed =
-            |entry: &RouteEntry| session.is_some_and(|session| session.take_announcement(entry));
+        let take_announcement = |entry: &RouteEntry| session?.take_announcement(entry);
 
-        let call =
-            self.order.next_call(&mut self.backlog.as_mut()?.calls, may_start, patience, is_followed)?;
+        let call = self.order.next_call(
+            &mut self.backlog.as_mut()?.calls,
+            may_start,
+            patience,
+            take_announcement,
+        )?;
         self.unanswered = self.unanswered.saturating_sub(1);
         Some(call)
     }

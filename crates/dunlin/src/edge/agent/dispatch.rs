@@ -113,8 +113,15 @@ impl Agent {
         let per_room = PerRoomCall::of(entry, &payload);
         let arrival = self.arrival(ctx.now);
         let wait = ctx.app().gate.wait.of_kind(reply_to.kind);
-        let call =
-            QueuedCall { entry: entry.clone(), reply_to, body: payload, per_room, wait, context: arrival };
+        let call = QueuedCall {
+            entry: entry.clone(),
+            reply_to,
+            body: payload,
+            per_room,
+            wait,
+            announcement: None,
+            context: arrival,
+        };
 
         if per_room.is_none() && self.may_start(entry, ctx.app()) {
             return self.start(entry, call, ctx);
@@ -157,7 +164,7 @@ impl Agent {
     #[inline(always)]
     fn start(&mut self, entry: &Arc<RouteEntry>, call: ClientCall, ctx: &mut AgentContext<'_>) {
         let QueuedCall { reply_to, per_room, .. } = call;
-        let Some(mut call) = self.end_wait(call, ctx) else {
+        let Some(call) = self.end_wait(call, ctx) else {
             if let Some(per_room) = per_room {
                 self.finish_strand(per_room.strand);
             }
@@ -175,7 +182,6 @@ impl Agent {
 
         let sequence = match per_room {
             Some(per_room) => {
-                call.is_followed = per_room.is_followed;
                 call.session().begin_room_call(per_room, entry);
                 Sequence::Room(per_room)
             }
@@ -277,7 +283,7 @@ impl Agent {
     /// Turns a queued call into the handler's `Call`. If it has expired, fails it and returns `None`.
     #[inline(always)]
     fn end_wait(&mut self, queued: ClientCall, ctx: &mut AgentContext<'_>) -> Option<Call> {
-        let QueuedCall { entry, reply_to, body, wait, context: arrival, .. } = queued;
+        let QueuedCall { entry, reply_to, body, wait, announcement, context: arrival, .. } = queued;
         let (origin, session) = match &self.session {
             Some(session) => (CallOrigin::Client, session.clone()),
             // An adapter that has admitted no client serves a server API, and has authenticated the request.
@@ -289,6 +295,7 @@ impl Agent {
 
         let mut call = Call::new(origin, session, entry, reply_to.kind, body);
         call.wait = wait;
+        call.announcement = announcement;
         if ctx.now > arrival
             && let Err(error) = call.end_wait(Duration::from_millis(ctx.now.since(arrival)))
         {
@@ -366,7 +373,18 @@ impl Agent {
             Some(entry) => {
                 let per_room = PerRoomCall::of(&entry, &body);
                 let wait = ctx.app().gate.wait.of_kind(reply_to.kind).plus(waited_ms);
-                self.enqueue(QueuedCall { entry, reply_to, body, per_room, wait, context: ctx.now }, ctx);
+                self.enqueue(
+                    QueuedCall {
+                        entry,
+                        reply_to,
+                        body,
+                        per_room,
+                        wait,
+                        announcement: None,
+                        context: ctx.now,
+                    },
+                    ctx,
+                );
             }
             None => self.reject_unknown_route(name, reply_to, ctx),
         }

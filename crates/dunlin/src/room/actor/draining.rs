@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::Actor;
 use crate::error::Result;
 use crate::room::handle::{Instance, Room};
-use crate::room::limits::{DRAIN_PATIENCE, MOVE_TIME};
+use crate::room::limits::{DRAIN_PATIENCE, MOVE_TIME, SETTLE_TIME};
 use crate::room::state::life::Event;
 use crate::room::utilization::ExternalUsage;
 use crate::service::{AnyValue, BoxFuture, Code, run_limited};
@@ -63,8 +63,8 @@ pub enum Drain<'a> {
     Parts(&'a [Session]),
     /// The value, which is serialized next.
     Value,
-    /// The responses to the room's own calls, for which a move waits about a second. The node may drop this
-    /// future at any time.
+    /// The responses to the room's own calls, and other callbacks that are about to run. A move or a shutdown
+    /// waits about a second for them. The node may drop this future at any time.
     Responses,
     /// Like `Responses`, but only for calls that the room's next host must not overtake. A move waits for
     /// them up to the call timeout, and at most for the first third of a shutdown.
@@ -176,6 +176,15 @@ impl Actor {
             }
         }
         self.mark_changed();
+    }
+
+    /// Lets the callbacks that are about to run change the value before its last save.
+    pub(super) async fn drain_for_shutdown(&mut self) {
+        if self.is_external() {
+            // Later callbacks are dropped, as in a move.
+            timeout_at(Instant::now() + SETTLE_TIME, self.drain(Drain::Responses)).await.ok();
+            self.mark_changed();
+        }
     }
 
     /// Serves the mailbox until `calls` is drained or the room ends.

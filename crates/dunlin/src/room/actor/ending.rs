@@ -13,6 +13,7 @@ use crate::service::{AnyValue, Stage, contain, is_application_name};
 
 impl Actor {
     pub(super) async fn before_shutdown(&mut self) {
+        self.drain_for_shutdown().await;
         self.send_farewells().await;
         let outcome = self.run_hooks(Stage::BeforeShutdown).await;
         if self.mounted.hooks.of(Stage::BeforeShutdown).next().is_some()
@@ -27,6 +28,12 @@ impl Actor {
     pub(super) async fn dismiss(&mut self, why: EndReason, lingers: bool, keeps_seats: bool) {
         if why == EndReason::Superseded && self.instance.room.is_used() {
             self.parts.report_lost_room(&self.instance.room, SUPERSEDED);
+        }
+
+        let room = &self.instance.room;
+        let would_be_saved = room.table().options.survival.save_interval().is_some() && !room.is_built_in();
+        if why == EndReason::Stopped && would_be_saved && !room.is_saved() && room.count() > 0 {
+            room.table().log_unstored(room);
         }
 
         self.return_calls();

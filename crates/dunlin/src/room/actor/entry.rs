@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use super::job::RoomCall;
 use crate::room::handle::membership::with_session_rooms;
 use crate::room::handle::{Room, SyncRequest};
 use crate::room::state::event::RoomLost;
@@ -48,7 +49,8 @@ pub(super) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     /// Seats the call's session. `user` was its user when the handler began.
-    pub(super) fn seat(room: &'a Room, call: &'a Call, role: Role, user: Option<Arc<str>>) -> Self {
+    pub(super) fn seat(room: &'a Room, room_call: &'a RoomCall, role: Role, user: Option<Arc<str>>) -> Self {
+        let call = &room_call.call;
         let session = call.session();
         let caller = Caller::of(call);
 
@@ -70,8 +72,8 @@ impl<'a> Entry<'a> {
 
         let entry = Self { room, session, caller, is_new };
         entry.inform_gate();
-        room.send_opened(session);
-        if call.is_followed {
+        room.send_opened(call, room_call.is_creator);
+        if call.is_followed() {
             // This fails if the service has no parts, which the client learns from `$sync`.
             room.request_snapshot(session, SyncRequest::Entered).ok();
         }

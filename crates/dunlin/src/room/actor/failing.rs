@@ -1,9 +1,8 @@
-//! Notices a room that keeps panicking or can't be saved, and reports it for operators.
+//! Notices a room that keeps panicking, and reports it for operators.
 //!
 //! Only a room's own code earns it a strike: its main tick, and the hook that runs when it loads. A client
 //! chooses a handler's input, so a panic there must cost no one else.
 
-use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 
 use futures_util::FutureExt as _;
@@ -45,18 +44,5 @@ impl Actor {
             // It logs a failure.
             self.parts.rooms.share_strikes().await.ok();
         }
-    }
-
-    /// Records the outcome of serializing the room.
-    pub(super) fn set_unsavable(&mut self, cause: Option<&dyn Display>) {
-        if self.is_unsavable || cause.is_some() {
-            self.is_unsavable = cause.is_some();
-            self.mounted.table.set_unsavable(&self.instance.room, cause);
-        }
-    }
-
-    /// Returns why this release couldn't load the external room's value that was drained last.
-    pub(super) fn flaw(&self) -> Option<String> {
-        self.mounted.external.as_ref()?.flaw(&self.instance.value)
     }
 }

@@ -4,12 +4,15 @@
 //! Invariants: a session becomes a member after its entering handler succeeds and before anything else runs
 //! in the room; a call that hasn't started when the room ends is returned to its caller unchanged.
 
+use std::sync::Arc;
+
 use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
 use super::entry::Entry;
 use super::idle::{BorrowedActor, Borrower};
+use super::mounted::MountedService;
 use crate::error::{Error, Result};
 use crate::room::handle::{DueCall, Instance, Room};
 use crate::room::state::{Role, refusal};
@@ -59,6 +62,8 @@ pub(in crate::room) struct RoomCall {
     pub(in crate::room) access: Access,
     /// Whether the call requires an existing room.
     pub(in crate::room) needs_room: bool,
+    /// Whether the call's route is a `create` route. With a ticket, it returns to the room that it created.
+    pub(in crate::room) is_creator: bool,
     /// `None` once the handler has started.
     work: Option<Work>,
     borrowing: Borrowing,
@@ -103,7 +108,7 @@ struct QueuedRoomCall {
 
 impl RoomCall {
     pub(in crate::room) const fn new(call: Call, access: Access, borrowing: Borrowing, work: Work) -> Self {
-        Self { call, access, needs_room: true, work: Some(work), borrowing, due: None }
+        Self { call, access, needs_room: true, is_creator: false, work: Some(work), borrowing, due: None }
     }
 
     pub(super) fn is_quick(&self) -> bool {
@@ -185,6 +190,7 @@ impl RoomCall {
         }
 
         match self.entering_role() {
+            Some(_) if room.is_wrong_for(&self.call, self.is_creator) => Err(refusal::no_room()),
             Some(_) if room.rejects_outdated(session) => Err(refusal::logged_out()),
             Some(role) => room.admit(session, role),
             // After a logout, the seat would be the next user's.
@@ -227,11 +233,19 @@ impl QueuedRoomCall {
     async fn run_entering(mut self: Box<Self>, role: Role, instance: &mut Instance, parts: &AppParts) {
         // Note the user now: a logout during the handler won't find this room, so the entry applies it.
         let user = self.room_call.call.session().uid();
+        let outline_before = self.outline_for_newcomer(role, instance);
         let mut result = self.room_call.handle(instance, parts).await;
 
         let room = &instance.room;
         let call = &self.room_call.call;
-        let entry = if result.is_ok() { Some(Entry::seat(room, call, role, user)) } else { None };
+        if result.is_err()
+            && outline_before.is_some()
+            && outline_before != self.outline_for_newcomer(role, instance)
+        {
+            room.handle_failed_entry(call.session());
+        }
+
+        let entry = if result.is_ok() { Some(Entry::seat(room, &self.room_call, role, user)) } else { None };
         if entry.is_some() && room.rejects_outdated(call.session()) {
             result = Err(refusal::logged_out());
         }
@@ -242,6 +256,17 @@ impl QueuedRoomCall {
         if is_caller_gone && let Some(entry) = entry {
             entry.undo();
         }
+    }
+
+    /// Returns the outline of the room's value, if `#[left]` could clean up after this call's failure.
+    fn outline_for_newcomer(&self, role: Role, Instance { value, room }: &Instance) -> Option<u64> {
+        let call = &self.room_call.call;
+        let mounted = call.entry().service::<Arc<MountedService>>()?;
+        let is_newcomer = role == Role::Member && !room.contains(call.session());
+        if !is_newcomer || mounted.left.is_empty() || room.is_built_in() {
+            return None;
+        }
+        mounted.codec.as_ref()?.outline(value)
     }
 }
 
@@ -256,6 +281,10 @@ impl Job<Instance> for QueuedRoomCall {
 
     fn entering(&self) -> Option<&Session> {
         (self.room_call.entering_role() == Some(Role::Member)).then(|| self.room_call.call.session())
+    }
+
+    fn is_for_other_room(&self, instance: &Instance) -> bool {
+        instance.room.is_wrong_for(&self.room_call.call, self.room_call.is_creator)
     }
 
     fn may_take_long(&self) -> bool {

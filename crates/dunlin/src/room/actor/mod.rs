@@ -2,7 +2,7 @@
 //!
 //! Read next: `mounted.rs` spawns the task. `opening.rs`, `serving.rs`, `saving.rs`, `moving.rs` and
 //! `ending.rs` perform the effects. `job.rs` runs a call, and `idle.rs` is the fast path. `failing.rs`
-//! reports a room that keeps panicking or can't be saved.
+//! and `unsavable.rs` deal with a room that keeps panicking or can't be serialized.
 
 mod admission;
 pub(super) mod draining;
@@ -22,6 +22,7 @@ mod serving;
 mod syncing;
 #[cfg(test)]
 mod tests;
+mod unsavable;
 
 use std::sync::Arc;
 
@@ -90,6 +91,8 @@ struct Actor {
     ticket: Option<Ticket>,
     panic: LastPanic,
     opened_at: Instant,
+    /// Set if the room has to check now and then that it could move.
+    move_check_at: Option<Instant>,
 }
 
 /// Frees the room's key when its task is dropped, for whatever reason.
@@ -133,6 +136,7 @@ fn run(
                 Effect::Open(Beginning::New) => Box::pin(actor.open(&[Stage::Init, Stage::AfterInit])).await,
                 Effect::Open(Beginning::Loaded) => Box::pin(actor.open(&[Stage::AfterInit])).await,
                 Effect::Open(Beginning::Moved) => Box::pin(actor.resume_after_move()).await,
+                Effect::Serve { .. } if actor.is_move_check_due() => Box::pin(actor.check_move()).await,
                 Effect::Serve { until, has_begun, has_ticks } => {
                     if has_begun && let Some(ticket) = &mut actor.ticket {
                         ticket.mark_running();
@@ -209,6 +213,7 @@ impl Actor {
             has_tried_move: false,
             panic: LastPanic::default(),
             opened_at: Instant::now(),
+            move_check_at: None,
         })
     }
 

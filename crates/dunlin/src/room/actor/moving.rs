@@ -2,6 +2,7 @@
 //! then asks its members to *follow*. `ARCHITECTURE.md` has the whole path.
 
 use bytes::Bytes;
+use dunlin_directory::limits::{PIECE_LEN, PIECES_TIMEOUT};
 use tokio::time::{Instant, timeout};
 
 use super::Actor;
@@ -47,10 +48,12 @@ impl Actor {
             Content::FinalState => room.pack_finished(),
             Content::Nothing => None,
         };
+        let has_pieces = packed.as_ref().is_some_and(|state| state.len() > PIECE_LEN);
+        let time = if has_pieces { MOVE_TIME + PIECES_TIMEOUT } else { MOVE_TIME };
         room.respond_to_stop(packed);
 
         // Without an outcome in time, the room stays here.
-        let next = timeout(MOVE_TIME * room.slowness(), outcome).await.ok().and_then(Result::ok).flatten();
+        let next = timeout(time * room.slowness(), outcome).await.ok().and_then(Result::ok).flatten();
         if let Some(began) = self.stopped_at.take() {
             self.mounted.table.count(|meter| meter.moved(next.is_some(), began));
         }
@@ -75,11 +78,11 @@ impl Actor {
         let is_first = !std::mem::replace(&mut self.has_tried_move, true);
         let write = if is_first && self.mounted.moves_late() { Codec::write_unchecked } else { Codec::write };
         let sync = self.syncer.as_ref().map(|syncer| syncer.pack());
-        self.pack_with(write, sync, self.instance.room.pack_clearances())
+        self.pack_with(write, sync, self.instance.room.pack_clearances()).ok()
     }
 
-    /// Serializes the room for another node or a store, if possible.
-    pub(super) fn pack(&mut self, sync: Option<PackedSync>) -> Option<Bytes> {
+    /// Serializes the room for another node or a store.
+    pub(super) fn pack(&mut self, sync: Option<PackedSync>) -> Result<Bytes, CodecError> {
         self.pack_with(Codec::write, sync, Vec::new())
     }
 
@@ -88,8 +91,8 @@ impl Actor {
         write: Write,
         sync: Option<PackedSync>,
         clearances: Vec<(SessionId, Clearance)>,
-    ) -> Option<Bytes> {
-        let codec = self.mounted.codec.as_ref()?;
+    ) -> Result<Bytes, CodecError> {
+        let codec = self.mounted.codec.as_ref().ok_or(CodecError::Ephemeral)?;
         let now = Instant::now();
         let Instance { value, room } = &mut self.instance;
         let packed = PackedRoom { sync, clearances, ..room.packed(self.ticks.waits(now).collect()) };
@@ -98,12 +101,12 @@ impl Actor {
         match write(codec, packed, value) {
             Ok(state) => {
                 self.set_unsavable(self.flaw().as_ref().map(|flaw| flaw as _));
-                Some(state)
+                Ok(state)
             }
             Err(error) => {
                 self.mounted.table.log_unwritable(room, &error);
                 self.set_unsavable(Some(&error));
-                None
+                Err(error)
             }
         }
     }

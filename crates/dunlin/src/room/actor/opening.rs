@@ -20,6 +20,7 @@ impl Actor {
             Ok(beginning) => {
                 let save_wait = self.packed.as_ref().and_then(|packed| packed.save_wait);
                 let saves = self.start_saving(beginning, save_wait);
+                self.plan_move_checks();
                 room.record(Event::Loaded(beginning, saves));
             }
             Err(NotLoaded::Rejected(error)) => {

@@ -2,7 +2,7 @@
 //! for a joining node, which asks the same question about its own release.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use dunlin_files::chain;
@@ -15,10 +15,10 @@ use super::mounted::MountedService;
 use crate::context::{AppContext, contain};
 use crate::room::handle::node::LocalService as _;
 use crate::room::handle::{Instance, Room};
-use crate::room::limits::{INSPECTIONS_MAX, SAMPLE_TIME, SAMPLES_MAX};
+use crate::room::limits::{INSPECTIONS_MAX, LARGE_SAMPLE_TIME, SAMPLE_TIME, SAMPLES_MAX};
 use crate::room::state::codec::{Codec, CodecError, ReadPurpose};
 use crate::room::state::packed::{PackedCall, PackedRoom};
-use crate::room::state::samples::{Mismatch, Sample};
+use crate::room::state::samples::{Declared, Mismatch, Sample};
 use crate::service::AnyValue;
 
 /// Stands for a room's opening in a strike that its sample has earned. No room has this token.
@@ -32,17 +32,21 @@ impl MountedService {
         id: &RoomId,
         state: &[u8],
     ) -> Result<PackedRoom<AnyValue>, CodecError> {
-        let (room, unread) = codec.read(state, ReadPurpose::Run).inspect_err(|error| {
+        let (mut room, unread) = codec.read(state, ReadPurpose::Run).inspect_err(|error| {
             if let CodecError::Strike(strike) = error {
                 self.table.strike(id, &strike.to_string());
             }
         })?;
 
-        // Only deadlines are validated when they are set, and retried forever. A timer that never fit its
-        // handler must not lock its room.
-        let mut deadlines = room.scheduled.iter().filter(|call| call.deadline.is_some());
         let app = self.app().filter(|app| app.gate.checks_rooms);
-        if let Some(error) = app.and_then(|app| deadlines.find_map(|call| call_error(&app, call))) {
+        let error = app.and_then(|app| {
+            let lost_fields = codec.check_unread(&mut room, &unread).err();
+            // Only deadlines are validated when they are set, and retried forever. A timer that never fit its
+            // handler must not lock its room.
+            let mut deadlines = room.scheduled.iter().filter(|call| call.deadline.is_some());
+            lost_fields.or_else(|| deadlines.find_map(|call| call_error(&app, call)))
+        });
+        if let Some(error) = error {
             contain("dropping a room", || drop(room));
             return Err(error);
         }
@@ -53,6 +57,9 @@ impl MountedService {
 
     /// Returns the parts of a sample that this node, which is joining, can't read.
     pub(super) fn try_sample(&self, sample: &Sample) -> Vec<Mismatch> {
+        if let Some(running) = &sample.declared {
+            return self.compare_declared(running);
+        }
         // Its hosts wouldn't vouch for it anyway.
         if self.table.strikes_of(&sample.key).is_some() {
             return Vec::new();
@@ -63,6 +70,9 @@ impl MountedService {
     /// Returns the parts of a sample that this running node can't read. A room with strikes counts as
     /// unreadable, because reading it may block all other rooms again.
     pub(super) fn confirm_sample(&self, sample: &Sample) -> Vec<Mismatch> {
+        if let Some(running) = &sample.declared {
+            return self.compare_declared(running);
+        }
         if let Some(record) = self.table.strikes_of(&sample.key) {
             return whole_room(record.cause);
         }
@@ -81,10 +91,19 @@ impl MountedService {
         whole_room(error.to_string())
     }
 
+    fn declared(&self) -> Option<&Declared> {
+        self.codec.as_ref()?.declared.as_ref()
+    }
+
+    fn compare_declared(&self, running: &Declared) -> Vec<Mismatch> {
+        self.declared().and_then(|own| own.lack(running)).map_or_else(Vec::new, whole_room)
+    }
+
     /// Returns the scheduled calls that this node can't read. Fails if it can't read the room at all.
     fn read_sample(&self, sample: &Sample) -> Result<Vec<Mismatch>, CodecError> {
         let (Some(codec), Some(app)) = (&self.codec, self.app()) else { return Ok(Vec::new()) };
-        let (room, _) = codec.read(sample.state.as_bytes(), ReadPurpose::Check)?;
+        let (mut room, unread) = codec.read(sample.state.as_bytes(), ReadPurpose::Check)?;
+        let has_all_fields = codec.check_unread(&mut room, &unread);
 
         let calls = room.scheduled.iter().enumerate().filter_map(|(index, call)| {
             Some(Mismatch { call: Some(index), error: call_error(&app, call)?.to_string() })
@@ -92,20 +111,29 @@ impl MountedService {
 
         let mismatches = calls.collect();
         contain("dropping a room", || drop(room));
-        Ok(mismatches)
+        has_all_fields.map(|()| mismatches)
     }
 
     pub(super) async fn sample_open_rooms(self: Arc<Self>) -> Vec<Sample> {
         let mut rooms = self.rooms_to_sample().into_iter();
-        let deadline = Instant::now() + SAMPLE_TIME;
+        let began = Instant::now();
+        let mut deadline = began + SAMPLE_TIME;
+        // Each room holds a reference while it is being serialized.
+        let sampling = Arc::new(());
         let mut copying = FuturesUnordered::new();
-        let mut samples = Vec::new();
+        let mut samples = Vec::from_iter(self.declared().cloned().map(Sample::of_declared));
         while !Sample::is_full(&samples) {
             for room in rooms.by_ref().take(INSPECTIONS_MAX - copying.len()) {
-                copying.push(self.clone().copy(room));
+                copying.push(self.clone().copy(room, Arc::downgrade(&sampling)));
             }
-            let Ok(Some(sample)) = timeout_at(deadline, copying.next()).await else { break };
-            samples.extend(sample);
+            match timeout_at(deadline, copying.next()).await {
+                Ok(Some(sample)) => samples.extend(sample),
+                // A large room may be the only one that the joining node can't read.
+                Err(_) if Arc::strong_count(&sampling) > 1 && began.elapsed() < LARGE_SAMPLE_TIME => {
+                    deadline += SAMPLE_TIME;
+                }
+                Ok(None) | Err(_) => break,
+            }
         }
         samples
     }
@@ -123,15 +151,17 @@ impl MountedService {
         first.into_iter().chain(others).take(SAMPLES_MAX).collect()
     }
 
-    /// Serializes a room between two calls. This neither resets its idle timeout nor causes a save.
-    async fn copy(self: Arc<Self>, room: Room) -> Option<Sample> {
+    /// Serializes a room between two calls, unless `sampling` is over by then. This neither resets its idle
+    /// timeout nor causes a save.
+    async fn copy(self: Arc<Self>, room: Room, sampling: Weak<()>) -> Option<Sample> {
         let copying = room.mailbox().ask(None, move |instance| {
             Box::pin(async move {
+                let _sampling = sampling.upgrade()?;
                 let Instance { value, room } = instance;
                 if let Some(work) =
                     self.external.as_ref().and_then(|rooms| rooms.drain(value, room, Drain::Value))
                 {
-                    timeout(SAMPLE_TIME, work).await.ok()?;
+                    timeout(LARGE_SAMPLE_TIME, work).await.ok()?;
                 }
                 self.codec.as_ref()?.write(room.packed(Vec::new()), value).ok()
             })

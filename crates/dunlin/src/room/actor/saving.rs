@@ -3,7 +3,6 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use dunlin_directory::Raise;
 use dunlin_files::chain;
 use tokio::sync::oneshot;
@@ -47,7 +46,9 @@ pub(super) struct Saver {
 impl MountedService {
     pub(super) async fn load(&self, room: &Room) -> Result<Option<PackedRoom<AnyValue>>, NotLoaded> {
         let (Some(storage), Some(codec)) = (self.table.storage(), &self.codec) else { return Ok(None) };
-        let error = match storage.load(&room.id()).await {
+        // A large room can take longer to open than its key's owner waits, so its calls wait here instead.
+        let on_large = || room.report_opened(Ok(()));
+        let error = match storage.load(&room.id(), on_large).await {
             Ok(value) => {
                 // A failed move may have parked the room while it waited for its process or the store.
                 self.table.reject_if_parked(room.key()).map_err(NotLoaded::Rejected)?;
@@ -146,7 +147,7 @@ impl Actor {
         let room = &self.instance.room;
         let now = Instant::now();
         let storage = room.table().storage()?.clone();
-        let interval = room.table().options.saved?;
+        let interval = room.table().options.survival.save_interval()?;
         let mut saves = match beginning {
             Beginning::New | Beginning::Loaded => Saves::new(interval, beginning == Beginning::Loaded, now),
             Beginning::Moved => Saves::resume(interval, wait, now),
@@ -217,17 +218,6 @@ impl Actor {
         }
     }
 
-    /// Serializes the room unless this release couldn't load it again.
-    fn pack_for_store(&mut self) -> Option<Bytes> {
-        let state = self.pack(None)?;
-        if let Some(flaw) = self.flaw() {
-            self.mounted.table.log_unwritable(&self.instance.room, &flaw);
-            return None;
-        }
-
-        Some(state)
-    }
-
     /// Starts a save that runs alongside the room's calls. `follow_saves` reports its result.
     pub(super) async fn save(&mut self) {
         let room = self.instance.room.clone();
@@ -240,7 +230,15 @@ impl Actor {
         // Take the waiters before packing. Another task can change the schedule and call `Room::save`
         // meanwhile, and this save must not confirm a change that it may lack.
         let waiters = room.take_save_waiters();
-        let Some(value) = self.pack_for_store() else { return room.record(Event::SaveSkipped) };
+        let value = match self.pack_for_store() {
+            Ok(value) => value,
+            Err(error) => {
+                self.abort_unsavable(&error);
+                return room.record(Event::SaveSkipped);
+            }
+        };
+
+        room.record(Event::Serialized(value.len()));
         let (mut sender, running) = oneshot::channel();
         let storage = self.replace_save(Some(running));
 
@@ -269,7 +267,7 @@ impl Actor {
         let storage = self.replace_save(None);
         let waiters = room.take_save_waiters();
         let value = match content {
-            Content::Value if self.drain(Drain::Value).await => self.pack_for_store(),
+            Content::Value if self.drain(Drain::Value).await => self.pack_for_store().ok(),
             Content::Value => None,
             // A final state that can't be serialized removes the room instead.
             Content::FinalState => room.pack_finished(),

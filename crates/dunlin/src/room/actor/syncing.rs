@@ -93,7 +93,10 @@ impl Actor {
             let members = members.iter().map(PackedMember::of).collect();
             states.push(FinalState { members, push: push.to_vec() });
         }
-        Some(Box::new(Finished { until_ms: runtime_unix_ms().saturating_add(ms(wait)), wait, states }))
+
+        let absent = room.note_last_members();
+        let until_ms = runtime_unix_ms().saturating_add(ms(wait));
+        Some(Box::new(Finished { until_ms, wait, states, absent }))
     }
 
     /// Requests a snapshot for each member that followed the room here and was subscribed to its state.

@@ -14,7 +14,7 @@ use crate::{App, Msg, Result, service};
 #[derive(Default)]
 struct Mill;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Mill {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -106,7 +106,7 @@ impl<S: Send + 'static> RoomRequest<S> {
             }
 
             check_key(&target)?;
-            let room = match locate(&self.call, &target).await? {
+            let room = match locate(&mut self.call, &target).await? {
                 Some(Located::At(node)) => return Ok(Reply::address(node)),
                 Some(Located::Here(room)) => Some(room),
                 None => None,

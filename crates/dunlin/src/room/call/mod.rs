@@ -21,6 +21,7 @@ use self::locate::Located;
 use self::reply::RoomReply;
 use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Sent, Work};
 use super::actor::mounted::MountedService;
+use super::handle::tickets::{may_start_over, ticket_of};
 use super::handle::{DueCall, Room, due_call};
 use super::limits::KEY_LEN_MAX;
 use super::state::refusal;
@@ -90,15 +91,19 @@ pub(super) fn call_room(call: Call, target: RoomTarget, work: Work) -> RoomReply
 }
 
 /// Checks a call, and sends it to its room as soon as that is known.
-fn deliver(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
+fn deliver(mut room_call: RoomCall, mut target: RoomTarget) -> RoomReply {
     // The room has come from a release in which this route had an `admit` function.
     if room_call.call.is_review {
         return RoomReply::done(Ok(Reply::empty()));
     }
 
-    room_call.needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
-    // The client may have announced that it follows the room's state (see `client_handles.rs`).
     room_call.call.take_announcement(room_call.access.role().is_some());
+    room_call.is_creator = matches!(target, RoomTarget::New);
+    if let Some(previous_room) = target.of_return(&room_call.call) {
+        target = previous_room;
+    }
+
+    room_call.needs_room = !matches!(target, RoomTarget::Enter(_) | RoomTarget::New | RoomTarget::Open);
     check_order_field(&room_call.call, &target);
     if let Err(error) = check_caller(&room_call.call, &target) {
         return RoomReply::done(Err(error));
@@ -147,7 +152,15 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
                 Located::At(node) => return Ok(Reply::address(node)),
             };
             if room.is_lingering() {
-                return Err(room.reject_finished(&session, room_call.access == Access::Enter));
+                if room_call.needs_room || !room.yield_key_to(&room_call.call) {
+                    return Err(room.reject_finished(
+                        &room_call.call,
+                        room_call.access == Access::Enter,
+                        room_call.is_creator,
+                    ));
+                }
+                room.wait_until_over().await;
+                continue;
             }
             if room_call.entering_role().is_some() {
                 leaving::leave_before_entry(&room_call.call, &room).await?;
@@ -214,6 +227,17 @@ impl RoomTarget {
             Self::Enter(_) | Self::Join(_) | Self::New => Access::Enter,
             Self::Watch(_) => Access::Watch,
         }
+    }
+
+    /// If the call returns to a room by its ticket, gives the target that can't open another one.
+    fn of_return(&self, call: &Call) -> Option<Self> {
+        let ticket = ticket_of(call)?;
+        let is_bound = match self {
+            Self::New => true,
+            Self::Enter(key) => key == ticket.key && !may_start_over(call),
+            _ => false,
+        };
+        is_bound.then(|| Self::Join(ticket.key.to_owned()))
     }
 
     /// Whether a call scheduled by the room `own` targets that same room.

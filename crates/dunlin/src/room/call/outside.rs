@@ -86,7 +86,7 @@ pub async fn admit<Args, F: AdmitFn<Args>>(
         return Ok(ControlFlow::Break(Reply::empty()));
     }
 
-    let room = match locate(&copy, target).await? {
+    let room = match locate(call, target).await? {
         Some(Located::At(node)) => return Ok(ControlFlow::Break(Reply::address(node))),
         Some(Located::Here(room)) => Some(room),
         None => None,
@@ -114,8 +114,14 @@ pub(super) fn reject(call: &Call, room: Option<&Room>, error: Error) -> Error {
 
 /// Returns `None` for a new room, which has no host yet, and for a scheduled call, which is already there.
 #[inline(never)]
-pub(super) fn locate<'a>(call: &'a Call, target: &'a RoomTarget) -> BoxFuture<'a, Result<Option<Located>>> {
+pub(super) fn locate<'a>(
+    call: &'a mut Call,
+    target: &'a RoomTarget,
+) -> BoxFuture<'a, Result<Option<Located>>> {
     Box::pin(async move {
+        call.take_announcement(target.access(call.origin()).role().is_some());
+        let previous_room = target.of_return(call);
+        let target = previous_room.as_ref().unwrap_or(target);
         if *target == RoomTarget::New || due_call(call.session()).is_some() {
             return Ok(None);
         }
@@ -131,7 +137,7 @@ pub(super) fn locate<'a>(call: &'a Call, target: &'a RoomTarget) -> BoxFuture<'a
 /// use dunlin::{Deferred, Msg, Result, service};
 ///
 /// # async fn read_moves(_: u64) -> Result<Vec<String>> { Ok(Vec::new()) }
-/// #[derive(Default)]
+/// #[derive(Default, serde::Serialize, serde::Deserialize)]
 /// struct Table {
 ///     game: u64,
 /// }

@@ -12,6 +12,7 @@ use crate::context::runtime_unix_ms;
 use crate::room::limits::{IDLE_MAX, WAKE_STEP_MS};
 use crate::room::state::EndReason;
 use crate::room::state::packed::PackedCall;
+use crate::room::state::survival::cleanup_time;
 use crate::room::store::storage::{Change, Storage};
 
 impl Room {
@@ -24,13 +25,19 @@ impl Room {
     /// When the stored room must be reopened, in Unix milliseconds.
     fn wake_time(&self) -> Option<u64> {
         let locked = self.lock();
-        locked.finished.as_ref().map(|finished| finished.until_ms).or_else(|| {
-            let due = locked.schedule.next_deadline()?;
+        if let Some(finished) = &locked.finished {
+            return Some(finished.until_ms);
+        }
+
+        let deadline_ms = locked.schedule.next_deadline().and_then(|due| {
             // A database may reject a later date. If the room wakes early, it saves a new wake time.
             let wait = due.saturating_duration_since(Instant::now()).min(IDLE_MAX);
             let wake_ms = runtime_unix_ms().saturating_add(u64::try_from(wait.as_millis()).ok()?);
             Some(wake_ms - wake_ms % WAKE_STEP_MS)
-        })
+        });
+        let cleanup_ms = (!locked.life.outlives_members())
+            .then(|| cleanup_time(runtime_unix_ms(), locked.life.idle, locked.identity.number));
+        deadline_ms.into_iter().chain(cleanup_ms).min()
     }
 
     /// Advances a loaded room's clock and timers by the time since its save, if it has a deadline. A move

@@ -1,7 +1,8 @@
-//! Finished rooms. With `lingers`, a closed room keeps its key and its members' final state for a while. It
+//! Finished rooms. A closed room *lingers*: it keeps its key and its members' final state for a while. It
 //! has no value or mailbox, so each call is rejected on the caller's own task. Read next:
 //! `state/life.rs`, which decides when to store, move and drop it.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,8 +16,9 @@ use crate::error::Error;
 use crate::group::deliver;
 use crate::room::state::codec::write_finished;
 use crate::room::state::life::Event;
-use crate::room::state::packed::{Finished, PackedRoom};
+use crate::room::state::packed::{Finished, PackedMember, PackedRoom};
 use crate::room::state::refusal;
+use crate::service::Call;
 use crate::session::{Outgoing, Session};
 
 impl Room {
@@ -37,14 +39,82 @@ impl Room {
         self.lock().life.lingers_until().is_some_and(|until| Instant::now() < until)
     }
 
+    /// Remembers the members of a room that is about to finish, and returns those that are away.
+    pub(in crate::room) fn note_last_members(&self) -> Vec<PackedMember> {
+        let members = self.members();
+        let absent = members.iter().filter(|member| !is_connected(member)).map(PackedMember::of).collect();
+        self.lock().last_members = members;
+        absent
+    }
+
+    /// Ends a finished room early for a call that would open the key's next room. Returns `false` if the
+    /// service keeps its keys finished, or if a member may still come for its result.
+    pub(in crate::room) fn yield_key_to(&self, call: &Call) -> bool {
+        let is_awaited = self.accepts_ticket(call, false) == Some(true)
+            || self.has_left_session_behind(call.session())
+            || self.has_absent_members();
+        if is_awaited || self.table().options.keeps_keys_finished {
+            return false;
+        }
+
+        self.notify(Event::KeyWanted);
+        true
+    }
+
+    /// Whether the user was a member through another session, which its client never closed. That connection
+    /// may have been dead at the end, without anyone knowing.
+    fn has_left_session_behind(&self, session: &Session) -> bool {
+        let Some(user) = session.uid() else { return false };
+        let members = self.lock().last_members.clone();
+        let own: Vec<_> = members.iter().filter(|member| member.uid().as_ref() == Some(&user)).collect();
+        !own.is_empty() && own.iter().all(|member| member.id() != session.id() && !member.has_client_left())
+    }
+
+    fn has_absent_members(&self) -> bool {
+        let members = self.lock().last_members.clone();
+        // A resumed session has received the end, and a closed one without a user can't ask for it.
+        let is_settled =
+            |member: &&Session| is_connected(member) || (member.is_closed() && member.uid().is_none());
+        let settled: BTreeSet<_> = members.iter().filter(is_settled).map(Session::id).collect();
+
+        let mut locked = self.lock();
+        let Some(finished) = &mut locked.finished else { return false };
+        finished.absent.retain(|member| !settled.contains(&member.session));
+        !finished.absent.is_empty()
+    }
+
+    /// Records that a session, and so its user, has learned of the end.
+    fn mark_informed(&self, session: &Session) {
+        let user = session.uid();
+        let is_own = |id, uid: Option<&str>| id == session.id() || (uid.is_some() && uid == user.as_deref());
+
+        let mut members = self.lock().last_members.clone();
+        members.retain(|member| !is_own(member.id(), member.uid().as_deref()));
+        let mut locked = self.lock();
+        locked.last_members = members;
+        if let Some(finished) = &mut locked.finished {
+            finished.absent.retain(|member| !is_own(member.session, member.uid.as_deref()));
+        }
+    }
+
     /// Returns the error for a call to a finished room. If a former member is entering, this first sends it
     /// its final state.
-    pub(in crate::room) fn reject_finished(&self, session: &Session, is_entering: bool) -> Error {
+    pub(in crate::room) fn reject_finished(&self, call: &Call, is_entering: bool, is_creator: bool) -> Error {
+        if self.is_wrong_for(call, is_creator) {
+            return refusal::no_room();
+        }
+        // A crash may have undone the client's calls before the room finished.
+        if self.accepts_ticket(call, is_creator) == Some(true) {
+            self.send_opened(call, is_creator);
+        }
+
+        let session = call.session();
         let id = session.id();
         let user = session.uid();
         let state_of =
             |finished: &Finished| finished.state_of(id, user.as_deref()).map(Bytes::copy_from_slice);
         if is_entering && !session.is_placeholder() {
+            self.mark_informed(session);
             let state = self.lock().finished.as_deref().and_then(state_of);
             if let (Some(state), Ok(app)) = (state, self.app()) {
                 let mut push = Outgoing::raw(&app, PATCH_ROUTE, state);
@@ -68,4 +138,8 @@ impl Room {
         }
         written.ok()
     }
+}
+
+fn is_connected(member: &Session) -> bool {
+    !member.is_closed() && !member.is_detached()
 }

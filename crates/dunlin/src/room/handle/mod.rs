@@ -21,6 +21,7 @@ mod scheduled;
 mod seating;
 mod strict;
 mod syncing;
+pub(super) mod tickets;
 mod ticking;
 mod turns;
 
@@ -55,6 +56,7 @@ pub(super) use self::ticking::TickTime;
 use super::state::life::{self, Life, Rules};
 use super::state::packed::{Finished, Opening, PastTimeline};
 use super::state::schedule::Schedule;
+use super::state::ticket::Identity;
 use super::state::{EndReason, Parting, RoomState, refusal};
 use crate::context::AppContext;
 use crate::error::Result;
@@ -73,7 +75,7 @@ use crate::session::{Session, SessionId};
 /// ```
 /// use dunlin::{App, Msg, Result, Room, service};
 ///
-/// #[derive(Default)]
+/// #[derive(Default, serde::Serialize, serde::Deserialize)]
 /// struct Table;
 ///
 /// #[service(room)]
@@ -136,7 +138,12 @@ struct Locked {
     /// Set if the room has `rejoin`.
     opening: Option<Opening>,
     past_timelines: Vec<PastTimeline>,
+    identity: Identity,
+    /// Whether a client may have a ticket for the room. It then has been saved, or soon will be.
+    has_issued_ticket: bool,
     finished: Option<Box<Finished>>,
+    /// The members at the end, if the room has finished on this node.
+    last_members: Vec<Session>,
     /// Dropping a member's entry ends every [`SeatWatch`] on its seat.
     watched_seats: BTreeMap<SessionId, Arc<()>>,
     clearances: Clearances,
@@ -159,14 +166,18 @@ impl Room {
     ) -> Result<Self> {
         let app = table.started()?.parts.groups().app();
         let options = table.options;
+        let outlives_members = options.survival.outlives_members();
         let rules = Rules {
             is_strict: options.is_strict,
             lingers: options.lingers.is_some(),
             expires: options.expires.is_some(),
-            can_wake: table.storage().is_some_and(|storage| storage.can_wake),
+            outlives_members,
+            can_wake: outlives_members && table.storage().is_some_and(|storage| storage.can_wake),
             rejoins: options.rejoin.is_some(),
             is_built_in: table.name.starts_with('$'),
         };
+        let opening = (!rules.is_built_in).then(|| Opening::at(Duration::ZERO));
+        let identity = Identity { number: opening.map_or(0, |opening| opening.id), creator: None };
         Ok(Self(Arc::new(Inner {
             group: Group::new(key.clone(), app),
             key,
@@ -180,9 +191,12 @@ impl Room {
                 moving: None,
                 listing: Listing::new(),
                 save_waiters: SaveWaiters::default(),
-                opening: options.rejoin.map(|_| Opening::at(Duration::ZERO)),
+                opening,
                 past_timelines: Vec::new(),
+                identity,
+                has_issued_ticket: false,
                 finished: None,
+                last_members: Vec::new(),
                 watched_seats: BTreeMap::new(),
                 clearances: Clearances::default(),
                 founder: None,

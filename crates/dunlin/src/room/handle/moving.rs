@@ -24,6 +24,7 @@ use crate::error::Result;
 use crate::room::state::followers::Followers;
 use crate::room::state::life::Event;
 use crate::room::state::packed::{PackedMember, PackedRoom};
+use crate::room::state::ticket::Identity;
 use crate::room::state::{Left, Role, refusal};
 use crate::session::Session;
 
@@ -146,6 +147,9 @@ impl Room {
             scheduled: locked.schedule.pack(now, runtime_unix_ms()),
             seats: locked.state.seats().map(seat).collect(),
             entry: Some(locked.listing.pack()),
+            identity: locked.opening.map(|_| locked.identity.number),
+            creator: locked.identity.creator.clone(),
+            ends_when_idle: !locked.life.outlives_members(),
             opening: locked.opening,
             past_timelines: locked.past_timelines.clone(),
             finished: None,
@@ -248,6 +252,9 @@ impl Room {
         let now = Instant::now();
         locked.state.members_max = room.members_max;
         locked.life.handle(now, Event::Restored);
+        if !room.ends_when_idle {
+            locked.life.handle(now, Event::WasStored);
+        }
         locked.schedule.unpack(&room.scheduled, now);
         let seats = room.seats.iter().map(|(user, time)| (user.as_str().into(), now + *time));
         locked.state.add_seats(seats);
@@ -255,6 +262,9 @@ impl Room {
             locked.listing = Listing::unpack(entry, now);
         }
         locked.opening = locked.opening.map(|new| room.opening.unwrap_or(new));
+        locked.identity =
+            Identity { number: room.identity.unwrap_or_default(), creator: room.creator.clone() };
+        locked.has_issued_ticket = true;
         locked.clearances.unpack(&room.clearances);
         locked.past_timelines.clone_from(&room.past_timelines);
 

@@ -1,4 +1,4 @@
-//! The `rejoin` option: members keep their seats and turns through an outage, and learn how far their room
+//! Members keep their seats and turns through an outage, for the `rejoin` time, and learn how far their room
 //! rolled back. `state/expected.rs` tracks the members that a room is waiting for.
 
 use std::time::Duration;
@@ -9,15 +9,14 @@ use super::Room;
 use super::node::meter::RoomMeter;
 use super::places::is_unreachable;
 use crate::context::deadline_in;
-use crate::room::state::event::RoomOpened;
 use crate::room::state::life::Event;
 use crate::room::state::packed::{Opening, PackedRoom};
 use crate::room::state::{Left, Parting};
 use crate::session::{CloseReason, Session};
 
 impl Room {
-    /// Returns the members that a room with [`rejoin`](crate::service::RoomMount::rejoin) is waiting for
-    /// after an outage, ordered by session ID. Use it to show players as away.
+    /// Returns the members that the room is [waiting for](crate::service::RoomMount::rejoin) after an outage,
+    /// ordered by session ID. Use it to show players as away.
     ///
     /// They also appear in [`members`](Self::members). Use only their sessions' IDs and users.
     #[must_use]
@@ -28,8 +27,8 @@ impl Room {
     /// Starts a new timeline for a room that was loaded from the store, and waits for its members.
     pub(in crate::room) fn handle_loaded<V>(&self, loaded: &PackedRoom<V>) {
         self.table().count(RoomMeter::restored);
-        let Some(time) = self.table().options.rejoin else { return };
         self.begin_timeline(loaded);
+        let Some(time) = self.table().options.rejoin else { return };
         {
             let mut locked = self.lock();
             // They couldn't return while the room was down, so restart their timeouts.
@@ -58,12 +57,16 @@ impl Room {
     /// missed the move's confirmation and resumed the room, and whatever they do there will be undone.
     pub(in crate::room) fn handle_arrived<V>(&self, moved: &PackedRoom<V>, expelled_count: usize) {
         let is_deserted = expelled_count > 0 && expelled_count == moved.follower_count();
-        if is_deserted && self.table().options.rejoin.is_some() {
+        if is_deserted {
             self.begin_timeline(moved);
         }
     }
 
     fn begin_timeline<V>(&self, packed: &PackedRoom<V>) {
+        if self.is_built_in() {
+            return;
+        }
+
         let mut locked = self.lock();
         locked.opening = Some(Opening::at(packed.time()));
         locked.past_timelines = packed.timelines_until_now();
@@ -202,18 +205,6 @@ impl Room {
         let members = self.lock().state.take_members();
         for _ in &members {
             self.table().count(|meter| meter.members.decrement(1.0));
-        }
-    }
-
-    /// Sends [`RoomOpened`] to a session that has entered, if the room has `rejoin`.
-    pub(in crate::room) fn send_opened(&self, session: &Session) {
-        let opening = self.lock().opening;
-        if let Some(opening) = opening {
-            let rejoin = self.table().options.rejoin;
-            let opened = RoomOpened::new(self.service(), self.key(), opening, rejoin);
-            let opened = opened.with_past(&self.lock().past_timelines);
-            // A client that cannot be notified is disconnected.
-            session.push(&opened).ok();
         }
     }
 }

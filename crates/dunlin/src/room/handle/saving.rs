@@ -19,7 +19,8 @@ impl SaveWaiters {
 }
 
 impl Room {
-    /// Returns whether the room is stored: its service has `saved`, and the application has a store.
+    /// Returns whether the room is saved: the application has a store, and the room is neither `ephemeral`
+    /// nor `in_memory`.
     #[must_use]
     pub fn is_saved(&self) -> bool {
         self.table().is_saved()

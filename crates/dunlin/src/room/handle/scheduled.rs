@@ -236,8 +236,7 @@ impl Room {
 
     /// Explains why the room would become too large to pack with this call, if it would.
     fn excess_of(&self, name: Option<&str>, body: &[u8]) -> Option<String> {
-        let options = &self.0.table.options;
-        if !options.may_move && options.saved.is_none() {
+        if !self.0.table.options.survival.moves() {
             return None;
         }
 

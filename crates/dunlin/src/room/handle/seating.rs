@@ -142,6 +142,11 @@ impl Room {
         }
     }
 
+    /// Lets `#[left]` remove what a failed entering handler has added for a session that got no seat.
+    pub(in crate::room) fn handle_failed_entry(&self, session: &Session) {
+        self.lock().state.add_left(session.without_call(), Left::Failed);
+    }
+
     /// Completes an entering call. If the handler removed the session, it leaves now.
     pub(in crate::room) fn finish_entry(&self, session: &Session) {
         let removal = self.lock().state.finish_entry();
@@ -220,6 +225,9 @@ impl Room {
         let mut locked = self.lock();
         let Some(role) = locked.state.remove(session.id().get(), why) else { return false };
         locked.clearances.remove(session.id());
+        if why == Left::Removed {
+            locked.identity.handle_removed(session.id());
+        }
         drop(locked);
 
         // A closed session has already left the group, so an error is expected.

@@ -34,7 +34,7 @@ const EXACT_MAX: u64 = (1 << 53) - 1;
 ///
 /// use dunlin::{Confirmation, InputBatch, Inputs, Msg, Room, Session, SessionId, service};
 ///
-/// #[derive(Default)]
+/// #[derive(Default, serde::Serialize, serde::Deserialize)]
 /// struct Track {
 ///     places: BTreeMap<SessionId, f32>,
 ///     inputs: Inputs<f32>,

@@ -26,7 +26,7 @@ impl Component for RoomComponent {
         }
         let mounted: Weak<MountedService> = Arc::downgrade(&self.0);
         parts.rooms.add(self.0.table.name.clone(), mounted);
-        if let Some((storage, time)) = parts.rooms.storage.clone().zip(self.0.table.options.expires) {
+        if let Some((storage, time)) = self.0.table.storage().cloned().zip(self.0.table.options.expires) {
             let service = self.0.table.name.clone();
             parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
         }

@@ -25,7 +25,7 @@ use crate::session::Session;
 /// ```
 /// use dunlin::{App, Msg, Result, Rooms, service};
 ///
-/// #[derive(Default)]
+/// #[derive(Default, serde::Serialize, serde::Deserialize)]
 /// struct Table {
 ///     coins: u32,
 /// }

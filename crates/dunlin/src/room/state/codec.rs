@@ -18,8 +18,10 @@ use super::packed::PackedRoom;
 use super::strikes::Strike;
 use crate::context::contain;
 use crate::error::{Error, Result};
+use crate::room::large::{without_stalling, write_value};
 use crate::room::limits::{STATE_DEPTH_MAX, STATE_LEN_MAX};
 use crate::serializer::exact::{self, DEPTH_MAX, Document, ExactError, Format, Unread};
+use crate::serializer::outline::outline;
 use crate::service::AnyValue;
 
 /// Stack space per nesting level, enough for large types in a debug build. Unused stack costs no memory.
@@ -110,7 +112,7 @@ impl Downgrade {
         let write: WriteOlder = Box::new(move |value: &AnyValue, format: Format, depth_max: usize| {
             let older = convert(value.get::<S>())
                 .map_err(|error| CodecError::Downgrade { written: number, cause: chain(&error) })?;
-            exact::write_field(&older, format, depth_max).map_err(CodecError::Value)
+            write_value(&older, format, depth_max).map_err(CodecError::Value)
         });
         Self { number: number.max(1), write }
     }
@@ -156,6 +158,14 @@ pub(in crate::room) enum CodecError {
     Conversion(String),
     #[error(transparent)]
     Strike(Strike),
+    #[error(
+        "its type lacks the stored fields `{}`, which would be lost; for a renamed field add `#[serde(alias)]`, \
+         and to remove one give the service a higher `version`",
+        .0.join("`, `")
+    )]
+    UnknownFields(Vec<String>),
+    #[error("it is ephemeral")]
+    Ephemeral,
     #[error("its value panicked")]
     Panicked,
     #[error("cannot start a thread for its deeply nested value: {0}")]
@@ -176,21 +186,26 @@ type CodecResult<T> = std::result::Result<T, CodecError>;
 pub(in crate::room) struct Codec {
     write: fn(&AnyValue, Format, usize) -> Result<String, ExactError>,
     read: fn(Document<'_>, &mut Unread) -> Result<AnyValue, ExactError>,
+    outline: fn(&AnyValue) -> u64,
     /// `None` for version 1.
     version: Option<Version>,
     downgrade: Option<Downgrade>,
     /// If set, `read` returns the written type, and `version` and `downgrade` are `None`.
     conversion: Option<Conversion>,
+    /// Set if a joining node must match it.
+    pub(in crate::room) declared: Option<super::samples::Declared>,
 }
 
 impl Codec {
     pub(in crate::room) fn of<S: Serialize + DeserializeOwned + Send + 'static>() -> Self {
         Self {
-            write: |value, format, depth_max| exact::write_field(value.get::<S>(), format, depth_max),
+            write: |value, format, depth_max| write_value(value.get::<S>(), format, depth_max),
             read: |value, unread| value.read::<S>(unread).map(AnyValue::new),
+            outline: |value| outline(value.get::<S>()),
             version: None,
             downgrade: None,
             conversion: None,
+            declared: None,
         }
     }
 
@@ -204,7 +219,7 @@ impl Codec {
             version: version.max(1),
             write: Box::new(move |value, format, depth_max| {
                 let written = write(value.get()).map_err(|error| CodecError::Conversion(chain(&error)))?;
-                Ok(exact::write_field(&written, format, depth_max)?)
+                Ok(write_value(&written, format, depth_max)?)
             }),
             read: Box::new(move |written, version, purpose| {
                 read(written.into_inner(), version, purpose).map(AnyValue::new)
@@ -283,8 +298,8 @@ impl Codec {
         depth_max: usize,
     ) -> CodecResult<String> {
         let state = self.write_as(room, value, format, depth_max)?;
-        match self.read_within(state.as_bytes(), depth_max) {
-            Ok(_) => Ok(state),
+        match without_stalling(state.len(), || self.read_within(state.as_bytes(), depth_max).map(drop)) {
+            Ok(()) => Ok(state),
             Err(CodecError::Value(error @ ExactError::Invalid(_))) => Err(CodecError::Unreadable(error)),
             Err(error) => Err(error),
         }
@@ -304,11 +319,47 @@ impl Codec {
             (None, None) => (self.write)(value, format, depth_max)?,
         };
         // The value is the first field. Splicing it in avoids compiling the other fields once per room type.
-        let state = exact::write_as(room, format, depth_max)?.replacen("null", &value, 1);
+        let others = exact::write_as(room, format, depth_max)?;
+        let (before, after) = others.split_once("null").expect("the room has a placeholder for its value");
+        let state = without_stalling(value.len(), move || [before, &value, after].concat());
         if state.len() > STATE_LEN_MAX {
             return Err(CodecError::TooLong(state.len()));
         }
         Ok(state)
+    }
+
+    /// Returns a hash that shows an addition to the value. A value with a conversion has none.
+    pub(in crate::room) fn outline(&self, value: &AnyValue) -> Option<u64> {
+        let mut outline = None;
+        if self.conversion.is_none() {
+            contain("writing a room", || outline = Some((self.outline)(value)));
+        }
+        outline
+    }
+
+    /// Fails if running a room that was just read would drop fields that another release has stored.
+    pub(in crate::room) fn check_unread(
+        &self,
+        room: &mut PackedRoom<AnyValue>,
+        unread: &Unread,
+    ) -> CodecResult<()> {
+        // A migration drops fields on purpose, and under releases 0.1.x so did their removal from the type.
+        let is_migrated = room.version.unwrap_or(1) < self.newest_version();
+        if unread.unknown.is_empty() || is_migrated || room.identity.is_none() || self.conversion.is_some() {
+            return Ok(());
+        }
+
+        // The type's own output also has unknown fields if it uses `skip_deserializing`.
+        let value = &mut room.value;
+        let write_only = with_enough_stack(move |depth_max| {
+            let text = (self.write)(value, Format::Tagged, depth_max)?;
+            let mut unread = Unread::default();
+            (self.read)(Document::of_field(&text, Format::Tagged, depth_max), &mut unread)?;
+            Ok(unread.unknown)
+        })?;
+
+        let lost: Vec<_> = unread.unknown.difference(&write_only).cloned().collect();
+        if lost.is_empty() { Ok(()) } else { Err(CodecError::UnknownFields(lost)) }
     }
 
     /// Deserializes a room. Also returns the stored fields that its type couldn't read.
@@ -317,14 +368,15 @@ impl Codec {
         state: &[u8],
         purpose: ReadPurpose,
     ) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
-        with_enough_stack(|depth_max| {
+        let read = |depth_max| {
             let (mut room, unread) = self.read_within(state, depth_max)?;
             if let Some(conversion) = self.conversion.as_ref().filter(|_| room.finished.is_none()) {
                 room.value = (conversion.read)(room.value, room.version.unwrap_or(1), purpose)
                     .map_err(|error| CodecError::of_read(&error))?;
             }
             Ok((room, unread))
-        })
+        };
+        without_stalling(state.len(), || with_enough_stack(read))
     }
 
     fn read_within(&self, state: &[u8], depth_max: usize) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {

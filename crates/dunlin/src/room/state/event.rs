@@ -51,8 +51,8 @@ pub struct RoomLeft {
     pub reason: String,
 }
 
-/// The `$room.opened` event, which a session receives before its snapshot when it enters a room with
-/// [`rejoin`](crate::service::RoomMount::rejoin). It is JSON with every serializer.
+/// The `$room.opened` event, which a client receives before its snapshot when it enters a room with `stay` or
+/// `sync`. It is JSON with every serializer.
 ///
 /// If `id` has changed since the client last entered, everything after `time` was rolled back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +75,12 @@ pub struct RoomOpened {
     /// that has missed a load needs this instead of `time`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub kept: BTreeMap<String, u64>,
+    /// The client's number for the stay that has entered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stay: Option<u64>,
+    /// What that stay presents to return to this room, and to no other with its key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ticket: Option<String>,
 }
 
 impl RoomOpened {
@@ -92,6 +98,8 @@ impl RoomOpened {
             time: time_ms,
             pace_ms,
             kept: BTreeMap::new(),
+            stay: None,
+            ticket: None,
         }
     }
 
@@ -138,7 +146,8 @@ impl RoomLeft {
             | Left::Changed
             | Left::Ended
             | Left::Unanswered
-            | Left::Released => return None,
+            | Left::Released
+            | Left::Failed => return None,
         };
         Some(Self { service: service.to_owned(), room: room.to_owned(), reason: reason.to_owned() })
     }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 pub(in crate::room) use self::interface::{Beginning, Content, Effect, Event, Facts, Rules};
 use super::EndReason;
-use super::saves::{Saved, Saves};
+use super::saves::{Saved, Saves, pause_after};
 use super::turns::Turns;
 use crate::room::limits::DEADLINE_NEAR;
 
@@ -38,9 +38,7 @@ enum Phase {
     /// The value is dropped next.
     Ended,
     /// Only the key and the members' final state remain.
-    Finished {
-        until: Instant,
-    },
+    Finished,
     /// The task exits next, and releases the store's hold unless the room has moved.
     Releasing,
     /// The task is gone, and the key is free.
@@ -147,6 +145,7 @@ impl Life {
                 self.usage = Usage::Used;
                 self.idle_since = now;
             }
+            Event::WasStored => self.rules.outlives_members = true,
             Event::Loaded(beginning, saves) => {
                 self.saves = saves;
                 self.enter(if self.has_ended() { Phase::Ended } else { Phase::Opening(beginning) });
@@ -175,6 +174,9 @@ impl Life {
             Event::GatesChecked { are_reachable } => self.turns.handle_gates(are_reachable),
             Event::PlayersCounted(attendance) => self.turns.handle_attendance(now, attendance),
             Event::Resumed => self.pending.must_check_store = self.rules.is_strict,
+            // The interval of a room with `saved` is its author's choice.
+            Event::Serialized(_) if self.rules.outlives_members => {}
+            Event::Serialized(len) => self.with_saves(|saves| saves.postpone(now + pause_after(len))),
             Event::SaveSkipped => self.with_saves(Saves::skip),
             Event::Saved(result) => self.handle_saved(now, result),
             Event::Written(result) => self.handle_written(now, result),
@@ -190,6 +192,7 @@ impl Life {
                 self.end(EndReason::Closed);
                 self.finished_until = Some(until);
             }
+            Event::KeyWanted => self.finished_until = self.finished_until.map(|until| until.min(now)),
             Event::Gone => self.enter(Phase::Gone),
         }
     }
@@ -206,7 +209,7 @@ impl Life {
         self.enter(match self.phase {
             // A room that stays stored skips `#[shutdown]`.
             Phase::Ending(_) if result == Saved::Ok => Phase::Ending(Step::Done),
-            Phase::Finished { .. } if !self.may_linger() => Phase::Releasing,
+            Phase::Finished if !self.may_linger() => Phase::Releasing,
             phase => phase,
         });
     }
@@ -215,8 +218,8 @@ impl Life {
         use Phase::{Ended, Ending, Finished, Gone, Loading, Moving, Opening, Paused, Releasing, Running};
         let is_allowed = match (self.phase, next) {
             (Loading, Opening(_)) | (Opening(_) | Paused(_) | Moving { .. }, Running) | (_, Gone) => true,
-            (Running | Moving { .. }, Moving { .. }) | (Ended, Finished { .. }) => true,
-            (Ended | Finished { .. }, Releasing) => true,
+            (Running | Moving { .. }, Moving { .. }) | (Ended, Finished) => true,
+            (Ended | Finished, Releasing) => true,
             (Running | Paused(_), Paused(_)) => self.rules.is_strict,
             (Opening(_) | Running, Ending(_)) | (Loading | Opening(_) | Ending(Step::Done), Ended) => {
                 self.is_ending()
@@ -282,6 +285,10 @@ impl Life {
     /// The save schedule. A room without a successful call has none, because it must not be stored.
     pub(in crate::room) fn saves(&self) -> Option<&Saves> {
         self.saves.as_deref().filter(|_| self.is_used())
+    }
+
+    pub(in crate::room) const fn outlives_members(&self) -> bool {
+        self.rules.outlives_members
     }
 
     pub(in crate::room) fn is_unsaved(&self) -> bool {

@@ -29,8 +29,10 @@ pub(super) mod schedule;
 pub(super) mod session_rooms;
 pub(super) mod strikes;
 pub(super) mod succession;
+pub(super) mod survival;
 #[cfg(test)]
 mod tests;
+pub(super) mod ticket;
 pub(super) mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -47,7 +49,7 @@ use crate::capacity::shrink_if_sparse;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Left {
-    /// The session closed. With `rejoin`, this also means that an expected member didn't return in time.
+    /// The session closed, or an expected member didn't return in time.
     Closed,
     /// The session switched to another room of the same service, or a handler called
     /// [`Session::leave_room`](crate::Session::leave_room).
@@ -68,6 +70,9 @@ pub enum Left {
     /// The user logged out, or the validators found that the client is now a guest or another user. The
     /// hook's session is closed, and still has the previous user, its claims and its shared values.
     LoggedOut,
+    /// The session never became a member: its entering handler failed after it had changed the room's value.
+    /// An `ephemeral` room can't tell that, so its handler must leave nothing behind.
+    Failed,
 }
 
 /// What a removed session receives before `$room.left`.
@@ -430,7 +435,7 @@ impl<M: Member> RoomState<M> {
         std::mem::take(&mut self.spectators)
     }
 
-    /// Adds a member that left before it could follow the room to this node.
+    /// Schedules `#[left]` for a session that has no seat, such as one that couldn't follow the room here.
     pub(super) fn add_left(&mut self, member: M, why: Left) {
         self.left.push_back((member, why));
     }

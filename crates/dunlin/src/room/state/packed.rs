@@ -8,6 +8,7 @@ use std::time::Duration;
 use dunlin_ids::SessionId;
 use serde::{Deserialize, Serialize};
 
+use super::ticket::Creator;
 use crate::context::ms;
 use crate::room::limits::PAST_TIMELINES_MAX;
 use crate::serializer::exact::is_tagged;
@@ -35,7 +36,15 @@ pub(in crate::room) struct PackedRoom<V> {
     /// Rooms that the first releases stored lack this.
     #[serde(default)]
     pub(in crate::room) entry: Option<PackedEntry>,
-    /// Set if the room has `rejoin`.
+    /// The number of the room's `Identity`. The framework's own rooms and those of releases 0.1.x have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::room) identity: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(in crate::room) creator: Option<Box<Creator>>,
+    /// Unset for a room that outlives its members, as all that releases 0.1.x stored do.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::room) ends_when_idle: bool,
+    /// The framework's own rooms have none, nor do those that releases 0.1.x stored without `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) opening: Option<Opening>,
     /// The timelines that led to `opening`, oldest first.
@@ -146,7 +155,7 @@ pub(in crate::room) struct PastTimeline {
     pub(in crate::room) kept_until_ms: u64,
 }
 
-/// What remains of a room with `lingers` after it has ended.
+/// What remains of a room that lingers after it has ended.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(in crate::room) struct Finished {
     /// When it is dropped, in Unix milliseconds.
@@ -154,6 +163,9 @@ pub(in crate::room) struct Finished {
     /// The remaining time when this was written.
     pub(in crate::room) wait: Duration,
     pub(in crate::room) states: Vec<FinalState>,
+    /// The members that may not know of the end yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::room) absent: Vec<PackedMember>,
 }
 
 /// A snapshot from the last round, and the members that share it.
@@ -238,6 +250,9 @@ impl<V> PackedRoom<V> {
             scheduled: self.scheduled,
             seats: self.seats,
             entry: self.entry,
+            identity: self.identity,
+            creator: self.creator,
+            ends_when_idle: self.ends_when_idle,
             opening: self.opening,
             past_timelines: self.past_timelines,
             finished: self.finished,

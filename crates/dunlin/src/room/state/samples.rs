@@ -1,18 +1,52 @@
 //! Room samples, with which a joining node tests its release, and the rule that judges the result. Nodes of
 //! different versions exchange these types. Read next: `cluster/rooms/readability.rs`.
 
+use std::collections::BTreeSet;
+
 use dunlin_ids::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::room::large::without_stalling;
 use crate::room::limits::SAMPLES_LEN;
 
-/// A copy of a room, as it would be saved or moved.
+/// A copy of a room, as it would be saved or moved, or what a host declares about all its rooms.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Sample {
     pub(crate) key: String,
     pub(crate) state: String,
+    /// If this is set, the sample has no key or state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) declared: Option<Declared>,
     #[serde(skip)]
     pub(crate) source: Source,
+}
+
+/// What a release can write into a room, even if no room has it yet.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Declared {
+    pub(in crate::room) version: u32,
+    pub(in crate::room) names: BTreeSet<String>,
+}
+
+impl Declared {
+    /// Returns why this release couldn't read all rooms that a running one can write.
+    pub(in crate::room) fn lack(&self, running: &Self) -> Option<String> {
+        let Self { version, names } = running;
+        if self.version < *version {
+            return Some(format!(
+                "a running release has version {version}, and this one has version {}; to return to older \
+                 code, give it a `version` above {version} and a `migrate` that converts the rooms back",
+                self.version
+            ));
+        }
+
+        // A higher version marks a removal as deliberate.
+        let name = names.difference(&self.names).next().filter(|_| self.version == *version)?;
+        Some(format!(
+            "this release lacks `{name}`, which the rooms of a running one can start to use at any time; \
+             keep a stand-in with that name, or raise `version` above {version} and add `migrate`"
+        ))
+    }
 }
 
 /// Where the joining node got a sample.
@@ -28,9 +62,14 @@ impl Sample {
     pub(in crate::room) fn new(key: &str, state: &[u8]) -> Self {
         Self {
             key: key.to_owned(),
-            state: String::from_utf8_lossy(state).into_owned(),
+            state: without_stalling(state.len(), || String::from_utf8_lossy(state).into_owned()),
+            declared: None,
             source: Source::Store,
         }
+    }
+
+    pub(in crate::room) fn of_declared(declared: Declared) -> Self {
+        Self { declared: Some(declared), ..Self::new("", b"") }
     }
 
     /// Decides whether a part that the joining node can't read halts that node: it does if the room's own
@@ -46,7 +85,11 @@ impl Sample {
 
     /// Whether a batch must not grow any further.
     pub(crate) fn is_full(batch: &[Self]) -> bool {
-        batch.iter().map(|sample| sample.state.len()).sum::<usize>() >= SAMPLES_LEN
+        Self::total_len(batch) >= SAMPLES_LEN
+    }
+
+    pub(crate) fn total_len(batch: &[Self]) -> usize {
+        batch.iter().map(|sample| sample.state.len()).sum()
     }
 }
 

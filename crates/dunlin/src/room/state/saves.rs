@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::room::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
+use crate::room::limits::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, SAVE_PAUSE_MAX, SAVE_RATE};
 use crate::service::following;
 
 /// Rooms that are saved together: enough to share the cost of a transaction, and few enough that serializing
@@ -137,6 +137,11 @@ impl Saves {
         self.next = self.end_of_interval(now);
     }
 
+    /// Delays the next regular save until at least `earliest`.
+    pub(super) fn postpone(&mut self, earliest: Instant) {
+        self.next = self.next.max(earliest);
+    }
+
     /// Abandons a save whose value can't be serialized. The next change triggers another attempt.
     pub(in crate::room) fn skip(&mut self) {
         self.is_saving = false;
@@ -171,6 +176,11 @@ impl Saves {
     pub(in crate::room) const fn is_refused(&self) -> bool {
         self.is_refused
     }
+}
+
+/// How long a room rests after it has serialized `len` bytes, so that this takes a small share of its time.
+pub(in crate::room) fn pause_after(len: usize) -> Duration {
+    Duration::from_secs(u64::try_from(len / SAVE_RATE).unwrap_or(u64::MAX)).min(SAVE_PAUSE_MAX)
 }
 
 #[cfg(test)]

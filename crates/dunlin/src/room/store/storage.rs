@@ -1,5 +1,8 @@
 //! Wraps the application's room store with timeouts, a limit on concurrent saves, and failure logging.
 
+use std::convert::Infallible;
+use std::future::pending;
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Once};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,16 +15,17 @@ use dunlin_net::LogLimit;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::holds::RoomHolder;
 use super::lookups::{IsStored, Lookups};
 use super::{AnyStore, RoomStore, RoomStoreError, SaveId, TimedSave};
 use crate::context::{ms, runtime_unix_ms};
+use crate::room::large::{is_large, without_stalling};
 use crate::room::limits::{
-    DEADLINE_NEAR, EXPIRE_EVERY, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE, LAST_SAVE_TIME, LOAD_TIME,
-    RETRY_PAUSE_MIN, SAMPLES_MAX, SAVE_TIME, SAVE_WAIT_MAX, SAVES_MAX, WAKE_BATCH_MAX, WAKE_EVERY,
-    WAKE_RETRY,
+    DEADLINE_NEAR, EXPIRE_EVERY, LARGE_SAMPLE_TIME, LAST_SAVE_ATTEMPTS_MAX, LAST_SAVE_PATIENCE,
+    LAST_SAVE_TIME, LOAD_PATIENCE, LOAD_TIME, RETRY_PAUSE_MIN, SAMPLES_MAX, SAVE_TIME, SAVE_WAIT_MAX,
+    SAVES_MAX, WAKE_BATCH_MAX, WAKE_EVERY, WAKE_RETRY, size_allowance,
 };
 use crate::room::state::samples::Sample;
 use crate::room::state::saves::{SaveGroups, Saved};
@@ -71,6 +75,12 @@ pub(in crate::room) struct Change {
     wake_at: Option<SystemTime>,
 }
 
+impl Change {
+    fn value_len(&self) -> usize {
+        self.value.as_ref().map_or(0, Bytes::len)
+    }
+}
+
 impl Storage {
     pub(crate) fn new(store: impl RoomStore) -> Self {
         Self {
@@ -98,16 +108,46 @@ impl Storage {
         }
     }
 
-    /// Loads a room, unless another server has it open.
-    pub(in crate::room) async fn load(&self, room: &RoomId) -> Result<Option<Bytes>, RoomStoreError> {
+    /// Loads a room, unless another server has it open. `on_large` runs as soon as the room proves to be large,
+    /// perhaps twice.
+    pub(in crate::room) async fn load(
+        &self,
+        room: &RoomId,
+        on_large: impl Fn(),
+    ) -> Result<Option<Bytes>, RoomStoreError> {
         self.has_activity.store(true, Ordering::Relaxed);
         self.hold(room).await?;
         let loading = self.store.load(&room.key.service, &room.key.key, room.token);
-        let loaded = self.limited(LOAD_TIME, loading).await;
-        if loaded.is_ok() {
-            self.note_accepted(room);
+        let loading = async {
+            tokio::select! {
+                biased;
+                loaded = loading => loaded,
+                time = self.await_load_timeout(room, &on_large) => Err(timed_out(time)),
+            }
+        };
+        let value = self.limited(LOAD_TIME + size_allowance(usize::MAX), loading).await?;
+
+        self.note_accepted(room);
+        if value.as_ref().is_some_and(|value| is_large(value.len())) {
+            on_large();
         }
-        loaded
+        Ok(value)
+    }
+
+    /// Waits as long as the room's load may take, and returns that time. Only a slow load costs a query.
+    async fn await_load_timeout(&self, room: &RoomId, on_large: impl Fn()) -> Duration {
+        let began = Instant::now();
+        sleep_until(began + LOAD_PATIENCE).await;
+
+        let measuring = self.store.stored_len(&room.key.service, &room.key.key);
+        let len = answer(LOAD_TIME - LOAD_PATIENCE, measuring).await.ok().flatten().unwrap_or(0);
+        if is_large(len) {
+            on_large();
+        }
+
+        let time = LOAD_TIME + size_allowance(len);
+        sleep_until(began + time).await;
+        time
     }
 
     fn note_accepted(&self, room: &RoomId) {
@@ -129,7 +169,7 @@ impl Storage {
 
     /// Copies some of a service's stored rooms. A failure is only logged: the health check reports outages.
     pub(crate) async fn sample(&self, service: &str) -> Vec<Sample> {
-        match answer(LOAD_TIME, self.store.sample_rooms(service, SAMPLES_MAX)).await {
+        match answer(LARGE_SAMPLE_TIME, self.store.sample_rooms(service, SAMPLES_MAX)).await {
             Ok(rooms) => rooms.iter().map(|(key, state)| Sample::new(key, state)).collect(),
             Err(error) => {
                 tracing::warn!(service, error = chain(&error), "cannot sample the stored rooms");
@@ -258,6 +298,14 @@ impl Storage {
 
     /// Waits for a permit, then writes the change.
     pub(in crate::room) async fn change(&self, change: &Change) -> Saved {
+        tokio::select! {
+            biased;
+            saved = self.write(change) => saved,
+            never = count_as_overdue(change.value.as_ref().map_or(0, Bytes::len)) => match never {},
+        }
+    }
+
+    async fn write(&self, change: &Change) -> Saved {
         let began = Instant::now();
         // The semaphore is never closed.
         let _permit = self.permits.acquire().await;
@@ -267,13 +315,16 @@ impl Storage {
         let service = &*change.room.key.service;
         let key = &*change.room.key.key;
         let id = SaveId { token: change.room.token, number: change.number };
-        let saving = match (change.value.clone(), change.wake_at) {
+        let mut saving = match (change.value.clone(), change.wake_at) {
             (Some(value), Some(wake_at)) => {
                 self.store.save_with_wake_time(service, key, TimedSave { id, value, wake_at })
             }
             (value, _) => self.store.save_in_order(service, key, id, value),
         };
-        let result = self.limited(SAVE_TIME, saving).await;
+        // A database's driver copies the value while it is polled.
+        let len = change.value_len();
+        let saving = poll_fn(|context| without_stalling(len, || saving.as_mut().poll(context)));
+        let result = self.limited(SAVE_TIME + size_allowance(len), saving).await;
         metrics::histogram!("dunlin_store_seconds", "kind" => "room_store").record(began.elapsed());
         let saved = match &result {
             Ok(()) => Saved::Ok,
@@ -300,11 +351,12 @@ impl Storage {
     /// A slow attempt keeps running alongside the next one, because a dead connection looks like a slow
     /// store. All attempts have the same ID and value, so their order doesn't matter.
     pub(in crate::room) async fn change_last(&self, change: &Change) -> Saved {
+        let allowance = size_allowance(change.value_len());
         let changing = async {
             let mut attempts = FuturesUnordered::new();
             loop {
                 attempts.push(self.change(change));
-                let mut next = Instant::now() + LAST_SAVE_PATIENCE;
+                let mut next = Instant::now() + LAST_SAVE_PATIENCE + allowance;
                 loop {
                     let may_add = attempts.len() < LAST_SAVE_ATTEMPTS_MAX;
                     tokio::select! {
@@ -318,17 +370,17 @@ impl Storage {
                 }
             }
         };
-        self.while_working(changing).await.unwrap_or(Saved::Failed)
+        self.while_working(LAST_SAVE_TIME + allowance, changing).await.unwrap_or(Saved::Failed)
     }
 
-    /// Waits for `work`, but returns `None` once no store call from any room has succeeded for
-    /// [`LAST_SAVE_TIME`]. A long queue of saves can therefore finish, while a broken store times out.
-    async fn while_working<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    /// Waits for `work`, but returns `None` once no store call from any room has succeeded for `time`. A
+    /// long queue of saves can therefore finish, while a broken store times out.
+    async fn while_working<T>(&self, time: Duration, work: impl Future<Output = T>) -> Option<T> {
         let began = Instant::now();
         let failing = async {
             loop {
                 let worked = *self.worked.lock();
-                let until = worked.map_or(began, |worked| worked.max(began)) + LAST_SAVE_TIME;
+                let until = worked.map_or(began, |worked| worked.max(began)) + time;
                 if until <= Instant::now() {
                     return;
                 }
@@ -358,6 +410,23 @@ impl Storage {
     }
 }
 
+/// Counts a save of `len` bytes as overdue once it has taken too long, until this is dropped. The other
+/// metrics only show a save once it has ended.
+async fn count_as_overdue(len: usize) -> Infallible {
+    struct Overdue(metrics::Gauge);
+
+    impl Drop for Overdue {
+        fn drop(&mut self) {
+            self.0.decrement(1.0);
+        }
+    }
+
+    sleep(SAVE_WAIT_MAX + size_allowance(len)).await;
+    let overdue = Overdue(metrics::gauge!("dunlin_room_saves_overdue"));
+    overdue.0.increment(1.0);
+    pending().await
+}
+
 pub(in crate::room) fn count_save(service: &str, result: Saved) {
     let result = match result {
         Saved::Ok => "ok",
@@ -376,6 +445,10 @@ pub(super) async fn answer<T>(
     match timeout(time, contain("room store", call)).await {
         Ok(Some(result)) => result,
         Ok(None) => Err(RoomStoreError::failed("the store has panicked")),
-        Err(_) => Err(RoomStoreError::failed(format!("no response within {time:?}"))),
+        Err(_) => Err(timed_out(time)),
     }
+}
+
+fn timed_out(time: Duration) -> RoomStoreError {
+    RoomStoreError::failed(format!("no response within {time:?}"))
 }

@@ -44,6 +44,11 @@ impl<'de> Document<'de> {
         Ok(Self { text, format: Format::Tagged, depth_max })
     }
 
+    /// Wraps the output of `write_field`.
+    pub(crate) const fn of_field(text: &'de str, format: Format, depth_max: usize) -> Self {
+        Self { text, format, depth_max }
+    }
+
     /// Wraps a raw part of this document, which inherits its format.
     pub(crate) fn part(self, part: &'de RawValue) -> Self {
         Self { text: part.get(), ..self }

@@ -48,7 +48,15 @@ impl Calls {
         self.open.push((self.arrived, per_room.map(|call| call.strand), false));
         let (entry, reply_to) = (self.entry.clone(), ReplyTo::new(Some(self.arrived)));
         let body = Bytes::from_static(b"xy");
-        self.queue.push(QueuedCall { entry, reply_to, body, per_room, wait: Wait::UNLIMITED, context: () });
+        self.queue.push(QueuedCall {
+            entry,
+            reply_to,
+            body,
+            per_room,
+            wait: Wait::UNLIMITED,
+            announcement: None,
+            context: (),
+        });
         self.start_all();
     }
 
@@ -68,7 +76,7 @@ impl Calls {
 
     fn start_all(&mut self) {
         let patience = Patience::new(self.now, self.is_strict);
-        while let Some(call) = self.order.next_call(&mut self.queue, true, patience, |_| false) {
+        while let Some(call) = self.order.next_call(&mut self.queue, true, patience, |_| None) {
             if call.per_room.is_none() {
                 self.order.begin();
             }

@@ -17,7 +17,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 #[derive(Default, Serialize, Deserialize)]
 struct Table;
 
-#[service(room, moves, idle = "1h")]
+#[service(room, idle = "1h")]
 impl Table {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -18,7 +18,7 @@ struct Pond {
 #[event("onEcho")]
 struct Echo {}
 
-#[service(room, moves)]
+#[service(room)]
 impl Pond {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

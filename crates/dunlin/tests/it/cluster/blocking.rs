@@ -17,7 +17,7 @@ struct Purse {
     coins: u32,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Purse {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

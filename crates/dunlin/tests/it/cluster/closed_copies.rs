@@ -21,7 +21,7 @@ struct Hall {
     entries: u32,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Hall {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {

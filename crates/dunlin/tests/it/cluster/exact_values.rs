@@ -101,7 +101,7 @@ struct Club {
     guest: Profile,
 }
 
-#[service(room, moves, saved = "1s")]
+#[service(room, saved = "1s")]
 impl Club {
     #[request(enter)]
     async fn show(&mut self, Msg(_key): Msg<String>) -> Result<[String; 2]> {

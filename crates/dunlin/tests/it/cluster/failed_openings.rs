@@ -76,7 +76,7 @@ async fn a_store_with_typed_keys_is_faulty_only_while_it_fails() {
 #[derive(Default)]
 struct Closed;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Closed {
     #[init]
     async fn open(&mut self, State(runs): State<Arc<AtomicUsize>>) -> Result<()> {

@@ -350,7 +350,7 @@ async fn a_rolling_restart_without_the_store_rolls_back_no_saved_room() {
 #[derive(Default)]
 struct Sheet(u32);
 
-#[service(room, many)]
+#[service(room, ephemeral, many)]
 impl Sheet {
     #[request(enter)]
     async fn open(&mut self, Msg(_key): Msg<String>) -> Result<()> {

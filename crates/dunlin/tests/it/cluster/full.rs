@@ -14,7 +14,7 @@ use crate::rooms::stored::Shelf;
 #[derive(Default, Serialize, Deserialize)]
 struct Inn(u32);
 
-#[service(room, moves, saved = "1s", store_optional, idle = "1h")]
+#[service(room, idle = "1h")]
 impl Inn {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
@@ -32,7 +32,7 @@ fn inns() -> App {
 #[derive(Default)]
 struct Clock;
 
-#[service(room, idle = "1h")]
+#[service(room, ephemeral, idle = "1h")]
 impl Clock {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -134,7 +134,7 @@ async fn saved_rooms_wait_for_memory_but_not_for_cpu_after_a_crash_or_a_stop() {
         let two = cluster.node("two").clone();
         two.simulate_utilization(0.0, 0.92);
         visit_all(&two, 0..10, Ok(1)).await;
-        sleep(Duration::from_secs(2)).await;
+        sleep(Duration::from_secs(3)).await;
 
         if crashes {
             cluster.kill("one");
@@ -262,7 +262,7 @@ mod renovated {
         guests: Vec<String>,
     }
 
-    #[service(room, moves, idle = "1h")]
+    #[service(room, idle = "1h")]
     impl Inn {
         #[request(enter)]
         async fn enter(&mut self, Msg(key): Msg<String>) -> Result<usize> {

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 #[derive(Default)]
 struct Counter(u32);
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Counter {
     #[request(enter)]
     async fn add(&mut self, Msg(_key): Msg<String>) -> Result<u32> {

@@ -23,7 +23,7 @@ const ROOMS: u32 = 24;
 #[derive(Default, Serialize, Deserialize)]
 struct Score(u32);
 
-#[service(room, moves)]
+#[service(room)]
 impl Score {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<u32> {

@@ -11,7 +11,7 @@ use crate::rooms::{because, refused};
 #[derive(Default, Serialize, Deserialize)]
 struct Table;
 
-#[service(room, moves, members_max = 2)]
+#[service(room, members_max = 2)]
 impl Table {
     /// The payload is the key. Its first letter is the mode of the game.
     #[request(enter)]
@@ -40,7 +40,7 @@ struct Info {
 #[derive(Default)]
 struct Secret;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Secret {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -9,7 +9,7 @@ use dunlin_client::StayEnd;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::rooms::matches::{Bout, bouts, gate, late_call, logged_in, player, seats, wait};
+use crate::rooms::matches::{Bout, bouts, gate, late_call, logged_in, player, seats, stay, wait};
 use crate::rooms::stored::Shelf;
 use crate::support::Journal;
 
@@ -35,7 +35,7 @@ async fn a_match_continues_within_two_seconds_of_a_crash_with_the_same_sessions(
     cluster.kill("host");
     let killed = Instant::now();
     ann.expect::<RoomLost>().await.unwrap();
-    assert_eq!(ann.request::<u32>("Bout.join", "ring").await.unwrap(), 1);
+    assert_eq!(stay(&ann, "Bout.join").await, 1);
     assert!(killed.elapsed() <= Duration::from_secs(2), "{:?}", killed.elapsed());
     assert_ne!(ann.expect::<RoomOpened>().await.unwrap().id, before.id);
     assert_eq!(seats(&ann).await, (2, vec!["bob".to_owned()]));
@@ -116,7 +116,7 @@ async fn a_member_that_does_not_return_leaves_once_through_a_move_and_a_second_c
     cluster.start("next", host()).await.unwrap();
     cluster.stop("host").await;
     let moved = Instant::now();
-    bob.request::<u32>("Bout.join", "ring").await.unwrap();
+    stay(&bob, "Bout.join").await;
     assert_eq!(moved.elapsed().as_secs(), 0, "the move does not wait for an expected member");
     assert_eq!((bob.expect::<RoomOpened>().await.unwrap(), seats(&bob).await), (opened, waiting.clone()));
 

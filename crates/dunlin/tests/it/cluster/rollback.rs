@@ -17,7 +17,7 @@ const ROOMS: usize = 8;
 #[derive(Default)]
 struct Counter(u32);
 
-#[service(room, many, idle = "1h")]
+#[service(room, ephemeral, many, idle = "1h")]
 impl Counter {
     #[request(enter)]
     async fn add(&mut self, Msg(_key): Msg<String>) -> Result<u32> {

@@ -33,7 +33,7 @@ struct Coins {
 
 struct NodeName(&'static str);
 
-#[service(room, client)]
+#[service(room, ephemeral, client)]
 impl Table {
     #[request(enter)]
     async fn join(&mut self, Msg(_table): Msg<String>) -> Result<u32> {
@@ -164,7 +164,7 @@ async fn a_session_that_enters_a_room_of_another_node_leaves_its_previous_one() 
 #[derive(Default)]
 struct Game;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Game {
     #[init]
     async fn open(&mut self, State(journal): State<Journal>) {
@@ -207,7 +207,7 @@ async fn an_error_of_init_reaches_clients_of_other_gates_and_the_node_gets_furth
 #[derive(Default)]
 struct Clock;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Clock {
     #[init]
     async fn open(&mut self, State(journal): State<Journal>) {
@@ -323,7 +323,7 @@ async fn a_call_counts_as_forwarded_if_another_node_has_its_room() {
 #[derive(Default)]
 struct Arena;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Arena {
     #[request(enter)]
     async fn join(&mut self, State(name): State<NodeName>, Msg(_key): Msg<String>) -> Result<String> {

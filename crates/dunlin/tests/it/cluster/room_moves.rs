@@ -52,7 +52,7 @@ fn refuse_cursed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::
     }
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Sum {
     #[request(enter)]
     async fn join(&mut self, session: Session, Msg(room): Msg<String>) -> Result<u32> {

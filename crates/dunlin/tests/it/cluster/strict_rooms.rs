@@ -72,7 +72,7 @@ struct Account {
     orders: u32,
 }
 
-#[service(room, strict, moves)]
+#[service(room, strict)]
 impl Account {
     #[request(enter)]
     async fn open(&mut self, Msg(_key): Msg<String>) -> Result<u32> {

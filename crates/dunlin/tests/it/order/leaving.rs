@@ -12,7 +12,7 @@ use crate::support::{Journal, Wire, eventually, serve};
 #[derive(Default)]
 struct Diary;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Diary {
     #[request(enter)]
     async fn open(&mut self, Msg(_diary): Msg<String>) -> Result<()> {

@@ -34,7 +34,7 @@ impl Runs {
 #[derive(Default)]
 struct Table;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Table {
     #[request(enter)]
     async fn sit(&mut self, Msg(_table): Msg<String>) -> Result<()> {

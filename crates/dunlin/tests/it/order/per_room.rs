@@ -21,7 +21,7 @@ struct Visit {
     seconds: u64,
 }
 
-#[service(room, many)]
+#[service(room, ephemeral, many)]
 impl Board {
     #[request(enter = board)]
     async fn open(&mut self, Msg(visit): Msg<Visit>) -> Result<u32> {
@@ -144,7 +144,7 @@ async fn an_order_that_cannot_work_fails_at_startup() {
 #[derive(Default)]
 struct Sign(String);
 
-#[service(room, many)]
+#[service(room, ephemeral, many)]
 impl Sign {
     #[request(enter = board)]
     async fn open(&mut self, Msg(visit): Msg<Visit>) -> Result<()> {

@@ -21,7 +21,7 @@ struct Forfeit(watch::Sender<Option<Instant>>);
 #[derive(Default, Serialize, Deserialize)]
 struct Duel {}
 
-#[service(room, moves)]
+#[service(room)]
 impl Duel {
     #[request(enter)]
     async fn join(&mut self, room: Room, Msg(_key): Msg<String>) -> Result<()> {

@@ -27,7 +27,7 @@ struct Round {
     number: u32,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Match {
     #[request(enter)]
     async fn play(&mut self, Msg(key): Msg<String>) -> Result<u32> {

@@ -23,7 +23,7 @@ struct Visit {
     is_refused: bool,
 }
 
-#[service(room, members_max = 12)]
+#[service(room, ephemeral, members_max = 12)]
 impl Hall {
     #[request(enter = hall)]
     async fn visit(&mut self, session: Session, Msg(visit): Msg<Visit>) -> Result<()> {

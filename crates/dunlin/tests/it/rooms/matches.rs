@@ -23,7 +23,7 @@ pub(crate) struct Bout {
     points: BTreeMap<String, u32>,
 }
 
-#[service(room, moves, saved = "1s", store_optional, rejoin = "10s", lingers = "10m", members_max = 2)]
+#[service(room, rejoin = "10s", lingers = "10m", members_max = 2)]
 impl Bout {
     #[request(enter)]
     async fn enter(&mut self, Uid(user): Uid, Msg(_key): Msg<String>) -> Result<u32> {
@@ -123,9 +123,15 @@ pub(crate) async fn logged_in(client: LocalClient, user: &str) -> LocalClient {
 /// A member of the room `ring` that has scored once.
 pub(crate) async fn player(client: LocalClient, user: &str) -> LocalClient {
     let client = logged_in(client, user).await;
-    client.request::<u32>("Bout.enter", "ring").await.unwrap();
+    stay(&client, "Bout.enter").await;
     client.request::<()>("Bout.score", ()).await.unwrap();
     client
+}
+
+/// Enters the room `ring` as a stay does, and so receives `$room.opened`. Returns the player's points.
+pub(crate) async fn stay(client: &LocalClient, route: &str) -> u32 {
+    client.notify("$member.stay", json!({ "id": 1, "route": route })).await.unwrap();
+    client.request(route, "ring").await.unwrap()
 }
 
 pub(crate) async fn seats(client: &LocalClient) -> (usize, Vec<String>) {
@@ -176,7 +182,7 @@ async fn a_confirmed_save_outlasts_a_crash_and_its_member_keeps_the_seat() {
     let ann = logged_in(app.connect().await.unwrap(), "ann").await;
     ann.request::<()>("Bout.watch", "ring").await.unwrap();
     assert_eq!(seats(&ann).await.1.len(), 2, "a spectator takes no seat");
-    assert_eq!(ann.request::<u32>("Bout.join", "ring").await.unwrap(), 1);
+    assert_eq!(stay(&ann, "Bout.join").await, 1);
     let second = ann.expect::<RoomOpened>().await.unwrap();
     assert!(first.time == 0 && first.id != second.id && (400..500).contains(&second.time), "{second:?}");
     assert_eq!(seats(&ann).await, (2, vec!["bob".to_owned()]));

@@ -22,7 +22,7 @@ struct Added {
     sum: u64,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Sum {
     /// Entering changes the sum right after the response.
     #[request(enter)]

@@ -10,7 +10,7 @@ struct Desk {
     tickets: Vec<usize>,
 }
 
-#[service(room, idle = "1h")]
+#[service(room, ephemeral, idle = "1h")]
 impl Desk {
     /// Takes a second for each letter of the name.
     async fn check(Msg((_, name)): Msg<(String, String)>) -> Result<usize> {

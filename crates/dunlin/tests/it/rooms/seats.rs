@@ -18,7 +18,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 #[derive(Default, Serialize, Deserialize)]
 struct Duel;
 
-#[service(room, moves, members_max = 2)]
+#[service(room, members_max = 2)]
 impl Duel {
     #[request(enter)]
     async fn join(
@@ -293,7 +293,7 @@ mod in_a_cluster {
 #[derive(Default)]
 struct Booth;
 
-#[service(room, members_max = 1)]
+#[service(room, ephemeral, members_max = 1)]
 impl Booth {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Stored rooms are restored exactly after a shutdown, and almost exactly after a crash.
 
-mod deadlines;
+pub(crate) mod deadlines;
 pub(crate) mod fencing;
 mod ledger;
 mod losses;
@@ -38,7 +38,7 @@ pub(crate) struct Vault {
     is_ready: bool,
 }
 
-#[service(room, moves, saved = "10s", idle = "30s")]
+#[service(room, saved = "10s", idle = "30s")]
 impl Vault {
     #[init]
     async fn build(&mut self, State(journal): State<Journal>) {

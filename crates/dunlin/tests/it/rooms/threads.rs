@@ -21,7 +21,7 @@ struct Desk {
     own_task: Option<tokio::task::Id>,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Desk {
     #[init]
     async fn open(&mut self) {
@@ -141,7 +141,7 @@ struct Mill {
     has_ground: bool,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Mill {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -272,7 +272,7 @@ struct Clock {
     has_failed: bool,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Clock {
     #[request(create)]
     async fn create(&mut self) -> Result<()> {
@@ -298,7 +298,7 @@ async fn the_panic_of_a_tick_is_counted() {
 #[derive(Default)]
 struct Press;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Press {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -315,7 +315,7 @@ impl Press {
 #[derive(Default)]
 struct Wreck;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Wreck {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -394,7 +394,7 @@ async fn the_log_names_a_room_whose_tick_takes_longer_than_its_period() {
 #[derive(Default)]
 struct Belfry;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Belfry {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -444,7 +444,7 @@ async fn a_call_that_blocks_its_room_does_not_strand_the_room_that_its_thread_wo
 #[derive(Default)]
 struct Pool;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Pool {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<usize> {

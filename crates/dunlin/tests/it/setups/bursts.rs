@@ -42,7 +42,7 @@ impl Crowd {
 #[derive(Default)]
 struct Square;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Square {
     #[request(enter = square)]
     async fn enter(&mut self, Msg(_crowd): Msg<Crowd>) -> Result<()> {

@@ -131,7 +131,7 @@ struct Desk {
     lines: u32,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Desk {
     #[request(internal, enter = text)]
     async fn open(&mut self, Proto(code): Proto<Note>) -> Result<Proto<Note>> {

@@ -111,7 +111,7 @@ impl Master {
 #[derive(Default)]
 struct Line;
 
-#[service(room, serializer = dunlin::Json)]
+#[service(room, ephemeral, serializer = dunlin::Json)]
 impl Line {
     #[request(enter = scene)]
     async fn join(&mut self, room: Room, Msg(trip): Msg<Trip>) -> Result<()> {
@@ -132,7 +132,7 @@ struct Scene {
     located: watch::Sender<()>,
 }
 
-#[service(room, serializer = dunlin::Json)]
+#[service(room, ephemeral, serializer = dunlin::Json)]
 impl Scene {
     #[request(enter = scene)]
     async fn enter(&mut self, session: Session, Msg(trip): Msg<Trip>) -> Result<()> {

@@ -150,7 +150,7 @@ fn with_world(app: App, bank: &Bank) -> App {
     app.state(bank.clone())
         .route("World.travel", travel)
         .route("World.travel_or_go_home", travel_or_go_home)
-        .rooms_as("Zone", Zone::default, |rooms| rooms.moves())
+        .rooms::<Zone>()
         .rooms_as("Strict", Zone::default, |rooms| rooms.leaves_first())
         .rooms_as("Many", Zone::default, |rooms| rooms.many())
         .rooms_as("Solo", Zone::default, |rooms| rooms.members_max(1))

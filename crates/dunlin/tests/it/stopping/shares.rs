@@ -129,7 +129,7 @@ async fn a_stop_that_could_not_save_a_room_is_an_error_of_the_run() {
 #[derive(Default)]
 struct Nap;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Nap {
     #[request(enter)]
     async fn take(&mut self, Msg(_room): Msg<String>) -> Result<()> {
@@ -154,7 +154,6 @@ async fn the_log_names_a_room_that_does_not_end_and_no_hook() {
 
 #[cfg(feature = "cluster")]
 mod in_a_cluster {
-    use std::collections::BTreeMap;
 
     use dunlin::TestCluster;
     use serde::{Deserialize, Serialize};
@@ -188,15 +187,20 @@ mod in_a_cluster {
         assert_eq!(enter(&ann, "pond").await, (coins, 1));
     }
 
-    /// A room that is too large to move.
+    /// A room that can't be serialized once it is filled.
     #[derive(Default, Serialize, Deserialize)]
-    struct Hoard(BTreeMap<u8, String>);
+    enum Hoard {
+        #[default]
+        Empty,
+        #[serde(skip)]
+        Full,
+    }
 
-    #[service(room, moves)]
+    #[service(room)]
     impl Hoard {
         #[request(enter)]
         async fn fill(&mut self, Msg(_room): Msg<String>) -> Result<()> {
-            self.0.insert(0, "x".repeat(5 << 20));
+            *self = Self::Full;
             Ok(())
         }
     }
@@ -220,7 +224,7 @@ mod in_a_cluster {
     #[ignore = "slow: runs in CI"]
     async fn a_durable_room_that_ends_instead_of_moving_loses_only_its_members() {
         let (lines, _guard) = Lines::caught();
-        let app = || App::for_tests().rooms_as("Hoard", Hoard::default, |rooms| rooms.moves().durable());
+        let app = || App::for_tests().rooms_as("Hoard", Hoard::default, |rooms| rooms.durable());
         let mut cluster = TestCluster::new();
         cluster.start("old", app()).await.unwrap();
         let ann = cluster.connect("old").await.unwrap();
@@ -234,7 +238,7 @@ mod in_a_cluster {
     #[derive(Default, Serialize, Deserialize)]
     struct Busy;
 
-    #[service(room, moves)]
+    #[service(room)]
     impl Busy {
         #[request(enter = 0)]
         async fn work(&mut self, Msg((_, ms)): Msg<(String, u64)>) -> Result<()> {

@@ -47,7 +47,7 @@ async fn leave_behind(all: &AllRemains) {
 #[derive(Default)]
 struct Game;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Game {
     #[request(internal, open)]
     async fn open(&mut self) -> Result<()> {

@@ -162,7 +162,7 @@ struct Account {
     orders: u32,
 }
 
-#[service(room, strict)]
+#[service(room, ephemeral, strict)]
 impl Account {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -229,7 +229,7 @@ struct Stage {
     act: u32,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Stage {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

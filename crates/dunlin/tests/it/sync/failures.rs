@@ -42,7 +42,7 @@ struct Fragile {
     faults: BTreeMap<SessionId, Option<Fault>>,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Fragile {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -143,7 +143,7 @@ struct Mill {
     failures_left: u32,
 }
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Mill {
     #[request(enter)]
     async fn enter(&mut self, Msg(_key): Msg<String>) -> Result<()> {

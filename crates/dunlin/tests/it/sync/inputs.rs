@@ -23,7 +23,7 @@ macro_rules! range {
             targets: History<u16>,
         }
 
-        #[service(room, moves)]
+        #[service(room)]
         impl $name {
             #[request(enter)]
             async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
@@ -154,7 +154,7 @@ struct Level {
     inputs: Inputs<u64>,
 }
 
-#[service(room, sync_every = "60Hz")]
+#[service(room, ephemeral, sync_every = "60Hz")]
 impl Level {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

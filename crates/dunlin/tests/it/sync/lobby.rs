@@ -14,7 +14,7 @@ pub(super) struct Lobby {
     players: BTreeMap<String, usize>,
 }
 
-#[service(room, members_max = 100_000)]
+#[service(room, ephemeral, members_max = 100_000)]
 impl Lobby {
     #[request(enter)]
     async fn join(&mut self, rooms: Rooms, Msg(_key): Msg<String>) -> Result<()> {

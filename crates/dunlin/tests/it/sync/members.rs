@@ -32,7 +32,7 @@ struct Own;
 #[event("onLate")]
 struct Late;
 
-#[service(room, moves, members_max = 2, spectators_max = 1)]
+#[service(room, members_max = 2, spectators_max = 1)]
 impl Duel {
     /// The key says what happens to the session that enters.
     #[request(enter)]
@@ -111,11 +111,14 @@ async fn pushes_of_entry(client: LocalClient, key: &str) -> Vec<String> {
 }
 
 async fn assert_first_state_comes_first(connect: impl AsyncFn() -> LocalClient) {
-    assert_eq!(pushes_of_entry(connect().await, "deal").await, ["$patch", "onAll", "onOwn"]);
+    assert_eq!(pushes_of_entry(connect().await, "deal").await, ["$room.opened", "$patch", "onAll", "onOwn"]);
     for (key, notice, end) in
         [("end", "$room.ended", StayEnd::Closed), ("remove", "$room.left", StayEnd::Removed)]
     {
-        assert_eq!(pushes_of_entry(connect().await, key).await, ["$patch", "onAll", "onOwn", notice]);
+        assert_eq!(
+            pushes_of_entry(connect().await, key).await,
+            ["$room.opened", "$patch", "onAll", "onOwn", notice]
+        );
         let client = connect().await;
         let duel = client.sync::<Value>("Duel.join", key);
         assert_eq!((duel.ended().await, &duel.get().unwrap()["rank"]), (end, &json!(1)), "{key}");
@@ -149,7 +152,10 @@ async fn a_member_that_is_removed_at_once_gets_nothing_that_changes_afterwards()
         ann.act(method, ()).await;
         assert_eq!(ann.take_kinds(), ["$room.left"], "{method}");
         assert_eq!(ann.value()["rank"], 1, "{method}");
-        assert_eq!(pushes_of_entry(app.connect().await.unwrap(), "expel").await, ["$room.left"]);
+        assert_eq!(
+            pushes_of_entry(app.connect().await.unwrap(), "expel").await,
+            ["$room.opened", "$room.left"]
+        );
     }
 }
 

@@ -20,7 +20,7 @@ struct World {
     name: String,
 }
 
-#[service(room, rename = "camelCase")]
+#[service(room, ephemeral, rename = "camelCase")]
 impl World {
     #[request(enter)]
     async fn join(&mut self, Msg(name): Msg<String>) -> Result<()> {
@@ -110,7 +110,7 @@ struct Race {
     inputs: u32,
 }
 
-#[service(room, sync_every = "200ms")]
+#[service(room, ephemeral, sync_every = "200ms")]
 impl Race {
     #[request(enter)]
     async fn join(&mut self, Msg(_race): Msg<String>) -> Result<()> {
@@ -152,7 +152,7 @@ pub(super) struct Counter {
     count: u32,
 }
 
-#[service(room, many)]
+#[service(room, ephemeral, many)]
 impl Counter {
     #[request(enter)]
     async fn join(&mut self, Msg(_counter): Msg<String>) -> Result<()> {
@@ -201,7 +201,7 @@ async fn a_session_in_many_rooms_has_the_state_of_each() {
 #[derive(Default)]
 struct Bytes;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Bytes {
     #[request(create)]
     async fn join(&mut self) -> Result<Raw> {

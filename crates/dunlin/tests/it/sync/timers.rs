@@ -17,7 +17,7 @@ struct Clock {
     rung: Vec<(u32, u64)>,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Clock {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -36,7 +36,7 @@ struct Pond {
 #[event("onNumber")]
 struct Number(u32);
 
-#[service(room, moves, gathers)]
+#[service(room, gathers)]
 impl Pond {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

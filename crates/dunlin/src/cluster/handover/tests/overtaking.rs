@@ -52,7 +52,7 @@ struct Duel {
     rounds: u32,
 }
 
-#[service(room, moves, saved = "5s", store_optional, rejoin = "60s")]
+#[service(room, rejoin = "60s")]
 impl Duel {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
@@ -93,7 +93,6 @@ async fn overtake_follow_call() -> (Nodes, Player) {
     let mut player = Player::connect(&one).await;
     player.request("User.login", "null").await;
     player.request("Duel.join", "\"ring\"").await;
-    assert!(matches!(player.event().await, ClientEvent::Push { route, .. } if route == "$room.opened"));
     let two = nodes.start("two", gate().route("User.login", login).rooms::<Duel>()).await;
 
     nodes.stall_link("one", "two");

@@ -39,7 +39,7 @@ struct Pond {
 #[event("onNumber")]
 struct Number(u32);
 
-#[service(room, moves)]
+#[service(room)]
 impl Pond {
     #[request(enter)]
     async fn join(&mut self, Msg(key): Msg<String>) -> Result<u32> {

@@ -83,7 +83,7 @@ struct Tally {
     has_ended: bool,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Tally {
     #[request(internal, open)]
     async fn add(
@@ -251,7 +251,7 @@ struct Closing {
     name: String,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Closing {
     #[request(internal, open)]
     async fn rename(&mut self, Msg(name): Msg<String>) -> Result<()> {

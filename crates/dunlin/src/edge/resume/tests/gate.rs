@@ -247,7 +247,9 @@ impl SimGate for PlainGate {
                 let resumable = &mut self.sessions[session].resumable;
                 if resumable.acks.is_next(&line.decoder, bytes) {
                     if let Some(count) = resumable.acks.decode(&mut bytes).expect("the client is correct") {
-                        resumable.handle_ack(count).expect("the client counts right");
+                        // A planted fault can make the counts differ. The run must then fail by itself.
+                        let counted = resumable.handle_ack(count);
+                        assert!(counted.is_ok() || self.fault.is_some(), "the client miscounts: {counted:?}");
                     }
                     continue;
                 }

@@ -84,9 +84,9 @@ pub(crate) trait LocalService: Send + Sync {
         self.table().lock().by_key.len()
     }
 
-    /// Whether the rooms always move when their node shuts down.
+    /// Whether the rooms move when their node shuts down.
     fn may_move(&self) -> bool {
-        self.table().options.may_move || (self.table().options.is_store_optional && !self.table().is_saved())
+        self.table().options.survival.moves()
     }
 
     /// Whether the rooms move after all others. The process of external rooms ends with the other rooms.
@@ -103,8 +103,8 @@ pub(crate) trait LocalService: Send + Sync {
     /// Copies some open rooms for a joining node. The rooms keep running.
     fn sample(self: Arc<Self>) -> BoxFuture<'static, Vec<Sample>>;
 
-    /// The tasks whose blocking threads must decode the rooms, if decoding may block.
-    fn decoding_tasks(&self) -> Option<Tasks>;
+    /// The tasks whose blocking threads must decode the rooms, if decoding may block or take long.
+    fn decoding_tasks(&self, state_len: usize) -> Option<Tasks>;
 
     /// Decodes a sample without opening it, and returns the parts that this node can't read.
     fn mismatches(&self, sample: &Sample) -> Vec<Mismatch>;
@@ -122,13 +122,14 @@ pub(crate) trait LocalService: Send + Sync {
     fn discard(&self, key: &Arc<str>, token: RoomToken);
 }
 
-/// Runs `work`, which decodes rooms, without stalling the caller's links or health checks. Returns `None`
-/// if the node has stopped.
+/// Runs `work`, which decodes `state_len` bytes of rooms, without stalling the caller's links or health
+/// checks. Returns `None` if the node has stopped.
 pub(crate) async fn run_decoding<T: Send + 'static>(
     service: Arc<dyn LocalService>,
+    state_len: usize,
     work: impl FnOnce(&dyn LocalService) -> T + Send + 'static,
 ) -> Option<T> {
-    match service.decoding_tasks() {
+    match service.decoding_tasks(state_len) {
         Some(tasks) => tasks.run_beside_rooms(move || work(&*service)).await,
         None => Some(work(&*service)),
     }

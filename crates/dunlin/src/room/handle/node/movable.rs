@@ -23,7 +23,7 @@ pub(super) struct LateServices {
 impl LocalServices {
     /// Lists the rooms of these services that can move to other nodes, the most valuable first.
     pub(crate) fn movable(&self, is_meant: impl Fn(&str) -> bool) -> Vec<RoomId> {
-        let mut services = self.services(|service| self.must_move(service));
+        let mut services = self.services(|service| service.may_move());
         services.retain(|name, _| is_meant(name));
 
         let mut rooms: Vec<_> = services.values().flat_map(|service| self.ranked(&**service)).collect();
@@ -44,10 +44,6 @@ impl LocalServices {
         rooms.by_key.values().filter(|room| room.can_move()).map(|room| (rank(room), room.id())).collect()
     }
 
-    fn must_move(&self, service: &dyn LocalService) -> bool {
-        service.may_move() || self.loses_saves(service)
-    }
-
     /// Whether the service's rooms would lose their changes if they ended here, because the store is failing.
     fn loses_saves(&self, service: &dyn LocalService) -> bool {
         service.is_saved() && self.storage.as_ref().is_some_and(|storage| storage.is_failing())
@@ -57,7 +53,7 @@ impl LocalServices {
     /// before [`end_late_moves`](Self::end_late_moves).
     pub(crate) fn begin_late_moves(&self, is_meant: impl Fn(&str) -> bool) -> BTreeSet<Arc<str>> {
         let services =
-            self.services(|service| service.moves_late() && self.must_move(service) && service.count() > 0);
+            self.services(|service| service.moves_late() && service.may_move() && service.count() > 0);
         let names: BTreeSet<_> = services.into_keys().filter(|name| is_meant(name)).collect();
         self.late.lock().moving.clone_from(&names);
         names

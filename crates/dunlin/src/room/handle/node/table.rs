@@ -25,6 +25,7 @@ use crate::room::handle::membership::logout::{MemberTask, OnRenewal};
 use crate::room::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, SPECTATORS_MAX_DEFAULT, SYNC_EVERY_DEFAULT};
 use crate::room::state::life::Event;
 use crate::room::state::saves::Saved;
+use crate::room::state::survival::Survival;
 use crate::room::state::{EndReason, Parting, refusal};
 use crate::room::store::storage::{Storage, count_save};
 use crate::room::utilization::Shortage;
@@ -59,22 +60,20 @@ pub(crate) struct Options {
     pub(crate) category: &'static str,
     /// Whether the store wakes saved rooms for their deadlines.
     pub(in crate::room) wakes: bool,
-    /// Whether a room moves when its node shuts down.
-    pub(in crate::room) may_move: bool,
-    /// Whether it does so after the rooms of other services.
+    pub(in crate::room) survival: Survival,
+    /// Whether the rooms move after those of other services.
     pub(in crate::room) moves_late: bool,
     /// Whether a room invites its members to its node.
     pub(crate) gathers: bool,
     /// Whether an entering call waits for the previous room's `#[left]`.
     pub(crate) leaves_first: bool,
-    /// The save interval, or `None` if rooms aren't saved.
-    pub(in crate::room) saved: Option<Duration>,
-    pub(in crate::room) is_store_optional: bool,
     pub(in crate::room) is_durable: bool,
     /// How long a member keeps its seat after a crash.
     pub(in crate::room) rejoin: Option<Duration>,
-    /// How long a closed room's key stays finished.
+    /// How long a closed room keeps its final state.
     pub(in crate::room) lingers: Option<Duration>,
+    /// Whether its key can't be opened again during that time.
+    pub(in crate::room) keeps_keys_finished: bool,
     /// How long the store keeps a room after its last save.
     pub(in crate::room) expires: Option<Duration>,
     /// Mailbox capacity, in calls.
@@ -102,20 +101,27 @@ impl Options {
         is_external: false,
         category: "rooms",
         wakes: true,
-        may_move: false,
+        survival: Survival::Ephemeral,
         moves_late: false,
         gathers: false,
         leaves_first: false,
-        saved: None,
-        is_store_optional: false,
         is_durable: false,
         rejoin: None,
         lingers: None,
+        keeps_keys_finished: false,
         expires: None,
         mailbox: 1024,
         has_parts: false,
         sync_every: SYNC_EVERY_DEFAULT,
     };
+
+    /// Fills in the times that the service hasn't set.
+    pub(in crate::room) fn apply_survival_defaults(&mut self) {
+        self.rejoin = self.rejoin.or(self.survival.default_rejoin());
+        if !self.keeps_keys_finished {
+            self.lingers = self.survival.default_lingers(self.has_parts);
+        }
+    }
 }
 
 pub(crate) struct Table {
@@ -137,6 +143,7 @@ pub(crate) struct Table {
     overloads: LogLimit<60>,
     rejections: LogLimit<10>,
     unwritable: LogLimit,
+    unstored: LogLimit,
     unloadable: LogLimit,
     unread: LogLimit,
     unsynced: ErrorLimit,
@@ -204,6 +211,7 @@ impl Table {
             overloads: LogLimit::default(),
             rejections: LogLimit::default(),
             unwritable: LogLimit::default(),
+            unstored: LogLimit::default(),
             unloadable: LogLimit::default(),
             unread: LogLimit::default(),
             unsynced: ErrorLimit::default(),
@@ -260,7 +268,7 @@ impl Table {
 
     /// The room store, if the rooms are saved and the service has started.
     pub(in crate::room) fn storage(&self) -> Option<&Arc<Storage>> {
-        self.options.saved?;
+        self.options.survival.save_interval()?;
         self.started.get()?.parts.rooms.storage.as_ref()
     }
 
@@ -336,6 +344,22 @@ impl Table {
                 %error,
                 left_out,
                 "cannot serialize a room as JSON, so it cannot be moved or saved"
+            );
+        }
+    }
+
+    /// Logs that a shutdown ends a room which a store would have kept for its members.
+    pub(in crate::room) fn log_unstored(&self, room: &Room) {
+        if let Some(left_out) = self.unstored.admit() {
+            let service = &*self.name;
+            let key = room.key();
+            let hint = "set store.directory or store.postgres_url, or call `App::room_store`";
+            tracing::warn!(
+                service,
+                key,
+                hint,
+                left_out,
+                "a running room ends because the server has no store"
             );
         }
     }

@@ -21,6 +21,8 @@ pub(in crate::room) struct Rules {
     pub(in crate::room) is_strict: bool,
     pub(in crate::room) lingers: bool,
     pub(in crate::room) expires: bool,
+    /// Whether an idle room stays in the store. Otherwise it ends for good.
+    pub(in crate::room) outlives_members: bool,
     /// Whether the store reopens a room for its deadlines, so that the room need not stay open for them.
     pub(in crate::room) can_wake: bool,
     pub(in crate::room) rejoins: bool,
@@ -49,6 +51,9 @@ pub(in crate::room) struct Facts {
 pub(in crate::room) enum Event {
     /// The room was in use before it was stored or moved, so it needs no successful first call here.
     Restored,
+    /// The room outlived its members so far. It keeps doing so until it is closed, even if its service no longer
+    /// asks for that, because an omitted option or a rollback must not delete it.
+    WasStored,
     /// The room has its value and, if it is saved, its save schedule.
     Loaded(Beginning, Option<Box<Saves>>),
     Opened,
@@ -81,6 +86,8 @@ pub(in crate::room) enum Event {
     Resumed,
     /// The result of [`Effect::Save`].
     Saved(Saved),
+    /// [`Effect::Save`] has serialized the value to this many bytes.
+    Serialized(usize),
     /// [`Effect::Save`] couldn't serialize the value.
     SaveSkipped,
     /// The result of [`Effect::Write`].
@@ -98,6 +105,8 @@ pub(in crate::room) enum Event {
     Finished {
         until: Instant,
     },
+    /// A call wants to open the next room with a finished room's key.
+    KeyWanted,
     /// The task has exited or was aborted, and the key is free.
     Gone,
 }

@@ -54,7 +54,7 @@ impl Life {
                 Phase::Moving { until, .. } => self.prepare_move(until, now, facts),
                 Phase::Ending(step) => self.wind_down(step, now, facts),
                 Phase::Ended => self.drop_value(now),
-                Phase::Finished { until } => self.linger(until, now, facts),
+                Phase::Finished => self.linger(now, facts),
                 // Release last, so that another server can't load the room before its final write.
                 Phase::Releasing => return Effect::Exit { releases: !self.has_moved() },
                 Phase::Gone => unreachable!("a room that is gone has no task"),
@@ -91,7 +91,7 @@ impl Life {
 
         let idle_until = self.idle_until(now, facts);
         let is_idle = idle_until.is_some_and(|until| until <= now);
-        if is_idle && !self.is_unsaved() {
+        if is_idle && !(self.rules.outlives_members && self.is_unsaved()) {
             self.end(if self.usage == Usage::Rejected { EndReason::Refused } else { EndReason::Idle });
             return None;
         }
@@ -189,9 +189,10 @@ impl Life {
     }
 
     fn wind_down(&mut self, step: Step, now: Instant, facts: &Facts) -> Transition {
-        use EndReason::{Aborted, Closed, Stopped, Superseded};
+        use EndReason::{Aborted, Closed, Idle, Stopped, Superseded};
         let why = self.end.expect("`enter` has checked that the room has a reason to end");
         let lingers = self.rules.lingers && why == Closed && self.is_used();
+        let is_final = why == Closed || (why == Idle && self.is_used() && !self.rules.outlives_members);
         let go_to = |step| Transition::to(Phase::Ending(step));
 
         match step {
@@ -213,7 +214,7 @@ impl Life {
             Step::Leave if self.skips_hooks() => go_to(Step::Done),
             Step::Leave if why == Superseded && self.may_be_replaced(facts.is_cut_off) => go_to(Step::Done),
             Step::Leave if facts.seats.has_leavers => self.keep_phase(Effect::RunLeft),
-            Step::Leave if matches!(why, Closed | Superseded) => go_to(Step::Shutdown),
+            Step::Leave if is_final || why == Superseded => go_to(Step::Shutdown),
             // Save after `#[left]`, to include its changes.
             Step::Leave => {
                 self.take_outside_change();
@@ -236,7 +237,7 @@ impl Life {
             Step::Shutdown => go_to(Step::AfterShutdown).with(Effect::Shutdown(why)),
 
             // Record the end only now, so that a crash during `#[shutdown]` doesn't lose the room.
-            Step::AfterShutdown if why == Closed => go_to(Step::Close { until: now + LAST_SAVE_PATIENCE }),
+            Step::AfterShutdown if is_final => go_to(Step::Close { until: now + LAST_SAVE_PATIENCE }),
             Step::AfterShutdown => go_to(Step::Done),
             Step::Close { .. } if lingers => go_to(Step::Done).with(Effect::Finish),
             Step::Close { .. } => Transition { next: Phase::Ending(Step::Done), effect: self.removal() },
@@ -248,11 +249,12 @@ impl Life {
         // Even a finished room that was just loaded is saved, to set its wake time.
         self.with_saves(|saves| saves.restart(now));
 
-        let next = self.finished_until.map_or(Phase::Releasing, |until| Phase::Finished { until });
+        let next = if self.finished_until.is_some() { Phase::Finished } else { Phase::Releasing };
         Transition::to(next).with(Effect::DropValue)
     }
 
-    fn linger(&mut self, until: Instant, now: Instant, facts: &Facts) -> Transition {
+    fn linger(&mut self, now: Instant, facts: &Facts) -> Transition {
+        let until = self.finished_until.expect("only a finished room lingers");
         if until <= now {
             return Transition { next: Phase::Releasing, effect: self.removal() };
         }

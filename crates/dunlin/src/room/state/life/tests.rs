@@ -124,11 +124,15 @@ impl Drop for Search {
 /// Explores each setup with its number of `disturbances`, and returns the number of distinct states.
 fn explore_all(disturbances: impl Fn(Setup) -> u8) -> usize {
     let mut states = 0;
-    for bits in (0..1_u16 << 9).rev() {
-        let [is_saved, is_finished, has_turn, options @ ..]: [bool; 9] =
+    for bits in (0..1_u16 << 10).rev() {
+        let [is_saved, is_finished, has_turn, options @ ..]: [bool; 10] =
             std::array::from_fn(|bit| (bits >> bit) & 1 == 1);
-        let [is_strict, lingers, expires, can_wake, rejoins, is_built_in] = options;
-        if is_built_in && (has_turn || lingers || rejoins) {
+        let [is_strict, lingers, expires, outlives_members, can_wake, rejoins, is_built_in] = options;
+        let is_impossible = !outlives_members && (expires || can_wake);
+        if is_impossible
+            || (is_built_in && (has_turn || lingers || rejoins))
+            || (outlives_members && !is_saved)
+        {
             continue;
         }
 
@@ -137,7 +141,8 @@ fn explore_all(disturbances: impl Fn(Setup) -> u8) -> usize {
             if (needs_store && !is_saved) || (is_finished && beginning == Beginning::New) {
                 continue;
             }
-            let rules = Rules { is_strict, lingers, expires, can_wake, rejoins, is_built_in };
+            let rules =
+                Rules { is_strict, lingers, expires, outlives_members, can_wake, rejoins, is_built_in };
             let setup = Setup { rules, is_saved, has_turn, beginning, is_finished };
             let mut search = Search { setup, path: Vec::new(), explored: HashMap::new() };
             search.explore(&World::new(setup), disturbances(setup));

@@ -29,7 +29,7 @@ pub(super) struct Number {
 
 struct NodeName(&'static str);
 
-#[service(room, moves)]
+#[service(room)]
 impl Clock {
     #[request(enter)]
     async fn join(&mut self, State(name): State<NodeName>, Msg(_room): Msg<String>) -> Result<String> {
@@ -66,7 +66,7 @@ impl Clock {
 #[derive(Default, Serialize, Deserialize)]
 struct Topic {}
 
-#[service(room, moves, many)]
+#[service(room, many)]
 impl Topic {
     #[request(enter)]
     async fn join(&mut self, Msg(_topic): Msg<String>) -> Result<bool> {

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 #[derive(Default)]
 struct Table;
 
-#[service(room)]
+#[service(room, ephemeral)]
 impl Table {
     #[request(enter)]
     async fn sit(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -157,7 +157,7 @@ struct Grid {
     marks: BTreeMap<u32, bool>,
 }
 
-#[service(room, moves)]
+#[service(room)]
 impl Board {
     #[request(enter = 0)]
     async fn mark(&mut self, Msg((_, cell)): Msg<(String, u32)>) -> Result<usize> {

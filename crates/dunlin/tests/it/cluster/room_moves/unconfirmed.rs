@@ -30,7 +30,7 @@ impl From<u32> for Tally {
     }
 }
 
-#[service(room, moves, saved = "5s", store_optional, rejoin = "60s")]
+#[service(room, rejoin = "60s")]
 impl Tally {
     #[request(enter)]
     async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {

@@ -1,6 +1,6 @@
 //! A deadline runs, whatever happens to its room, its members, its node or its handler.
 
-mod calendar;
+pub(crate) mod calendar;
 #[cfg(feature = "cluster")]
 mod cluster;
 mod idle;
@@ -76,7 +76,7 @@ struct Duel {
     attempts: usize,
 }
 
-#[service(room, moves, saved = "10s", store_optional)]
+#[service(room)]
 impl Duel {
     #[after_init]
     async fn opened(&mut self, State(record): State<Record>) {
@@ -144,7 +144,9 @@ fn unsaved(record: &Record) -> App {
 }
 
 fn saved(store: impl RoomStore, record: &Record) -> App {
-    unsaved(record).room_store(store)
+    let duels =
+        App::for_tests().rooms_as("Duel", Duel::default, |rooms| rooms.saved(Duration::from_secs(10)));
+    duels.state(record.clone()).room_store(store)
 }
 
 /// Enters a room, calls `route` with a plan for the name `end`, and leaves.

@@ -126,15 +126,17 @@ impl Knot {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_names_each_room_that_ends_because_of_a_stop_or_idleness_and_cannot_be_written() {
-    for (before_stop, lost) in [(0, "rooms not moved or saved: 3"), (60, "nothing was lost")] {
+async fn the_log_names_each_room_that_ends_because_it_cannot_be_written() {
+    let cases =
+        [(0, "rooms not moved or saved: 3", "cannot be written"), (60, "nothing was lost", "aborted")];
+    for (before_stop, lost, cause) in cases {
         let (lines, _guard) = Lines::caught();
         let app = App::for_tests().rooms::<Knot>().room_store(Shelf::default());
         let node = app.local().await.unwrap();
         open_rooms(&node, "Knot.enter").await;
         sleep(Duration::from_secs(before_stop)).await;
         assert_eq!(node.stop().await.to_string(), lost);
-        assert_each_is_named_once(&lines, "cannot be written");
+        assert_each_is_named_once(&lines, cause);
     }
 }
 

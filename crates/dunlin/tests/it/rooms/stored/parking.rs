@@ -157,16 +157,15 @@ async fn neither_a_client_nor_an_outage_of_the_store_can_park_a_room() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_room_is_listed_while_it_cannot_be_saved() {
+async fn a_room_that_cannot_be_saved_earns_a_strike_and_continues_from_its_last_save() {
     let app = mazes(App::for_tests(), Shelf::default(), &Bug::default());
     let node = app.local().await.unwrap();
     let ann = app.connect().await.unwrap();
-    walk(&ann, "a").await;
+    assert_eq!(walk(&ann, "a").await, Some(1));
+    sleep(Duration::from_millis(500)).await;
 
-    for is_unsavable in [true, false] {
-        ann.request::<()>("Maze.hold", is_unsavable).await.unwrap();
-        sleep(Duration::from_secs(1)).await;
-        let listed = is_unsavable.then(|| ("a".to_owned(), RoomCondition::Unsavable, 0));
-        assert_eq!(conditions(&node), Vec::from_iter(listed));
-    }
+    ann.request::<()>("Maze.hold", true).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(conditions(&node), [("a".to_owned(), RoomCondition::Struck, 1)]);
+    assert_eq!(walk(&ann, "a").await, Some(2));
 }

@@ -18,7 +18,7 @@ struct Game {
     rounds: Vec<u32>,
 }
 
-#[service(room, moves, json_fallback, saved = "200ms", mailbox = 2)]
+#[service(room, json_fallback, saved = "200ms", mailbox = 2)]
 impl Game {
     #[init]
     async fn begin(&mut self, room: Room) -> Result<()> {

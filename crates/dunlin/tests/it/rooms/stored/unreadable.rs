@@ -38,7 +38,7 @@ macro_rules! release {
             $($field: u32,)?
         }
 
-        #[service(room, name = "Match", moves, saved = "10s", store_optional)]
+        #[service(room, name = "Match")]
         impl $name {
             #[request(enter)]
             async fn play(&mut self, room: Room, idle: State<Duration>, Msg(key): Msg<String>) -> Result<u32> {
@@ -152,7 +152,11 @@ async fn a_route_that_one_of_many_rooms_has_scheduled_halts_the_rollout_even_aft
 
 #[tokio::test(start_paused = true)]
 async fn a_room_that_is_only_in_the_store_halts_the_rollout_until_the_old_nodes_are_gone() {
-    let mut site = Site::new(Some(Ledger::default()), "plain").await;
+    let mut site = Site { cluster: TestCluster::new(), ledger: Some(Ledger::default()) };
+    let stored =
+        App::for_tests().rooms_as("Match", Old::default, |rooms| rooms.saved(Duration::from_secs(10)));
+    assert!(site.start("old", stored).await);
+    assert_eq!(site.play("old", "plain").await, 1);
     sleep(Duration::from_secs(35)).await;
     assert!(site.cluster.node("old").open_rooms().is_empty());
     assert!(!site.start("one", NewField::app()).await && !site.start("two", NewField::app()).await);

@@ -39,7 +39,7 @@ fn refuse<'de, D: serde::Deserializer<'de>>(_: D) -> Result<Option<u8>, D::Error
 #[derive(Serialize)]
 struct Shown(String);
 
-#[service(room, client, moves, saved = "1s")]
+#[service(room, client, saved = "1s")]
 impl Race {
     #[request(enter)]
     async fn show(&mut self, Msg(_key): Msg<String>) -> Result<Shown> {
@@ -140,7 +140,8 @@ async fn a_value_that_its_type_cannot_read_keeps_the_last_save_and_the_log_names
     sleep(Duration::from_secs(2)).await;
     ann.request::<()>("Race.jam", ()).await.unwrap();
     stop(app).await;
-    assert_eq!(lines.with("cannot deserialize its own output: field `one_way`: it is only written").len(), 1);
+    let cause = "cannot deserialize its own output: field `one_way`: it is only written";
+    assert!(lines.with("cannot serialize a room").iter().any(|line| line.contains(cause)));
     assert_eq!(show(&open(&ledger).await.1).await, "0.0 None {} None");
     assert!(ledger.text("pond").unwrap().starts_with(r#"{"value":{"best":0.0,"#), "it has format 1");
 }

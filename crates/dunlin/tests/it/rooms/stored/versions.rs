@@ -93,9 +93,47 @@ async fn a_room_of_an_earlier_version_is_converted_once_and_one_of_a_later_versi
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_names_a_stored_field_that_the_type_has_lost() {
+async fn a_room_is_not_loaded_by_a_type_that_has_lost_one_of_its_fields() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
     pick(App::for_tests().rooms::<First>(), &ledger).await;
+    assert_refused(App::for_tests().rooms::<Renamed>(), &ledger).await;
+    assert_eq!(lines.with("its type lacks the stored fields `apples`").len(), 1);
+    assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 2);
+}
+
+/// Writes a field that it never reads.
+#[derive(Default, Serialize, Deserialize)]
+struct Derived {
+    apples: u32,
+    #[serde(skip_deserializing)]
+    weight: u32,
+}
+
+#[service(room, name = "Farm", saved = "10s")]
+impl Derived {
+    #[request(enter)]
+    async fn pick(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        self.apples += 1;
+        self.weight = self.apples * 150;
+        Ok(self.apples)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_field_that_the_type_only_writes_is_not_lost() {
+    let ledger = Ledger::default();
+    pick(App::for_tests().rooms::<Derived>(), &ledger).await;
+    assert_eq!(pick(App::for_tests().rooms::<Derived>(), &ledger).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_room_that_release_0_1_stored_opens_without_a_field_that_was_removed_since() {
+    let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
+    pick(App::for_tests().rooms::<First>(), &ledger).await;
+    ledger.set_text(
+        "pond",
+        r#"{"value":{"apples":1},"members":[],"members_max":9,"tick_waits":[],"scheduled":[]}"#,
+    );
     assert_eq!(pick(App::for_tests().rooms::<Renamed>(), &ledger).await, 0);
     assert!(matches!(&*lines.with("dropped stored fields"), [line] if line.contains(r#"fields={"apples"}"#)));
 }
@@ -107,7 +145,7 @@ struct Between {
 }
 
 #[service(
-    room, name = "Farm", moves, saved = "10s",
+    room, name = "Farm", saved = "10s",
     version = 2, migrate = Self::migrate, writes = 1, downgrade = Self::downgrade
 )]
 impl Between {

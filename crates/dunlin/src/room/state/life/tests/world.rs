@@ -64,6 +64,13 @@ struct Seen {
     is_dropped: bool,
 }
 
+impl Setup {
+    /// Whether a room that ends for this reason must not stay in the store.
+    fn is_final(self, why: EndReason) -> bool {
+        why == EndReason::Closed || (why == EndReason::Idle && !self.rules.outlives_members)
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct World {
     setup: Setup,
@@ -108,6 +115,7 @@ impl World {
             },
             Input::FailEarly => seen.effect == Some(Open(Beginning::New)),
             Input::FailSave => seen.saving.is_some(),
+            Input::Call if self.life.has_ended() => self.is_waiting(),
             Input::Call => !seen.has_call && !self.life.is_ending(),
             Input::Leave => is_present,
             Input::LoseGate => {
@@ -142,6 +150,7 @@ impl World {
                 return self.poll();
             }
             Input::FailSave => self.finish_save(false),
+            Input::Call if self.life.has_ended() => self.report(Event::KeyWanted),
             Input::Call => seen.has_call = true,
             Input::Leave => assert!(self.seats.leave(MEMBER, Left::Closed)),
             Input::LoseGate => self.lose_member(),
@@ -276,8 +285,8 @@ impl World {
                 );
             }
             Effect::Write(_) => assert!(
-                setup.is_finished || (seen.told == Some(EndReason::Closed) && seen.has_shut_down),
-                "a save is erased before the room has closed"
+                setup.is_finished || (seen.told.is_some_and(|why| setup.is_final(why)) && seen.has_shut_down),
+                "a save is erased before the room has ended for good"
             ),
             // A room that failed to open has no state to send.
             Effect::Dismiss { why, .. } => assert!(
@@ -318,7 +327,7 @@ impl World {
         if !self.life.is_used() {
             assert!(matches!(seen.stored, Stored::Nothing | Stored::Removed), "an unused room is stored");
         } else if setup.is_saved && !seen.has_reported_loss && !seen.is_superseded {
-            let is_current = if why == EndReason::Closed {
+            let is_current = if setup.is_final(why) {
                 seen.stored >= Stored::FinalState
             } else {
                 is_kept && !seen.has_shut_down

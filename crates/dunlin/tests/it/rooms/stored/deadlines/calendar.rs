@@ -17,7 +17,7 @@ struct Row {
 
 /// Clones share the rooms, which all belong to the `Duel` service.
 #[derive(Clone, Default)]
-pub(super) struct Calendar {
+pub(crate) struct Calendar {
     rows: Arc<Mutex<BTreeMap<String, Row>>>,
     polls: Arc<AtomicUsize>,
     pause_max: Duration,
