@@ -302,6 +302,12 @@ impl Checker {
         self.scenario == Scenario::Deployment
     }
 
+    /// Whether nothing may interrupt the room's members: it only moves, and no one has asked to end it.
+    fn is_seamless(&self, room: RoomId) -> bool {
+        let may_have_ended = self.rooms.get(&room).is_some_and(|history| history.may_have_ended);
+        self.is_deployment() && room.kind.moves && !may_have_ended
+    }
+
     fn handle_client(&mut self, now: Duration, user: usize, seen: &Seen) -> Result<(), String> {
         let is_deployment = self.is_deployment();
         match seen {
@@ -329,7 +335,7 @@ impl Checker {
                 self.handle_notice(user, None);
             }
             Seen::Out { room, reason } => {
-                ensure!(!(is_deployment && room.kind.moves), "out of {room:?} in a deployment: {reason}");
+                ensure!(!self.is_seamless(*room), "out of {room:?} in a deployment: {reason}");
                 self.handle_notice(user, Some(*room));
             }
             Seen::StartedOver { room, is_reported } => {
@@ -442,7 +448,7 @@ impl Checker {
         if let Cause::Call(call) = snapshot.cause {
             self.handle_effect(call, snapshot)?;
             let is_own = self.calls.get(&call).is_some_and(|call| call.user == user && call.is_by_member);
-            let keeps_order = self.is_deployment() && room.kind.moves;
+            let keeps_order = self.is_seamless(room);
             let view = self.view(user, room)?;
             if is_own && keeps_order {
                 ensure!(call > view.own_call, "call {} has overtaken call {call}", view.own_call);
@@ -510,7 +516,7 @@ impl Checker {
         let Receipt { snapshot, uid: caller } = match answer {
             Ok(receipt) => receipt,
             Err(error) => {
-                let must_succeed = self.is_deployment() && room.kind.moves && is_by_member;
+                let must_succeed = self.is_seamless(room) && is_by_member;
                 ensure!(!must_succeed, "call {id} of {room:?} has failed in a deployment: {error}");
                 return Ok(());
             }

@@ -166,6 +166,7 @@ fn run(
                     actor.mark_changed();
                 }
                 Effect::Save => Box::pin(actor.save()).await,
+                Effect::Commit => Box::pin(actor.commit()).await,
                 Effect::Write(content) => Box::pin(actor.write(content)).await,
                 Effect::DeclineMove => room.respond_to_stop(None),
                 Effect::StopForMove => Box::pin(actor.stop_for_move()).await,

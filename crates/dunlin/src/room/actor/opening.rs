@@ -94,6 +94,10 @@ impl Actor {
 
         self.mounted.table.count(|meter| meter.opened(true));
         room.report_opened(Ok(()));
+        if self.packed.as_ref().is_some_and(|packed| packed.is_closed) {
+            // It runs no call that would report this.
+            room.report_first_call();
+        }
         room.record(Event::Opened);
     }
 

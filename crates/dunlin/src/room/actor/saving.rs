@@ -41,6 +41,8 @@ pub(super) struct Saver {
     unstored_since: Option<Instant>,
     /// The last write whose failure was logged, so that its retries stay quiet.
     logged: Option<Content>,
+    /// Whether the store knows that the room is closed.
+    has_committed: bool,
 }
 
 impl MountedService {
@@ -166,7 +168,14 @@ impl Actor {
             cluster.handle_unstored(&room.id());
         }
 
-        self.saver = Some(Box::new(Saver { storage, running: None, epoch, unstored_since, logged: None }));
+        self.saver = Some(Box::new(Saver {
+            storage,
+            running: None,
+            epoch,
+            unstored_since,
+            logged: None,
+            has_committed: false,
+        }));
         Some(Box::new(saves))
     }
 
@@ -261,6 +270,21 @@ impl Actor {
         self.parts.tasks.spawn(saving).ok();
     }
 
+    /// Saves a closed room, and waits for the result. If the store is down, the members can't wait for it, and
+    /// the room's later writes keep trying.
+    pub(super) async fn commit(&mut self) {
+        let room = self.instance.room.clone();
+        let storage = self.replace_save(None);
+        let value = if self.drain(Drain::Value).await { self.pack_for_store().ok() } else { None };
+        let saved = match value {
+            Some(value) => storage.change_last(&room.next_change(&storage, Some(value))).await,
+            None => Saved::Failed,
+        };
+
+        self.saver().has_committed = saved == Saved::Ok;
+        room.record(Event::Committed(saved));
+    }
+
     /// Writes an ending or finished room to the store, and waits for the result.
     pub(super) async fn write(&mut self, content: Content) {
         let room = self.instance.room.clone();
@@ -297,6 +321,8 @@ impl Actor {
             let cause =
                 if saved == Saved::Refused { SUPERSEDED } else { "the store is failing or not responding" };
             self.parts.report_lost_room(room, cause);
+        } else if saved == Saved::Failed && self.parts.losses.is_stopping() && !self.saver().has_committed {
+            self.parts.report_lost_room(room, "the store has not recorded its end, so it can open again");
         } else if saved == Saved::Failed && self.saver().logged != Some(content) {
             self.saver().logged = Some(content);
 

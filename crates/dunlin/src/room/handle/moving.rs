@@ -25,7 +25,7 @@ use crate::room::state::followers::Followers;
 use crate::room::state::life::Event;
 use crate::room::state::packed::{PackedMember, PackedRoom};
 use crate::room::state::ticket::Identity;
-use crate::room::state::{Left, Role, refusal};
+use crate::room::state::{EndReason, Left, Role, refusal};
 use crate::session::Session;
 
 /// Interval for polling whether the responses to entering calls have been sent.
@@ -150,6 +150,7 @@ impl Room {
             identity: locked.opening.map(|_| locked.identity.number),
             creator: locked.identity.creator.clone(),
             ends_when_idle: !locked.life.outlives_members(),
+            is_closed: locked.life.is_closing(),
             opening: locked.opening,
             past_timelines: locked.past_timelines.clone(),
             finished: None,
@@ -254,6 +255,9 @@ impl Room {
         locked.life.handle(now, Event::Restored);
         if !room.ends_when_idle {
             locked.life.handle(now, Event::WasStored);
+        }
+        if room.is_closed {
+            locked.life.handle(now, Event::End(EndReason::Closed));
         }
         locked.schedule.unpack(&room.scheduled, now);
         let seats = room.seats.iter().map(|(user, time)| (user.as_str().into(), now + *time));

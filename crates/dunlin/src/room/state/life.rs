@@ -56,6 +56,7 @@ enum Pause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Step {
     Prepare,
+    Commit { until: Instant },
     Dismiss,
     Leave,
     Save { until: Instant },
@@ -179,6 +180,7 @@ impl Life {
             Event::Serialized(len) => self.with_saves(|saves| saves.postpone(now + pause_after(len))),
             Event::SaveSkipped => self.with_saves(Saves::skip),
             Event::Saved(result) => self.handle_saved(now, result),
+            Event::Committed(result) => self.handle_committed(now, result),
             Event::Written(result) => self.handle_written(now, result),
             Event::StoreReset => self.with_saves(|saves| saves.handle_loss(now)),
             Event::StoppedForMove { until } => self.enter(Phase::Moving { until, may_save: true }),
@@ -201,6 +203,14 @@ impl Life {
         self.with_saves(|saves| saves.handle_result(result, now));
         if result == Saved::Refused {
             self.end(EndReason::Superseded);
+        }
+    }
+
+    fn handle_committed(&mut self, now: Instant, result: Saved) {
+        self.handle_saved(now, result);
+        // The members continue in the newer room, so this one's result doesn't count.
+        if result == Saved::Refused {
+            self.end = Some(EndReason::Superseded);
         }
     }
 

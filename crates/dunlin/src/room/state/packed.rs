@@ -44,6 +44,9 @@ pub(in crate::room) struct PackedRoom<V> {
     /// Unset for a room that outlives its members, as all that releases 0.1.x stored do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(in crate::room) ends_when_idle: bool,
+    /// Set if `Room::end` was called, but the last hooks haven't run. The room then ends as soon as it opens.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::room) is_closed: bool,
     /// The framework's own rooms have none, nor do those that releases 0.1.x stored without `rejoin`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) opening: Option<Opening>,
@@ -253,6 +256,7 @@ impl<V> PackedRoom<V> {
             identity: self.identity,
             creator: self.creator,
             ends_when_idle: self.ends_when_idle,
+            is_closed: self.is_closed,
             opening: self.opening,
             past_timelines: self.past_timelines,
             finished: self.finished,

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dunlin::{
-    App, CallError, Error, Left, LocalClient, Msg, Result, Room, RoomCondition, RoomLost, RoomOpened,
-    RoomStore, Session, State, Uid, service,
+    App, CallError, Error, Left, LocalClient, Msg, Result, Room, RoomCondition, RoomEnded, RoomLost,
+    RoomOpened, RoomStore, Session, State, Uid, service,
 };
+use dunlin_client::StayEnd;
 use serde::{Deserialize, Serialize, Serializer, ser};
 use serde_json::{Value, json};
 
@@ -22,6 +23,7 @@ struct Pond {
     coins: BTreeMap<String, u32>,
     #[serde(serialize_with = "fail_if_set")]
     is_broken: bool,
+    is_slow_to_drain: bool,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
@@ -81,6 +83,14 @@ impl Pond {
         Ok(())
     }
 
+    #[request]
+    async fn win(&mut self, room: Room, Uid(user): Uid) -> Result<()> {
+        self.coins.insert(user.to_string(), 100);
+        self.is_slow_to_drain = true;
+        room.end();
+        Ok(())
+    }
+
     #[left]
     async fn left(&mut self, session: Session, why: Left, State(journal): State<Journal>) {
         let user = session.uid().unwrap();
@@ -92,6 +102,9 @@ impl Pond {
 
     #[shutdown]
     async fn drain(&mut self, State(journal): State<Journal>) {
+        if self.is_slow_to_drain {
+            wait(3).await;
+        }
         journal.note("drained");
     }
 
@@ -255,6 +268,26 @@ async fn a_player_who_missed_the_end_learns_of_it_and_the_key_can_then_be_used_a
 
     assert_eq!(enter(&bob).await, 0);
     assert_eq!(bob.request::<Vec<String>>("Pond.players", ()).await.unwrap(), ["bob"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_after_one_player_has_seen_the_end_shows_the_other_the_same_result() {
+    let (shelf, journal) = (Shelf::default(), Journal::default());
+    let app = ponds(&shelf, &journal);
+    let (ann, bob) = (user(&app, "ann").await, user(&app, "bob").await);
+    enter(&ann).await;
+    enter(&bob).await;
+    wait(3).await;
+    call(&ann, "win").await;
+    assert_eq!(ann.expect::<RoomEnded>().await.unwrap().reason, "closed");
+    crash(app).await;
+
+    let app = ponds(&shelf, &journal);
+    let bob = user(&app, "bob").await;
+    let pond = bob.sync::<Value>("Pond.enter", "pond");
+    assert_eq!(pond.ended().await, StayEnd::Closed);
+    assert_eq!(pond.get().unwrap(), json!({ "coins": { "ann": 100, "bob": 0 } }));
+    assert_eq!(journal.entries().last().unwrap(), "drained");
 }
 
 #[tokio::test(start_paused = true)]

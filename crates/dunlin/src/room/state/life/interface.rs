@@ -90,6 +90,8 @@ pub(in crate::room) enum Event {
     Serialized(usize),
     /// [`Effect::Save`] couldn't serialize the value.
     SaveSkipped,
+    /// The result of [`Effect::Commit`].
+    Committed(Saved),
     /// The result of [`Effect::Write`].
     Written(Saved),
     /// The store may have lost all saves so far.
@@ -146,6 +148,8 @@ pub(in crate::room) enum Effect {
     Drain,
     /// Starts a save in the background.
     Save,
+    /// Saves a closed room before its members learn of the end, so that a crash can't lead to another result.
+    Commit,
     /// Writes an ending or finished room, and waits for the result.
     Write(Content),
     DeclineMove,

@@ -199,6 +199,9 @@ impl Life {
             Step::Prepare => match self.upkeep(now, facts) {
                 Some(effect) => self.keep_phase(effect),
                 None if why == Stopped => go_to(Step::Dismiss).with(Effect::BeforeShutdown),
+                None if why == Closed && self.has_witnesses(facts) => {
+                    go_to(Step::Commit { until: now + LAST_SAVE_PATIENCE })
+                }
                 None => go_to(Step::Dismiss),
             },
             Step::Dismiss => {
@@ -221,9 +224,12 @@ impl Life {
                 go_to(Step::Save { until: now + LAST_SAVE_PATIENCE })
             }
 
-            Step::Save { until } | Step::Close { until } if self.is_saving() && now < until => {
+            Step::Commit { until } | Step::Save { until } | Step::Close { until }
+                if self.is_saving() && now < until =>
+            {
                 self.keep_phase(Effect::Wait(until))
             }
+            Step::Commit { .. } => go_to(Step::Dismiss).with(Effect::Commit),
             Step::Save { .. } => match self.saves() {
                 // A room's expiry counts from its end, so such a room is saved even if it is unchanged.
                 Some(saves) if saves.is_stored() && !self.rules.expires => go_to(Step::Done),
@@ -243,6 +249,11 @@ impl Life {
             Step::Close { .. } => Transition { next: Phase::Ending(Step::Done), effect: self.removal() },
             Step::Done => Transition::to(Phase::Ended).with(Effect::CountEnd(why)),
         }
+    }
+
+    /// Whether anyone would learn a result that the store could later contradict.
+    fn has_witnesses(&self, facts: &Facts) -> bool {
+        facts.seats.is_occupied && self.saves().is_some() && !self.rules.is_built_in
     }
 
     fn drop_value(&mut self, now: Instant) -> Transition {

@@ -59,6 +59,7 @@ struct Seen {
     is_stopping: bool,
     is_superseded: bool,
     told: Option<EndReason>,
+    has_tried_commit: bool,
     has_shut_down: bool,
     has_moved: bool,
     is_dropped: bool,
@@ -111,7 +112,9 @@ impl World {
                 Some(Open(beginning)) => beginning != Beginning::Moved,
                 Some(Serve { .. }) => seen.has_call,
                 Some(Wait(_)) => seen.saving.is_some(),
-                effect => matches!(effect, None | Some(Save | Write(_) | StopForMove | Carry(_))),
+                effect => {
+                    matches!(effect, None | Some(Save | Effect::Commit | Write(_) | StopForMove | Carry(_)))
+                }
             },
             Input::FailEarly => seen.effect == Some(Open(Beginning::New)),
             Input::FailSave => seen.saving.is_some(),
@@ -132,7 +135,8 @@ impl World {
             Input::Fence => {
                 setup.is_saved
                     && !seen.is_fenced
-                    && (seen.saving.is_some() || matches!(seen.effect, Some(Write(_) | Effect::CheckStore)))
+                    && (seen.saving.is_some()
+                        || matches!(seen.effect, Some(Write(_) | Effect::Commit | Effect::CheckStore)))
             }
             Input::LoseLease => setup.rules.is_strict && !seen.is_cut_off && !seen.is_dropped,
             Input::ResetStore => setup.is_saved && self.is_waiting(),
@@ -296,7 +300,7 @@ impl World {
             Effect::Exit { releases } => self.check_exit(releases),
             _ => {}
         }
-        if matches!(effect, Effect::Write(_) | Effect::Carry(Content::Value)) {
+        if matches!(effect, Effect::Commit | Effect::Write(_) | Effect::Carry(Content::Value)) {
             assert!(self.seen.saving.is_none() || self.seen.is_save_late, "an older save can land later");
         }
     }
@@ -385,6 +389,7 @@ impl World {
                 self.change(Event::Left);
             }
             Effect::Save => self.save(is_ok),
+            Effect::Commit => self.commit(is_ok),
             Effect::Write(content) => self.write(content, is_ok),
             Effect::StopForMove if is_ok => {
                 self.report(Event::StoppedForMove { until: self.now + Duration::from_secs(1) });
@@ -455,6 +460,9 @@ impl World {
             assert!(seen.deadline.is_none() || self.setup.rules.can_wake, "a deadline is dropped");
         }
         let Setup { rules, is_saved, .. } = self.setup;
+        if why == EndReason::Closed && is_saved && !rules.is_built_in && self.seats.contains(MEMBER) {
+            assert!(seen.has_tried_commit, "a member learns a result that the store lacks");
+        }
         let is_covered = is_saved && rules.rejoins;
         seen.is_seat_kept = is_covered && why == EndReason::Stopped && self.seats.contains(MEMBER);
         if keeps_seats && self.seats.contains(MEMBER) {
@@ -478,6 +486,14 @@ impl World {
         let saving = self.seen.saving.take().unwrap();
         let result = self.store(saving, is_ok);
         self.report(Event::Saved(result));
+    }
+
+    fn commit(&mut self, is_ok: bool) {
+        let result = self.store(Stored::Value(self.seen.version), is_ok);
+        self.seen.saving = None;
+        self.seen.has_tried_commit = true;
+        self.seen.is_closed &= result != Saved::Refused;
+        self.report(Event::Committed(result));
     }
 
     fn write(&mut self, content: Content, is_ok: bool) {
