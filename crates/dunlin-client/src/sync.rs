@@ -264,7 +264,7 @@ impl<T: DeserializeOwned> Synced<T> {
         match self.end() {
             // The state may have private parts, which the next user must not see.
             Some(end @ StayEnd::LoggedOut) => return Err(SyncError::Ended(end)),
-            // Nobody must mistake a stale state for the result.
+            // A stale state must not pass for the result.
             Some(end @ StayEnd::Closed) if !self.mirror.has_last_push() => return Err(SyncError::Ended(end)),
             _ => {}
         }

@@ -17,7 +17,7 @@ const OBJECT = Symbol("object");
 export class Joins {
   /** @type {{ client: Identity, before: unknown[], hasReplaced: boolean, hasReturned: boolean, beforeAwait?: unknown[] } | undefined} */
   #latest;
-  /** The user whose `onLeave` has just been told that another session takes over. @type {string | undefined} */
+  /** The user whose `onLeave` has just learned that another session takes over. @type {string | undefined} */
   #replacedUser;
 
   /** @param {Identity} client @param {string} why */
@@ -119,7 +119,7 @@ function fingerprint(state, { userId, sessionId }) {
     try {
       addContents(contentsOf(object), depth + 1);
     } catch {
-      // A proxy can refuse to be read.
+      // Reading a proxy can throw.
     }
   }
   return values;

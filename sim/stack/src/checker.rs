@@ -338,14 +338,8 @@ impl Checker {
                 ensure!(!self.is_seamless(*room), "out of {room:?} in a deployment: {reason}");
                 self.handle_notice(user, Some(*room));
             }
-            Seen::StartedOver { room, is_reported } => {
-                ensure!(*is_reported, "{room:?} has started over, and its handle says nothing");
-            }
-            Seen::RolledBack { room, is_reported } => {
-                ensure!(
-                    *is_reported,
-                    "{room:?} has gone back to an earlier state, and its handle says nothing"
-                );
+            Seen::Setback { room, what, is_reported } => {
+                ensure!(*is_reported, "{room:?} shows {what}, and its handle says nothing");
             }
             Seen::NotEntered { room, error } => return Err(format!("was refused by {room:?}: {error}")),
             Seen::Pushed(room, snapshot) => self.handle_push(now, user, *room, snapshot)?,

@@ -257,14 +257,10 @@ pub(crate) enum Seen {
     Closed {
         reason: String,
     },
-    /// A handle shows another room with the same key.
-    StartedOver {
+    /// A handle shows another room with the same key, or an earlier state of its room.
+    Setback {
         room: RoomId,
-        is_reported: bool,
-    },
-    /// A handle shows an earlier state of its room than before.
-    RolledBack {
-        room: RoomId,
+        what: &'static str,
         is_reported: bool,
     },
     /// The server has refused a call of `stay` or `sync`, and not for a passing reason.

@@ -55,13 +55,14 @@ impl Seat {
         progress.has_reported_undo |= synced.take_undone().is_some();
 
         let (previous_life, previous_count) = progress.shown.replace((life.clone(), count))?;
-        if previous_life != life {
-            Some(Seen::StartedOver { room, is_reported: take(&mut progress.has_reported_start) })
+        let (what, has_reported) = if previous_life != life {
+            ("a new room", &mut progress.has_reported_start)
         } else if count < previous_count {
-            Some(Seen::RolledBack { room, is_reported: take(&mut progress.has_reported_undo) })
+            ("an earlier state", &mut progress.has_reported_undo)
         } else {
-            None
-        }
+            return None;
+        };
+        Some(Seen::Setback { room, what, is_reported: take(has_reported) })
     }
 
     /// Whether the entering call has found the room finished.

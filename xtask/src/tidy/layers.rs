@@ -10,6 +10,7 @@ const LAYERS: [&[&str]; 40] = [
     &["capacity", "event", "growth", "opaque_cell", "ordered_set", "serializer", "striped_map"],
     &["context", "entrance", "error", "group", "service", "session", "timer"],
     &["room/limits"],
+    &["room/large"],
     &["room/state"],
     &["room/store"],
     &["room/utilization"],

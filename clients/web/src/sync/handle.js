@@ -654,7 +654,7 @@ export class Synced {
     if (this.status.state === "ended") return;
     this.status = { state: "ended", reason, error, ...this.#setback };
     this.#entry = this.#request = this.#lastState = null;
-    // The tab's next user must not see private parts, and nobody must mistake a stale value for the result.
+    // The tab's next user must not see private parts, and a stale value must not pass for the result.
     if (reason === "logged_out" || (reason === "closed" && this.#lastPush === null)) this.#replica = new Replica(this.#options);
     this.#retry.clear();
     this.#ack.clear();

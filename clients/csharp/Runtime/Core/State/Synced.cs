@@ -289,7 +289,7 @@ namespace Dunlin
             Client.SyncedRooms.Remove(this);
             if (Status.Reason == EndReasons.LoggedOut || (Status.Reason == EndReasons.Closed && _lastPush == LastPush.Unknown))
             {
-                // The next user must not see private parts, and nobody must mistake a stale value for the result.
+                // The next user must not see private parts, and a stale value must not pass for the result.
                 _replica.Clear();
                 Value.Watchers.Raise();
             }

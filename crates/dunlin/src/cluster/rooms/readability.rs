@@ -2,8 +2,8 @@
 //!
 //! The node decodes samples from the running hosts and from the store. It sends those that fail back to the
 //! hosts, and halts if a room's own host can read it ([`Sample::halts`]). So a node can always join a
-//! cluster that runs only its release, and a rollback that would lose the newer release's rooms halts too. A host's declarations
-//! count as a sample, because its rooms can start to use them after the check.
+//! cluster that runs only its release, and a rollback that would lose the newer release's rooms halts too. A
+//! host's declarations count as a sample, because its rooms can start to use them after the check.
 //!
 //! Invariants: the check changes no room. Only a joining node runs it, so no room makes a running node unfit.
 

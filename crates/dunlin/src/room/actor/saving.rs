@@ -282,6 +282,10 @@ impl Actor {
         };
 
         self.saver().has_committed = saved == Saved::Ok;
+        if saved != Saved::Ok {
+            // Their calls would time out during the next write.
+            room.take_save_waiters().confirm(false);
+        }
         room.record(Event::Committed(saved));
     }
 

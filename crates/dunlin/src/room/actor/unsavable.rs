@@ -1,7 +1,8 @@
 //! Deals with a room whose value can't be serialized. Its callers must not keep making changes that nothing
 //! could keep, so a room whose save fails for that reason is aborted, and continues from its previous one.
 //!
-//! Without a store, a cluster node serializes its rooms now and then only to find out before a deployment does.
+//! Without a store, a cluster node serializes its rooms now and then only to find out before a deployment
+//! does.
 
 use std::fmt::Display;
 

@@ -1,7 +1,7 @@
 //! The gate's built-in routes for a client's stays and state handles. Two make an [`Announcement`] about the
-//! next call: that it belongs to a stay, and that the client follows the state of the room that it enters. The
-//! third reports that the client has closed a handle to which a membership was tied, or waits to leave a room.
-//! See `docs/protocol/state.md`.
+//! next call: that it belongs to a stay, and that the client follows the state of the room that it enters.
+//! The third reports that the client has closed a handle to which a membership was tied, or waits to leave a
+//! room. See `docs/protocol/state.md`.
 //!
 //! All are ordered calls, so they stay in sequence with the session's entering calls. They bypass layers,
 //! because clients don't retry them.

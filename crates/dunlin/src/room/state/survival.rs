@@ -48,8 +48,8 @@ impl Survival {
 /// When the store wakes a room that doesn't outlive its members, in Unix milliseconds. If no one has returned
 /// to it after a crash or a shutdown, it then ends like any idle room, and deletes its record.
 ///
-/// Waking counts as a call, so the time is later than the room's `idle` timeout. It advances in steps, so that
-/// a database rarely has to update an index. The room's `identity` spreads these steps over time.
+/// Waking counts as a call, so the time is later than the room's `idle` timeout. It advances in steps, so
+/// that a database rarely has to update an index. The room's `identity` spreads these steps over time.
 pub(in crate::room) fn cleanup_time(now_ms: u64, idle: Duration, identity: u64) -> u64 {
     let step_ms = ms(CLEANUP_STEP);
     let earliest_ms = now_ms.saturating_add(ms(idle.min(IDLE_MAX))).saturating_add(step_ms);

@@ -74,6 +74,10 @@ impl Model {
                 self.life.handle(now, Event::Saved(Saved::Ok));
                 Next::Save
             }
+            Effect::Commit => {
+                self.life.handle(now, Event::Committed(Saved::Ok));
+                self.next(has_calls, now)
+            }
             effect => panic!("unexpected {effect:?}"),
         }
     }

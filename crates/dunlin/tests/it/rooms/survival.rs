@@ -1,4 +1,5 @@
-//! A room without options survives while it runs, and leaves nothing behind. If it can't, its players learn that.
+//! A room without options survives while it runs, and leaves nothing behind. If it can't, its players learn
+//! that.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -51,8 +51,8 @@ pub(in crate::room) struct Facts {
 pub(in crate::room) enum Event {
     /// The room was in use before it was stored or moved, so it needs no successful first call here.
     Restored,
-    /// The room outlived its members so far. It keeps doing so until it is closed, even if its service no longer
-    /// asks for that, because an omitted option or a rollback must not delete it.
+    /// The room outlived its members so far. It keeps doing so until it is closed, even if its service no
+    /// longer asks for that, because an omitted option or a rollback must not delete it.
     WasStored,
     /// The room has its value and, if it is saved, its save schedule.
     Loaded(Beginning, Option<Box<Saves>>),

@@ -1,6 +1,6 @@
 //! Moves whose confirmation never reaches the old host, which then resumes a room that has already moved.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,15 +15,26 @@ const SECOND: Duration = Duration::from_secs(1);
 thread_local! {
     /// The cluster whose node `next` falls silent toward `host` as soon as it reads a room.
     static DOOMED: RefCell<Option<Rc<TestCluster>>> = RefCell::default();
+    /// Whether the next read is only a host's check of what it has written.
+    static IS_READ_BACK: Cell<bool> = Cell::default();
 }
 
-#[derive(Default, Serialize, Deserialize)]
-#[serde(from = "u32")]
+#[derive(Default, Clone, Serialize, Deserialize)]
+#[serde(from = "u32", into = "u32")]
 struct Tally(u32);
+
+impl From<Tally> for u32 {
+    fn from(tally: Tally) -> Self {
+        IS_READ_BACK.set(true);
+        tally.0
+    }
+}
 
 impl From<u32> for Tally {
     fn from(count: u32) -> Self {
-        if let Some(cluster) = DOOMED.take() {
+        if !IS_READ_BACK.take()
+            && let Some(cluster) = DOOMED.take()
+        {
             cluster.cut_one_way("next", "host");
         }
         Self(count)
