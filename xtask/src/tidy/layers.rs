@@ -6,7 +6,7 @@ use super::{Finding, Source};
 const SOURCES: &str = "crates/dunlin/src/";
 
 /// The layers, from the bottom. The modules of one layer may import each other.
-const LAYERS: [&[&str]; 40] = [
+const LAYERS: [&[&str]; 41] = [
     &["capacity", "event", "growth", "opaque_cell", "ordered_set", "serializer", "striped_map"],
     &["context", "entrance", "error", "group", "service", "session", "timer"],
     &["room/limits"],
