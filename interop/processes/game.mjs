@@ -48,7 +48,7 @@ export function game() {
   function open(visitor, { client, entered, received }) {
     const player = of(visitor);
     /** @type {Synced<Pond>} */
-    const pond = sync(client, "Pond.join", { pond: visitor.room, name: visitor.name }, { entered: (id) => entered((player.id = id)) });
+    const pond = sync(client, "Pond.join", { pond: visitor.room, name: visitor.name }, { startsOver: true, entered: (id) => entered((player.id = id)) });
     /** @type {Synced<Lobby>} */
     const lobby = sync(client, "Lobby.enter", "all", { startsOver: true });
     player.rooms = { pond, lobby };
