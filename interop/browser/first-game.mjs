@@ -137,15 +137,15 @@ await claim("each pair has its own room, which a reload returns to", async () =>
 });
 await claim("the score survives a crash", async () => {
   await follow("Survive a crash");
-  await playRound(1);
+  await playRound(2);
   await sleep(SAVE_MS);
   await restart(() => cause("crash"));
-  await playRound(2);
+  await playRound(3);
 });
 await claim("a lone hand wins", async () => {
   await follow("Limit each turn");
   await press(ann, "scissors");
-  await shows(ann, "scissors wins, your score: 3");
+  await shows(ann, "scissors wins, your score: 4");
 });
 await claim("with two nodes, the score survives a rolling restart", async () => {
   await launcher.stop("dev");
