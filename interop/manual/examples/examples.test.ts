@@ -156,12 +156,23 @@ test("an island rounds its boat's position, and shows a new tree", async () => {
   expect(ann.view).toEqual({ boat: { x: 0.33, y: 0 }, trees: { 0: { x: 1, y: 2 } } });
 });
 
+test("a farm keeps its apples through a crash", async () => {
+  const farm = await open(() => import("../farm.ts"), "Farm");
+  const ann = await farm.join("ann");
+  await ann.request("pick");
+
+  await farm.crash();
+
+  expect(await ann.request("pick")).toBe(2);
+});
+
 test("a zone loads a bag once, and saves it when its player leaves", async () => {
   const fetch = vi.fn(async (url: string, request?: RequestInit) => Response.json(request ? {} : ["rope"]));
   vi.stubGlobal("fetch", fetch);
   const zone = await open(() => import("../zone.ts"), "Zone");
-  await zone.join("ann");
+  const firstTab = await zone.join("ann");
   const ann = await zone.join("ann");
+  await firstTab.leave();
   expect(fetch).toHaveBeenCalledOnce();
 
   await ann.leave();

@@ -50,7 +50,7 @@ impl Model {
     }
 
     fn with_saves(members_max: usize, idle: Duration, now: Instant, saves: Option<Saves>) -> Self {
-        let mut life = Life::new(Rules::default(), idle, now);
+        let mut life = Life::new(Rules { outlives_members: true, ..Rules::default() }, idle, now);
         life.handle(now, Event::Loaded(Beginning::New, saves.map(Box::new)));
         life.handle(now, Event::Opened);
         Self { seats: RoomState::new(members_max), life }
