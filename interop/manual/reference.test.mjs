@@ -65,10 +65,9 @@ before(async () => {
 
   const blocks = [
     `[node]\nname = "only"\n[clients.jwt]\nsecret = "${SECRET}"\nalgorithms = ["HS256"]\n[api]\nkey = "${API_KEY}"\n[sse]\n`,
-    `[store]\ndirectory = "${launcher.data}"\n`,
     `[channels.club]\nallow = "application"\npresence = true\nurl = "http://127.0.0.1:8000/subscribe"\nsecret_file = "dunlin.secret"\n`,
     block("scripts.md", "toml", "[scripts]").replace("rooms.ts", "reference.ts"),
-    ...blocksOf("reference/channels.md", "toml"),
+    ...blocksOf("reference/channels.md", "toml").map((code) => code.replace('"data"', `"${launcher.data}"`)),
     block("http-services.md", "toml", "idempotent"),
     block("webhooks.md", "toml", "[webhooks"),
     `${block("pusher.md", "toml", "bookmarks_after_breaks")}readers = true\n`,
