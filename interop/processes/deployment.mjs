@@ -1,10 +1,13 @@
 // deployment.mjs: describes a `dunlin new` project: three nodes behind a balancer, or its single node.
 //
-// The nodes read the project's own settings. Only the addresses and the voters' folders are overridden.
-import { existsSync } from "node:fs";
+// The nodes read the project's own settings. Only the addresses and the voters' folders are overridden, and the three
+// nodes have no store unless a scenario starts their database.
+import assert from "node:assert/strict";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { accepts, balancerCommand } from "./balancer.mjs";
 import { Launcher, PORTS, get } from "./launcher.mjs";
+import { runProjectDatabase } from "./postgres.mjs";
 
 /** @import { Balancer } from "./balancer.mjs" */
 /** @import { Id, Node } from "./launcher.mjs" */
@@ -17,6 +20,7 @@ export class Deployment extends Launcher {
   #application = ["app.js", "main.py"].find((file) => existsSync(join(this.folder, file)));
   /** @type {Balancer | undefined} */
   #balancer;
+  #databaseUrl = "";
   pageUrl = `http://${this.host}:${this.#application ? 8000 : PORTS.clients}/`;
   /** Further settings of a node. @type {(id: Id) => Record<string, string>} */
   settingsOf = () => ({});
@@ -32,9 +36,21 @@ export class Deployment extends Launcher {
     }
     if (id === 0) return { config: "dunlin.toml", listeners: ["clients", "admin"], settings };
     settings["cluster.voter.dir"] = join(this.data, "data", `node-${id}`);
+    settings["store.postgres_url"] ??= this.#databaseUrl;
     for (const voter of NODES) settings[`cluster.voters.${voter}`] = `http://${this.address(voter, "cluster")}`;
     return { config: `cluster/node-${id}.toml`, listeners: ["clients", "admin", "cluster"], settings };
   };
+
+  /** Starts the three nodes' database, if the project has one. */
+  async startDatabase() {
+    const script = join(this.folder, "cluster/postgres.sh");
+    if (!existsSync(script)) return;
+
+    const settings = readFileSync(join(this.folder, "cluster/node-1.toml"), "utf8");
+    const [, url] = settings.match(/^postgres_url = "(.*)"$/m) ?? assert.fail("the nodes have no database");
+    this.#databaseUrl = url.replace("127.0.0.1", this.host);
+    await runProjectDatabase(this, script, this.#databaseUrl);
+  }
 
   /** Starts the three nodes and their balancer. @param {Balancer} [balancer] */
   async startCluster(balancer) {

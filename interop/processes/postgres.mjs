@@ -1,6 +1,6 @@
 // postgres.mjs: a PostgreSQL server as one of a launcher's processes. All JavaScript harnesses start it here.
 import { execFile } from "node:child_process";
-import { chmodSync, existsSync, mkdirSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 
@@ -40,6 +40,22 @@ export async function startPostgres(launcher, user = "dunlin", password = "hunte
   // processes could still write to the folder.
   await launcher.run("postgres", server, probe, { cwd: folder, detached: true, killSignal: "SIGINT" });
   if (isNew) await execute(`${programs}/createdb`, [...connection, user]);
+}
+
+/**
+ * Runs a project's `cluster/postgres.sh` on the launcher's host, and waits until its server accepts connections.
+ * @param {Launcher} launcher @param {string} script @param {string} url
+ */
+export async function runProjectDatabase(launcher, script, url) {
+  // The server may run as another user, who can't enter the project.
+  const folder = join(launcher.data, "postgres");
+  mkdirSync(folder);
+  chmodSync(launcher.data, 0o711);
+  chmodSync(folder, 0o777);
+
+  const command = unprivileged(["sh", "-c", readFileSync(script, "utf8"), script, "-h", launcher.host, "--fsync=off"]);
+  const probe = () => execute("pg_isready", ["--dbname", url]);
+  await launcher.run("postgres", command, probe, { cwd: folder, detached: true, killSignal: "SIGINT" });
 }
 
 /** Disconnects all clients and shuts the server down. Its data stays for the next start. @param {Launcher} launcher */

@@ -39,8 +39,8 @@ import { SCRIPTED_GAME } from "./scripts.mjs";
 
 /** @type {Record<string, Scenario>} */
 const SCENARIOS = {
-  nginx: { start: (nodes) => nodes.startCluster("nginx"), events: EVENTS },
-  haproxy: { start: (nodes) => nodes.startCluster("haproxy"), events: EVENTS },
+  nginx: { start: (nodes) => startAsInReadme(nodes, "nginx"), events: EVENTS },
+  haproxy: { start: (nodes) => startAsInReadme(nodes, "haproxy"), events: EVENTS },
   blocking: { start: startBlocking, events: BLOCKING_EVENTS, isSpread: true },
   replace: { needsSandbox: true, start: (nodes) => composeUp(nodes, 1), events: REPLACEMENTS },
   outage: { needsSandbox: true, start: (nodes) => composeUp(nodes, 3), events: OUTAGES },
@@ -48,6 +48,12 @@ const SCENARIOS = {
 };
 /** @type {Record<string, () => Workload>} */
 const WORKLOADS = { channels, chat, game };
+
+/** @param {Deployment} nodes @param {import("./balancer.mjs").Balancer} balancer */
+async function startAsInReadme(nodes, balancer) {
+  await nodes.startDatabase();
+  await nodes.startCluster(balancer);
+}
 
 /** The default number of clients in a case of `faults`. */
 const CLIENT_COUNT = 200;

@@ -22,15 +22,8 @@ pub(super) struct Compose {
 
 impl Compose {
     /// For a project that has a `Dockerfile`.
-    pub(super) const PROGRAM: Self = Self {
-        image: "    build: .",
-        environment: "
-      # The database replaces the directory that dunlin.toml names.
-      DUNLIN_STORE__DIRECTORY: \"\"",
-        ports: "",
-        listeners: "",
-        variables: "",
-    };
+    pub(super) const PROGRAM: Self =
+        Self { image: "    build: .", environment: "", ports: "", listeners: "", variables: "" };
 
     /// For a web application, which runs outside of Compose and pushes through the balancer.
     pub(super) const WEB: Self = Self {

@@ -8,6 +8,8 @@ services:
     environment:
       # Nodes that share a database form one cluster.
       DUNLIN_STORE__POSTGRES_URL: postgres://dunlin:${DATABASE_PASSWORD:?see the README}@postgres/dunlin
+      # The database replaces the directory that dunlin.toml names.
+      DUNLIN_STORE__DIRECTORY: ""
       DUNLIN_CLUSTER__REGISTRY: postgres
       DUNLIN_CLUSTER__LISTEN: "*:7001"
       # $$ stops Compose from expanding your shell's PORT, so the node expands the container's.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     ".dockerignore",
     ".gitignore",
     "Cargo.lock",
@@ -14,6 +14,7 @@ const FILES: [&str; 15] = [
     "cluster/haproxy.cfg",
     "cluster/nginx.conf",
     "cluster/node-3.toml",
+    "cluster/postgres.sh",
     "compose.yaml",
     "compose/haproxy.cfg",
     "dunlin.toml",
@@ -131,6 +132,28 @@ fn a_new_game_names_its_page_and_has_the_client() {
         }
     }
     assert!(fs::read_to_string(game.join("Cargo.toml")).unwrap().contains("\nfastrand = \"2\"\nsha2 = "));
+}
+
+#[test]
+fn every_node_that_can_have_rooms_has_a_store() {
+    let dir = tempfile::tempdir().unwrap();
+    for (flags, files) in [
+        (&["--game"][..], &SETTINGS[..]),
+        (&["--typescript"], &SETTINGS),
+        (&["--node"], &SETTINGS),
+        (&["--http", "flask"], &SETTINGS[..1]),
+    ] {
+        let folder = dir.path().join(format!("pond{}", flags[0]));
+        assert!(dunlin_new(&folder, flags).status.success());
+        let read = |file: &str| fs::read_to_string(folder.join(file)).unwrap();
+
+        for file in files {
+            let store = if *file == "dunlin.toml" { "\ndirectory = " } else { "\npostgres_url = " };
+            assert!(read(file).contains(store), "{flags:?}: {file}");
+        }
+        assert!(read("compose.yaml").contains("DUNLIN_STORE__DIRECTORY: \"\""), "{flags:?}");
+        assert_eq!(read("README.md").contains("sh cluster/postgres.sh"), files.len() > 1, "{flags:?}");
+    }
 }
 
 #[test]
