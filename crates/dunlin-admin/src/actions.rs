@@ -37,7 +37,7 @@ pub(crate) struct ActionArgs {
 /// An action's human-readable result.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Done {
-    said: String,
+    pub(crate) said: String,
 }
 
 /// The status and reason for a rejected action.

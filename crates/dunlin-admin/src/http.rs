@@ -20,7 +20,9 @@ use crate::access::{Refused, admit};
 use crate::limits::{BODY_LEN_MAX, ECHO_TIMEOUT, LOOK_INTERVAL};
 use crate::reports::ProcessReport;
 use crate::state::ClusterState;
-use crate::{PortState, actions, certificates, channels, content, page, process, rooms, sessions, state};
+use crate::{
+    PortState, actions, certificates, channels, content, inventory, page, process, rooms, sessions, state,
+};
 
 /// The reason why a process without a running node is not ready. The port opens before the node starts.
 pub(crate) const NO_NODE: &str = "the node is still starting; its log shows what it is waiting for";
@@ -34,6 +36,9 @@ pub(crate) fn router(shared: Arc<PortState>) -> Router {
         .route("/admin/api/events", get(events))
         .route("/admin/api/sessions", get(sessions::list))
         .route("/admin/api/rooms", get(rooms::list))
+        .route("/admin/api/rooms/open", get(inventory::open))
+        .route("/admin/api/rooms/failing", get(inventory::failing))
+        .route("/admin/api/rooms/unreadable", get(inventory::unreadable))
         .route("/admin/api/channels", get(channels::list))
         .route("/admin/api/channels/items", get(content::items))
         .route("/admin/api/channels/users", get(content::users))

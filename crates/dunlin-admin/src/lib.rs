@@ -27,7 +27,8 @@
 //! - Metrics: `metrics.rs`, `links.rs`, `process.rs` and `certificates.rs` collect them. `families.rs` and
 //!   `samples.rs` write and parse the text format, `origin.rs` adds missing node labels, and `striped.rs`
 //!   stores the metrics that every call updates.
-//! - `probe.rs` is the client side of the health check.
+//! - `probe.rs` is the client side of the health check, and `operator.rs` that of `dunlin rooms`, whose lists
+//!   are in `inventory.rs`.
 //!
 //! Invariants: requests from other machines need the token. A GET changes nothing, and every change is
 //! recorded as an event.
@@ -44,9 +45,11 @@ mod error;
 mod events;
 mod families;
 mod http;
+mod inventory;
 mod limits;
 mod links;
 mod metrics;
+mod operator;
 mod origin;
 mod others;
 mod page;
@@ -79,8 +82,10 @@ pub use self::commit::{commit, set_commit};
 pub use self::error::AdminError;
 use self::events::EventLog;
 pub use self::events::{Event, EventKind};
+pub use self::inventory::RoomsByNode;
 use self::limits::CONNECTIONS_MAX;
 use self::metrics::Meters;
+pub use self::operator::AdminOperator;
 use self::others::OtherNodes;
 pub use self::page::UPDATE_SCRIPT;
 use self::polls::Polls;

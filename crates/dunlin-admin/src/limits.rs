@@ -8,6 +8,9 @@ pub(crate) const CONNECTIONS_MAX: usize = 64;
 /// Maximum request body length. A body holds only a few short parameters.
 pub(crate) const BODY_LEN_MAX: usize = 16 * 1024;
 
+/// Maximum length of a response that a local client reads: enough to list a million rooms.
+pub(crate) const RESPONSE_LEN_MAX: usize = 256 * 1024 * 1024;
+
 /// Minimum length of a token in characters.
 pub(crate) const TOKEN_LEN_MIN: usize = 16;
 

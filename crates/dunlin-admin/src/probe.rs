@@ -1,11 +1,13 @@
-//! Asks an admin port on this machine whether its nodes are ready: the client side of `/readyz`, for health
-//! checks.
+//! Sends requests to an admin port on this machine, and asks it whether its nodes are ready: the client side
+//! of `/readyz`, for health checks.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::Request;
+use axum::body::Bytes;
+use axum::http::request::Builder;
+use axum::http::{Request, Response};
 use dunlin::TlsFiles;
 use dunlin_files::{FileError, certificates};
 use dunlin_http::{RequestBody, Transport};
@@ -19,9 +21,9 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 
 use crate::AdminConfig;
-use crate::limits::BODY_LEN_MAX;
+use crate::limits::RESPONSE_LEN_MAX;
 
-/// An error from a readiness probe.
+/// An error from a readiness probe, or from another request to a local admin port.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProbeError {
@@ -58,6 +60,17 @@ pub enum ProbeError {
         /// The reported reason.
         reason: String,
     },
+    /// The port rejects the request.
+    #[error("the admin port responds with {status}: {reason}")]
+    Rejected {
+        /// The HTTP status.
+        status: u16,
+        /// The reported reason.
+        reason: String,
+    },
+    /// The response is cut off, or isn't the expected JSON.
+    #[error("cannot read the admin port's response")]
+    InvalidResponse(#[source] serde_json::Error),
 }
 
 impl AdminConfig {
@@ -74,26 +87,38 @@ impl AdminConfig {
     ///
     /// Cancel safe: the probe has no side effects.
     pub async fn probe(&self, time_max: Duration) -> Result<(), ProbeError> {
+        let response = self.send("/readyz", Request::builder(), RequestBody::empty(), time_max).await?;
+        if response.status().is_success() {
+            return Ok(());
+        }
+        Err(ProbeError::NotReady { reason: String::from_utf8_lossy(response.body()).trim().to_owned() })
+    }
+
+    /// Sends a request to the configured port. A response's body is empty if it can't be read.
+    pub(crate) async fn send(
+        &self,
+        path: &str,
+        request: Builder,
+        body: RequestBody,
+        time_max: Duration,
+    ) -> Result<Response<Bytes>, ProbeError> {
         let addr = connectable(self.resolve().await?);
         let (scheme, transport) = match &self.tls {
             Some(files) => ("https", Transport::builder().tls(Arc::new(pinned(files)?))),
             None => ("http", Transport::builder()),
         };
-        let url = format!("{scheme}://{addr}/readyz");
+        let url = format!("{scheme}://{addr}{path}");
         let transport = transport.build();
-        let request = Request::get(&url).body(RequestBody::empty());
+        let request = request.uri(&url).body(body);
         let request = request.map_err(|_| ProbeError::Address { addr: self.listen.clone(), source: None })?;
+
         let asking = async {
-            let response = transport.round_trip(request).await?;
-            let is_ready = response.status().is_success();
-            let body = Limited::new(response.into_body(), BODY_LEN_MAX).collect().await;
-            Ok((is_ready, body.map(|body| body.to_bytes()).unwrap_or_default()))
+            let (head, body) = transport.round_trip(request).await?.into_parts();
+            let body = Limited::new(body, RESPONSE_LEN_MAX).collect().await;
+            Ok(Response::from_parts(head, body.map(|body| body.to_bytes()).unwrap_or_default()))
         };
         match timeout(time_max, asking).await {
-            Ok(Ok((true, _))) => Ok(()),
-            Ok(Ok((false, body))) => {
-                Err(ProbeError::NotReady { reason: String::from_utf8_lossy(&body).trim().to_owned() })
-            }
+            Ok(Ok(response)) => Ok(response),
             Ok(Err(source)) => Err(ProbeError::NoAnswer { url, source }),
             Err(_) => Err(ProbeError::TimedOut { url, timeout: time_max }),
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Json;
-use dunlin::Node;
+use dunlin::{Node, Room};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -37,6 +37,18 @@ pub(crate) struct RoomLine {
     age_s: u64,
 }
 
+impl RoomLine {
+    pub(crate) fn of(room: &Room) -> Self {
+        Self {
+            service: room.service().to_string(),
+            key: room.key().to_owned(),
+            members: room.count(),
+            members_max: room.members_max(),
+            age_s: room.age().as_secs(),
+        }
+    }
+}
+
 /// Returns the first matching rooms of each service, sorted by service and key.
 pub(crate) async fn list(
     State(shared): State<Arc<PortState>>,
@@ -65,13 +77,7 @@ pub(crate) async fn list(
 fn find(node: &Node, part: &str) -> impl Iterator<Item = RoomLine> + use<> {
     let mut rooms = node.open_rooms();
     rooms.retain(|room| !room.service().starts_with('$') && room.key().contains(part));
-    rooms.into_iter().map(|room| RoomLine {
-        service: room.service().to_string(),
-        key: room.key().to_owned(),
-        members: room.count(),
-        members_max: room.members_max(),
-        age_s: room.age().as_secs(),
-    })
+    rooms.into_iter().map(|room| RoomLine::of(&room))
 }
 
 fn first_of(lines: impl IntoIterator<Item = RoomLine>) -> Vec<RoomLine> {

@@ -225,7 +225,8 @@ pub(crate) struct DrainArgs {
   dunlin rooms release Table    let a service's parked rooms open again
 
 The command looks up the nodes in the registry, then connects to the cluster port
-of each node that hosts rooms.")]
+of each node that hosts rooms. For a single server, run it on that machine with
+the server's --config, and it uses the admin port.")]
 pub(crate) struct RoomsArgs {
     #[command(flatten)]
     pub(crate) at: RegistryArgs,

@@ -32,7 +32,7 @@ use self::args::RegistryArgs;
 pub(crate) use self::args::{DrainArgs, KvArgs, LeaderArgs, MembersArgs, NodesArgs, RoomsArgs};
 pub(crate) use self::backup::BackupArgs;
 pub(crate) use self::balance::BalanceArgs;
-use self::reach::{RegistryClient, listed, registry_client};
+use self::reach::{RegistryClient, listed, registry_client, single_server};
 pub(crate) use self::restore::{RestoreArgs, restore};
 
 /// Exit code of `kv get` if there is no such key.
@@ -67,6 +67,12 @@ impl Query {
 
 /// Runs a command and prints the result.
 pub(crate) async fn run(query: Query) -> Result<ExitCode> {
+    if let Query::Rooms(args) = &query
+        && let Some(config) = single_server(&args.at)?.map(Box::new)
+    {
+        return Box::pin(rooms::run_single(&config, args, &mut stdout())).await;
+    }
+
     let (client, asked, tls) = registry_client(query.at())?;
     let registry: Arc<dyn Registry> = match &client {
         RegistryClient::Voters(registry) => Arc::new(registry.clone()),
@@ -140,6 +146,10 @@ async fn advice(client: &RegistryClient, query: &Query) -> &'static str {
              their logs"
         }
         (false, Some(_)) => "check --at and the TLS files, and that a majority of the voters is running",
+        (false, None) if matches!(query, Query::Rooms(_)) => {
+            "for a single server, pass its settings with --config; for a cluster, check --at (TLS needs \
+             https://), and that a majority of the voters is running"
+        }
         (false, None) => {
             "check --at (a TLS cluster needs https://), and that a majority of the voters is running"
         }

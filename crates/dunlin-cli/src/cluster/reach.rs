@@ -46,6 +46,18 @@ pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<
     Ok((RegistryClient::Voters(registry.with_timeout(at.timeout)), urls, tls))
 }
 
+/// Returns the settings that the flags select, if they are those of a single server.
+pub(super) fn single_server(at: &RegistryArgs) -> Result<Option<Config>> {
+    // An operator's file may name a registry without being any node's file.
+    let is_single = |Config { cluster, .. }: &Config| {
+        cluster.listen.is_none()
+            && cluster.registry.is_none()
+            && cluster.etcd.is_none()
+            && cluster.voters.is_empty()
+    };
+    Ok(settings(at)?.filter(is_single))
+}
+
 /// Loads the settings of the node whose registry to use. In a container, they may come entirely from the
 /// environment.
 fn settings(at: &RegistryArgs) -> Result<Option<Config>> {

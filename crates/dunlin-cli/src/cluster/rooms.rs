@@ -1,27 +1,30 @@
 //! `dunlin rooms`: lists, moves, releases and ends rooms and channels on the nodes that host them.
 
 mod failing;
+mod hosts;
 
 use std::collections::BTreeMap;
-use std::io::{Write, stderr};
+use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use dunlin::{NodeRecord, NodeTable, Operator, RunningRoom, TlsConfig};
+use dunlin_admin::AdminOperator;
 use dunlin_channels::SERVICE_PREFIX;
-use dunlin_files::chain;
 use dunlin_node::cli::escaped;
+use dunlin_node::config::Config;
 use dunlin_registry::Registry;
-use futures_util::future::join_all;
 use humantime::format_duration;
 use serde_json::json;
 
+use self::hosts::{Host, Hosts};
 use super::args::{RoomsArgs, RoomsCommand};
 use super::columns::Columns;
 use super::members::{one_node, read_nodes};
 use super::print_line;
 
+/// Runs the command on a cluster.
 pub(super) async fn run(
     registry: &impl Registry,
     tls: Option<&TlsConfig>,
@@ -30,6 +33,20 @@ pub(super) async fn run(
 ) -> Result<ExitCode> {
     let (nodes, _) = read_nodes(registry, false).await.context("cannot list the nodes")?;
     let operator = Operator::new(tls, args.at.timeout).context("cannot set up TLS")?;
+    run_on(&Hosts::Cluster { operator, nodes }, args, out).await
+}
+
+/// Runs the command on the single server that has these settings.
+pub(super) async fn run_single(config: &Config, args: &RoomsArgs, out: &mut impl Write) -> Result<ExitCode> {
+    let port = config.admin.config().context("cannot read the admin token")?;
+    let port =
+        port.context("a single server needs an admin port for this command, but `admin.listen` is `off`")?;
+    let operator = AdminOperator::new(port, args.at.timeout);
+    let services = config.channels.keys().map(|namespace| format!("{SERVICE_PREFIX}{namespace}")).collect();
+    run_on(&Hosts::Single { operator, services }, args, out).await
+}
+
+async fn run_on(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result<ExitCode> {
     match (&args.command, &args.service) {
         (Some(_), Some(service)) => bail!("unexpected argument `{service}` before the subcommand"),
         (Some(_), None) if args.unreadable => {
@@ -37,29 +54,36 @@ pub(super) async fn run(
         }
         (Some(_), None) if args.failing => bail!("unexpected argument `--failing` before the subcommand"),
         (Some(RoomsCommand::Release { service, key }), None) => {
-            failing::release(&operator, &nodes, service, key.as_deref(), out).await?;
+            failing::release(hosts, service, key.as_deref(), out).await?;
         }
-        (None, _) if args.failing => failing::list(&operator, &nodes, args, out).await?,
-        (Some(RoomsCommand::Move { node }), None) => {
-            let node = one_node(&nodes, node)?;
-            let moving = operator.move_rooms(url(&nodes, node)).await;
-            let result = moving.with_context(|| format!("cannot move the rooms of {}", node.name))?;
-            match args.at.json {
-                true => print_line(out, format_args!("{}", json!(result)))?,
-                false => print_line(
-                    out,
-                    format_args!("{} rooms moved, {} stay on {}", result.moved, result.left, node.name),
-                )?,
-            }
-            if result.expelled > 0 {
-                bail!("{} members did not follow their rooms in time and must rejoin them", result.expelled);
-            }
-        }
-        (Some(RoomsCommand::End { service, key }), None) => end(&operator, &nodes, service, key).await?,
-        (None, _) if args.unreadable => list_unreadable(&operator, &nodes, args, out).await?,
-        (None, service) => list(&operator, &nodes, service.as_deref(), args.at.json, out).await?,
+        (None, _) if args.failing => failing::list(hosts, args, out).await?,
+        (Some(RoomsCommand::Move { node }), None) => move_rooms(hosts, node, args.at.json, out).await?,
+        (Some(RoomsCommand::End { service, key }), None) => end(hosts, service, key).await?,
+        (None, _) if args.unreadable => list_unreadable(hosts, args, out).await?,
+        (None, service) => list(hosts, service.as_deref(), args.at.json, out).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn move_rooms(hosts: &Hosts, name: &str, is_json: bool, out: &mut impl Write) -> Result<()> {
+    let Hosts::Cluster { operator, nodes } = hosts else {
+        bail!("cannot move the rooms of a single server, which has no other nodes");
+    };
+    let node = one_node(nodes, name)?;
+    let moving = operator.move_rooms(url(nodes, node)).await;
+    let result = moving.with_context(|| format!("cannot move the rooms of {}", node.name))?;
+
+    match is_json {
+        true => print_line(out, format_args!("{}", json!(result)))?,
+        false => print_line(
+            out,
+            format_args!("{} rooms moved, {} stay on {}", result.moved, result.left, node.name),
+        )?,
+    }
+    if result.expelled > 0 {
+        bail!("{} members did not follow their rooms in time and must rejoin them", result.expelled);
+    }
+    Ok(())
 }
 
 /// Returns a node's cluster address. An address shared by several nodes, as on a container bridge, may reach
@@ -69,33 +93,16 @@ pub(super) fn url<'a>(nodes: &NodeTable, node: &'a NodeRecord) -> &'a str {
     node.urls.iter().find(is_own).or_else(|| node.urls.first()).map_or("", String::as_str)
 }
 
-/// Queries all nodes with rooms concurrently, and warns about those that do not respond.
-async fn ask_all<'a, T>(
-    nodes: &'a NodeTable,
-    ask: impl AsyncFn(&'a str) -> dunlin::Result<T>,
-) -> Vec<(&'a NodeRecord, T)> {
-    let hosts = nodes.iter().filter(|node| !node.rooms.is_empty());
-    let answers = join_all(hosts.map(async |node| (node, ask(url(nodes, node)).await))).await;
-    let answered = answers.into_iter().filter_map(|(node, answer)| match answer {
-        Ok(answer) => Some((node, answer)),
-        Err(error) => {
-            writeln!(stderr(), "warning: cannot list the rooms on {}: {}", node.name, chain(&error)).ok();
-            None
-        }
-    });
-    answered.collect()
-}
-
 /// Resolves a name to a service: the one with that exact name, or else the namespace's service. A channel
 /// name also yields a key.
-fn meant<'a>(nodes: &'a NodeTable, name: &'a str) -> (&'a str, Option<&'a str>) {
-    let mut services = nodes.iter().flat_map(|node| &node.rooms).map(|service| &*service.name);
-    if services.any(|service| service == name) {
+fn meant<'a>(hosts: &'a Hosts, name: &'a str) -> (&'a str, Option<&'a str>) {
+    let services = hosts.services();
+    if services.contains(&name) {
         return (name, None);
     }
     let (namespace, key) = name.split_once(':').unwrap_or((name, ""));
-    let mut services = nodes.iter().flat_map(|node| &node.rooms).map(|service| &*service.name);
-    let service = services.find(|service| service.strip_prefix(SERVICE_PREFIX) == Some(namespace));
+    let service =
+        services.into_iter().find(|service| service.strip_prefix(SERVICE_PREFIX) == Some(namespace));
     service.map_or((name, None), |service| (service, Some(key).filter(|key| !key.is_empty())))
 }
 
@@ -104,17 +111,9 @@ fn channel(room: &RunningRoom) -> Option<String> {
     Some(format!("{}:{}", room.service.strip_prefix(SERVICE_PREFIX)?, room.key))
 }
 
-async fn list(
-    operator: &Operator,
-    nodes: &NodeTable,
-    name: Option<&str>,
-    is_json: bool,
-    out: &mut impl Write,
-) -> Result<()> {
-    let (service, key) = name.map(|name| meant(nodes, name)).unzip();
-    let answers = ask_all(nodes, async |url| operator.rooms(url, service).await).await;
-    let rooms = answers.into_iter().flat_map(|(node, rooms)| rooms.into_iter().map(move |room| (room, node)));
-    let mut rooms: Vec<(RunningRoom, &NodeRecord)> = rooms.collect();
+async fn list(hosts: &Hosts, name: Option<&str>, is_json: bool, out: &mut impl Write) -> Result<()> {
+    let (service, key) = name.map(|name| meant(hosts, name)).unzip();
+    let mut rooms = hosts.rooms(service).await?;
     rooms.retain(|(room, _)| key.flatten().is_none_or(|key| room.key == key));
     rooms.sort_by(|(one, _), (other, _)| (&one.service, &one.key).cmp(&(&other.service, &other.key)));
     if is_json {
@@ -130,22 +129,14 @@ async fn list(
     print_line(out, format_args!("{}", tables(rooms)))
 }
 
-async fn list_unreadable(
-    operator: &Operator,
-    nodes: &NodeTable,
-    args: &RoomsArgs,
-    out: &mut impl Write,
-) -> Result<()> {
-    let (service, key) = args.service.as_deref().map(|name| meant(nodes, name)).unzip();
+async fn list_unreadable(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result<()> {
+    let (service, key) = args.service.as_deref().map(|name| meant(hosts, name)).unzip();
     // Several nodes report the same room if their store doesn't tell them who tried last.
     let mut rooms = BTreeMap::new();
-    for (node, found) in ask_all(nodes, async |url| operator.unreadable_rooms(url).await).await {
-        for room in found {
-            if service.is_none_or(|name| room.service == name)
-                && key.flatten().is_none_or(|key| room.key == key)
-            {
-                rooms.insert((room.service, room.key), (node.name.clone(), room.error));
-            }
+    for (room, node) in hosts.unreadable_rooms().await? {
+        if service.is_none_or(|name| room.service == name) && key.flatten().is_none_or(|key| room.key == key)
+        {
+            rooms.insert((room.service, room.key), (node.name, room.error));
         }
     }
     if args.at.json {
@@ -162,13 +153,12 @@ async fn list_unreadable(
 }
 
 /// Formats the room and channel tables, omitting empty ones.
-fn tables(rooms: Vec<(RunningRoom, &NodeRecord)>) -> String {
+fn tables(rooms: Vec<(RunningRoom, Host)>) -> String {
     let channel_count = rooms.iter().filter(|(room, _)| room.service.starts_with(SERVICE_PREFIX)).count();
     let has_only_channels = channel_count == rooms.len();
     let mut channels = Columns::new(["CHANNEL", "NODE", "SUBSCRIPTIONS", "AGE"]);
     let mut columns = Columns::new(["SERVICE", "KEY", "NODE", "MEMBERS", "AGE"]);
-    for (room, node) in rooms {
-        let node = node.name.clone();
+    for (room, Host { name: node, .. }) in rooms {
         let members = room.members.to_string();
         let age = format_duration(Duration::from_secs(room.age_s)).to_string();
         match channel(&room) {
@@ -183,13 +173,12 @@ fn tables(rooms: Vec<(RunningRoom, &NodeRecord)>) -> String {
     }
 }
 
-async fn end(operator: &Operator, nodes: &NodeTable, service: &str, key: &str) -> Result<()> {
-    let meant = match meant(nodes, service) {
+async fn end(hosts: &Hosts, service: &str, key: &str) -> Result<()> {
+    let meant = match meant(hosts, service) {
         (meant, None) => meant,
         (_, Some(_)) => service,
     };
-    let answers = ask_all(nodes, async |url| operator.end_room(url, meant, key).await).await;
-    if !answers.iter().any(|(_, has_ended)| *has_ended) {
+    if !hosts.end_room(meant, key).await? {
         bail!(
             "{service} has no room `{key}`; list its rooms with `dunlin rooms {service} [--unreadable | --failing]`"
         );

@@ -7,6 +7,7 @@ mod bench;
 mod health;
 mod messages;
 mod project;
+mod rooms;
 mod secrets;
 mod secure;
 mod signals;

@@ -65,7 +65,11 @@ impl ClientsSection {
 
 impl AdminSection {
     /// The configuration of the port with its token, or `None` if the node has no admin port.
-    pub(crate) fn config(&self) -> Result<Option<AdminConfig>, dunlin_admin::AdminError> {
+    ///
+    /// # Errors
+    ///
+    /// [`AdminError`](dunlin_admin::AdminError) if the token can't be read, or is invalid.
+    pub fn config(&self) -> Result<Option<AdminConfig>, dunlin_admin::AdminError> {
         let Some(config) = self.port() else { return Ok(None) };
         Ok(Some(self.read_token()?.into_iter().fold(config, AdminConfig::token)))
     }

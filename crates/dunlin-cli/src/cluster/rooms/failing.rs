@@ -5,39 +5,30 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
-use dunlin::{FailingRoom, NodeRecord, NodeTable, Operator, RoomCondition};
+use dunlin::{FailingRoom, RoomCondition};
 use dunlin_node::cli::escaped;
 use serde_json::json;
 
-use super::{ask_all, url};
+use super::hosts::{Host, Hosts};
 use crate::cluster::args::RoomsArgs;
 use crate::cluster::columns::Columns;
 use crate::cluster::print_line;
 
 /// Returns each failing room of a service, or of all, with a node that knows of it.
-async fn find<'a>(
-    operator: &Operator,
-    nodes: &'a NodeTable,
-    service: Option<&str>,
-) -> Vec<(FailingRoom, &'a NodeRecord)> {
+async fn find(hosts: &Hosts, service: Option<&str>) -> Result<Vec<(FailingRoom, Host)>> {
     // Every host knows all strikes.
     let mut rooms = BTreeMap::new();
-    for (node, found) in ask_all(nodes, async |url| operator.failing_rooms(url).await).await {
-        for room in found.into_iter().filter(|room| service.is_none_or(|name| room.service == name)) {
+    for (room, node) in hosts.failing_rooms().await? {
+        if service.is_none_or(|name| room.service == name) {
             rooms.entry((room.service.clone(), room.key.clone(), room.condition)).or_insert((room, node));
         }
     }
-    rooms.into_values().collect()
+    Ok(rooms.into_values().collect())
 }
 
-pub(super) async fn list(
-    operator: &Operator,
-    nodes: &NodeTable,
-    args: &RoomsArgs,
-    out: &mut impl Write,
-) -> Result<()> {
+pub(super) async fn list(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result<()> {
     let mut columns = Columns::new(["SERVICE", "KEY", "CONDITION", "STRIKES", "NODE", "CAUSE"]);
-    for (room, node) in find(operator, nodes, args.service.as_deref()).await {
+    for (room, node) in find(hosts, args.service.as_deref()).await? {
         let FailingRoom { service, key, condition, strikes, cause, .. } = room;
         // Only an open room has a node.
         let node = (condition == RoomCondition::Unsavable).then_some(&*node.name);
@@ -62,13 +53,12 @@ pub(super) async fn list(
 }
 
 pub(super) async fn release(
-    operator: &Operator,
-    nodes: &NodeTable,
+    hosts: &Hosts,
     service: &str,
     key: Option<&str>,
     out: &mut impl Write,
 ) -> Result<()> {
-    let mut rooms = find(operator, nodes, Some(service)).await;
+    let mut rooms = find(hosts, Some(service)).await?;
     rooms.retain(|(room, _)| {
         room.condition != RoomCondition::Unsavable && key.is_none_or(|key| room.key == key)
     });
@@ -79,7 +69,7 @@ pub(super) async fn release(
 
     for (room, node) in rooms {
         let key = escaped(format_args!("{}", room.key));
-        let releasing = operator.release_room(url(nodes, node), service, &room.key).await;
+        let releasing = hosts.release_room(&node, service, &room.key).await;
         releasing.with_context(|| format!("cannot release the room `{key}`"))?;
         print_line(out, format_args!("released {service} {key}"))?;
     }

@@ -81,7 +81,7 @@ impl Table {
         let key = &*room.key.key;
         counter!("dunlin_room_strikes_total", "service" => service.to_owned()).increment(1);
         if record.is_parked() {
-            let hint = "fix the cause, then release it on the cluster page, or in a cluster with `dunlin rooms release`";
+            let hint = "fix the cause, then release it on the cluster page, or with `dunlin rooms release`";
             tracing::error!(service, key, cause, hint, "parked a room that keeps failing");
         } else {
             tracing::warn!(service, key, cause, strikes = record.strikes, "counted a strike against a room");
