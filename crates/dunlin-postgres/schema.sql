@@ -1115,11 +1115,28 @@ BEGIN
         IF is_new_item AND entry.id IS NOT NULL THEN
             PERFORM FROM dunlin.items i WHERE i.channel = channel AND i.id BETWEEN entry.id AND entry.id ORDER BY i.id;
             is_new_item := NOT FOUND;
-            IF NOT is_new_item AND (
-                SELECT i.event <> '$erased' AND (i.event <> entry.event OR i.body <> entry.body) FROM dunlin.items i
-                WHERE i.channel = channel AND i.id BETWEEN entry.id AND entry.id ORDER BY i.id
-            ) THEN
-                RAISE WARNING 'dropped a queued item for %, which has a different item with the ID %', channel, entry.id;
+            IF NOT is_new_item THEN
+                DECLARE
+                    original record;
+                    is_same boolean;
+                BEGIN
+                    SELECT i.event, i.body, i.is_json, i.uid INTO original FROM dunlin.items i
+                    WHERE i.channel = channel AND i.id BETWEEN entry.id AND entry.id ORDER BY i.id;
+                    is_same := original.is_json AND original.event = entry.event;
+                    IF is_same AND original.body <> entry.body THEN
+                        -- Some valid JSON has no `jsonb` form, and an error would stall the queue.
+                        BEGIN
+                            is_same := convert_from(original.body, 'UTF8')::jsonb = convert_from(entry.body, 'UTF8')::jsonb;
+                        EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+                            is_same := false;
+                        END;
+                    END IF;
+
+                    -- An erased item matches any retry, because nothing is left to compare.
+                    IF NOT is_same AND (original.event <> '$erased' OR original.uid IS NOT NULL) THEN
+                        INSERT INTO dunlin.orders (kind, channel, target) VALUES ('conflict', channel, entry.id);
+                    END IF;
+                END;
             END IF;
         END IF;
         IF is_new_item THEN
@@ -3416,7 +3433,7 @@ END $procedure$;
 CREATE OR REPLACE FUNCTION dunlin.schema_version()
  RETURNS integer
  LANGUAGE sql
-AS $function$SELECT 14$function$;
+AS $function$SELECT 15$function$;
 REVOKE EXECUTE ON ROUTINE dunlin.schema_version() FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION dunlin.sends_reload(code text, channel text)

@@ -184,6 +184,19 @@ tests:
           - exp_labels: { instance: g2, severity: page }
             exp_annotations: { summary: "the Node process on g2 has failed, and aborted its rooms" }
 
+  - name: A node drops an item whose ID is in use.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_channel_items_dropped_total{instance="g1"}', values: "0x30 1x40" }
+    alert_rule_test:
+      - { eval_time: 5m, alertname: DunlinItemsDropped, exp_alerts: [] }
+      - eval_time: 20m
+        alertname: DunlinItemsDropped
+        exp_alerts:
+          - exp_labels: { severity: ticket }
+            exp_annotations: { summary: "items queued from SQL were dropped, because their IDs were in use" }
+      - { eval_time: 30m, alertname: DunlinItemsDropped, exp_alerts: [] }
+
   - name: One room is parked, two can't be saved, and a script leaks and throws.
     interval: 30s
     input_series:

@@ -381,6 +381,16 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "items queued from SQL have been waiting for {{ humanizeDuration $value }}"
+      - alert: DunlinItemsDropped
+        # A node that has just started may report items before its first scrape.
+        expr: |
+          sum(
+            increase(dunlin_channel_items_dropped_total[10m]) > 0
+            or dunlin_channel_items_dropped_total unless dunlin_channel_items_dropped_total offset 10m
+          ) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "items queued from SQL were dropped, because their IDs were in use"
       - alert: DunlinStoreSlow
         expr: histogram_quantile(0.9, sum by (instance, kind, le) (rate(dunlin_store_seconds_bucket[5m]))) > 1
         for: 5m

@@ -17,6 +17,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_calls_total", "Finished calls, by outcome."),
     ("dunlin_certificate_expiry_timestamp_seconds", "Expiry of a certificate in use, in Unix time."),
     ("dunlin_channel_history_bytes", "Memory used by the histories of all open channels."),
+    ("dunlin_channel_items_dropped_total", "Items from SQL whose ID a different item already had."),
     ("dunlin_channel_items_total", "Items published to channels, by namespace."),
     ("dunlin_channel_queue_length", "Items and commands queued from SQL, capped at 10,000."),
     ("dunlin_channel_queue_oldest_seconds", "Age of the oldest item or command queued from SQL."),

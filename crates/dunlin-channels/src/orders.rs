@@ -18,20 +18,22 @@ use crate::erasure::{Origin, erase};
 use crate::limits::ORDERS_TIME;
 use crate::name::split_name;
 use crate::payloads::Key;
-use crate::shared::{call_if_open, limited};
+use crate::shared::{Shared, call_if_open, limited};
 use crate::store::{Backlog, HistoryStore, Order};
 
 pub(crate) struct Orders {
+    shared: Arc<Shared>,
     store: Arc<dyn HistoryStore>,
     failures: LogLimit,
 }
 
 #[service(name = "$orders")]
 impl Orders {
-    pub(crate) fn new(store: Arc<dyn HistoryStore>) -> Self {
-        // Register the counter now, or an alert on its rate would miss the first failure.
+    pub(crate) fn new(shared: Arc<Shared>, store: Arc<dyn HistoryStore>) -> Self {
+        // Register the counters now, or an alert on their rate would miss the first failure.
         metrics::counter!("dunlin_channel_store_errors_total").increment(0);
-        Self { store, failures: LogLimit::default() }
+        metrics::counter!("dunlin_channel_items_dropped_total").increment(0);
+        Self { shared, store, failures: LogLimit::default() }
     }
 
     #[every("500ms")]
@@ -70,7 +72,7 @@ impl Orders {
         users: &Users,
         (number, order): (u64, Order),
     ) {
-        let result = carry_out(cluster, channels, users, &order).await;
+        let result = carry_out(&self.shared, cluster, channels, users, &order).await;
         let is_final = |error: &Error| matches!(error.code(), Error::BAD_REQUEST | Error::NOT_FOUND);
         let has_ended = result.as_ref().err().is_none_or(is_final);
         if let Err(error) = result
@@ -84,6 +86,7 @@ impl Orders {
                 Order::EraseUser(_) => ("erase_user", None),
                 Order::Reload(channel) => ("reload", Some(channel)),
                 Order::Recheck(_) => ("recheck", None),
+                Order::ReportConflict(channel, _) => ("conflict", Some(channel)),
             };
             tracing::warn!(kind, channel, error, is_retried, left_out, "queued SQL command failed");
         }
@@ -94,7 +97,13 @@ impl Orders {
     }
 }
 
-async fn carry_out(cluster: &Cluster, channels: &Channels, users: &Users, order: &Order) -> Result<()> {
+async fn carry_out(
+    shared: &Shared,
+    cluster: &Cluster,
+    channels: &Channels,
+    users: &Users,
+    order: &Order,
+) -> Result<()> {
     match order {
         Order::Remove(channel, uid) => {
             let count = channels.remove(channel, uid).await?.count;
@@ -119,6 +128,12 @@ async fn carry_out(cluster: &Cluster, channels: &Channels, users: &Users, order:
         Order::Reload(channel) => {
             let (namespace, key) = split_name(channel)?;
             call_if_open::<IgnoredAny>(cluster, namespace, "reload", &Key { key: key.to_owned() }).await?;
+        }
+        Order::ReportConflict(channel, id) => {
+            const CAUSE: &str = "dropped an item queued from SQL, because a different item has its ID";
+            tracing::error!(channel, id, "{CAUSE}");
+            metrics::counter!("dunlin_channel_items_dropped_total").increment(1);
+            shared.failures.add(channel, format!("{CAUSE}: {id}"));
         }
     }
     Ok(())

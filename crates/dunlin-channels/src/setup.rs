@@ -109,10 +109,10 @@ impl Extension for Setup {
             Box::pin(catch_up::apply(open.clone(), cluster, records))
         });
         if let Some(store) = namespaces.values().find_map(|namespace| namespace.store.clone()) {
-            app = app.service(Follower::new(shared, store));
+            app = app.service(Follower::new(shared.clone(), store));
         }
         if let Some(store) = self.store {
-            app = app.service(Orders::new(store));
+            app = app.service(Orders::new(shared, store));
         }
         let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
         let app =

@@ -199,6 +199,8 @@ pub enum Order {
     Reload(String),
     /// Runs [`Users::recheck`](dunlin::Users::recheck).
     Recheck(String),
+    /// Reports that the store has dropped a queued item, because this channel has a different one with this ID.
+    ReportConflict(String, String),
 }
 
 /// The result of [`HistoryStore::append`].

@@ -40,7 +40,7 @@ const ERASE: &str = "CALL dunlin.run_erasure($1, $2, $3, $4, NULL, NULL, NULL, N
 const CHANNELS_OF: &str = "CALL dunlin.channels_of($1, $2, NULL)";
 const TAKE_ORDERS: &str = "CALL dunlin.take_orders($1, $2, NULL, NULL, NULL, NULL)";
 /// Queued commands from a newer version are left for that version's nodes.
-const ORDER_KINDS: [&str; 7] = ["remove", "erase_user", "reload", "all", "id", "at", "recheck"];
+const ORDER_KINDS: [&str; 8] = ["remove", "erase_user", "reload", "all", "id", "at", "recheck", "conflict"];
 const END_ORDER: &str = "CALL dunlin.relay_order($1, $2)";
 const BACKLOG: &str = "CALL dunlin.backlog($1, NULL, NULL)";
 
@@ -302,6 +302,7 @@ fn order(kind: &str, channel: String, target: String) -> Order {
         "remove" => Order::Remove(channel, target),
         "erase_user" => Order::EraseUser(target),
         "recheck" => Order::Recheck(target),
+        "conflict" => Order::ReportConflict(channel, target),
         "all" => Order::Erase(channel, Erase::All),
         "id" => Order::Erase(channel, Erase::Id(target)),
         // `erase_at` has checked the position.

@@ -20,7 +20,7 @@ use crate::escape::escaped_block;
 use crate::limits::{CALL_TIME, CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 14] = [
+const MIGRATIONS: [(i32, &str); 15] = [
     (1, include_str!("migrations/1.sql")),
     (2, include_str!("migrations/2.sql")),
     (3, include_str!("migrations/3.sql")),
@@ -35,6 +35,7 @@ const MIGRATIONS: [(i32, &str); 14] = [
     (12, include_str!("migrations/12.sql")),
     (13, include_str!("migrations/13.sql")),
     (14, include_str!("migrations/14.sql")),
+    (15, include_str!("migrations/15.sql")),
 ];
 
 /// Reads the version from the catalog, which needs neither rows nor grants. Each schema before 7 is

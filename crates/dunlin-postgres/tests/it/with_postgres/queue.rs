@@ -116,6 +116,37 @@ async fn a_bulk_arrives_once_in_order_and_waits_only_for_its_own_channel() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn a_node_reports_a_queued_item_with_a_used_id_unless_it_is_a_retry() {
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    server.sql(
+        r#"SELECT dunlin.enqueue('chat:' || key, 'e', '{"a":1,"b":2}', 7)
+        FROM unnest(ARRAY['retry', 'erased', 'body', 'event', 'no-jsonb']) key;
+        SELECT dunlin.enqueue('chat:retry', 'e', '{ "b": 2, "a": 1 }', 7);
+        SELECT dunlin.erase('chat:erased', 7), dunlin.enqueue('chat:erased', 'e', '1', 7);
+        SELECT dunlin.enqueue('chat:body', 'e', '{"a":1,"b":3}', 7);
+        SELECT dunlin.enqueue('chat:event', 'other', '{"a":1,"b":2}', 7);
+        SELECT dunlin.enqueue('chat:no-jsonb', 'e', '"\u0000"', 7)"#,
+    );
+
+    let node = chat(store).local().await.unwrap();
+    await_rows(
+        &server,
+        "SELECT count(*) FROM (SELECT FROM dunlin.queue UNION ALL SELECT FROM dunlin.orders) w",
+        "0",
+    )
+    .await;
+    let failures = node.extract::<Channels>().unwrap().failures();
+    let conflicts =
+        failures.iter().filter(|failure| failure.cause.ends_with("a different item has its ID: 7"));
+    let mut channels: Vec<_> = conflicts.map(|failure| &*failure.channel).collect();
+    channels.sort_unstable();
+    assert_eq!(channels, ["chat:body", "chat:event", "chat:no-jsonb"]);
+    assert_eq!(server.sql("SELECT count(*) FROM dunlin.items WHERE id = '7'"), "5");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn an_open_channel_is_not_forgotten_however_quiet_it_is() {
     let server = Server::new(Way::Direct);
     let node = chat(server.store().await).local().await.unwrap();
