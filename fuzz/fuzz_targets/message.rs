@@ -21,7 +21,7 @@ fuzz_target!(|body: &[u8]| {
     encode_message(&message.head, message.is_compressed, message.payload, &mut again)
         .expect("a decoded route fits");
     assert_eq!(decode_message(&again).as_ref(), Ok(&message));
-    // The input may be longer, because of superfluous bytes in the ID or text in CESU-8.
+    // The input may be longer, because of text in CESU-8.
     assert!(again.len() <= body.len());
 
     let mut packet = Vec::new();

@@ -14,6 +14,7 @@ use crate::text::TextError;
 
 mod decode;
 mod encode;
+mod padded_id;
 #[cfg(test)]
 mod tests;
 
@@ -79,7 +80,8 @@ pub enum RouteBytes<'a> {
 pub enum MessageHead<'a> {
     /// A client request, which expects a response.
     Request {
-        /// The ID that the response echoes. Clients reuse IDs.
+        /// The ID that the response echoes. Clients reuse IDs. One with redundant bytes decodes to a number
+        /// above 2⁶³, which encodes to those bytes again.
         id: u64,
         /// Route of the handler.
         route: Route<'a>,
@@ -152,6 +154,10 @@ pub enum MessageError {
     /// The ID has more than 64 bits.
     #[error("message id is over 64 bits")]
     IdTooLong,
+    /// The ID has redundant bytes and over 32 bits, or is one of the numbers that stand for IDs with
+    /// redundant bytes. A response could not repeat it.
+    #[error("message id is in an unsupported range")]
+    IdUnsupported,
     /// The message ends before the end of its route.
     #[error("message ends inside its route")]
     RouteTruncated,

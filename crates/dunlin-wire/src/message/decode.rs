@@ -1,5 +1,6 @@
 //! Decoding of messages: flag byte, ID, route, payload.
 
+use super::padded_id::split_request_id;
 use super::{
     FLAG_COMPRESSED, FLAG_ERROR, FLAG_ROUTE_CODE, Incoming, KIND_MASK, KIND_NOTIFY, KIND_PUSH, KIND_REQUEST,
     KIND_RESPONSE, KIND_SHIFT, Message, MessageError, MessageHead, Route, RouteBytes,
@@ -26,7 +27,7 @@ pub fn decode_message(body: &[u8]) -> Result<Message<'_>, MessageError> {
     let has_code = flag & FLAG_ROUTE_CODE != 0;
     let (head, payload) = match (flag >> KIND_SHIFT) & KIND_MASK {
         KIND_REQUEST => {
-            let (id, rest) = split_id(rest)?;
+            let (id, rest) = split_request_id(rest)?;
             let (route, payload) = split_route(rest, has_code)?;
             (MessageHead::Request { id, route: route.read()? }, payload)
         }
@@ -35,7 +36,7 @@ pub fn decode_message(body: &[u8]) -> Result<Message<'_>, MessageError> {
             (MessageHead::Notify { route: route.read()? }, payload)
         }
         KIND_RESPONSE => {
-            let (id, payload) = split_id(rest)?;
+            let (id, payload) = split_request_id(rest)?;
             let is_error = flag & FLAG_ERROR != 0;
             (MessageHead::Response { id, is_error }, payload)
         }
@@ -64,7 +65,7 @@ pub fn decode_incoming(body: &[u8]) -> Result<Incoming<'_>, MessageError> {
         return Err(MessageError::TooShort { message_len: 1 });
     }
     let (id, rest) = match (flag >> KIND_SHIFT) & KIND_MASK {
-        KIND_REQUEST => split_id(rest).map(|(id, rest)| (Some(id), rest))?,
+        KIND_REQUEST => split_request_id(rest).map(|(id, rest)| (Some(id), rest))?,
         KIND_NOTIFY => (None, rest),
         KIND_RESPONSE | KIND_PUSH => return Err(MessageError::FromServer),
         kind => return Err(MessageError::UnknownKind { kind }),

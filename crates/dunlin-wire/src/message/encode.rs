@@ -1,5 +1,6 @@
 //! Encoding of messages, alone or as whole data packets.
 
+use super::padded_id::{append_request_id, request_id_len};
 use super::{
     EncodeError, FLAG_COMPRESSED, FLAG_ERROR, FLAG_ROUTE_CODE, KIND_NOTIFY, KIND_PUSH, KIND_REQUEST,
     KIND_RESPONSE, KIND_SHIFT, MessageError, MessageHead, Route,
@@ -10,7 +11,7 @@ use crate::packet::{PacketKind, packet_header};
 use crate::ws::{self, FRAME_HEADER_LEN_MAX};
 
 /// Maximum length of an ID: 64 bits, seven per byte.
-const ID_LEN_MAX: usize = 10;
+pub(super) const ID_LEN_MAX: usize = 10;
 
 /// Appends a message, the body of a data packet, to `out`.
 ///
@@ -79,8 +80,8 @@ pub fn encode_data_frame(
 #[must_use]
 pub fn data_packet_len(head: &MessageHead<'_>, payload_len: usize) -> usize {
     let head_len = match head {
-        MessageHead::Request { id, route } => 1 + id_len(*id) + route_len(route),
-        MessageHead::Response { id, .. } => 1 + id_len(*id),
+        MessageHead::Request { id, route } => 1 + request_id_len(*id) + route_len(route),
+        MessageHead::Response { id, .. } => 1 + request_id_len(*id),
         MessageHead::Notify { route } | MessageHead::Push { route } => 1 + route_len(route),
     };
     (PACKET_HEADER_LEN + head_len).saturating_add(payload_len)
@@ -165,14 +166,14 @@ impl<'a> EncodedHead<'a> {
             Some(EncodedRoute::Name { len, .. }) => 1 + usize::from(len),
             Some(EncodedRoute::Code(_)) => 2,
         };
-        1 + self.id.map_or(0, id_len) + route_len
+        1 + self.id.map_or(0, request_id_len) + route_len
     }
 
     #[inline]
     fn write(&self, out: &mut Vec<u8>) {
         out.push(self.flag);
         if let Some(id) = self.id {
-            append_id(id, out);
+            append_request_id(id, out);
         }
         match self.route {
             None => {}
@@ -203,7 +204,7 @@ fn id_bytes(id: u64) -> [u8; 16] {
 
 /// Length of an encoded ID: seven bits per byte, and at least one byte.
 #[inline]
-fn id_len(id: u64) -> usize {
+pub(super) fn id_len(id: u64) -> usize {
     let bits = u64::BITS - (id | 1).leading_zeros();
     bits.div_ceil(7) as usize
 }

@@ -41,13 +41,29 @@ fn varint_over_64_bits_is_an_error_and_so_is_an_endless_one() {
 }
 
 #[test]
-fn varint_with_needless_bytes_is_read_up_to_ten_of_them() {
-    let mut body = vec![4, 0x81];
-    body.extend([0x80; 8]);
-    body.push(0);
-    let message = decode_message(&body).expect("ten bytes");
-    let expected = MessageHead::Response { id: 1, is_error: false };
-    assert_eq!((message.head, message.payload), (expected, [].as_slice()));
+fn response_repeats_an_id_with_redundant_bytes() {
+    for zeros in 0..=8 {
+        let id_bytes = [vec![0x81], vec![0x80; zeros], vec![0]].concat();
+        let request = [&[0], &id_bytes[..], &[0]].concat();
+        let id = decode_incoming(&request).expect("a request").id.expect("an ID");
+
+        let head = MessageHead::Response { id, is_error: false };
+        let mut packet = Vec::new();
+        encode_data_packet(&head, false, b"", 100, &mut packet).expect("it fits");
+
+        assert_eq!(packet[5..], id_bytes);
+        assert_eq!(packet.len(), data_packet_len(&head, 0));
+        assert_eq!(decode_message(&packet[4..]).expect("a response").head, head);
+    }
+}
+
+#[test]
+fn id_that_a_response_could_not_repeat_is_an_error() {
+    assert_eq!(error_of(&[4, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0]), MessageError::IdUnsupported);
+
+    let mut reserved = vec![4];
+    append_id((1 << 63) | (2 << 32), &mut reserved);
+    assert_eq!(error_of(&reserved), MessageError::IdUnsupported);
 }
 
 #[test]

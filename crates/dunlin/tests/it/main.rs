@@ -30,6 +30,8 @@ mod order;
 mod pages;
 mod proxies;
 mod proxy_headers;
+#[cfg(feature = "cluster")]
+mod request_ids;
 mod restarts;
 mod resuming;
 mod rooms;
