@@ -277,6 +277,9 @@ impl App {
     /// an error as the response that they expect, so write the fields that all your responses share. Other
     /// clients still receive the flag and the usual body.
     ///
+    /// Without this, such a client gets no response to a failed request under protobuf or another format
+    /// without field names, because it could decode the usual body as a success.
+    ///
     /// ```
     /// use dunlin::{App, Protobuf};
     /// use prost::Message;

@@ -29,6 +29,7 @@ pub(crate) struct ClientLog {
     kept_sessions: LogLimit<1>,
     stranded_clients: LogLimit<1>,
     failed_recoveries: LogLimit<1>,
+    withheld_errors: LogLimit<1>,
     oversized_messages: ErrorLimit,
 }
 
@@ -176,6 +177,21 @@ impl ClientLog {
         let Some(left_out) = self.oversized_messages.admit(&route, "") else { return };
         let hint = "split it, or raise `clients.send_queue_bytes_max`";
         tracing::warn!(%route, bytes, limit, hint, left_out, "a message is too large for a client's send queue");
+    }
+
+    #[cold]
+    pub(crate) fn withheld_error(&self, route: &str, code: u32, session: &Session) {
+        let Some(left_out) = self.withheld_errors.admit() else { return };
+        let route = printable(route.as_bytes());
+        let (session, user) = who(session);
+        tracing::warn!(
+            %route,
+            code,
+            session,
+            user = user.map(display),
+            left_out,
+            "sent no response to a failed request: its client could take the error for a success; see `App::error_bytes`"
+        );
     }
 
     #[cold]

@@ -152,20 +152,25 @@ impl AppContext {
         Ok(Bytes::from(packet))
     }
 
-    /// Encodes an error in the format that the session's client expects.
-    pub(crate) fn error_body(&self, error: &Error, session: &Session) -> Vec<u8> {
-        if !session.abilities().takes_error_flag()
-            && let Some(body) = self.errors.custom_bytes(error)
-        {
-            return body;
+    /// Encodes an error in the format that the session's client expects. Returns `None` if the client could
+    /// take it for a success. The request then gets no response, as from nano.
+    pub(crate) fn error_body(&self, route: &str, error: &Error, session: &Session) -> Option<Vec<u8>> {
+        if !session.abilities().takes_error_flag() {
+            if let Some(body) = self.errors.custom_bytes(error) {
+                return Some(body);
+            }
+            if self.errors.is_ambiguous(&self.serializer) {
+                self.client_log.withheld_error(route, error.code(), session);
+                return None;
+            }
         }
 
         let form = if session.is_pitaya() { ClientForm::Pitaya } else { ClientForm::Standard };
         let mut body = Vec::new();
         let is_text = self.errors.encode(error, form, &self.serializer, &mut body);
         match readable(session.abilities(), &body, is_text) {
-            Cow::Owned(escaped) => escaped,
-            Cow::Borrowed(_) => body,
+            Cow::Owned(escaped) => Some(escaped),
+            Cow::Borrowed(_) => Some(body),
         }
     }
 

@@ -47,6 +47,16 @@ impl ErrorEncoder {
         self.bytes.as_ref().map(|encode| encode(error))
     }
 
+    /// Whether a client without an error flag could decode the body from [`Self::encode`] as a successful
+    /// response. That is so if the format has no field names, unless the application has chosen the body.
+    pub(crate) fn is_ambiguous(&self, serializer: &SerializerKind) -> bool {
+        match serializer {
+            SerializerKind::Json => false,
+            SerializerKind::Protobuf => true,
+            SerializerKind::Custom(custom) => !custom.is_self_describing() && self.custom.is_none(),
+        }
+    }
+
     /// Appends the body of `error` to `out` and returns whether it is JSON text. Falls back to a generic JSON
     /// error if the application's serializer fails.
     pub(crate) fn encode(

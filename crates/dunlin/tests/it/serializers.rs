@@ -266,6 +266,34 @@ async fn nano_clients_receive_the_error_bytes_and_the_test_client_reads_the_erro
 }
 
 #[tokio::test(start_paused = true)]
+async fn nano_clients_receive_no_error_that_they_could_take_for_a_success() {
+    for format in formats::all() {
+        let app = || App::for_tests().serializer(format.clone());
+        let fail = async || -> Result<()> { Err(Error::conflict("sold out")) };
+        let echo = |Raw(body): Raw| async move { Ok(Raw(body)) };
+        let mut nodes = TestCluster::new();
+        nodes.start("backend", app().route("A.fail", fail).route("A.echo", echo)).await.unwrap();
+        nodes.start("gate", app()).await.unwrap();
+        let has_field_names = matches!(format.name(), "json" | "inverted");
+
+        for name in ["backend", "gate"] {
+            let case = format!("{format:?} on the {name}");
+            let config = ClientConfig { sys: ClientSys::default(), ..ClientConfig::default() };
+            let nano = nodes.node(name).connect_with(config).await.unwrap();
+            for route in ["A.fail", "A.nope"] {
+                let response = nano.request::<Raw>(route, ()).await;
+                assert_eq!(response.is_ok(), has_field_names, "{case}");
+            }
+            assert_eq!(nano.request_raw("A.echo", "on").await.expect(&case), "on");
+
+            let client = nodes.connect(name).await.unwrap();
+            let failed = client.request::<()>("A.fail", ()).await;
+            assert!(matches!(failed, Err(CallError::Server { code: 409, .. })), "{case}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_room_knows_its_members_by_user_id_and_sends_them_raw_bytes() {
     let journal = Journal::default();
     let node = backend(&Protobuf.into(), &journal).local().await.unwrap();

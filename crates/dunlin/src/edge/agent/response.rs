@@ -78,10 +78,11 @@ impl Agent {
 
     fn write_error(&mut self, route: &str, id: u64, error: &Error, ctx: &mut AgentContext<'_>) {
         let body = match (&self.entered, &self.session) {
-            (Some(_), _) => encode_error(error),
-            (None, Some(session)) => ctx.app().error_body(error, session),
-            (None, None) => return,
+            (Some(_), _) => Some(encode_error(error)),
+            (None, Some(session)) => ctx.app().error_body(route, error, session),
+            (None, None) => None,
         };
+        let Some(body) = body else { return };
         // Some protocols, such as nano's, have no error flag.
         let is_error = self.entered.is_some() || self.protocol.abilities().takes_error_flag();
 

@@ -202,8 +202,11 @@ impl Session {
     /// Fails the requests that were running on a previous gate, after that gate is lost.
     pub(crate) fn fail_elsewhere(&self, error: &Error) {
         for id in self.running_elsewhere() {
-            let body = self.app().error_body(error, self);
             // Only the lost gate knew the request's route.
+            let Some(body) = self.app().error_body("", error, self) else {
+                self.take_expected(id);
+                continue;
+            };
             let Ok(transformed) = self.app().pipeline.send(self, "", &body, false) else { return };
             let body = transformed.unwrap_or_else(|| body.into());
 
