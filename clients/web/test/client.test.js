@@ -206,6 +206,22 @@ describe("a request", () => {
     assert.equal(await next, null);
   });
 
+  for (const [options, sys, limit] of [
+    [{}, { send_limit: 1 << 20 }, 1 << 20],
+    [{ sendLimit: 1 << 20 }, { send_limit: 16_384 }, 16_384],
+    [{ sendLimit: 100 }, { send_limit: 16_384 }, 100],
+    [{ sendLimit: 200_000 }, {}, 200_000],
+    [{}, {}, 1 << 16],
+  ]) {
+    test(`can have ${limit} bytes with ${JSON.stringify({ ...options, ...sys })}`, async () => {
+      const { client, socket } = await connected(options, sys);
+      // The flags, the route and the quotes take seven bytes.
+      assert.throws(() => client.notify("A.b", "x".repeat(limit - 6)), { code: "too_long" });
+      client.notify("A.b", "x".repeat(limit - 7));
+      assert.equal(socket.takeMessages().length, 1);
+    });
+  }
+
   test("that is too long or not JSON is refused, and nothing is sent", async () => {
     const { client, socket } = await connected({ sendLimit: 100 });
     await assert.rejects(client.request("A.b", "x".repeat(100)), { code: "too_long" });

@@ -230,8 +230,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Maximum length of a packet body to the server. 16 MiB - 1 by default; most servers accept far less
-    /// (nano 64 KiB).
+    /// Maximum length of a packet body to the server. 16 MiB - 1 by default. A dunlin gate's own limit
+    /// applies too, so set this only for other servers (nano accepts 64 KiB).
     pub const fn send_body_len_max(mut self, len: usize) -> Self {
         self.protocol.body_len_out_max = len;
         self

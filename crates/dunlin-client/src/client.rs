@@ -438,7 +438,10 @@ impl Client {
             State::Closed { reason } => return Err(NotifyError::Closed { reason: reason.clone() }),
             State::Connecting | State::Reconnecting { .. } => return Err(NotifyError::NotConnected),
         }
-        check_len(route, payload_len, settings.body_len_out_max).map_err(NotifyError::TooLong)
+
+        let send_limit = shared.handshake().sys.as_ref().and_then(|sys| sys.send_limit);
+        let body_len_max = settings.body_len_out_max.min(send_limit.unwrap_or(usize::MAX));
+        check_len(route, payload_len, body_len_max).map_err(NotifyError::TooLong)
     }
 
     /// The error for a request that the task dropped.

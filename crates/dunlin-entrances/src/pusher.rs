@@ -57,8 +57,8 @@ const HISTORY_DEFAULT: usize = 1_000;
 /// # Ok::<(), dunlin_entrances::SetupError>(())
 /// ```
 ///
-/// The client port then serves sockets at `/app/KEY` and the HTTP API at `/apps/ID`. The channel
-/// `private-orders` is `pusher:private-orders` for [`Channels`](dunlin_channels::Channels), and
+/// The client port then serves sockets at `/app/KEY` and the HTTP API at `/apps/ID`, behind any prefix. The
+/// channel `private-orders` is `pusher:private-orders` for [`Channels`](dunlin_channels::Channels), and
 /// `presence-room` is `pusher-presence:presence-room`.
 #[derive(Debug, Clone)]
 #[must_use]

@@ -74,6 +74,8 @@ pub struct ClientProtocol {
     state: ClientState,
     decoder: PacketDecoder,
     dictionary: RouteDictionary,
+    /// The limit for outgoing packet bodies in the server's latest handshake.
+    send_limit: Option<usize>,
     events: VecDeque<ClientEvent>,
     unsent: UnsentPackets,
     in_flight: InFlight,
@@ -114,6 +116,7 @@ impl ClientProtocol {
             state: ClientState::Closed,
             decoder: PacketDecoder::new(),
             dictionary: RouteDictionary::default(),
+            send_limit: None,
             events: VecDeque::new(),
             unsent: UnsentPackets::default(),
             in_flight: InFlight::default(),
@@ -450,7 +453,7 @@ impl ClientProtocol {
         if unsent_len > 0 && unsent_len.saturating_add(packet_len) > self.config.unsent_len_max {
             return Err(SendError::QueueFull { unsent_len });
         }
-        let body_len_max = self.config.body_len_out_max;
+        let body_len_max = self.config.body_len_out_max.min(self.send_limit.unwrap_or(usize::MAX));
         encode_data_packet(head, false, payload, body_len_max, self.unsent.tail())
             .map_err(|source| SendError::Encode { source })
     }

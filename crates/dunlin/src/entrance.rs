@@ -180,7 +180,8 @@ impl Translations {
 
 /// An adapter factory and the requests that it serves.
 pub(crate) struct EntrancePath {
-    /// An exact path, or a path prefix if it ends with a slash. `{id}` matches any one segment.
+    /// An exact path, or a path prefix if it ends with a slash. `{id}` matches any one segment, and a
+    /// leading `*` matches anything in front.
     pub(crate) path: String,
     /// Overrides the gate's origin policy.
     pub(crate) origin: Option<OriginPolicy>,
@@ -189,6 +190,9 @@ pub(crate) struct EntrancePath {
 
 impl EntrancePath {
     pub(crate) fn takes(&self, path: &str) -> bool {
+        if let Some(own) = self.path.strip_prefix('*') {
+            return if own.ends_with('/') { path.contains(own) } else { path.ends_with(own) };
+        }
         if let Some((before, after)) = self.path.split_once("{id}") {
             let id = path.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
             return id.is_some_and(|id| !id.contains('/'));

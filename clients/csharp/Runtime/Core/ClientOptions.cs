@@ -92,9 +92,10 @@ namespace Dunlin
         public int MaxBuffered { get; set; } = 1 << 20;
 
         /// <summary>
-        /// Maximum length of an outgoing message, including its route. The default matches a gate's.
+        /// Maximum length of an outgoing message, including its route. It can't raise the limit that the gate
+        /// names in its handshake. The default is that limit, or 64 KiB if the server names none.
         /// </summary>
-        public int SendLimit { get; set; } = 1 << 16;
+        public int? SendLimit { get; set; }
 
         /// <summary>Maximum length of an incoming packet body, both before and after decompression.</summary>
         public int ReceiveLimit { get; set; } = Packet.BodyLengthMax;
@@ -131,7 +132,6 @@ namespace Dunlin
             var copy = (ClientOptions)MemberwiseClone();
             copy.Reconnect |= Resume;
             if (Clock == new Func<double>(SystemClock)) copy.TimeOfDay ??= () => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
-            copy.SendLimit = Math.Min(SendLimit, Packet.BodyLengthMax);
             return copy;
         }
 

@@ -23,6 +23,9 @@ namespace Dunlin
         private int _queuedLength;
         private RouteDictionary _routes = new(JsonValue.Missing);
 
+        // The last handshake's size limit. Queued messages are checked again when they are sent.
+        private int _gateLimit = Packet.BodyLengthMax;
+
         internal event Action? LoginRenewed;
 
         /// <summary>Whether the client is disconnected but has a session that it may resume.</summary>
@@ -278,7 +281,14 @@ namespace Dunlin
             Packet.Begin(_output, PacketType.Data);
             Message.WriteHead(_output, id == 0 ? MessageType.Notify : MessageType.Request, (ulong)id, route, _routes);
             _output.Append(body);
-            return Packet.Finish(_output, _options.SendLimit);
+            return Packet.Finish(_output, Math.Min(_gateLimit, _options.SendLimit ?? int.MaxValue));
+        }
+
+        private void ReadSendLimit(JsonValue sys)
+        {
+            const int NanoLimit = 1 << 16;
+            double limit = sys["send_limit"].NumberOr(_options.SendLimit ?? NanoLimit);
+            _gateLimit = (int)Math.Clamp(limit, 0, Packet.BodyLengthMax);
         }
 
         private void SendData(ReadOnlySpan<byte> packet, int id)

@@ -118,6 +118,7 @@ namespace Dunlin
             ContinueCalls(link, isSame);
             Handshake = isSame && !answer["user"].HasValue ? new JsonObject { ["user"] = Handshake["user"] }.With(answer) : answer;
             _routes = link.Routes = new RouteDictionary(sys["dict"]);
+            ReadSendLimit(sys);
             link.SendControl(PacketType.HandshakeAck);
             _session.Replay(link.Socket);
             SendNextLogin();

@@ -228,6 +228,23 @@ namespace Dunlin.Tests
             Assert.Equal((false, ClientState.Connected), (client.Notify("Chat.say"), client.State));
         }
 
+        public static void The_handshake_sets_the_send_limit_and_the_option_only_lowers_it()
+        {
+            var cases = new (int? Option, int Named, int Limit)[] { (null, 200_000, 200_000), (1 << 20, 16_384, 16_384), (100, 16_384, 100) };
+            foreach (var (option, named, limit) in cases)
+            {
+                var gate = new FakeGate();
+                gate.Options.SendLimit = option;
+                string admission = "{\"code\":200,\"sys\":{\"send_limit\":" + named + "}}";
+                using var client = gate.Admit(new DunlinClient(FakeGate.Url, gate.Options), admission);
+
+                // The flags, the route and the quotes take seven bytes.
+                var tooLong = Assert.Throws<DunlinException>(() => client.Notify("A.b", new string('x', limit - 6)));
+                Assert.Equal(ErrorKind.TooLong, tooLong.Kind);
+                Assert.Equal(true, client.Notify("A.b", new string('x', limit - 7)));
+            }
+        }
+
         public static void A_gate_that_never_acknowledges_cannot_fill_the_memory()
         {
             var (gate, body) = (new FakeGate(), new byte[60_000]);

@@ -3,7 +3,6 @@ import { isDenial } from "../shared/status.js";
 import { toJson } from "./bytes.js";
 import { STALE_TOKEN_MS, awayDelay } from "./delays.js";
 import { DunlinError, sessionEnded } from "./errors.js";
-import { Dictionary } from "./message.js";
 import { packetOf } from "./packet.js";
 import { PACKET } from "./protocol.js";
 import { randomId, runtime } from "./runtime.js";
@@ -116,7 +115,7 @@ export class Admission {
     if (isNew) calls.reject(new DunlinError("lost", "the session was not resumed"), isGone);
     else calls.moveTo(link, isGone);
 
-    calls.dictionary = new Dictionary(response.sys?.dict);
+    calls.handleHandshake(response.sys);
     link.inbox.dictionary = calls.dictionary;
     link.send(packetOf(PACKET.ack));
     for (const packet of unsent ?? []) link.send(packet);

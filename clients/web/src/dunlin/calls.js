@@ -3,20 +3,21 @@
 import { bytesOf, concat, isBytes, toJson } from "./bytes.js";
 import { Deadline } from "./deadline.js";
 import { DunlinError, OTHER_USER, aborted, tooLong } from "./errors.js";
-import { decodeMessage, messageOf } from "./message.js";
+import { Dictionary, decodeMessage, messageOf } from "./message.js";
 import { packetOf } from "./packet.js";
 import { readProtobufError } from "./protobuf.js";
-import { FLAG, MESSAGE, PACKET } from "./protocol.js";
+import { BODY_LENGTH_MAX, FLAG, MESSAGE, PACKET } from "./protocol.js";
 
 /** @import { Bodies } from "./bodies.js" */
 /** @import { Bytes } from "./bytes.js" */
 /** @import { Link } from "./link.js" */
-/** @import { Dictionary } from "./message.js" */
 /** @import { Settings } from "./parts.js" */
 
 const REQUEST_ID_MAX = 0x7fff_ffff;
 /** Where a packet's message starts. */
 const MESSAGE_OFFSET = 4;
+/** nano's limit, for a server that names none. */
+const SEND_LIMIT_DEFAULT = 1 << 16;
 
 /**
  * `onDisplaced` replaces the retry of a request that tries to log in another user. `announce` returns the
@@ -65,6 +66,8 @@ export class Calls {
   #queuedLength = 0;
   #lastId = 0;
   #lastPing = 0;
+  /** The last handshake's size limit. Queued messages are checked again when they are sent. */
+  #gateLimit = BODY_LENGTH_MAX;
 
   /**
    * @param {Settings} options
@@ -75,6 +78,13 @@ export class Calls {
     this.#options = options;
     this.#bodies = bodies;
     this.#hooks = hooks;
+  }
+
+  /** @param {any} sys The server's part of the handshake. */
+  handleHandshake(sys) {
+    this.dictionary = new Dictionary(sys?.dict);
+    const assumed = this.#options.sendLimit ?? SEND_LIMIT_DEFAULT;
+    this.#gateLimit = Number.isInteger(sys?.send_limit) ? sys.send_limit : assumed;
   }
 
   /** @param {number} id */
@@ -273,9 +283,9 @@ export class Calls {
       throw new DunlinError("invalid", `failed to encode the message: ${cause?.message ?? cause}`, { cause });
     }
 
-    const { sendLimit } = this.#options;
-    if (message.length <= sendLimit) return packetOf(PACKET.data, message);
-    throw tooLong(`message for ${route}`, message.length, sendLimit);
+    const limit = Math.min(this.#gateLimit, this.#options.sendLimit ?? Infinity);
+    if (message.length <= limit) return packetOf(PACKET.data, message);
+    throw tooLong(`message for ${route}`, message.length, limit);
   }
 
   /**

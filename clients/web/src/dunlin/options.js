@@ -9,8 +9,8 @@ export const DEFAULTS = {
   // A gate stops reading from a client with this many pending requests.
   maxInFlight: 128,
   maxBuffered: 1 << 20,
-  // The gate's default limit. An error here keeps the connection open.
-  sendLimit: 1 << 16,
+  // The gate names its limit in the handshake.
+  sendLimit: null,
   receiveLimit: BODY_LENGTH_MAX,
   reconnect: true,
   resume: true,

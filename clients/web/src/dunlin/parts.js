@@ -21,7 +21,10 @@ import { Users } from "./users.js";
 /** @import { RetryPolicy } from "./connection.js" */
 
 /** @typedef {import("../../dunlin.js").Options} Options */
-/** @typedef {Required<Omit<Options, "user" | "WebSocket">> & { user: any, WebSocket: typeof WebSocket }} Settings */
+/**
+ * @typedef {Required<Omit<Options, "user" | "WebSocket" | "sendLimit">>
+ *   & { user: any, WebSocket: typeof WebSocket, sendLimit: number | null }} Settings
+ */
 
 export class Parts {
   /** `null` without the options `reconnect` and `resume`. @type {Session | null} */

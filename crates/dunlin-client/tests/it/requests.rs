@@ -180,6 +180,28 @@ async fn message_over_a_limit_is_refused_unsent() {
     client.request_raw("Echo.echo", vec![0; 200]).await.unwrap();
 }
 
+#[tokio::test(start_paused = true)]
+async fn message_over_the_limit_of_the_latest_handshake_is_rejected_unsent() {
+    let (mut gate, client) = Gate::connect(|builder| builder).await;
+    let text = "x".repeat(30_000);
+    for send_limit in [16_384, 1 << 20, 16_384] {
+        gate.cut().await;
+        let resume = json!({ "token": "T", "outcome": "new", "reason": "unknown" });
+        gate.accept(json!({ "code": 200, "sys": { "send_limit": send_limit, "resume": resume } })).await;
+        assert!(gate.call().await.is_none());
+
+        let notified = client.notify("Save.put", &text).await;
+        if send_limit > text.len() {
+            notified.unwrap();
+            assert_eq!(gate.call().await.unwrap().body, text);
+        } else {
+            assert!(matches!(notified, Err(NotifyError::TooLong(_))), "{notified:?}");
+            let requested = client.request_raw("Save.put", text.clone()).await;
+            assert!(matches!(requested, Err(RequestError::TooLong(_))), "{requested:?}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn answers_longer_than_the_read_buffer_arrive_completely() {
     for len in [0, 1, 100] {

@@ -98,12 +98,18 @@ impl ApiRequest {
             return Ok(path.trim_start_matches('/'));
         }
 
-        let path = path.strip_prefix(PATH).unwrap_or_default();
+        let path = self.without_prefix(path).strip_prefix(PATH).unwrap_or_default();
         let (id, operation) = path.split_once('/').unwrap_or((path, ""));
         if percent_decode_str(id).decode_utf8_lossy() != self.account.app_id {
             return Err(Error::not_found("the app ID in the path does not match the setting pusher.app_id"));
         }
         Ok(operation)
+    }
+
+    /// Removes whatever precedes `/apps/ID/`.
+    fn without_prefix<'a>(&self, path: &'a str) -> &'a str {
+        let start = path.find(&format!("{PATH}{}/", self.account.app_id));
+        start.and_then(|start| path.get(start..)).unwrap_or(path)
     }
 
     /// Returns the length of the body.
@@ -162,16 +168,17 @@ impl ApiRequest {
             return Err(Error::unauthenticated(message));
         }
         let path = percent_decode_str(request.head.path_only()).decode_utf8_lossy();
-        let mut signed = [request.head.method, "\n", &path, "\n"].concat();
-        for (name, value) in parameters.iter().filter(|(name, _)| name != "auth_signature") {
-            signed.extend([name, "=", value, "&"]);
-        }
-        signed.pop();
-        if self
-            .account
-            .secrets
-            .verify(signed.as_bytes(), get(parameters, "auth_signature").unwrap_or_default())
-        {
+        let signature = get(parameters, "auth_signature").unwrap_or_default();
+        let is_signed = |path: &str| {
+            let mut signed = [request.head.method, "\n", path, "\n"].concat();
+            for (name, value) in parameters.iter().filter(|(name, _)| name != "auth_signature") {
+                signed.extend([name, "=", value, "&"]);
+            }
+            signed.pop();
+            self.account.secrets.verify(signed.as_bytes(), signature)
+        };
+        // A library that treats the prefix as part of the host's URL doesn't sign it.
+        if is_signed(&path) || is_signed(self.without_prefix(&path)) {
             return Ok(());
         }
         Err(Error::unauthenticated(

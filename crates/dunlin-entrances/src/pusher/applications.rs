@@ -38,10 +38,11 @@ impl Extension for Applications {
                 .cluster_wide(&format!("{section}.app_id"), app_id)
                 .cluster_wide(&format!("{section}.key"), key)
                 .cluster_wide(&format!("the section with the Pusher key {key}"), &section);
-            let path = [socket::PATH, key].concat();
+            // Libraries can add a prefix, such as pusher-js's `wsPath`.
+            let path = format!("*{}{key}", socket::PATH);
             app = serve_sockets(app, &path, pusher, pusher.origin.clone());
             app = serve_sockets(app, &format!("{path}/"), pusher, pusher.origin.clone());
-            app = serve_api(app, &format!("{}{app_id}/", api::PATH), pusher);
+            app = serve_api(app, &format!("*{}{app_id}/", api::PATH), pusher);
         }
         self.check_secrets()?;
         // The first matching path wins. These fallbacks reject unknown keys and IDs in Pusher's error format.

@@ -59,7 +59,8 @@ impl Socket {
             let code = if refusal.code() == Error::FORBIDDEN { UNAUTHORIZED } else { RETURN_LATER };
             return Err(Error::new(code, refusal.message().to_owned()));
         }
-        let key = request.head.path_only().strip_prefix(PATH).unwrap_or_default().trim_end_matches('/');
+        let (_prefix, key) =
+            request.head.path_only().trim_end_matches('/').rsplit_once(PATH).unwrap_or_default();
         let account = &self.subscriptions.client.account;
         if key != account.key {
             return Err(Error::new(UNKNOWN_KEY, "the key in the URL does not match the setting pusher.key"));

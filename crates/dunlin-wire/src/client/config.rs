@@ -17,7 +17,7 @@ pub struct ClientConfig {
     pub user: Value,
     /// Maximum length of a packet body from the server.
     pub body_len_max: usize,
-    /// Maximum length of a packet body to the server. nano accepts 64 KiB.
+    /// Maximum length of a packet body to the server. A lower limit in the server's handshake applies too.
     pub body_len_out_max: usize,
     /// Maximum length of a decompressed payload.
     pub inflated_len_max: usize,

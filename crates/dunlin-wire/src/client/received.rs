@@ -82,6 +82,7 @@ impl ClientProtocol {
         // The previous connection's dictionary may come from a different server version.
         let codes = response.sys.as_ref().and_then(|sys| sys.dict.as_ref().or(sys.route_to_code.as_ref()));
         self.dictionary = codes.map(RouteDictionary::from_peer).unwrap_or_default();
+        self.send_limit = response.sys.as_ref().and_then(|sys| sys.send_limit);
         if let Some(sys) = &response.sys {
             self.heartbeat.start(now, sys.heartbeat);
         }

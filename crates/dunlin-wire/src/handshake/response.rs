@@ -56,6 +56,8 @@ pub struct ServerSys {
     pub use_proto: Option<bool>,
     /// `serializer` of a pitaya server, `json` or `protobuf`.
     pub serializer: Option<String>,
+    /// `send_limit`: the maximum length of a packet body that the client may send.
+    pub send_limit: Option<usize>,
     /// `caps`: capabilities beyond the common protocol. Omitted if empty.
     pub caps: Vec<String>,
     /// All other fields.
@@ -76,6 +78,7 @@ impl fmt::Debug for ServerSys {
             .field("protos", &self.protos)
             .field("use_proto", &self.use_proto)
             .field("serializer", &self.serializer)
+            .field("send_limit", &self.send_limit)
             .field("caps", &self.caps)
             .field("other", &WithoutToken(&self.other))
             .finish()
@@ -167,6 +170,7 @@ impl ServerSys {
             protos: take(&mut fields, "protos"),
             use_proto: take_bool(&mut fields, "useProto"),
             serializer: take_text(&mut fields, "serializer"),
+            send_limit: take_with(&mut fields, "send_limit", length),
             caps: take_texts(&mut fields, "caps"),
             other: fields,
         }
@@ -188,6 +192,7 @@ impl ServerSys {
         object.put("protos", self.protos.clone());
         object.put("useProto", self.use_proto);
         object.put("serializer", self.serializer.as_deref());
+        object.put("send_limit", self.send_limit);
         object.put_texts("caps", &self.caps);
         object
     }
@@ -227,6 +232,10 @@ fn whole_number(value: &Value) -> Option<u64> {
         let float = value.as_f64()?;
         (0.0..=9e15).contains(&float).then_some(float as u64)
     })
+}
+
+fn length(value: Value) -> Result<usize, Value> {
+    whole_number(&value).and_then(|length| usize::try_from(length).ok()).ok_or(value)
 }
 
 fn heartbeat(value: Value) -> Result<u32, Value> {

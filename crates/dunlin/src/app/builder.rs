@@ -569,8 +569,8 @@ impl App {
         self.with(|parts| parts.pages.set_policy(policy.into()))
     }
 
-    /// Routes requests for `path` to a protocol adapter. A trailing slash matches everything below the path.
-    /// `origin` overrides [`GateConfig::origin`]. Only for `dunlin-entrances`.
+    /// Routes requests for `path` to a protocol adapter. A trailing slash matches everything below the path,
+    /// and a leading `*` any prefix. `origin` overrides [`GateConfig::origin`]. Only for `dunlin-entrances`.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
     #[must_use]
     pub fn entrance(

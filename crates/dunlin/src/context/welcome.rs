@@ -139,6 +139,7 @@ impl AppContext {
             // Without this field, pomelo clients would encode with their cached descriptors.
             protos: has_protos.then(|| json!({ "version": 0, "client": {}, "server": {} })),
             serializer: (is_pitaya || !caps.is_empty()).then(|| self.serializer.name().to_owned()),
+            send_limit: (!caps.is_empty()).then_some(self.gate.packet_body_in_max),
             caps,
             ..ServerSys::default()
         };

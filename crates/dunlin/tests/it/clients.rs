@@ -104,6 +104,16 @@ async fn text_that_javascript_cut_within_a_character_is_read_as_go_reads_it() {
 }
 
 #[tokio::test]
+async fn only_our_own_clients_are_told_the_size_limit() {
+    let (node, addr) = serve(echo().configure(|gate| gate.packet_body_in_max = 16_384)).await;
+    for (hello, limit) in [(r#"{"sys":{"caps":["err/1"]}}"#, json!(16_384)), ("{}", json!(null))] {
+        let welcome = Wire::tcp(addr).await.shake_hands(hello).await;
+        assert_eq!(welcome["sys"]["send_limit"], limit, "{hello}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn one_setting_lets_clients_of_pitaya_upload_more_compressed_or_not() {
     let save = json!("saved ".repeat(150_000)).to_string();
     let packed = dunlin_wire::deflate_if_smaller(save.as_bytes()).unwrap();

@@ -54,6 +54,29 @@ async fn a_request_that_differs_from_its_signature_or_is_malformed_has_no_effect
 }
 
 #[tokio::test(start_paused = true)]
+async fn sockets_and_requests_work_behind_a_path_prefix() {
+    let app = app();
+    let node = app.local().await.unwrap();
+    let mut socket = Socket::over(Wire::open(&node).unwrap(), "/ws/app/key?protocol=7", &[]).await;
+    assert!(!socket.id.is_empty());
+    socket.subscribe("a", None).await;
+
+    let prefixed = request("POST", "/events", "", EVENT).replace("/apps/7", "/ws/apps/7");
+    let (front, rest) = prefixed.split_once("&auth_signature=").unwrap();
+    let (_, query) = front.split_once('?').unwrap();
+    let (_, rest) = rest.split_once(' ').unwrap();
+    let signed_for = |path: &str| {
+        let signature = sign(&format!("POST\n{path}\n{query}"));
+        format!("{front}&auth_signature={signature} {rest}")
+    };
+    for (path, status) in [("/apps/7/events", 200), ("/ws/apps/7/events", 200), ("/other/apps/7/events", 401)]
+    {
+        assert_eq!(ask(&node, &signed_for(path)).await.0, status, "{path}");
+    }
+    assert_eq!(socket.shown().await, ["n=1", "n=1"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_signature_is_checked_before_the_body_is_asked_for_and_the_body_has_a_deadline() {
     let app = app();
     let node = app.local().await.unwrap();
