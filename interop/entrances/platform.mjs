@@ -93,7 +93,9 @@ export class Platform extends Launcher {
     const url = `http://${this.address([...this.serving].at(-1), "api")}/v1/batch`;
     const headers = { authorization: `Bearer ${API_KEY}`, "content-type": "application/json" };
     const reply = await (await fetch(url, { method: "POST", headers, body: JSON.stringify({ commands }) })).json();
-    assert(reply.results?.every((result) => !result.error), JSON.stringify(reply));
+    // A node that is restarting may be missing. The tests check what each client has received.
+    const { results } = reply.details ?? reply;
+    assert(results?.every(({ error }) => !error || error.details?.missing), JSON.stringify(reply));
   }
 }
 

@@ -1,9 +1,11 @@
+import java.io.IOException;
 import java.util.List;
 import java.util.Map;
 import org.openapitools.client.ApiClient;
 import org.openapitools.client.ApiException;
 import org.openapitools.client.api.DefaultApi;
 import org.openapitools.client.model.Batch;
+import org.openapitools.client.model.Batch424Response;
 import org.openapitools.client.model.Call;
 import org.openapitools.client.model.Command;
 import org.openapitools.client.model.CommandOneOf;
@@ -20,7 +22,7 @@ import org.openapitools.client.model.Sessions;
 final class PushCheck {
   private PushCheck() {}
 
-  public static void main(String[] args) throws ApiException {
+  public static void main(String[] args) throws ApiException, IOException {
     var client = new ApiClient().setBasePath(args[0]);
     client.setBearerToken(System.getenv("DUNLIN_KEY"));
     var api = new DefaultApi(client);
@@ -36,9 +38,16 @@ final class PushCheck {
 
     var toBob = new Command(new CommandOneOf().push(new Push().user("bob").event("onGift")));
     var invalid = new Command(new CommandOneOf().push(new Push().event("onGift")));
-    var results = api.batch(new Batch().commands(List.of(toBob, invalid)), null).getResults();
+    var results = api.batch(new Batch().commands(List.of(toBob)), null).getResults();
     expect(0, results.get(0).getDelivered().getQueued());
-    expect(400, results.get(1).getFailed().getError().getCode());
+    try {
+      api.batch(new Batch().commands(List.of(toBob, invalid)), null);
+      throw new AssertionError("a batch with an invalid command succeeded");
+    } catch (ApiException error) {
+      expect(424, error.getCode());
+      var partial = Batch424Response.fromJson(error.getResponseBody()).getDetails().getResults();
+      expect(400, partial.get(1).getFailed().getError().getCode());
+    }
   }
 
   private static void expect(Object expected, Object found) {

@@ -30,8 +30,8 @@ def main() -> None:
     ]
     body = models.Batch.from_dict({"commands": commands})
     done = batch.sync(client=client, body=body)
-    assert isinstance(done, models.Results), done
-    online, members, failed, price, published, history = done.results
+    assert isinstance(done, models.BatchResponse424), done
+    online, members, failed, price, published, history = done.details.results
     assert isinstance(online, models.Presence) and online.users["ann"] == 1, online
     assert isinstance(members, models.UserPage) and members.users == ["ann"], members
     assert isinstance(failed, models.Failed) and failed.error.code == 400, failed

@@ -6,7 +6,7 @@ use dunlin::Error;
 use dunlin_channels::{Position, Published};
 use dunlin_reach::ListedSession;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::value::RawValue;
 
 use crate::openapi::{ChannelItem, CommandResult};
@@ -132,7 +132,7 @@ pub(crate) struct SessionPage {
 }
 
 /// The results of several commands.
-#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub(crate) struct Results {
     /// Each command's response, or an object with `error`.
     #[schemars(with = "Vec<CommandResult>")]

@@ -43,6 +43,9 @@ const METHODS: [(&str, &str, MakeSchema, MakeSchema); 17] = [
     ("batch", "Run commands one after another", of::<Batch>, of::<Results>),
 ];
 
+/// The methods that either succeed or fail as a whole.
+const INDIVISIBLE_METHODS: [&str; 4] = ["call", "erase", "history", "position"];
+
 fn of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     generator.subschema_for::<T>()
 }
@@ -132,15 +135,22 @@ pub fn document() -> Value {
     let failure = answers.subschema_for::<Failure>();
     let mut paths = Map::new();
     for (name, summary, parameter, answer) in METHODS {
+        let answer = answer(&mut answers);
+        let mut responses = Map::new();
+        responses
+            .insert("200".to_owned(), json!({ "description": "The response", "content": content(&answer) }));
+        if !INDIVISIBLE_METHODS.contains(&name) {
+            responses.insert("424".to_owned(), partial_failure(&answer));
+        }
+        responses
+            .insert("default".to_owned(), json!({ "description": "An error", "content": content(&failure) }));
+
         let operation = json!({
             "operationId": name,
             "summary": summary,
             "parameters": [{ "$ref": "#/components/parameters/IdempotencyKey" }],
             "requestBody": { "required": true, "content": content(&parameter(&mut parameters)) },
-            "responses": {
-                "200": { "description": "The response", "content": content(&answer(&mut answers)) },
-                "default": { "description": "An error", "content": content(&failure) },
-            },
+            "responses": responses,
         });
         paths.insert(format!("/v1/{name}"), json!({ "post": operation }));
     }
@@ -164,6 +174,17 @@ pub fn document() -> Value {
             "securitySchemes": { "key": { "type": "http", "scheme": "bearer" } },
         },
     })
+}
+
+/// Describes the error whose details are the method's usual response.
+fn partial_failure(answer: &Schema) -> Value {
+    let schema = json_schema!({ "type": "object", "required": ["code", "message", "details"], "properties": {
+        "code": { "type": "integer" },
+        "message": { "type": "string" },
+        "details": answer,
+    } });
+    let description = "A node did not respond, or a channel or command failed. The rest took effect.";
+    json!({ "description": description, "content": content(&schema) })
 }
 
 fn content(schema: &Schema) -> Value {

@@ -22,7 +22,7 @@ const ANSWERS_MAX: usize = 100_000;
 const BYTES_MAX: usize = 64 << 20;
 
 /// A key name and a command ID.
-type Id = (String, String);
+pub(crate) type Id = (String, String);
 
 /// This node's response cache.
 #[derive(Debug, Default)]

@@ -2,6 +2,7 @@
 
 mod channels;
 mod once;
+mod partial;
 
 use std::sync::Arc;
 
@@ -14,9 +15,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
-use crate::answers::{
-    Changed, Delivered, Failed, Failure, GroupPage, Presence, Results, SessionPage, UserPage,
-};
+use crate::answers::{Changed, Delivered, Failure, GroupPage, Presence, SessionPage, UserPage};
 use crate::audit::AuditLine;
 use crate::batch::{is_of_publishes, waves};
 use crate::command::{Command, Task};
@@ -38,8 +37,10 @@ struct Done {
     body: Box<RawValue>,
     /// Number of sessions reached or changed, or of items erased.
     count: usize,
-    /// The nodes that did not respond to a mutating command.
+    /// The nodes that did not respond.
     missing: Vec<String>,
+    /// How many of the command's `channels` failed.
+    failed_channels: usize,
 }
 
 /// Executes commands.
@@ -64,10 +65,16 @@ impl Runner {
 
     fn run_here<'a>(&'a self, key: &'a str, task: Task) -> BoxFuture<'a, Answer> {
         Box::pin(async move {
-            let commands = match task {
-                Task::One(command) => return self.carry_out(key, command).await,
-                Task::Batch(commands) => commands,
-            };
+            match task {
+                Task::One(command) => self.carry_out(key, command).await,
+                Task::Batch(commands) => Answer::of_batch(self.run_batch(key, commands).await),
+            }
+        })
+    }
+
+    /// Returns each command's response.
+    fn run_batch<'a>(&'a self, key: &'a str, commands: Vec<Command>) -> BoxFuture<'a, Vec<Answer>> {
+        Box::pin(async move {
             let mut results = Vec::with_capacity(commands.len());
             for wave in waves(commands) {
                 if is_of_publishes(&wave) {
@@ -78,14 +85,14 @@ impl Runner {
                 // Each command queues its event on the first poll, which preserves their order.
                 results.extend(join_all(wave.into_iter().map(|command| self.result_of(key, command))).await);
             }
-            Answer { status: 200, body: raw(&Results { results }) }
+            results
         })
     }
 
     /// Runs one command in a batch.
-    async fn result_of(&self, key: &str, command: Command) -> Box<RawValue> {
+    async fn result_of(&self, key: &str, command: Command) -> Answer {
         let id = command.id().map(str::to_owned);
-        self.run(key, id.as_deref(), Task::One(command)).await.into_batch_result()
+        self.run(key, id.as_deref(), Task::One(command)).await
     }
 
     /// Executes one command, and writes an audit line if it is mutating.
@@ -102,7 +109,7 @@ impl Runner {
                 let queued = answer.queued;
                 let refused = answer.refused;
                 let delivered = Delivered { queued, refused, missing };
-                Ok(Done { body: raw(&delivered), count: queued, missing: delivered.missing })
+                Ok(Done::new(&delivered, queued).with_missing(delivered.missing))
             }
             Command::Kick(kick) => Ok(changed(self.clients.kick(&kick.prepare()?).await?)),
             Command::Recheck(recheck) => {
@@ -119,7 +126,8 @@ impl Runner {
             Command::Set(set) => self.set(set).await,
             Command::Online(online) => {
                 let Reached { answer: users, missing } = self.clients.online(&online.prepare()?).await?;
-                Ok(Done::new(&Presence { users, missing }, 0))
+                let presence = Presence { users, missing };
+                Ok(Done::new(&presence, 0).with_missing(presence.missing))
             }
             Command::Members(ref members @ parameters::Members { channel: Some(ref channel), .. }) => {
                 self.channel_members(channel, members).await
@@ -128,20 +136,23 @@ impl Runner {
                 let list = members.prepare()?;
                 let Reached { answer: users, missing } = self.clients.members(&list).await?;
                 let next = users.last().filter(|_| users.len() == list.limit).cloned();
-                Ok(Done::new(&UserPage { users, next, missing, ..UserPage::default() }, 0))
+                let page = UserPage { users, next, missing, ..UserPage::default() };
+                Ok(Done::new(&page, 0).with_missing(page.missing))
             }
             Command::Groups(groups) => {
                 let list = groups.prepare()?;
                 let Reached { answer: groups, missing } = self.clients.groups(&list).await?;
                 let next = groups.keys().next_back().filter(|_| groups.len() == list.limit).cloned();
-                Ok(Done::new(&GroupPage { groups, next, missing }, 0))
+                let page = GroupPage { groups, next, missing };
+                Ok(Done::new(&page, 0).with_missing(page.missing))
             }
             Command::Sessions(sessions) => {
                 let list = sessions.prepare()?;
                 let Reached { answer, missing } = self.clients.sessions(&list).await?;
                 let last = answer.last_key_value().filter(|_| answer.len() == list.limit);
                 let next = last.map(|(id, _)| id.to_string());
-                Ok(Done::new(&SessionPage { sessions: answer.into_values().collect(), next, missing }, 0))
+                let page = SessionPage { sessions: answer.into_values().collect(), next, missing };
+                Ok(Done::new(&page, 0).with_missing(page.missing))
             }
             Command::Call(call) => self.call(call).await,
             Command::Publish(publish) => self.publish(publish).await,
@@ -177,7 +188,7 @@ impl Runner {
             if answer.is_empty() { "null".to_owned() } else { String::from_utf8_lossy(&answer).into() };
         let body = RawValue::from_string(text)
             .map_err(|error| Error::internal("the route's response is not JSON").with_cause(error))?;
-        Ok(Done { body, count: 0, missing: Vec::new() })
+        Ok(Done { body, count: 0, missing: Vec::new(), failed_channels: 0 })
     }
 }
 
@@ -185,7 +196,10 @@ impl Answer {
     /// Builds a command's response, and completes its audit line.
     fn of(method: &str, line: Option<AuditLine<'_>>, result: Result<Done>) -> Self {
         let (answer, count, missing) = match result {
-            Ok(Done { body, count, missing }) => (Self { status: 200, body }, count, missing),
+            Ok(done) => {
+                let failure = done.failure();
+                (Self::completed(done.body, failure.as_deref()), done.count, done.missing)
+            }
             Err(error) => {
                 if error.code() == Error::INTERNAL {
                     tracing::error!(method, error = chain(&error), "a server API command failed");
@@ -199,10 +213,6 @@ impl Answer {
         answer
     }
 
-    fn into_batch_result(self) -> Box<RawValue> {
-        if self.status == 200 { self.body } else { raw(&Failed { error: self.body }) }
-    }
-
     /// Builds an error response. Service-defined codes that are not HTTP statuses map to 400.
     pub(crate) fn failed(error: &Error) -> Self {
         let status = u16::try_from(error.code()).ok().filter(|code| (400..600).contains(code));
@@ -212,7 +222,11 @@ impl Answer {
 
 impl Done {
     fn new(answer: &impl Serialize, count: usize) -> Self {
-        Self { body: raw(answer), count, missing: Vec::new() }
+        Self { body: raw(answer), count, missing: Vec::new(), failed_channels: 0 }
+    }
+
+    fn with_missing(self, missing: Vec<String>) -> Self {
+        Self { missing, ..self }
     }
 }
 
@@ -222,7 +236,7 @@ fn changed(reached: Reached<usize>) -> Done {
 
 fn revoked(Reached { answer: count, missing }: Reached<usize>, is_durable: bool) -> Done {
     let answer = Changed { count, missing, durable: (!is_durable).then_some(false) };
-    Done { body: raw(&answer), count, missing: answer.missing }
+    Done::new(&answer, count).with_missing(answer.missing)
 }
 
 fn raw(answer: &impl Serialize) -> Box<RawValue> {

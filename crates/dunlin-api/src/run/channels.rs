@@ -6,7 +6,6 @@ use dunlin::{Error, Result};
 use dunlin_channels::{HistoryPage, Item, MembersPage};
 use dunlin_reach::Reached;
 use futures_util::future::join_all;
-use serde_json::value::RawValue;
 
 use super::{Answer, Done, Runner, changed, revoked};
 use crate::answers::{ChannelPosition, Failure, ItemPage, Passed, UserPage};
@@ -28,12 +27,14 @@ impl Runner {
         let taken = names.iter().zip(&results);
         let taken = taken.filter_map(|(name, at)| Some(((*name).to_owned(), at.as_ref().ok()?.to_string())));
         let positions = Some(taken.collect());
-        let failed = Some(failures(&names, &results));
-        Ok(Done::new(&ChannelPosition { position: String::new(), positions, failed }, 0))
+        let failed = failures(&names, &results);
+        let failed_channels = failed.len();
+        let published = ChannelPosition { position: String::new(), positions, failed: Some(failed) };
+        Ok(Done { failed_channels, ..Done::new(&published, 0) })
     }
 
     /// Runs a batch's consecutive publishes: concurrently across channels, and in order within each.
-    pub(super) async fn publish_wave(&self, key: &str, wave: Vec<Command>) -> Vec<Box<RawValue>> {
+    pub(super) async fn publish_wave(&self, key: &str, wave: Vec<Command>) -> Vec<Answer> {
         let mut by_channel = BTreeMap::<String, (Vec<_>, Vec<Item>)>::new();
         for (index, command) in wave.into_iter().enumerate() {
             let line = AuditLine::begin(key, &command);
@@ -51,7 +52,7 @@ impl Runner {
             let mut results = Vec::with_capacity(positions.len());
             for ((index, line), position) in commands.into_iter().zip(positions) {
                 let done = position.map(|position| Done::new(&ChannelPosition::from(position), 0));
-                results.push((index, Answer::of("publish", line, done).into_batch_result()));
+                results.push((index, Answer::of("publish", line, done)));
             }
             results
         });
@@ -67,7 +68,8 @@ impl Runner {
         };
         let names: Vec<&str> = channels.iter().map(String::as_str).collect();
         let results = self.channels.pass_to_all(&names, item).await;
-        Ok(Done::new(&Passed { failed: failures(&names, &results) }, 0))
+        let passed = Passed { failed: failures(&names, &results) };
+        Ok(Done { failed_channels: passed.failed.len(), ..Done::new(&passed, 0) })
     }
 
     pub(super) async fn erase(&self, erase: &Erase) -> Result<Done> {

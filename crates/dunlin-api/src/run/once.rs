@@ -6,12 +6,11 @@ use bytes::Bytes;
 use dunlin::{CallOptions, Error, Result};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
 use super::{Answer, ROUTE, Runner, raw};
-use crate::answers::Results;
 use crate::command::{Command, Task};
+use crate::repetitions::Id;
 
 /// An idempotent task, as sent to the node that caches its response.
 #[derive(Debug, Serialize, Deserialize)]
@@ -36,52 +35,59 @@ impl Runner {
     /// Handles a task that was routed here by its ID, from this node or another.
     pub(crate) async fn answer_node(&self, body: &[u8]) -> Result<Bytes> {
         let Once { key, id, task } = serde_json::from_slice(body).map_err(internal)?;
+        let task_digest = digest(&SHA256, &encode(&task)?);
         let answer = match task {
             Task::One(Command::History(_)) => self.run_here(&key, task).await,
-            task => self.run_and_keep(key, id, task).await?,
+            Task::One(_) => {
+                let runner = self.clone();
+                let name = key.clone();
+                let running = async move { runner.run_here(&name, task).await };
+                self.repetitions.once((key, id), task_digest.as_ref(), running).await
+            }
+            Task::Batch(commands) => self.run_batch_once((key, id), task_digest.as_ref(), commands).await?,
         };
         encode(&answer).map(Bytes::from)
     }
 
     /// A retried batch receives the original results, except that its history reads run again.
-    async fn run_and_keep(&self, key: String, id: String, task: Task) -> Result<Answer> {
-        let task_digest = digest(&SHA256, &encode(&task)?);
-        let reads =
-            task.commands().iter().enumerate().filter(|(_, read)| matches!(read, Command::History(_)));
-        let reads: Vec<(usize, Command)> = reads.map(|(place, read)| (place, read.clone())).collect();
-        let blanks: Vec<_> = reads.iter().map(|(place, _)| (*place, RawValue::NULL.to_owned())).collect();
-        let runner = self.clone();
+    async fn run_batch_once(&self, id: Id, task_digest: &[u8], commands: Vec<Command>) -> Result<Answer> {
+        let reads: Vec<Option<Command>> = commands
+            .iter()
+            .map(|command| matches!(command, Command::History(_)).then(|| command.clone()))
+            .collect();
+        let is_read: Vec<bool> = reads.iter().map(Option::is_some).collect();
+        let key = id.0.clone();
         let name = key.clone();
+        let runner = self.clone();
         let (to_first, mut first) = oneshot::channel();
         let running = async move {
-            let answer = runner.run_here(&name, task).await;
+            let answers = runner.run_batch(&name, commands).await;
+            // The cache holds the list of the commands' responses, without those of the reads.
+            let others = answers.iter().zip(is_read).filter(|(_, is_read)| !is_read);
+            let body = raw(&others.map(|(answer, _)| answer).collect::<Vec<_>>());
             // The caller may have given up.
-            to_first.send(answer.clone()).ok();
-            answer.with_results(blanks)
+            to_first.send(answers).ok();
+            Answer { status: 200, body }
         };
-        let kept = self.repetitions.once((key.clone(), id), task_digest.as_ref(), running).await;
-        if let Ok(answer) = first.try_recv() {
-            return Ok(answer);
-        }
-        let mut pages = Vec::new();
-        for (place, read) in reads {
-            pages.push((place, self.result_of(&key, read).await));
-        }
-        Ok(kept.with_results(pages))
-    }
-}
 
-impl Answer {
-    /// Replaces the results at these indices in a batch response. An error response is left unchanged.
-    fn with_results(self, others: Vec<(usize, Box<RawValue>)>) -> Self {
-        let read = (!others.is_empty()).then(|| serde_json::from_str(self.body.get()));
-        let Some(Ok(Results { mut results })) = read else { return self };
-        for (place, other) in others {
-            if let Some(result) = results.get_mut(place) {
-                *result = other;
+        let cached = self.repetitions.once(id, task_digest, running).await;
+        if let Ok(answers) = first.try_recv() {
+            return Ok(Answer::of_batch(answers));
+        }
+        if cached.status != 200 {
+            return Ok(cached);
+        }
+
+        let others: Vec<Answer> = serde_json::from_str(cached.body.get()).map_err(internal)?;
+        let mut others = others.into_iter();
+        let mut answers = Vec::with_capacity(reads.len());
+        for read in reads {
+            match read {
+                Some(read) => answers.push(self.result_of(&key, read).await),
+                None => answers.extend(others.next()),
             }
         }
-        Self { body: raw(&Results { results }), ..self }
+        Ok(Answer::of_batch(answers))
     }
 }
 

@@ -105,8 +105,8 @@ async fn batch_keeps_the_order_of_each_channel_and_a_failure_affects_no_other_co
     let history = |channel| json!({ "history": { "channel": channel }, "publish": null });
     let commands =
         channels.into_iter().enumerate().map(publish).chain(["chat:pond", "chat:lake"].map(history));
-    let results =
-        &rig.post(0, "batch", json!({ "commands": commands.collect::<Value>() })).await.1["results"];
+    let (_, answer) = rig.post(0, "batch", json!({ "commands": commands.collect::<Value>() })).await;
+    let results = &answer["details"]["results"];
     assert_eq!(json!([bodies(&results[6]), bodies(&results[7])]), json!([[0, 3, 4], [1, 5]]));
     assert_eq!(results[2]["error"]["details"]["reason"], "no_namespace");
     assert_eq!(results[4]["position"], results[6]["items"][2]["position"]);
@@ -255,18 +255,19 @@ async fn one_command_reaches_5000_channels_and_names_each_that_has_failed() {
     let ann = member(&rig, "two", "ann").await;
     let others = ["chat:pond", "news:a", "pond", "chat:pond"].map(str::to_owned);
     let names: Vec<String> = (1..5_000).map(|user| format!("chat:{user}")).chain(others.clone()).collect();
-    let (status, answer) = rig.post(0, "publish", json!({ "channels": names, "event": "kept" })).await;
+    let (status, error) = rig.post(0, "publish", json!({ "channels": names, "event": "kept" })).await;
+    let answer = &error["details"];
     assert_eq!(
         (status, answer["positions"].as_object().unwrap().len()),
-        (200, 5_000),
+        (424, 5_000),
         "{}",
         answer["failed"]
     );
     assert_eq!([&answer["failed"]["news:a"]["code"], &answer["failed"]["pond"]["code"]], [404, 400]);
     assert_eq!(next_item(&ann).await["position"], answer["positions"]["chat:pond"]);
 
-    let passed = rig.post(0, "pass", json!({ "channels": others, "event": "typing" })).await.1;
-    assert_eq!(passed["failed"], answer["failed"]);
+    let (status, passed) = rig.post(0, "pass", json!({ "channels": others, "event": "typing" })).await;
+    assert_eq!((status, &passed["details"]["failed"]), (424, &answer["failed"]));
     assert_eq!(on_pond(&rig, 2, "pass", json!({ "event": "idle" })).await, json!({ "failed": {} }));
     assert_eq!([&next_item(&ann).await["event"], &next_item(&ann).await["event"]], ["typing", "idle"]);
     assert_eq!(bodies(&on_pond(&rig, 1, "history", json!({})).await), json!([null]));

@@ -100,8 +100,10 @@ async fn routes_are_called_without_a_client_and_a_batch_has_a_result_for_each_co
         { "push": { "event": "last", "user": "ann" } },
     ] });
     let (status, body) = rig.post(0, "batch", commands).await;
-    assert_eq!((status, &body["results"][0]["queued"], &body["results"][2]), (200, &json!(1), &json!(2)));
-    assert_eq!(body["results"][1]["error"]["code"], 400);
+    assert_eq!((status, &body["message"]), (424, &json!("1 of 4 commands failed")));
+    let results = &body["details"]["results"];
+    assert_eq!((&results[0]["queued"], &results[2]), (&json!(1), &json!(2)));
+    assert_eq!(results[1]["error"]["code"], 400);
     assert_eq!(rig.events(&[&ann]).await, [["first", "last"]]);
 }
 
@@ -124,7 +126,26 @@ async fn gate_without_the_api_is_named_as_missing() {
     let mut rig = Rig::start(&["one"], gate).await;
     rig.cluster.start("old", gate()).await.unwrap();
     let (_, body) = rig.post(0, "push", json!({ "event": "e", "group": "pond" })).await;
-    assert_eq!(body, json!({ "queued": 0, "refused": 0, "missing": ["old"] }));
+    let details = json!({ "queued": 0, "refused": 0, "missing": ["old"] });
+    assert_eq!(
+        body,
+        json!({ "code": 424, "message": "no response from these nodes: old", "details": details })
+    );
+}
+
+#[tokio::test]
+async fn retry_of_a_partly_failed_batch_fails_again_and_repeats_nothing() {
+    let rig = Rig::start(&GATES, gate).await;
+    let (ann, _) = rig.client("two", "ann").await;
+    let key = format!("Bearer {}", rig.key);
+    let headers = [("authorization", &*key), ("idempotency-key", "order-7")];
+    let batch = json!({ "commands": [{ "push": { "event": "paid", "user": "ann" } }, { "kick": {} }] });
+
+    let first = rig.post_with(0, "batch", &headers, batch.clone()).await;
+    assert_eq!(first.0, 424);
+    assert_eq!(rig.post_with(1, "batch", &headers, batch).await, first);
+    assert_eq!(rig.post_with(1, "batch", &headers, json!({ "commands": [{ "groups": {} }] })).await.0, 409);
+    assert_eq!(rig.events(&[&ann]).await, [["paid"]]);
 }
 
 #[tokio::test]
@@ -187,9 +208,15 @@ async fn gate_without_the_server_api_is_named_as_missing() {
         ("push", json!({ "event": "e", "groups": ["pond"] })),
         ("push", json!({ "event": "e", "all": true })),
         ("set", json!({ "user": "ann", "attributes": {} })),
+        ("online", json!({ "users": ["ann"] })),
+        ("members", json!({ "group": "pond" })),
+        ("groups", json!({})),
+        ("sessions", json!({})),
     ] {
-        let (status, answer) = rig.post(0, method, body).await;
-        assert_eq!((status, &answer["missing"]), (200, &json!(["plain"])), "{method}");
+        let (status, answer) = rig.post(0, method, body.clone()).await;
+        assert_eq!((status, &answer["details"]["missing"]), (424, &json!(["plain"])), "{method}");
+        let (status, batch) = rig.post(0, "batch", json!({ "commands": [{ method: body }] })).await;
+        assert_eq!((status, &batch["details"]["results"][0]["error"]), (424, &answer), "{method}");
     }
 }
 
