@@ -170,12 +170,13 @@ impl ClientLog {
         );
     }
 
-    /// Logs a push or response that even an empty send queue can't hold.
+    /// Logs a push or response that exceeds the send queue's limit by itself.
     #[cold]
     fn oversized(&self, route: &str, bytes: usize, limit: u32) {
         let route = printable(route.as_bytes());
         let Some(left_out) = self.oversized_messages.admit(&route, "") else { return };
-        let hint = "split it, or raise `clients.send_queue_bytes_max`";
+        let hint =
+            "only one such message can wait per client; split it, or raise `clients.send_queue_bytes_max`";
         tracing::warn!(%route, bytes, limit, hint, left_out, "a message is too large for a client's send queue");
     }
 
@@ -225,8 +226,8 @@ impl ClientLog {
 }
 
 impl AppContext {
-    /// Call this for each message that is about to be queued. Otherwise, a gap or a disconnect would blame
-    /// the client.
+    /// Call this for each message that is about to be queued. Two oversized ones in a row cause a gap or a
+    /// disconnect, which would otherwise blame the client.
     #[inline]
     pub(crate) fn log_if_oversized(&self, route: &str, len: usize) {
         let limit = self.gate.send_queue.bytes_max;

@@ -10,6 +10,8 @@ use crate::context::AppContext;
 pub(super) struct PushBudget {
     count: usize,
     bytes: usize,
+    /// Whether it holds a large push. As in a send queue, the first one doesn't count against the bytes.
+    has_large: bool,
 }
 
 impl PushBudget {
@@ -21,7 +23,11 @@ impl PushBudget {
         }
 
         self.count += 1;
-        self.bytes += content.size();
+        if !self.has_large && limits.is_large(content.size()) {
+            self.has_large = true;
+        } else {
+            self.bytes += content.size();
+        }
         true
     }
 }

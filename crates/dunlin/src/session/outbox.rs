@@ -2,6 +2,9 @@
 //!
 //! It knows nothing of sockets, clocks or locks. The session guards it with a mutex, and the shard drains it.
 //!
+//! One *large* packet, of more than half the byte limit, doesn't count against that limit. So a client that
+//! keeps up receives any packet that the protocol allows, along with the small ones around it.
+//!
 //! Invariants: `bytes` is the total length of the queued packets; a queue with at most one packet doesn't
 //! allocate; an overflow drops only pushes, never a response.
 
@@ -19,12 +22,24 @@ use bytes::Bytes;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SendQueue {
-    /// Maximum queued bytes, including those that the socket hasn't accepted yet. Default 1 MiB.
+    /// Maximum queued bytes. Default 1 MiB. Those that the socket hasn't accepted yet count for up to half of
+    /// it. Until they do, one message of more than half of it is queued without being counted.
     pub bytes_max: u32,
     /// Maximum number of queued packets, which bounds the overhead of tiny ones. Default 16,384.
     pub packets_max: u32,
     /// What happens to a push when the queue is full.
     pub when_full: WhenFull,
+}
+
+impl SendQueue {
+    /// Whether a message of this length may wait beside the byte limit.
+    pub(crate) const fn is_large(&self, len: usize) -> bool {
+        len > self.half() as usize
+    }
+
+    const fn half(&self) -> u32 {
+        self.bytes_max / 2
+    }
 }
 
 impl Default for SendQueue {
@@ -97,14 +112,38 @@ pub(crate) struct Outbox {
     /// client.
     first: Option<Queued>,
     /// The remaining packets, if any. Boxed, because most queues never hold a second packet.
-    #[expect(clippy::box_collection, reason = "a pointer is smaller, and there are very many sessions")]
-    rest: Option<Box<VecDeque<Queued>>>,
+    rest: Option<Box<Rest>>,
     bytes: u32,
-    /// Bytes that the shard has taken from the queue and the socket has not accepted yet.
+    /// Bytes ahead of this queue that count against its limit.
     unsent: u32,
 }
 
+#[derive(Debug, Default)]
+struct Rest {
+    packets: VecDeque<Queued>,
+    /// The length of the longest packet. Once that is removed, only packets that are added later count.
+    longest: u32,
+}
+
+impl Rest {
+    fn note_added(&mut self, len: u32) {
+        self.longest = self.longest.max(len);
+    }
+
+    fn note_removed(&mut self, len: u32) {
+        if len == self.longest {
+            self.longest = 0;
+        }
+    }
+}
+
 impl Outbox {
+    /// Returns an empty queue for packets that will follow this one's. The byte limit applies to both.
+    pub(crate) fn follower(&self, limits: &SendQueue) -> Self {
+        let counted = self.total_bytes() - self.uncounted(self.longest(), limits);
+        Self { unsent: u32::try_from(counted).unwrap_or(u32::MAX), ..Self::default() }
+    }
+
     pub(crate) fn push(
         &mut self,
         packet: Bytes,
@@ -167,7 +206,7 @@ impl Outbox {
     /// client must be disconnected under every policy, because a response must never be lost silently.
     pub(crate) fn answer(&mut self, packet: Bytes, limits: &SendQueue) -> Result<(), Refused> {
         let len = packet_len(&packet);
-        if self.total_bytes().saturating_add(u64::from(len)) > u64::from(limits.bytes_max) {
+        if !self.has_bytes_for(len, limits) {
             return Err(Refused::Disconnect);
         }
         self.append(Queued { packet, kind: QueuedKind::Answer }, len);
@@ -180,16 +219,19 @@ impl Outbox {
         self.bytes -= packet_len(&first.packet);
         debug_assert!(self.bytes == 0 || self.rest.is_some(), "{} bytes of no packet", self.bytes);
         if let Some(rest) = self.rest.as_mut() {
-            self.first = rest.pop_front();
-            if rest.is_empty() {
+            self.first = rest.packets.pop_front();
+            rest.note_removed(self.first.as_ref().map_or(0, |next| packet_len(&next.packet)));
+            if rest.packets.is_empty() {
                 self.rest = None;
             }
         }
         Some(first)
     }
 
-    pub(crate) fn set_unsent(&mut self, unsent: usize) {
-        self.unsent = u32::try_from(unsent).unwrap_or(u32::MAX);
+    /// Records what the shard has taken and the socket hasn't accepted yet. It counts for at most half the
+    /// limit, which leaves room behind a large packet. The shard takes no more until all of it is written.
+    pub(crate) fn set_unsent(&mut self, unsent: usize, limits: &SendQueue) {
+        self.unsent = u32::try_from(unsent).unwrap_or(u32::MAX).min(limits.half());
     }
 
     pub(crate) fn append_all(&mut self, mut other: Self) {
@@ -200,8 +242,8 @@ impl Outbox {
     }
 
     /// The packets, oldest first.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Queued> {
-        self.first.iter().chain(self.rest.iter().flat_map(|rest| rest.iter()))
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &Queued> {
+        self.first.iter().chain(self.rest.iter().flat_map(|rest| &rest.packets))
     }
 
     pub(crate) fn clear(&mut self) {
@@ -215,17 +257,39 @@ impl Outbox {
     }
 
     pub(crate) fn len(&self) -> usize {
-        usize::from(self.first.is_some()) + self.rest.as_ref().map_or(0, |rest| rest.len())
+        usize::from(self.first.is_some()) + self.rest.as_ref().map_or(0, |rest| rest.packets.len())
     }
 
-    /// Size of all packets, including bytes that the socket has not accepted yet.
+    /// Size of all packets, including the unsent bytes that count against the limit.
     pub(crate) fn total_bytes(&self) -> u64 {
         u64::from(self.bytes) + u64::from(self.unsent)
     }
 
     fn has_room(&self, len: u32, limits: &SendQueue) -> bool {
-        self.total_bytes() + u64::from(len) <= u64::from(limits.bytes_max)
-            && self.len() < limits.packets_max as usize
+        self.has_bytes_for(len, limits) && self.len() < limits.packets_max as usize
+    }
+
+    #[inline]
+    fn has_bytes_for(&self, len: u32, limits: &SendQueue) -> bool {
+        let total = self.total_bytes() + u64::from(len);
+        total <= u64::from(limits.bytes_max) || self.fits(total, self.longest().max(len), limits)
+    }
+
+    /// Whether the queue can hold `total` bytes, of which `longest` are one packet.
+    fn fits(&self, total: u64, longest: u32, limits: &SendQueue) -> bool {
+        total - self.uncounted(longest, limits) <= u64::from(limits.bytes_max)
+    }
+
+    /// Returns how much of the longest packet doesn't count. A client gets that allowance only while its
+    /// socket keeps up, so one that reads nothing can't collect several large packets.
+    fn uncounted(&self, longest: u32, limits: &SendQueue) -> u64 {
+        let is_allowed = limits.is_large(longest as usize) && self.unsent < limits.half();
+        if is_allowed { longest.into() } else { 0 }
+    }
+
+    fn longest(&self) -> u32 {
+        let first = self.first.as_ref().map_or(0, |first| packet_len(&first.packet));
+        first.max(self.rest.as_ref().map_or(0, |rest| rest.longest))
     }
 
     fn append(&mut self, queued: Queued, len: u32) {
@@ -233,13 +297,15 @@ impl Outbox {
         if self.first.is_none() {
             self.first = Some(queued);
         } else {
-            self.rest.get_or_insert_default().push_back(queued);
+            let rest = self.rest.get_or_insert_default();
+            rest.packets.push_back(queued);
+            rest.note_added(len);
         }
     }
 
     #[cold]
     fn displace(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Refused> {
-        if u64::from(self.unsent) + u64::from(len) > u64::from(limits.bytes_max) {
+        if !self.fits(u64::from(self.unsent) + u64::from(len), len, limits) {
             return Err(Refused::Full);
         }
         let mut dropped = 0;
@@ -260,8 +326,10 @@ impl Outbox {
             return self.pop().is_some();
         }
         let Some(rest) = self.rest.as_mut() else { return false };
-        let Some(old) = rest.iter().position(is_push).and_then(|at| rest.remove(at)) else { return false };
-        if rest.is_empty() {
+        let index = rest.packets.iter().position(is_push);
+        let Some(old) = index.and_then(|index| rest.packets.remove(index)) else { return false };
+        rest.note_removed(packet_len(&old.packet));
+        if rest.packets.is_empty() {
             self.rest = None;
         }
         self.bytes -= packet_len(&old.packet);
@@ -271,15 +339,24 @@ impl Outbox {
     #[cold]
     fn coalesce(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Refused> {
         let QueuedKind::Push { key: Some(key) } = queued.kind else { return Err(Refused::Full) };
-        let room = u64::from(limits.bytes_max).saturating_sub(self.total_bytes());
-        let same_key = |old: &&mut Queued| old.kind == QueuedKind::Push { key: Some(key) };
-        let rest = self.rest.iter_mut().flat_map(|rest| rest.iter_mut().rev());
-        let Some(old) = rest.chain(self.first.as_mut()).find(same_key) else { return Err(Refused::Full) };
+        let has_key = |old: &Queued| old.kind == QueuedKind::Push { key: Some(key) };
+        let Some(old) = self.iter().rfind(|old| has_key(old)) else { return Err(Refused::Full) };
         let old_len = packet_len(&old.packet);
-        if u64::from(len) > room + u64::from(old_len) {
+        let total = self.total_bytes() - u64::from(old_len) + u64::from(len);
+        let longest = if old_len == self.longest() { len } else { self.longest().max(len) };
+        if !self.fits(total, longest, limits) {
             return Err(Refused::Full);
         }
-        *old = queued;
+
+        if let Some(rest) = &mut self.rest
+            && let Some(old) = rest.packets.iter_mut().rfind(|old| has_key(old))
+        {
+            *old = queued;
+            rest.note_removed(old_len);
+            rest.note_added(len);
+        } else {
+            self.first = Some(queued);
+        }
         self.bytes = self.bytes - old_len + len;
         Ok(Pushed::Coalesced)
     }
@@ -303,130 +380,4 @@ fn packet_len(packet: &Bytes) -> u32 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use proptest::prelude::*;
-
-    fn limits(when_full: WhenFull) -> SendQueue {
-        SendQueue { bytes_max: 10, packets_max: 3, when_full }
-    }
-
-    fn packet(text: &'static str) -> Bytes {
-        Bytes::from_static(text.as_bytes())
-    }
-
-    fn drain(outbox: &mut Outbox) -> Vec<String> {
-        std::iter::from_fn(|| outbox.pop()).map(|q| String::from_utf8(q.packet.to_vec()).unwrap()).collect()
-    }
-
-    #[test]
-    fn full_by_count_or_by_bytes_refuses_and_disconnects_by_default() {
-        let limits = limits(WhenFull::Disconnect);
-        let mut outbox = Outbox::default();
-        for text in ["a", "b", "c"] {
-            assert_eq!(outbox.push(packet(text), None, &limits), Ok(Pushed::Queued));
-        }
-        assert_eq!(outbox.push(packet("d"), None, &limits), Err(Refused::Disconnect));
-        let mut outbox = Outbox::default();
-        outbox.push(packet("0123456789"), None, &limits).unwrap();
-        assert_eq!(outbox.push(packet("d"), None, &limits), Err(Refused::Disconnect));
-    }
-
-    #[test]
-    fn bytes_that_the_socket_has_not_accepted_count_against_the_limit() {
-        let limits = limits(WhenFull::DropNewest);
-        let mut outbox = Outbox::default();
-        outbox.set_unsent(10);
-        assert_eq!(outbox.push(packet("d"), None, &limits), Err(Refused::Full));
-    }
-
-    #[test]
-    fn drop_oldest_keeps_answers() {
-        let limits = limits(WhenFull::DropOldest);
-        let mut outbox = Outbox::default();
-        outbox.answer(packet("answer"), &limits).unwrap();
-        outbox.push(packet("b"), None, &limits).unwrap();
-        outbox.push(packet("c"), None, &limits).unwrap();
-        assert_eq!(outbox.push(packet("d"), None, &limits), Ok(Pushed::Displaced { dropped: 1 }));
-        assert_eq!(drain(&mut outbox), ["answer", "c", "d"]);
-    }
-
-    #[test]
-    fn coalescing_replaces_the_same_key_in_place_and_refuses_other_keys() {
-        let limits = limits(WhenFull::Coalesce);
-        let mut outbox = Outbox::default();
-        outbox.push(packet("x1"), Some(1), &limits).unwrap();
-        outbox.push(packet("y1"), Some(2), &limits).unwrap();
-        outbox.push(packet("z"), None, &limits).unwrap();
-        assert_eq!(outbox.push(packet("x2"), Some(1), &limits), Ok(Pushed::Coalesced));
-        assert_eq!(outbox.push(packet("w"), Some(3), &limits), Err(Refused::Full));
-        assert_eq!(drain(&mut outbox), ["x2", "y1", "z"]);
-    }
-
-    #[test]
-    fn push_newest_replaces_the_same_key_before_the_queue_is_full() {
-        let limits = SendQueue { bytes_max: 100, packets_max: 10, when_full: WhenFull::Coalesce };
-        let mut outbox = Outbox::default();
-        for (text, key) in [("x1", Some(1)), ("y1", Some(2)), ("a", None), ("x2", Some(1)), ("b", None)] {
-            outbox.push_newest(packet(text), key, &limits).unwrap();
-        }
-        assert_eq!(drain(&mut outbox), ["x2", "y1", "a", "b"]);
-    }
-
-    #[test]
-    fn dropping_pushes_or_answers_keeps_the_order_and_the_bytes_of_the_rest() {
-        let limits = SendQueue::default();
-        let mut outbox = Outbox::default();
-        for text in ["1", "2", "3"] {
-            outbox.push(packet(text), None, &limits).unwrap();
-            outbox.answer(packet("answer"), &limits).unwrap();
-        }
-        assert_eq!((outbox.drop_pushes(), outbox.len(), outbox.total_bytes()), (3, 3, 18));
-        outbox.push(packet("4"), None, &limits).unwrap();
-        outbox.drop_answers();
-        assert_eq!((outbox.total_bytes(), drain(&mut outbox)), (1, vec!["4".to_owned()]));
-    }
-
-    #[test]
-    fn pushes_dropped_for_one_that_does_not_fit_beside_answers_are_counted() {
-        let limits = limits(WhenFull::DropOldest);
-        let mut outbox = Outbox::default();
-        outbox.answer(packet("1234567"), &limits).unwrap();
-        outbox.push(packet("a"), None, &limits).unwrap();
-        outbox.push(packet("b"), None, &limits).unwrap();
-        assert_eq!(outbox.push(packet("cdef"), None, &limits), Err(Refused::FullAfterDrops { dropped: 2 }));
-        assert_eq!(drain(&mut outbox), ["1234567"]);
-    }
-
-    #[test]
-    fn an_answer_over_the_byte_limit_disconnects_the_client_under_every_policy() {
-        for policy in [WhenFull::DropNewest, WhenFull::DropOldest, WhenFull::Coalesce, WhenFull::Disconnect] {
-            let mut outbox = Outbox::default();
-            assert_eq!(outbox.answer(packet("0123456789x"), &limits(policy)), Err(Refused::Disconnect));
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn no_sequence_of_pushes_exceeds_the_limits(
-            policy in prop_oneof![
-                Just(WhenFull::Disconnect), Just(WhenFull::DropOldest),
-                Just(WhenFull::DropNewest), Just(WhenFull::Coalesce)
-            ],
-            steps in proptest::collection::vec((0_usize..14, 0_u64..3, any::<bool>()), 0..60),
-        ) {
-            let limits = limits(policy);
-            let mut outbox = Outbox::default();
-            for (len, key, pop) in steps {
-                if pop {
-                    outbox.pop();
-                }
-                outbox.push(Bytes::from(vec![0; len]), Some(key), &limits).ok();
-                prop_assert!(outbox.total_bytes() <= u64::from(limits.bytes_max));
-                prop_assert!(outbox.len() <= limits.packets_max as usize);
-            }
-            while outbox.pop().is_some() {}
-            prop_assert_eq!(outbox.total_bytes(), 0);
-        }
-    }
-}
+mod tests;

@@ -22,6 +22,8 @@ mod document;
 mod faults;
 mod groups;
 mod health;
+#[cfg(feature = "cluster")]
+mod large_messages;
 mod lifecycle;
 mod logins;
 mod logs;

@@ -118,7 +118,7 @@ impl Session {
     /// Marks the session as detached. Returns the number of queued bytes.
     pub(crate) fn begin_absence(&self) -> u64 {
         let mut out = self.out();
-        out.outbox.set_unsent(0);
+        out.outbox.set_unsent(0, &self.app().gate.send_queue);
         if let Some(resumable) = out.resumable.as_mut() {
             resumable.is_detached = true;
         }

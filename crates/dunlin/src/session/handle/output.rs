@@ -314,9 +314,8 @@ impl Session {
         if let Some(buffered) = out.buffered() {
             buffered.reasons |= reason as u8;
         } else {
-            let mut buffered = Buffered { reasons: reason as u8, ..Buffered::default() };
-            // The limits apply to both queues together.
-            buffered.packets.set_unsent(usize::try_from(out.outbox.total_bytes()).unwrap_or(usize::MAX));
+            let packets = out.outbox.follower(&self.app().gate.send_queue);
+            let buffered = Buffered { reasons: reason as u8, packets, ..Buffered::default() };
             out.rare.get_or_insert_default().buffered = Some(buffered);
         }
         self.0.is_buffering.store(true, Ordering::Release);
@@ -550,6 +549,6 @@ impl Session {
     }
 
     pub(crate) fn set_unsent(&self, unsent: usize) {
-        self.out().outbox.set_unsent(unsent);
+        self.out().outbox.set_unsent(unsent, &self.app().gate.send_queue);
     }
 }
