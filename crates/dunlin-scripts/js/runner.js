@@ -3,7 +3,7 @@
 
 import { Room } from "./api.js";
 import { explain, placeOf } from "./errors.js";
-import { addNewFields, withFieldLists } from "./fields.js";
+import { addFieldLists, addNewFields, listsInJson, listsInText } from "./fields.js";
 import { adviceForField, checkClass, TABLES, unusedMembers } from "./foreign.js";
 import { closures, privateData } from "./hidden.js";
 import { announce } from "./hooks.js";
@@ -117,7 +117,10 @@ export class Runner {
     const room = constructRoom(this.#current, this.link);
     this.room = room;
     const dataFields = checkFields(room);
-    if (!this.isEphemeral) rejectLostFields(dataFields);
+    if (!this.isEphemeral) {
+      rejectLostFields(dataFields);
+      freezeFunctions(room);
+    }
 
     this.codec = this.#embedder.codec.open(room, (level, text) => {
       // Node packs even an ephemeral room, to notice what its callbacks change.
@@ -135,11 +138,31 @@ export class Runner {
 
   /** @param {string} text @param {number} version */
   restore(text, version) {
-    const isOlder = version < this.room.constructor.options?.version;
-    const migrate = (/** @type {unknown} */ older) => this.#migrate(older, version);
-    const state = this.codec.restore(text, isOlder ? migrate : undefined, this.#initialFields);
-    addNewFields(state, this.state, text, isOlder);
+    const migrate = this.#migrationFrom(version);
+    const state = this.codec.restore(text, migrate, this.#initialFields);
+    addNewFields(state, this.state, () => listsInText(text), Boolean(migrate));
     this.#holder.state = state;
+  }
+
+  /**
+   * Same as `restore`, for a parsed text on Node. It also checks that a migrated state can be saved.
+   * @param {object} json
+   * @param {number} version
+   * @returns {Generator<void, void, void>}
+   */
+  *restoreInSlices(json, version) {
+    const migrate = this.#migrationFrom(version);
+    const state = yield* this.codec.restoreInSlices(json, migrate, this.#initialFields);
+    addNewFields(state, this.state, () => listsInJson(json), Boolean(migrate));
+    this.#holder.state = state;
+
+    if (migrate && !this.isEphemeral) yield* this.codec.checkInSlices(this.#checkedState());
+  }
+
+  /** Returns nothing if the version is current. @param {number} version */
+  #migrationFrom(version) {
+    const isOlder = version < this.room.constructor.options?.version;
+    return isOlder ? (/** @type {unknown} */ older) => this.#migrate(older, version) : undefined;
   }
 
   /**
@@ -171,9 +194,22 @@ export class Runner {
     return state;
   }
 
-  /** @param {number} [lenMax] On Node, packing stops with an error at about this length. */
-  save(lenMax) {
-    return withFieldLists(this.codec.save(this.#checkedState(), lenMax), this.state, this.#initialFields);
+  /** @returns {string} */
+  save() {
+    const chunks = [this.codec.save(this.#checkedState())];
+    addFieldLists(chunks, this.state, this.#initialFields);
+    return chunks[0];
+  }
+
+  /**
+   * Same as `save`, on Node. It returns the text in chunks.
+   * @param {number} lenMax Packing stops with a flaw at about this length.
+   * @returns {Generator<void, string[], void>}
+   */
+  *saveInSlices(lenMax) {
+    const chunks = yield* this.codec.saveInSlices(this.#checkedState(), lenMax);
+    addFieldLists(chunks, this.state, this.#initialFields);
+    return chunks;
   }
 
   /** Finds more mistakes than `save`, but is too slow for every save. */
@@ -414,6 +450,13 @@ function checkFields(room) {
     }
   }
   return dataFields;
+}
+
+/** A function that replaced a field's own would be lost in a move, along with its variables. @param {object} room */
+function freezeFunctions(room) {
+  for (const [field, { value }] of Object.entries(Object.getOwnPropertyDescriptors(room))) {
+    if (typeof value === "function") Object.defineProperty(room, field, { writable: false });
+  }
 }
 
 /** @param {string[]} fields */

@@ -3,11 +3,11 @@
 //! Invariants: a room has a script only once `onCreate` has succeeded; a stored room becomes a value only if
 //! its script has restored it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use dunlin::service::{BoxFuture, Drain};
+use dunlin::service::{BoxFuture, Drain, without_stalling};
 use dunlin::{Error, Inputs, Left, Result, Room, Rooms, Session};
 use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
@@ -80,6 +80,8 @@ pub(crate) struct ScriptRoom {
     service: Arc<Service>,
     /// dunlin reads parts and saves through a shared reference.
     script: RefCell<Option<Script>>,
+    /// The length of the state that was last written or read. The next one is probably similar.
+    state_len: Cell<usize>,
     /// The latest program that the room has tried to run.
     program: Arc<Program>,
     handles: Option<Handles>,
@@ -147,6 +149,7 @@ impl ScriptRoom {
             program: service.program(),
             service,
             script: RefCell::new(None),
+            state_len: Cell::new(0),
             handles: None,
             inputs: Inputs::default(),
             joiner: None,
@@ -156,8 +159,12 @@ impl ScriptRoom {
     }
 
     pub(crate) fn write(&self) -> Result<Stored> {
-        let state = self.script.borrow_mut().as_mut().map(Script::save_drained);
-        Ok(Stored { script_state: state.transpose()?, inputs: self.inputs.clone() })
+        // QuickJS packs the state on this thread.
+        let save = || self.script.borrow_mut().as_mut().map(Script::save_drained);
+        let script_state = without_stalling(self.state_len.get(), save).transpose()?;
+
+        self.state_len.set(script_state.as_ref().map_or(0, String::len));
+        Ok(Stored { script_state, inputs: self.inputs.clone() })
     }
 
     /// Returns why this code couldn't restore the state that was written last.
@@ -170,6 +177,7 @@ impl ScriptRoom {
 
     pub(crate) fn read(service: Arc<Service>, stored: Stored, version: u32) -> Result<Self> {
         let room = Self::new(service);
+        room.state_len.set(stored.script_state.as_ref().map_or(0, String::len));
         let script = stored
             .script_state
             .map(|state| block_on(room.service.start(&room.program, Some((state, version)))));

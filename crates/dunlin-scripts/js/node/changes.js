@@ -6,7 +6,11 @@
 import { createHash } from "node:crypto";
 import { enterRoom } from "./context.js";
 import { beat } from "./pulse.js";
-import { notify } from "./wire.js";
+import { finish } from "./state/slices.js";
+import { FRAME_LEN_MAX, notify } from "./wire.js";
+
+/** @template T @typedef {import("./state/slices.js").Slices<T>} Slices */
+/** @typedef {{ slices: Slices<string | undefined>, cpuMs: number }} Comparison */
 
 /** Callbacks within this time share one notice. */
 const NOTICE_MS = 10;
@@ -17,6 +21,8 @@ const QUIET_SWEEPS_MAX = 256;
 const PAUSE_PER_COST = 500;
 /** Roughly what packing costs, so that a large state's first comparison waits too. */
 const COST_MS_PER_MIB = 20;
+/** About 4 MiB, or 10 ms. */
+const HASHED_CHUNKS_PER_SLICE = 64;
 
 /** The rooms whose callbacks may still be pending. @type {Set<Changes>} */
 const watched = new Set();
@@ -25,8 +31,15 @@ setInterval(() => {
   for (const changes of watched) changes.sweep();
 }, SWEEP_MS).unref();
 
-/** @param {string} text */
-const digestOf = (text) => createHash("sha256").update(text).digest("base64");
+/** @param {string[]} chunks @returns {Slices<string>} */
+function* digestOf(chunks) {
+  const hash = createHash("sha256");
+  for (const [index, chunk] of chunks.entries()) {
+    if (index > 0 && index % HASHED_CHUNKS_PER_SLICE === 0) yield;
+    hash.update(chunk);
+  }
+  return hash.digest("base64");
+}
 
 export class Changes {
   /** Stands for the state after the last job, once that has been packed. @type {string | undefined} */
@@ -35,6 +48,8 @@ export class Changes {
   #dueSweep = 0;
   #comparesFrom = 0;
   #isNoticeDue = false;
+  /** A large state's comparison that is between two slices. @type {Comparison | undefined} */
+  #comparison;
   #room;
 
   /** @param {import("./room.js").NodeRoom} room */
@@ -50,16 +65,17 @@ export class Changes {
   /** Call this after each handler. */
   handleJob() {
     this.#digest = undefined;
+    this.#comparison = undefined;
     this.#quietSweeps = 0;
     // The first sweep may come right after the job.
     this.#dueSweep = 2;
     if (!this.#room.ticks) watched.add(this);
   }
 
-  /** @param {string} text */
-  handleSave(text) {
-    if (watched.has(this)) this.#digest ??= digestOf(text);
-    this.handleSize(text.length);
+  /** @param {string[]} chunks The packed state. @returns {Slices<void>} */
+  *handleSave(chunks) {
+    if (watched.has(this)) this.#digest ??= yield* digestOf(chunks);
+    this.handleSize(chunks.reduce((len, chunk) => len + chunk.length, 0));
   }
 
   /** @param {number} len The length of the packed state. */
@@ -72,7 +88,7 @@ export class Changes {
     if (this.#isNoticeDue) return;
     this.#isNoticeDue = true;
 
-    const before = this.#room.isDev ? this.#currentDigest() : undefined;
+    const before = this.#room.isDev ? finish(this.#currentDigest()) : undefined;
     this.#digest = before;
     setTimeout(() => {
       this.#isNoticeDue = false;
@@ -96,8 +112,16 @@ export class Changes {
   }
 
   #compare() {
-    const { embedder, id, isDev, runner } = this.#room;
-    if (embedder.isAwaiting || embedder.isGone) return;
+    this.#comparison = { slices: this.#currentDigest(), cpuMs: 0 };
+    this.#continue(this.#comparison);
+  }
+
+  /** Runs a comparison's next slice, unless a job has made it obsolete. @param {Comparison} comparison */
+  #continue(comparison) {
+    const { embedder, id, isDev, isBetweenSlices, runner } = this.#room;
+    if (this.#comparison !== comparison) return;
+    this.#comparison = undefined;
+    if (embedder.isAwaiting || embedder.isGone || isBetweenSlices) return;
 
     beat();
     // The state's own `save` functions run here.
@@ -105,19 +129,30 @@ export class Changes {
     // By the wall clock, one preemption would put the next comparison off by a minute.
     const began = process.cpuUsage();
     const before = this.#digest;
-    this.#digest = this.#currentDigest();
+    const step = comparison.slices.next();
     const { user, system } = process.cpuUsage(began);
     enterRoom(0);
-    this.#comparesFrom = performance.now() + ((user + system) / 1000) * PAUSE_PER_COST;
+    comparison.cpuMs += (user + system) / 1000;
+    this.#comparesFrom = performance.now() + comparison.cpuMs * PAUSE_PER_COST;
+
+    if (!step.done) {
+      this.#comparison = comparison;
+      setImmediate(() => this.#continue(comparison));
+      return;
+    }
+
+    this.#digest = step.value;
     if (this.#digest === before) return;
 
     notify(id, "Changed");
     if (isDev && before !== undefined) runner.codec.warnOfCallback();
   }
 
-  #currentDigest() {
+  /** @returns {Slices<string | undefined>} */
+  *#currentDigest() {
     try {
-      return digestOf(this.#room.runner.save());
+      const chunks = yield* this.#room.runner.saveInSlices(FRAME_LEN_MAX);
+      return yield* digestOf(chunks);
     } catch {
       // The next save reports the error.
       return undefined;

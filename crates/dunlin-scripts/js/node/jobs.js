@@ -8,7 +8,7 @@ import { places } from "./project.js";
 import { beat, pulse } from "./pulse.js";
 import { NodeRoom } from "./room.js";
 import { Usage } from "./usage.js";
-import { endBatch, flush, Kind } from "./wire.js";
+import { endBatch, flush, Kind, workOf } from "./wire.js";
 
 /** @typedef {import("./wire.js").Job} Job */
 
@@ -177,7 +177,9 @@ export class Jobs {
   }
 
   /** Returns whether that may have taken a while. @param {Job} job */
-  #followMemory({ kind, room }) {
+  #followMemory(job) {
+    const { room } = job;
+    const kind = workOf(job);
     if (kind === Kind.DROP) this.garbage.countEnded(room);
     if (kind !== Handler.CREATE && kind !== Kind.RESTORE && kind !== Kind.RESUME) return false;
 

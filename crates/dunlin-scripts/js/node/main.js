@@ -32,7 +32,7 @@ export async function main(setup) {
   connect(setup.sockets, receive, (isFatal) => ending.handleClosedSocket(isFatal));
   captureConsole();
   captureErrors(jobs);
-  followTimers(() => jobs.roomWith(currentRoom())?.timers);
+  followTimers(() => jobs.roomWith(currentRoom()));
   setEnv(setup.env);
 
   const classes = await load(setup.entry, jobs);

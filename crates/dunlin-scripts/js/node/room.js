@@ -8,12 +8,15 @@ import { decodePayload, encodeShown } from "../payloads.js";
 import { Handler, Runner } from "../runner.js";
 import { Changes } from "./changes.js";
 import { NodeEmbedder } from "./embedder.js";
-import { beat } from "./pulse.js";
+import { allowTimeFor, beat } from "./pulse.js";
+import { SlicedJob } from "./sliced.js";
+import { JsonReader } from "./state/json.js";
 import { Parts } from "./sync/parts.js";
 import { PendingTimers } from "./timers.js";
-import { Frame, Kind, notify, send } from "./wire.js";
+import { Frame, FRAME_LEN_MAX, Kind, notify, send, workOf } from "./wire.js";
 
 /** @typedef {import("./wire.js").Job} Job */
+/** @typedef {import("./sliced.js").Work} Work */
 
 /** No call's timeout covers a posted handler. This is just below the default one. */
 const POSTED_MS = 9000;
@@ -22,11 +25,16 @@ const OVERTIME_MS = 5000;
 /** A job that takes this long is reported, and so is a tick that exceeds both its period and the second time. */
 const SLOW_MS = 100;
 const SLOW_TICK_MS_MIN = 20;
+/** A large state leaves in pieces of about 2 MiB, because all rooms wait while one is written. */
+const CHUNKS_PER_PIECE = 32;
+/** At the end of a reply, this makes the node send the job for the next slice. */
+const INCOMPLETE = "\n";
 /** What `onError` and the log call the jobs that aren't handlers. @type {Map<number, string>} */
 const WORK = new Map([
   [Kind.CONSTRUCT, "constructor"],
   [Kind.RESTORE, "restore"],
   [Kind.RESUME, "restore"],
+  [Kind.PIECE, "restore"],
   [Kind.PARTS, "sync"],
   [Kind.SAVE, "save"],
   [Kind.CHECK, "save"],
@@ -45,19 +53,21 @@ const COLLATERAL = {
 /** A tick's payload starts with its period. @param {Job} tick */
 const slowTickMs = (tick) => Math.max(Number.parseFloat(tick.payload.slice(1)), SLOW_TICK_MS_MIN);
 
-/** A timeout that is further away than this is part of the match, and no guard of a request. */
-const LASTING_MS = 15_000;
-/** The places whose lasting timers this process has warned of. @type {Set<string>} */
-const lastingPlaces = new Set();
+/** The places whose timers this process has warned of. @type {Set<string>} */
+const warnedPlaces = new Set();
 
 export class NodeRoom {
   /** Whether ticks synchronize and save the room anyway. */
   ticks = false;
-  #timers = new PendingTimers();
+  timers = new PendingTimers();
   /** The handler that is awaiting something. @type {{ job: Job, timer?: NodeJS.Timeout } | undefined} */
   #pending;
   /** The jobs behind it. @type {Job[]} */
   #queue = [];
+  /** The save or load that has begun. @type {SlicedJob | undefined} */
+  #sliced;
+  /** The start of a state that arrives in pieces. @type {JsonReader | undefined} */
+  #arriving;
   /** Why the room was aborted. @type {string | undefined} */
   #fault;
   /** Whether the room continues from its next save, in another process. */
@@ -74,6 +84,7 @@ export class NodeRoom {
     this.isDev = jobs.isDev;
     this.embedder = new NodeEmbedder(id, () => {
       jobs.handleCallback(id);
+      this.#disturbSlices();
       if (!this.embedder.isAwaiting) this.#changes.handleCallback();
     });
     this.runner = new Runner(this.embedder, jobs.classes);
@@ -86,16 +97,19 @@ export class NodeRoom {
     return this.#pending !== undefined || this.#changes.hasRecentCallback;
   }
 
-  /** Where to record a timer that is set now. One that comes with the room's object returns after each move. */
-  get timers() {
-    const { job } = this.embedder;
-    const isConstructing = job?.kind === Kind.CONSTRUCT || job?.kind === Kind.RESTORE || job?.kind === Kind.RESUME;
-    return isConstructing || this.runner.isEphemeral ? undefined : this.#timers;
+  get isConstructing() {
+    const kind = this.embedder.job && workOf(this.embedder.job);
+    return kind === Kind.CONSTRUCT || kind === Kind.RESTORE || kind === Kind.RESUME;
+  }
+
+  get isBetweenSlices() {
+    return this.#sliced !== undefined;
   }
 
   /** @param {Job} job */
   receive(job) {
-    if (job.kind === Kind.SETTLE) this.#settle(job);
+    if (job.kind === Kind.SETTLE && this.#sliced) this.#sliced.heldJobs.push(job);
+    else if (job.kind === Kind.SETTLE) this.#settle(job);
     else if (job.kind === Kind.ABANDON && this.#pending?.job.reply === job.number) this.#abandon();
     else if (this.#pending && job.kind !== Kind.DROP) this.#queue.push(job);
     else if (!this.#learn(job)) this.#enter(job);
@@ -111,6 +125,7 @@ export class NodeRoom {
     notify(this.id, { Abort: thrown });
     if (job) this.#reply(job, Frame.FAILURE, this.#fault);
     if (this.#pending) this.#resume();
+    this.#endSlices();
   }
 
   abandonWithProcess() {
@@ -125,9 +140,10 @@ export class NodeRoom {
   }
 
   /** @param {Job} job */
-  #nameOf({ kind, number, detail }) {
+  #nameOf(job) {
+    const { kind, number, detail } = job;
     if (kind < Kind.CONSTRUCT) return this.runner.nameOf(kind, kind === Handler.MESSAGE ? number : detail);
-    return WORK.get(kind) ?? "callback";
+    return WORK.get(workOf(job)) ?? "callback";
   }
 
   /** Stores facts about clients. Returns false for other jobs. @param {Job} job */
@@ -156,10 +172,15 @@ export class NodeRoom {
     const { embedder } = this;
     embedder.job = job;
     try {
-      embedder.postDeferred();
+      if (job.kind !== Kind.CONTINUE) {
+        // The node has abandoned a save or load that is still open.
+        this.#endSlices();
+        embedder.postDeferred();
+      }
       if (job.kind < Kind.CONSTRUCT) this.#handle(job);
       else this.#reply(job, Frame.REPLY, this.#serve(job) ?? "");
     } catch (error) {
+      this.#endSlices();
       this.#fail(job, error);
     }
     embedder.job = undefined;
@@ -167,35 +188,34 @@ export class NodeRoom {
   }
 
   /** Runs a job that isn't a handler. @param {Job} job @returns {string | Buffer | void} */
-  #serve({ kind, number, detail, payload }) {
+  #serve(job) {
+    const { kind, number, detail, payload } = job;
     const { runner } = this;
     switch (kind) {
       case Kind.PARTS:
         return this.#parts.encode(JSON.parse(detail));
-      case Kind.SAVE: {
-        const text = runner.save(number || Infinity);
-        this.#changes.handleSave(text);
-        this.#isStored = runner.room.constructor.options?.saveEvery !== undefined;
-        if (this.#isLeaving) this.#reportDroppedTimers();
-        else this.#warnOfLastingTimers();
-        this.#isLeaving = false;
-        return runner.codec.flaw ? `${text}\n${toJson(runner.codec.flaw)}` : text;
-      }
+      case Kind.SAVE:
+        this.#sliced = new SlicedJob(job, (sliced) => this.#save(sliced));
+        return this.#runSlice();
+      case Kind.CONTINUE:
+        return this.#runSlice();
+      case Kind.PIECE:
+        this.#arriving ??= new JsonReader();
+        this.#arriving.write(payload);
+        return INCOMPLETE;
       case Kind.CONSTRUCT:
         return this.#construct(detail);
       case Kind.RESTORE:
       case Kind.RESUME:
-        this.#construct(detail);
-        runner.restore(payload, number);
-        this.#changes.handleSize(payload.length);
-        return number < runner.room.constructor.options?.version ? runner.checkSavable() : undefined;
+        this.#sliced = new SlicedJob(job, () => this.#restore(job));
+        return this.#runSlice();
       case Kind.CHECK:
         runner.codec.warn(runner.state);
         runner.warnOfSessionIds();
         return runner.checkSavable();
       case Kind.LEAVING:
         this.#isLeaving = true;
-        return String(this.#timers.hasDue(number));
+        return String(this.timers.hasDue(number));
       case Kind.PLACE:
         return runner.placeInClass(detail, payload);
       case Kind.DROP:
@@ -209,17 +229,90 @@ export class NodeRoom {
     }
   }
 
-  /** A crash drops these timers before anything can report that, and the room then continues without them. */
-  #warnOfLastingTimers() {
-    for (const place of this.#timers.lastingPlaces(LASTING_MS)) {
-      if (lastingPlaces.has(place)) continue;
-      lastingPlaces.add(place);
+  /** Returns the slice's piece of the reply. */
+  #runSlice() {
+    if (!this.#sliced) throw new Error("the room has no save or load to continue");
+
+    const { done, value } = this.#sliced.next();
+    if (done) {
+      this.#endSlices();
+      return value;
+    }
+
+    this.timers.hold();
+    return `${value ?? ""}${INCOMPLETE}`;
+  }
+
+  #endSlices() {
+    const sliced = this.#sliced;
+    if (!sliced) return;
+
+    this.#sliced = undefined;
+    this.timers.release();
+    this.#jobs.prepend(sliced.heldJobs);
+  }
+
+  /** Runs before a callback uses the room. */
+  #disturbSlices() {
+    const sliced = this.#sliced;
+    if (!sliced) return;
+
+    sliced.isDisturbed = true;
+    if (sliced.job.kind === Kind.SAVE) return;
+
+    // The callback must find the restored state, and not the initial one.
+    this.embedder.job = sliced.job;
+    sliced.finishEarly();
+    this.embedder.job = undefined;
+  }
+
+  /** @param {SlicedJob} sliced @returns {Work} */
+  *#save(sliced) {
+    const { embedder, runner } = this;
+    this.#isStored = runner.room.constructor.options?.saveEvery !== undefined;
+    if (this.#isLeaving) this.#reportDroppedTimers();
+    else this.#warnOfPendingTimers();
+    this.#isLeaving = false;
+
+    const chunks = yield* sliced.undisturbed(() => {
+      // The save must have the timers of the callback that has disturbed the previous attempt.
+      embedder.postDeferred();
+      return runner.saveInSlices(sliced.job.number || FRAME_LEN_MAX);
+    });
+    const { flaw } = runner.codec;
+    yield* this.#changes.handleSave(chunks);
+
+    while (chunks.length > CHUNKS_PER_PIECE) yield chunks.splice(0, CHUNKS_PER_PIECE).join("");
+    return flaw ? `${chunks.join("")}\n${toJson(flaw)}` : chunks.join("");
+  }
+
+  /** @param {Job} job It has the state's last piece. @returns {Work} */
+  *#restore({ number: version, detail: service, payload }) {
+    const reader = this.#arriving ?? new JsonReader();
+    this.#arriving = undefined;
+    this.#construct(service);
+
+    const slices = this.runner.restoreInSlices(reader.end(payload), version);
+    this.#changes.handleSize(reader.len);
+    for (;;) {
+      // Any slice may run `migrate` on the whole state, or be followed at once by the others.
+      allowTimeFor(reader.len);
+      if (slices.next().done) return;
+      yield;
+    }
+  }
+
+  /** After a crash, the room continues from this save without its timers, and nothing is left to report that. */
+  #warnOfPendingTimers() {
+    for (const place of this.timers.pendingPlaces()) {
+      if (warnedPlaces.has(place)) continue;
+      warnedPlaces.add(place);
       this.embedder.log("warn", `the timer at ${place} would not survive a crash or a deployment: use \`setTimer\` or \`onTick\``);
     }
   }
 
   #reportDroppedTimers() {
-    const places = this.embedder.hasEnded ? [] : this.#timers.takePlaces();
+    const places = this.embedder.hasEnded ? [] : this.timers.takePlaces();
     if (places.length === 0) return;
 
     notify(this.id, { DroppedTimers: { service: this.runner.service, place: places[0], count: places.length } });

@@ -1,4 +1,5 @@
-// Remembers the timers that a room's own code has set, so that a move can wait for them or report their loss.
+// Remembers the timers that a room's own code has set, so that a move can wait for them or report their loss. It also
+// holds them back between the slices of a save or load.
 
 import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers";
@@ -18,6 +19,26 @@ export class PendingTimers {
   /** @type {Timer[]} */
   #timers = [];
   #pruneLen = PRUNE_LEN_MIN;
+  /** @type {Promise<void> | undefined} */
+  #hold;
+  #release = () => {};
+
+  /** Delays the timers that become due until `release`. */
+  hold() {
+    this.#hold ??= new Promise((resolve) => {
+      this.#release = resolve;
+    });
+  }
+
+  release() {
+    this.#hold = undefined;
+    this.#release();
+  }
+
+  /** Returns what a timer that is due must wait for, if anything. @param {Timer["site"]} site */
+  holdFor(site) {
+    return this.#hold && isInRoom(site) ? this.#hold : undefined;
+  }
 
   /** @param {Timer} timer */
   add(timer) {
@@ -32,11 +53,9 @@ export class PendingTimers {
     return this.#timers.some((timer) => timer.lastRun <= end && isPendingInRoom(timer));
   }
 
-  /** Returns the places of the intervals, and of the timeouts that aren't due within this time. @param {number} ms */
-  lastingPlaces(ms) {
-    const end = performance.now() + ms;
-    const lasting = this.#timers.filter((timer) => timer.lastRun > end && isPendingInRoom(timer));
-    return lasting.map(({ site }) => places.framesOf(site)[0]);
+  /** Returns the place of each pending timer. */
+  pendingPlaces() {
+    return this.#timers.filter(isPendingInRoom).map(({ site }) => places.framesOf(site)[0]);
   }
 
   /** Forgets the timers, and returns the place of each pending one. */
@@ -45,33 +64,40 @@ export class PendingTimers {
   }
 }
 
-/** A package's timers belong to its pools and sockets, which stay. @param {Timer} timer */
-function isPendingInRoom({ site, isPending }) {
-  return isPending() && !site.stack?.includes("/node_modules/") && places.framesOf(site).length > 0;
-}
+/** A package's timers belong to its pools and sockets, which stay. @param {Timer["site"]} site */
+const isInRoom = (site) => !site.stack?.includes("/node_modules/") && places.framesOf(site).length > 0;
 
-/** @param {() => PendingTimers | undefined} currentTimers Those of the room whose code is running. */
-export function followTimers(currentTimers) {
+/** @param {Timer} timer */
+const isPendingInRoom = ({ site, isPending }) => isPending() && isInRoom(site);
+
+/** @param {() => import("./room.js").NodeRoom | undefined} currentRoom Returns the room whose code is running. */
+export function followTimers(currentRoom) {
   const { setInterval } = timers;
 
   /** @param {Function} set @param {unknown} receiver @param {unknown[]} values */
   function apply(set, receiver, values) {
-    const result = Reflect.apply(set, receiver, values);
-    const pending = currentTimers();
-    if (!pending) return result;
+    const room = currentRoom();
+    if (!room || room.runner.isEphemeral) return Reflect.apply(set, receiver, values);
 
+    const pending = room.timers;
     const site = callerOf(apply);
+    if (typeof values[0] === "function") values[0] = holdable(values[0], pending, site);
+    const result = Reflect.apply(set, receiver, values);
+
+    // A timer that comes with the room's object returns after each move.
+    const canBeLost = !room.isConstructing;
     const delay = values[result instanceof Promise ? 0 : 1];
     const lastRun = set === setInterval ? Infinity : performance.now() + (Number(delay) || 0);
     if (!(result instanceof Promise)) {
-      pending.add({ site, lastRun, isPending: () => !result._destroyed });
+      if (canBeLost) pending.add({ site, lastRun, isPending: () => !result._destroyed });
       return result;
     }
 
     let isPending = true;
-    pending.add({ site, lastRun, isPending: () => isPending });
+    if (canBeLost) pending.add({ site, lastRun, isPending: () => isPending });
     return result.finally(() => {
       isPending = false;
+      return pending.holdFor(site);
     });
   }
 
@@ -83,6 +109,33 @@ export function followTimers(currentTimers) {
   }
   Reflect.set(promises, "setTimeout", new Proxy(promises.setTimeout, { apply }));
   syncBuiltinESMExports();
+}
+
+/**
+ * Returns a timer's callback that waits for the end of a hold. An interval then runs once, as after any other delay.
+ * @param {Function} callback
+ * @param {PendingTimers} pending
+ * @param {Timer["site"]} site
+ */
+function holdable(callback, pending, site) {
+  let isWaiting = false;
+
+  /** @this {{ _onTimeout?: Function | null }} @param {unknown[]} values */
+  function runUnlessHeld(...values) {
+    const hold = pending.holdFor(site);
+    if (!hold) return Reflect.apply(callback, this, values);
+    if (isWaiting) return undefined;
+
+    isWaiting = true;
+    const retry = () => {
+      isWaiting = false;
+      // Clearing a timer removes its callback, even after it has fired.
+      if (this._onTimeout) runUnlessHeld.apply(this, values);
+    };
+    hold.then(() => setImmediate(retry));
+    return undefined;
+  }
+  return runUnlessHeld;
 }
 
 /** Captures one frame, which V8 formats only if it is read. @param {Function} callee */

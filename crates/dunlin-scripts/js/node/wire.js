@@ -25,6 +25,8 @@ export const Kind = Object.freeze({
   RESUME: 30,
   LEAVING: 31,
   SHUTDOWN: 32,
+  PIECE: 33,
+  CONTINUE: 34,
 });
 export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3, REQUEST: 4 });
 
@@ -40,9 +42,12 @@ export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3
  * @property {string} payload
  */
 
+/** Returns a job's kind, or the kind of the job that it continues. @param {Job} job */
+export const workOf = ({ kind, number }) => (kind === Kind.CONTINUE ? number : kind);
+
 const JOB_HEAD_LEN = 36;
 const FRAME_HEAD_LEN = 16;
-const FRAME_LEN_MAX = 128 << 20;
+export const FRAME_LEN_MAX = 128 << 20;
 const BUFFER_LEN = 256 << 10;
 /** In small calls. A read or write needs about a tenth of that stack. */
 const STACK_RESERVE = 200;

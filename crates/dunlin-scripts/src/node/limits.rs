@@ -11,7 +11,7 @@ pub(super) const BEAT_JITTER: Duration = Duration::from_millis(2);
 pub(super) const POSTED_MAX: u32 = 64;
 /// The unsent bytes from which no room posts. Each can then add only the one job that it awaits.
 pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
-/// A frame from the process: more than the largest state that dunlin saves.
+/// A frame from the process. It also stops packing a state at this length, which is more than dunlin saves.
 pub(super) const FRAME_LEN_MAX: usize = 128 << 20;
 /// A room's unanswered `call` and `listRooms`: enough for a lobby to notify all rooms that it can list.
 pub(super) const CALLS_MAX: usize = 1024;
@@ -44,6 +44,11 @@ pub(super) const TIMEOUTS_CHECK_TIME: Duration = Duration::from_millis(20);
 pub(super) const LEAVE_EVERY: Duration = Duration::from_secs(2);
 /// The largest state that dunlin saves or moves.
 pub(super) const STATE_LEN_MAX: usize = 96 << 20;
+/// A larger state is sent in pieces. Node parses one in about 10 ms, while its other rooms wait.
+pub(super) const PIECE_LEN_MAX: usize = 512 << 10;
+/// A save or load of more slices, about 8 MiB, waits for other such ones. Side by side, they would need their
+/// memory at the same time, and could all time out.
+pub(super) const CONCURRENT_SLICES_MAX: usize = 16;
 /// A room whose packed state exceeds this part of the heap is blamed if that fills up. Its objects, and a
 /// save's copies, take several times as much.
 pub(super) const OVERSIZED_HEAP_PARTS: u64 = 16;

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use dunlin::service::ExternalUsage;
 use dunlin_lock::{Condvar, Mutex};
 use foldhash::HashMap;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::arrivals::Arrivals;
 use super::blame::Blame;
@@ -56,6 +57,11 @@ pub(super) struct Process {
     pub(super) reports: Mutex<Reports>,
     /// The rooms that it still expects from its predecessor.
     pub(super) arrivals: Mutex<Arrivals>,
+    /// The permit for a long load from the store or from another node. Its waiters block their threads, so
+    /// they must not wait for a task that needs one of those.
+    long_restore: Semaphore,
+    /// The permit for a long save, or a long load from the previous process.
+    long_job: Semaphore,
     sockets: Sockets,
     state: Mutex<State>,
     changes: Condvar,
@@ -100,6 +106,8 @@ impl Process {
             outbox: Outbox::default(),
             reports: Mutex::default(),
             arrivals: Mutex::default(),
+            long_restore: Semaphore::new(1),
+            long_job: Semaphore::new(1),
             sockets,
             state: Mutex::default(),
             changes: Condvar::default(),
@@ -153,6 +161,12 @@ impl Process {
 
     pub(super) fn tenant(&self, id: u32) -> Option<Arc<dyn Recipient>> {
         self.state.lock().tenants.get(&id).cloned()
+    }
+
+    /// Waits until a job of this kind may run any number of slices.
+    pub(super) async fn admit_long(&self, kind: Kind) -> SemaphorePermit<'_> {
+        let permits = if kind == Kind::Restore { &self.long_restore } else { &self.long_job };
+        permits.acquire().await.expect("the semaphore is never closed")
     }
 
     pub(super) fn standing(&self) -> Standing {

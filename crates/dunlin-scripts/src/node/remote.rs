@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use dunlin::{Room, Session};
 
-use super::limits::{OVERSIZED_HEAP_PARTS, POSTED_MAX, STATE_LEN_MAX};
+use super::limits::{CONCURRENT_SLICES_MAX, OVERSIZED_HEAP_PARTS, PIECE_LEN_MAX, POSTED_MAX, STATE_LEN_MAX};
 use super::outbox::Due;
 use super::process::{Process, Standing};
 use super::roster::Roster;
@@ -104,7 +104,10 @@ impl Remote {
         self.last_reply = self.last_reply.wrapping_add(1).max(1);
         let reply = self.last_reply;
         let receiver = self.tenant().expect(reply);
-        self.tenant().has_changed.store(false, Ordering::Relaxed);
+        // A callback that runs between two slices may be too late for that save.
+        if job.kind != Kind::Continue {
+            self.tenant().has_changed.store(false, Ordering::Relaxed);
+        }
         self.send(Job { reply, ..job }, Due::WithNext);
 
         let mut awaited = Awaited { line: &self.line, reply: Some(reply) };
@@ -118,6 +121,50 @@ impl Remote {
 
         self.unanswered = 0;
         result.map_err(|_| Thrown::unavailable())?
+    }
+
+    /// Runs a save or a load as a series of short jobs, so that the process serves its other rooms in
+    /// between. A load's `state` is sent in pieces. Returns the joined replies.
+    ///
+    /// Dropping the future cancels the remaining slices.
+    pub(super) async fn run_in_slices(&mut self, job: Job<'_>, state: &str) -> Reply {
+        let process = self.line.process.clone();
+        let mut permit = None;
+        let mut unsent = Some(state);
+        let mut reply = Vec::new();
+        let mut count = 0;
+
+        loop {
+            if count == CONCURRENT_SLICES_MAX {
+                // The room is held meanwhile, so the process must learn if this wait is canceled.
+                let mut awaited = Awaited { line: &self.line, reply: Some(self.last_reply) };
+                permit = Some(process.admit_long(job.kind).await);
+                awaited.reply = None;
+            }
+            count += 1;
+
+            let slice = match unsent.take().map(split_piece) {
+                Some((last, "")) => Job { payload: last.as_bytes(), ..job },
+                Some((piece, rest)) => {
+                    unsent = Some(rest);
+                    Job { payload: piece.as_bytes(), ..Job::new(Kind::Piece) }
+                }
+                None => Job { number: job.kind as u32, ..Job::new(Kind::Continue) },
+            };
+            let piece = self.run(slice).await?;
+            if reply.is_empty() {
+                reply = piece;
+            } else {
+                reply.extend_from_slice(&piece);
+            }
+
+            // A line break ends the reply to each slice but the last.
+            if reply.last() != Some(&b'\n') {
+                drop(permit);
+                return Ok(reply);
+            }
+            reply.pop();
+        }
     }
 
     /// Returns whether the outbox has space for more.
@@ -140,4 +187,13 @@ impl Drop for Remote {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+/// Splits the next piece off a state, between two characters.
+fn split_piece(state: &str) -> (&str, &str) {
+    let mut len = state.len().min(PIECE_LEN_MAX);
+    while !state.is_char_boundary(len) {
+        len -= 1;
+    }
+    state.split_at(len)
 }

@@ -74,13 +74,12 @@ impl NodeScript {
         self.parts.shared_count = class.sync.len();
         self.parts.count = class.sync.len() + class.sync_private.len();
 
-        let job = match &saved {
-            Some((state, version)) => {
-                Job { number: *version, payload: state.as_bytes(), ..Job::new(Kind::Restore) }
-            }
-            None => Job::new(Kind::Construct),
-        };
-        self.ask(Job { detail: &class.name, ..job }).await?;
+        if let Some((state, version)) = saved {
+            let job = Job { number: version, detail: &class.name, ..Job::new(Kind::Restore) };
+            self.remote.run_in_slices(job, &state).await?;
+        } else {
+            self.ask(Job { detail: &class.name, ..Job::new(Kind::Construct) }).await?;
+        }
         self.transfer.allow(class);
         Ok(())
     }
@@ -104,7 +103,10 @@ impl NodeScript {
 
     /// Fetches the state. If `len_max` isn't 0, a longer state fails, before it takes much memory.
     async fn pack(&mut self, len_max: usize) -> Result<String, Thrown> {
-        let mut state = self.ask(Job { number: len_max as u32, ..Job::new(Kind::Save) }).await?;
+        self.parts.are_fresh = false;
+        let job = Job { number: len_max as u32, ..Job::new(Kind::Save) };
+        let reply = self.remote.run_in_slices(job, "").await?;
+        let mut state = String::from_utf8(reply).map_err(Thrown::new)?;
         self.remote.tenant().is_oversized.store(self.remote.is_oversized(state.len()), Ordering::Relaxed);
 
         // A second line names the flaw.

@@ -46,6 +46,10 @@ pub(super) enum Kind {
     Leaving,
     /// For the process, not for a room.
     Shutdown,
+    /// A piece of a large state. The `Restore` or `Resume` that follows has the last one.
+    Piece,
+    /// Runs the next slice of a save or load, whose kind is `number`.
+    Continue,
 }
 
 #[derive(Clone, Copy)]

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { beat, pulse } from "../../js/node/pulse.js";
 import { StateCodec } from "../../js/node/state/codec.js";
+import { JsonReader } from "../../js/node/state/json.js";
 
 const codec = new StateCodec(new (class {})(), (_, text) => assert.fail(text));
 const state = {
@@ -33,4 +34,64 @@ test("only a large state gets more time from the watchdog, and a loop of saves s
 
   const long = { text: "x".repeat(60 << 20) };
   assert.equal(extraMsFor(() => [codec.save(long), codec.save(long)]), 15_000);
+});
+
+/** Returns the number of slices. @param {Iterable<void>} slices */
+const countOf = (slices) => [...slices].length + 1;
+
+/** @param {string} text @param {number} len */
+function readInPieces(text, len) {
+  const reader = new JsonReader();
+  let at = 0;
+  for (; at + len < text.length; at += len) reader.write(text.slice(at, at + len));
+  return reader.end(text.slice(at));
+}
+
+test("a small state takes one slice, and a large one many", () => {
+  const small = { inputs: state.inputs.slice(0, 10_000) };
+  assert.equal(countOf(codec.saveInSlices(small, Infinity)), 1);
+  assert.equal(countOf(codec.restoreInSlices(small)), 1);
+
+  for (const large of [state, { text: "x".repeat(4 << 20) }, { bytes: new Uint8Array(4 << 20) }]) {
+    assert.ok(countOf(codec.saveInSlices(large, Infinity)) >= 4);
+    assert.ok(countOf(codec.checkInSlices(large)) >= 4);
+  }
+  assert.ok(countOf(codec.restoreInSlices(state)) >= 4);
+});
+
+test("a long string has the same text wherever its chunks end", () => {
+  for (const start of ["", "a", "ab", "abc", "abcd"]) {
+    const long = { text: start + '😀\ud83d "'.repeat(100_000), pairs: start + "😀".repeat(100_000) };
+    assert.ok(codec.save(long) === JSON.stringify(long));
+  }
+});
+
+test("objects keep their identity beyond half a million", () => {
+  const objects = Array.from({ length: 600_000 }, () => ({}));
+  const loaded = codec.restore(codec.save({ objects, first: objects[0], last: objects.at(-1) }));
+  assert.ok(loaded.first === loaded.objects[0] && loaded.last === loaded.objects.at(-1));
+});
+
+test("any split of a JSON text gives the same data", () => {
+  const tricky = String.raw`{"a":[1,-2.5e3,[],{},[[null]],"x,]}:\"\\\u00e9\ud83d"],"7":{"__proto__":{"k:":":"},"":""},"q\":":true,"b":[{"c":"d"},0]}`;
+  for (const text of [tricky, JSON.stringify(JSON.parse(tricky), null, 2), '"text"', "12345"]) {
+    for (let len = 1; len <= text.length; len++) {
+      assert.equal(JSON.stringify(readInPieces(text, len)), JSON.stringify(JSON.parse(text)), `pieces of ${len}`);
+    }
+  }
+});
+
+test("a damaged JSON text is rejected in any split", () => {
+  for (const text of ['{"a":[1,2]', '{"a":[1,2}]', '{"a":"b', '{"a":1}}', '{"a":1},{}', '{"a":[1,x]}', '{"a" [1]}', '{"a":[1 [2]]}', "[[1] 2]", "[1,,2]", "[1,]"]) {
+    for (let len = 1; len <= text.length; len++) {
+      assert.throws(() => readInPieces(text, len), SyntaxError, `${text} in pieces of ${len}`);
+    }
+  }
+});
+
+test("a deep JSON text is read in pieces", () => {
+  const depth = 200_000;
+  let value = readInPieces(`${'{"next":'.repeat(depth)}7${"}".repeat(depth)}`, 100_000);
+  for (let level = 0; level < depth; level++) value = value.next;
+  assert.equal(value, 7);
 });

@@ -13,7 +13,7 @@ pub(crate) const fn is_large(state_len: usize) -> bool {
 }
 
 /// Runs `work` on a state of this size. If that is large, another thread takes over this one's tasks first.
-pub(crate) fn without_stalling<T>(state_len: usize, work: impl FnOnce() -> T) -> T {
+pub fn without_stalling<T>(state_len: usize, work: impl FnOnce() -> T) -> T {
     if !is_large(state_len) || !can_replace_thread() {
         return work();
     }

@@ -40,7 +40,7 @@ pub(crate) use self::{
     handle::membership::{Membership, RemoteRoom},
     handle::node::pauses::Pauses,
     handle::node::{LocalService, OnStopped, checks::StoreFailure, run_decoding, strikes::SharedStrikes},
-    large::{is_large, without_stalling},
+    large::is_large,
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample, Source},
     state::strikes::StrikeRecord,
@@ -67,6 +67,7 @@ pub use handle::node::unreadable::UnreadableRoom;
 pub(crate) use handle::node::{LocalServices, cluster::RoomCluster};
 pub(crate) use handle::{RoomAddress, due_call, own_room};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
+pub use large::without_stalling;
 pub(crate) use limits::ROOMS_MAX_DEFAULT;
 pub use mount::{LeftHook, RoomHook, RoomMount, RoomService, SerializableRoom};
 pub use rooms::lobby::{ListedRoom, RoomList};

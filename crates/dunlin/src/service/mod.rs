@@ -118,6 +118,8 @@ pub use types::Types;
 pub(crate) use types::{ErrorType, Type};
 pub(crate) use wait::{MailboxWait, Wait, expired, millis};
 
+#[doc(hidden)] // Hidden because only `dunlin-scripts` works on a state outside of dunlin's codec.
+pub use crate::room::without_stalling;
 pub use crate::room::{
     AdmitFn, Deferred, Drain, EarlierRoom, ExternalRooms, ExternalUsage, FileStore, FileStoreError,
     FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, NewRoom, Opener, OpeningCharge, ReadPurpose,

@@ -35,7 +35,12 @@ export const BUILT_INS = {
       if (buffer.resizable) throw new TypeError("the buffer is resizable");
       return Buffer.from(buffer).toString("base64");
     },
-    load: (text) => new Uint8Array(Buffer.from(text, "base64")).buffer,
+    load(text) {
+      // Decoding in place saves a copy of a large buffer.
+      const buffer = new ArrayBuffer(Buffer.byteLength(text, "base64"));
+      Buffer.from(buffer).write(text, "base64");
+      return buffer;
+    },
   },
   // Unlike other views, it is saved without its `buffer`, which can be a pool with other rooms' data.
   $Buffer: {

@@ -1,8 +1,11 @@
 // `StateCodec`: saves, restores and checks the state of one room on Node. Read next: known.js and pack.js.
 
 import { Known } from "./known.js";
-import { pack } from "./pack.js";
-import { unpack } from "./unpack.js";
+import { pack, packInSlices } from "./pack.js";
+import { finish } from "./slices.js";
+import { parse, unpack, unpackInSlices } from "./unpack.js";
+
+/** @template T @typedef {import("./slices.js").Slices<T>} Slices */
 
 /** Per room and level. Paths contain keys, so one mistake can cause any number of messages. */
 const MESSAGES_MAX = 20;
@@ -22,15 +25,17 @@ function knownOf(Class) {
   return known;
 }
 
-/** Throws with all problems. @param {unknown} value @param {import("./pack.js").Options} options */
-function packStrictly(value, options) {
-  const { text, problems } = pack(value, options);
+/** @param {string[]} problems */
+function rejectProblems(problems) {
   if (problems.length > 0) throw new TypeError(`cannot save: ${problems.join("; ")}`);
-  return text;
 }
 
 /** Packs the result of `onAuth`, or throws. @param {unknown} value @param {Function} Class The room's. */
-export const packValue = (value, Class = Object) => packStrictly(value, { known: knownOf(Class), name: "result" });
+export function packValue(value, Class = Object) {
+  const { text, problems } = pack(value, { known: knownOf(Class), name: "result" });
+  rejectProblems(problems);
+  return text;
+}
 
 /** @param {string} text @param {Function} Class The room's. */
 export const unpackValue = (text, Class = Object) => unpack(text, { known: knownOf(Class) });
@@ -73,12 +78,17 @@ export class StateCodec {
    * @param {number} [lenMax] A longer text is cut off, and has a flaw.
    */
   save(state, lenMax = Infinity) {
-    const { text, problems } = pack(state, { known: this.#known, room: this.#room, lenMax });
-    this.flaw = text.length > lenMax ? "its state is too large to save" : problems[0];
+    return finish(this.saveInSlices(state, lenMax)).join("");
+  }
+
+  /** Same as `save`, but returns the text in chunks. @param {object} state @param {number} lenMax @returns {Slices<string[]>} */
+  *saveInSlices(state, lenMax) {
+    const { chunks, len, problems } = yield* packInSlices(state, { known: this.#known, room: this.#room, lenMax });
+    this.flaw = len > lenMax ? "its state is too large to save" : problems[0];
     for (const problem of problems) {
       this.#logOnce("error", `this room can't be saved in full until its code is fixed: ${problem}`);
     }
-    return text;
+    return chunks;
   }
 
   /**
@@ -88,10 +98,21 @@ export class StateCodec {
    * @param {string[]} [initialFields] The top-level fields that the caller adds if they are missing.
    */
   restore(text, migrate, initialFields) {
+    return finish(this.restoreInSlices(parse(text), migrate, initialFields));
+  }
+
+  /**
+   * Same as `restore`, for a parsed text.
+   * @param {unknown} json
+   * @param {(state: any) => any} [migrate]
+   * @param {string[]} [initialFields]
+   * @returns {Slices<any>}
+   */
+  *restoreInSlices(json, migrate, initialFields) {
     /** @type {(() => void)[]} */
     const completions = [];
     const options = { known: this.#known, room: this.#room, willMigrate: Boolean(migrate), initialFields, completions };
-    const stored = unpack(text, options);
+    const stored = yield* unpackInSlices(json, options);
     if (!migrate) return stored;
 
     // `migrate` finds the new fields missing, and those that it doesn't set take their initial values.
@@ -102,9 +123,15 @@ export class StateCodec {
 
   /** Throws unless all of the state can be saved. @param {object} state */
   check(state) {
+    finish(this.checkInSlices(state));
+  }
+
+  /** @param {object} state @returns {Slices<void>} */
+  *checkInSlices(state) {
     // The check at startup claims a module's objects, so even the first real room is warned of them.
     const visit = (/** @type {object} */ object) => this.#claim(object);
-    packStrictly(state, { known: this.#known, room: this.#room, isThorough: true, visit });
+    const { problems } = yield* packInSlices(state, { known: this.#known, room: this.#room, isThorough: true, visit });
+    rejectProblems(problems);
   }
 
   /** Warns of data that a move would reset or separate. @param {object} state */

@@ -6,6 +6,7 @@
 import { types } from "node:util";
 import { allowTimeFor } from "../pulse.js";
 import { classOf, hiddenKeys, hidesData, isOrdinary, kindOf } from "./classes.js";
+import { finish } from "./slices.js";
 
 /** js/state.js can't save a deeper state, so it must not load one. */
 const PLAIN_DEPTH_MAX = 200;
@@ -13,6 +14,12 @@ const PLAIN_DEPTH_MAX = 200;
 const NESTED_SAVES_MAX = 50_000;
 /** A long text is built in chunks of about this length. */
 const CHUNK_LEN = 64 << 10;
+/** About 15 ms of small objects. */
+const CHUNKS_PER_SLICE = 8;
+/** Beyond this, the keys are probably IDs, which don't repeat. */
+const LABELS_MAX = 4096;
+/** A `Map` grows by copying all its entries, which takes over 100 ms for a million. */
+const IDS_PER_MAP = 1 << 19;
 /** These keep messages and marks short, whatever the state holds. */
 const PROBLEMS_MAX = 20;
 const PATH_END_LEN = 6;
@@ -35,9 +42,9 @@ const HIDDEN_PROBLEM = "is a getter or a hidden field: use an ordinary field, or
  */
 
 /**
- * @typedef {object} Frame An object whose content is being written.
- * @property {"fields" | "list" | "map" | "custom" | "derived"} kind
- * @property {any} content An object with `keys`, or else an array.
+ * @typedef {object} Frame An object or a long string whose content is being written.
+ * @property {"fields" | "list" | "map" | "custom" | "derived" | "string"} kind
+ * @property {any} content An object with `keys`, an array or a string.
  * @property {string[] | undefined} keys
  * @property {number} length
  * @property {number} next
@@ -45,27 +52,56 @@ const HIDDEN_PROBLEM = "is a getter or a hidden field: use an ordinary field, or
  */
 
 /** @param {unknown} state @param {Options} options @returns {{ text: string, problems: string[] }} */
-export const pack = (state, options) => new Writer(options).run(state);
+export function pack(state, options) {
+  const { chunks, problems } = finish(packInSlices(state, options));
+  return { text: chunks.join(""), problems };
+}
+
+/** Returns the text in chunks, which never split a character. @param {unknown} state @param {Options} options */
+export const packInSlices = (state, options) => new Writer(options).run(state);
 
 /** Faster than `JSON.stringify` for short strings. @param {string} text */
 const quote = (text) => (NEEDS_ESCAPE.test(text) ? JSON.stringify(text) : `"${text}"`);
 
 /**
  * Returns a chunk as one block of memory. V8 keeps a concatenation as a tree, at 32 bytes per part, until a method
- * reads it. No chunk has whitespace at its ends.
+ * reads it. The brackets keep that method from changing it.
  * @param {string} chunk
  */
-const flatten = (chunk) => chunk.trim();
+const flatten = (chunk) => `[${chunk}]`.trim().slice(1, -1);
+
+/** Numbers objects in the order of their first appearance. */
+class Ids {
+  size = 0;
+  /** @type {Map<object, number>[]} */
+  #maps = [];
+
+  /** @param {object} object */
+  get(object) {
+    for (const map of this.#maps) {
+      const id = map.get(object);
+      if (id !== undefined) return id;
+    }
+    return undefined;
+  }
+
+  /** @param {object} object */
+  add(object) {
+    if (this.size % IDS_PER_MAP === 0) this.#maps.push(new Map());
+    this.#maps[this.#maps.length - 1].set(object, this.size++);
+  }
+}
 
 class Writer {
   #options;
   #lenMax;
+  /** The length of the chunks so far. */
+  #len = 0;
   /** @type {string[]} */
   #problems = [];
   /** @type {Frame[]} */
   #stack = [];
-  /** @type {Map<object, number>} */
-  #ids = new Map();
+  #ids = new Ids();
   /** The text before a field's value. @type {Map<string, string>} */
   #labels = new Map();
   /** The text that opens an instance, by prototype. @type {Map<object, string>} */
@@ -84,25 +120,38 @@ class Writer {
     this.#lenMax = options.lenMax ?? Infinity;
   }
 
-  /** @param {unknown} state */
-  run(state) {
-    const stack = this.#stack;
-    let text = "";
-    let chunk = this.#begin(state);
-    while (stack.length > 0 && text.length + chunk.length <= this.#lenMax) {
-      chunk += this.#continue(stack[stack.length - 1]);
-      if (chunk.length > CHUNK_LEN) {
-        allowTimeFor(chunk.length);
-        text += flatten(chunk);
-        chunk = "";
-      }
+  /**
+   * @param {unknown} state
+   * @returns {import("./slices.js").Slices<{ chunks: string[], len: number, problems: string[] }>}
+   */
+  *run(state) {
+    const chunks = [this.#completeChunk(this.#begin(state))];
+    while (this.#stack.length > 0 && this.#len <= this.#lenMax) {
+      if (chunks.length % CHUNKS_PER_SLICE === 0) yield;
+      chunks.push(this.#completeChunk(""));
     }
-    text += chunk;
 
     if (this.#isDeep || this.#fields.size > 0) {
-      text = `{"$":"Root","v":${text},"fields":${JSON.stringify(Object.fromEntries(this.#fields))}}`;
+      chunks[0] = `{"$":"Root","v":${chunks[0]}`;
+      chunks[chunks.length - 1] += `,"fields":${JSON.stringify(Object.fromEntries(this.#fields))}}`;
     }
-    return { text, problems: this.#problems };
+    return { chunks, len: this.#len, problems: this.#problems };
+  }
+
+  /** @param {string} start */
+  #completeChunk(start) {
+    const stack = this.#stack;
+    const lenMax = Math.min(CHUNK_LEN, this.#lenMax - this.#len);
+    let chunk = start;
+    while (stack.length > 0 && chunk.length <= lenMax) {
+      const frame = stack[stack.length - 1];
+      chunk += frame.kind === "string" ? this.#continueString(frame) : this.#continue(frame);
+    }
+
+    this.#len += chunk.length;
+    if (chunk.length <= CHUNK_LEN) return chunk;
+    allowTimeFor(chunk.length);
+    return flatten(chunk);
   }
 
   /** Returns a frame's next text: up to its end, a nested object's content, or a full chunk. @param {Frame} frame */
@@ -129,12 +178,25 @@ class Writer {
     return text + frame.end;
   }
 
+  /** @param {Frame} frame */
+  #continueString(frame) {
+    const { content, length, next } = frame;
+    const end = next + CHUNK_LEN;
+    // Each half of a split surrogate pair would be escaped.
+    frame.next = content.codePointAt(end - 1) > 0xffff ? end + 1 : end;
+    const text = quote(content.slice(next, frame.next)).slice(1, -1);
+    if (frame.next < length) return text;
+
+    this.#stack.pop();
+    return text + frame.end;
+  }
+
   /** @param {string} key */
   #label(key) {
     let label = this.#labels.get(key);
     if (label === undefined) {
       label = `${quote(key)}:`;
-      this.#labels.set(key, label);
+      if (this.#labels.size < LABELS_MAX) this.#labels.set(key, label);
     }
     return label;
   }
@@ -145,7 +207,7 @@ class Writer {
       if (Object.is(value, -0)) return '{"$":"Number","v":"-0"}';
       return Number.isFinite(value) ? `${value}` : `{"$":"Number","v":"${value}"}`;
     }
-    if (typeof value === "string") return quote(value);
+    if (typeof value === "string") return value.length > CHUNK_LEN ? this.#beginLongString(value) : quote(value);
     if (typeof value === "boolean" || value === null) return `${value}`;
     if (value === undefined) return '{"$":"Undefined"}';
     if (typeof value === "bigint") return `{"$":"BigInt","v":"${value}"}`;
@@ -162,6 +224,12 @@ class Writer {
     // The reader has no such object until `load` has returned.
     if (this.#saving.includes(id)) return this.#lose("is inside the result of its own `save`");
     return `{"$":"Ref","v":${id}}`;
+  }
+
+  /** @param {string} content */
+  #beginLongString(content) {
+    this.#stack.push({ kind: "string", content, keys: undefined, length: content.length, next: 0, end: '"' });
+    return '"';
   }
 
   /** @param {any} object */
@@ -266,7 +334,7 @@ class Writer {
     if (this.#saving.length === 0) this.#options.visit?.(object, () => this.#path());
     if (this.#stack.length > PLAIN_DEPTH_MAX) this.#isDeep = true;
 
-    this.#ids.set(object, this.#ids.size);
+    this.#ids.add(object);
     this.#stack.push({ kind, content, keys, length, next: 0, end });
   }
 

@@ -6,6 +6,7 @@
 
 import { allowTimeFor } from "../pulse.js";
 import { hidesData, isObject } from "./classes.js";
+import { finish } from "./slices.js";
 
 /**
  * @typedef {object} Options
@@ -18,19 +19,29 @@ import { hidesData, isObject } from "./classes.js";
 
 /**
  * @typedef {object} Frame An object whose content is being read.
- * @property {any[]} items Its stored values.
+ * @property {any[]} items Its stored values, or the keys of `fields`.
+ * @property {any} fields Its stored fields, if it has any. Listing their values would take seconds for a million.
  * @property {number} next
  * @property {(value: any, index: number) => void} add Receives each value once that is complete.
- * @property {() => unknown} finish Returns the object.
+ * @property {() => unknown} end Returns the object.
  */
 
 /** The result of beginning a value that has content. */
 const PENDING = Symbol("pending");
+/** About 10 ms. A value takes one step, and an object another at its end. */
+const STEPS_PER_SLICE = 100_000;
 
 /** @param {string} text @param {Options} options @returns {any} */
-export function unpack(text, options) {
+export const unpack = (text, options) => finish(unpackInSlices(parse(text), options));
+
+/** Parses a whole text, with time to unpack it too. @param {string} text @returns {unknown} */
+export function parse(text) {
   allowTimeFor(text.length);
-  const json = JSON.parse(text);
+  return JSON.parse(text);
+}
+
+/** @param {any} json The parsed text. @param {Options} options */
+export function unpackInSlices(json, options) {
   const root = storedKind(json) === "Root" ? json : { v: json, fields: {} };
   return new Reader(options, root.fields).run(root.v);
 }
@@ -56,20 +67,31 @@ class Reader {
     this.#oldFields = new Map(Object.entries(oldFields));
   }
 
-  /** @param {unknown} root */
-  run(root) {
-    const stack = this.#stack;
-    let value = this.#begin(root);
+  /** @param {unknown} root @returns {import("./slices.js").Slices<any>} */
+  *run(root) {
+    let value = this.#readSlice(this.#begin(root));
+    while (this.#stack.length > 0) {
+      yield;
+      value = this.#readSlice(value);
+    }
+    return value;
+  }
 
-    while (stack.length > 0) {
+  /** @param {unknown} latest The value that the previous step has begun or finished. The next such value is returned. */
+  #readSlice(latest) {
+    const stack = this.#stack;
+    let value = latest;
+
+    for (let count = 0; count < STEPS_PER_SLICE && stack.length > 0; count++) {
       const frame = stack[stack.length - 1];
       if (value !== PENDING) frame.add(value, frame.next++);
 
       if (frame.next < frame.items.length) {
-        value = this.#begin(frame.items[frame.next]);
+        const item = frame.items[frame.next];
+        value = this.#begin(frame.fields ? frame.fields[item] : item);
       } else {
         stack.pop();
-        value = frame.finish();
+        value = frame.end();
       }
     }
     return value;
@@ -117,10 +139,16 @@ class Reader {
     }
   }
 
-  /** @param {unknown} object @param {unknown[]} items @param {Frame["add"]} add @param {Frame["finish"]} finish */
-  #push(object, items, add, finish = () => object) {
+  /**
+   * @param {unknown} object
+   * @param {unknown[]} items
+   * @param {Frame["add"]} add
+   * @param {Frame["end"]} end
+   * @param {object} [fields]
+   */
+  #push(object, items, add, end = () => object, fields = undefined) {
     this.#objects.push(object);
-    this.#stack.push({ items, next: 0, add, finish });
+    this.#stack.push({ items, fields, next: 0, add, end });
     return PENDING;
   }
 
@@ -148,21 +176,21 @@ class Reader {
     });
   }
 
-  /** @param {Record<string, unknown>} object @param {object} fields @param {() => void} [complete] Runs after them. */
+  /** @param {Record<string, unknown>} object @param {any} fields @param {() => void} [complete] Runs after them. */
   #beginFields(object, fields, complete) {
     const keys = Object.keys(fields);
-    const items = Object.values(fields);
 
     /** @type {Frame["add"]} */
     const add = (value, index) => {
       // A lost arrow function may be a method by now, which a field would shadow.
-      if (value === undefined && storedKind(items[index]) === "Lost") return;
+      if (value === undefined && storedKind(fields[keys[index]]) === "Lost") return;
       defineField(object, keys[index], value);
     };
-    return this.#push(object, items, add, () => {
+    const end = () => {
       complete?.();
       return object;
-    });
+    };
+    return this.#push(object, keys, add, end, fields);
   }
 
   /** @param {string} name @param {object} fields */

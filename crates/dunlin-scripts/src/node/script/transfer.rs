@@ -131,9 +131,8 @@ impl NodeScript {
         let process = self.supervisor.process().await?;
         let mut remote = Remote::open(process.clone(), embedder.clone())?;
 
-        let job =
-            Job { number: *version, detail: class, payload: state.as_bytes(), ..Job::new(Kind::Resume) };
-        if let Err(thrown) = remote.run(job).await {
+        let job = Job { number: *version, detail: class, ..Job::new(Kind::Resume) };
+        if let Err(thrown) = remote.run_in_slices(job, state).await {
             if thrown.is_strike || !remote.tenant().has_exited() {
                 embedder.abort(&thrown);
             }
