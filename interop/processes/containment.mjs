@@ -234,7 +234,7 @@ const MOMENTS = {
 };
 
 /** The faults that end their room, and whether they can take a neighbor's unsaved changes with them. */
-const FATAL = { loop: false, "loop after await": true, "loop in callback": true, "full heap": true, exit: true, freeze: true };
+const FATAL = { loop: false, "loop after await": true, "loop in callback": true, "full heap": true, exit: true, freeze: true, "unsavable value": false };
 
 for (const [fault, mayLose] of Object.entries(FATAL)) {
   for (const [moment, { site, act }] of Object.entries(MOMENTS)) {
@@ -300,24 +300,5 @@ for (const [moment, { site, act }] of Object.entries(MOMENTS)) {
     await rig.checkInnocents(false);
     assert.equal(culprit.losses, 0);
     assert.equal(await rig.total("dunlin_script_process_failures_total"), 0);
-  });
-
-  test(`unsavable value during ${moment}`, async (context) => {
-    const rig = new Rig(context);
-    const culprit = await rig.begin();
-    await arm(culprit, "unsavable value", site === "save" ? site : "tick");
-
-    await eventually(async () => assert.equal(await rig.total("dunlin_rooms_unsavable"), 1));
-    assert.match((await rig.failingRooms(culprit.host))[0].cause, /extra/);
-    // The same release always joins.
-    await rig.startHost("e", 1);
-    await act?.(rig);
-    await rig.checkInnocents(false);
-
-    rig.fix();
-    if (!act) await rig.retire(culprit.host);
-    await rig.awaitProgress([culprit]);
-    assert.equal(culprit.hasStartedOver, false, "its last good save has stayed");
-    await rig.checkInnocents(false);
   });
 }

@@ -3,11 +3,13 @@
 // Invariants: a fingerprint runs no getter, never throws, and reads a bounded number of entries. Only listing the keys
 // of a plain object takes longer for a larger one.
 
-/** The entries that a fingerprint reads of one collection: all fields of a typical object. */
+/** The entries of all collections that a fingerprint reads as a whole. */
+const WHOLE_MAX = 4096;
+/** The entries that it reads of any other collection: all fields of a typical object. */
 const ENTRIES_MAX = 32;
-/** The same for all collections together, which takes about a millisecond on QuickJS. */
+/** The same for all those collections together, which takes about a millisecond on QuickJS. */
 const TOTAL_MAX = 1024;
-const DEPTH_MAX = 8;
+const DEPTH_MAX = 16;
 /** Stands for a nested object, whose identity a copy of the state would change. */
 const OBJECT = Symbol("object");
 
@@ -72,8 +74,8 @@ function isIdOf({ userId, sessionId }, value) {
 }
 
 /**
- * Returns the sizes of the state's collections, their first entries, and what they hold under the client's IDs. It
- * goes level by level, so that one large collection doesn't hide the others.
+ * Returns all of a small state. Of further collections, it returns their sizes, their first entries, and what they hold
+ * under the client's IDs. It goes level by level, so that one large collection doesn't hide the others.
  * @param {unknown} state
  * @param {Identity} client
  */
@@ -83,7 +85,8 @@ function fingerprint(state, { userId, sessionId }) {
   const values = [];
   /** The objects to read, each with its depth. @type {Map<object, number>} */
   const depths = new Map();
-  let count = 0;
+  let wholeCount = 0;
+  let partialCount = 0;
 
   /** @param {unknown} value @param {number} depth */
   function add(value, depth) {
@@ -104,10 +107,12 @@ function fingerprint(state, { userId, sessionId }) {
     // A list grows at its end.
     if (last) add(last(), depth);
 
-    const end = Math.min(count + ENTRIES_MAX, TOTAL_MAX);
+    const isWhole = size <= WHOLE_MAX - wholeCount;
+    let remaining = isWhole ? size : Math.min(ENTRIES_MAX, TOTAL_MAX - partialCount);
     for (const [key, value] of entries) {
-      if (count === end) return;
-      count++;
+      if (remaining-- <= 0) return;
+      if (isWhole) wholeCount++;
+      else partialCount++;
       add(key, depth);
       add(value, depth);
     }

@@ -10,6 +10,7 @@ mod id;
 mod json;
 pub(crate) mod outline;
 mod payload;
+pub(crate) mod shape;
 
 use std::any::type_name;
 use std::fmt;

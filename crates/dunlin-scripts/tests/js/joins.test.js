@@ -42,6 +42,12 @@ test("a change is noticed in any collection of a large state", () => {
   assert(!needsLeave(world(), () => {}));
 });
 
+test("any change is noticed in a small state", () => {
+  const hall = () => ({ tables: Array.from({ length: 60 }, () => ({ seats: new Array(50).fill(null) })) });
+  assert(needsLeave(hall(), (state) => (state.tables[47].seats[40] = "someone")));
+  assert(!needsLeave(hall(), () => {}));
+});
+
 test("a fingerprint runs no getter, survives cycles and proxies, and reads little of a large list", () => {
   let reads = 0;
   const list = new Proxy(new Array(100_000).fill(0), {

@@ -25,7 +25,6 @@ use super::handle::node::table::{Options, Table};
 use super::rooms::seats;
 use super::state::Parting;
 use super::state::codec::{Codec, Downgrade, EarlierRoom, Migrate, ReadPurpose, Version};
-use super::state::samples::Declared;
 use super::state::survival::Survival;
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn};
 use crate::error::Result;
@@ -454,8 +453,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn declares(mut self, names: impl IntoIterator<Item = String>) -> Self {
         if let Some(codec) = &mut self.spec.codec {
-            let version = codec.newest_version();
-            codec.declared = Some(Declared { version, names: names.into_iter().collect() });
+            codec.names = Some(names.into_iter().collect());
         }
         self
     }
@@ -611,6 +609,7 @@ impl RoomSpec {
             hooks,
             left,
             synced,
+            is_converted: codec.as_ref().is_some_and(Codec::is_converted),
             codec: codec.filter(|_| survival.moves()),
             external: self.external,
             arriving: Mutex::default(),

@@ -15,6 +15,7 @@
 //! `serde_json`. They exist because `serde_json` silently loses these values, and has a fixed depth limit
 //! when reading.
 
+mod ignored;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use std::fmt::Display;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::ignored::ignored_fields;
 pub(crate) use self::reader::{Document, Unread};
 pub(crate) use self::writer::{write_as, write_field};
 

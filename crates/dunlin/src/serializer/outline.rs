@@ -1,17 +1,19 @@
 //! [`outline`]: a hash that shows whether something was added to a value, at a cost that doesn't grow with
-//! the value. It covers all fields, and each collection's length and first items.
+//! the value. It covers all of a small value, and otherwise each further collection's length and first items.
 
 use std::fmt::{self, Display};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
 use serde::ser::{self, Serialize, Serializer};
 
-/// The items that count in a collection, by the number of collections around it.
+/// The items of all collections that count as a whole.
+const WHOLE_ITEMS_MAX: usize = 4_096;
+/// The items that count in any other collection, by the number of such collections around it.
 const ITEMS_MAX: [usize; 3] = [32, 4, 1];
 /// How deeply values may be nested and still count.
-const DEPTH_MAX: usize = 10;
+const DEPTH_MAX: usize = 16;
 /// The bytes that count in a string.
-const TEXT_LEN_MAX: usize = 64;
+const TEXT_LEN_MAX: usize = 256;
 
 pub(crate) fn outline<T: Serialize + ?Sized>(value: &T) -> u64 {
     let mut outline = Outline::default();
@@ -23,13 +25,16 @@ pub(crate) fn outline<T: Serialize + ?Sized>(value: &T) -> u64 {
 struct Outline {
     hasher: DefaultHasher,
     depth: usize,
+    /// The collections around the current value that count only in part.
     collections: usize,
+    /// The items so far in collections that count as a whole.
+    whole_items: usize,
 }
 
 /// The items of a collection, or the fields of a struct or tuple.
 struct Items<'a> {
     outline: &'a mut Outline,
-    is_collection: bool,
+    is_partial: bool,
     /// How many more of them count.
     remaining: usize,
 }
@@ -51,14 +56,19 @@ impl Outline {
 
     fn fields(&mut self, variant: u32) -> Items<'_> {
         variant.hash(&mut self.hasher);
-        Items { outline: self, is_collection: false, remaining: usize::MAX }
+        Items { outline: self, is_partial: false, remaining: usize::MAX }
     }
 
     /// `values_per_item` is 2 in a map.
     fn items(&mut self, len: Option<usize>, values_per_item: usize) -> Items<'_> {
         len.hash(&mut self.hasher);
+        if let Some(len) = len.filter(|len| *len <= WHOLE_ITEMS_MAX - self.whole_items) {
+            self.whole_items += len;
+            return Items { outline: self, is_partial: false, remaining: len * values_per_item };
+        }
+
         let remaining = ITEMS_MAX.get(self.collections).map_or(0, |count| count * values_per_item);
-        Items { outline: self, is_collection: true, remaining }
+        Items { outline: self, is_partial: true, remaining }
     }
 }
 
@@ -67,7 +77,7 @@ impl Items<'_> {
         let Some(remaining) = self.remaining.checked_sub(1) else { return };
         self.remaining = remaining;
 
-        let nesting = usize::from(self.is_collection);
+        let nesting = usize::from(self.is_partial);
         self.outline.collections += nesting;
         self.outline.add_value(value);
         self.outline.collections -= nesting;
@@ -272,7 +282,9 @@ mod tests {
             teams: vec![vec![0; 100]; 2],
             ..World::default()
         };
-        let changes: [fn(&mut World); 4] = [
+        let changes: [fn(&mut World); 6] = [
+            |world| world.teams[1][99] = 7,
+            |world| world.players.get_mut(&999).unwrap().push('a'),
             |world| drop(world.players.insert(5_000, "ann".to_owned())),
             |world| world.seats[1] = Some(7),
             |world| world.teams[1].push(7),

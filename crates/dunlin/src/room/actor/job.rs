@@ -66,6 +66,8 @@ pub(in crate::room) struct RoomCall {
     pub(in crate::room) is_creator: bool,
     /// `None` once the handler has started.
     work: Option<Work>,
+    /// Whether the call has passed its access check, and so has reached its handler.
+    was_admitted: bool,
     borrowing: Borrowing,
     /// Set if the room has scheduled the call.
     pub(in crate::room) due: Option<DueCall>,
@@ -108,7 +110,16 @@ struct QueuedRoomCall {
 
 impl RoomCall {
     pub(in crate::room) const fn new(call: Call, access: Access, borrowing: Borrowing, work: Work) -> Self {
-        Self { call, access, needs_room: true, is_creator: false, work: Some(work), borrowing, due: None }
+        Self {
+            call,
+            access,
+            needs_room: true,
+            is_creator: false,
+            work: Some(work),
+            was_admitted: false,
+            borrowing,
+            due: None,
+        }
     }
 
     pub(super) fn is_quick(&self) -> bool {
@@ -153,6 +164,7 @@ impl RoomCall {
         let result = if let Err(error) = self.check_access(room) {
             Err(error)
         } else {
+            self.was_admitted = true;
             let call = &self.call;
             let handler = async { room.within_lease(work(value, room, call)).await };
             run_limited("room handler", Some((Code::Call, call.route())), parts, handler)
@@ -233,16 +245,24 @@ impl QueuedRoomCall {
     async fn run_entering(mut self: Box<Self>, role: Role, instance: &mut Instance, parts: &AppParts) {
         // Note the user now: a logout during the handler won't find this room, so the entry applies it.
         let user = self.room_call.call.session().uid();
-        let outline_before = self.outline_for_newcomer(role, instance);
+        let may_leave_traces = self.may_leave_traces(role, &instance.room);
+        let outline_before = if may_leave_traces { self.outline(instance) } else { None };
         let mut result = self.room_call.handle(instance, parts).await;
 
         let room = &instance.room;
         let call = &self.room_call.call;
-        if result.is_err()
-            && outline_before.is_some()
-            && outline_before != self.outline_for_newcomer(role, instance)
+        if may_leave_traces
+            && self.room_call.was_admitted
+            && let Err(error) = &result
         {
-            room.handle_failed_entry(call.session());
+            // An ephemeral room can't be compared, but a rejection usually precedes any change.
+            let has_changed = match outline_before {
+                Some(before) => self.outline(instance) != Some(before),
+                None => (500..600).contains(&error.code()),
+            };
+            if has_changed {
+                room.handle_failed_entry(call.session());
+            }
         }
 
         let entry = if result.is_ok() { Some(Entry::seat(room, &self.room_call, role, user)) } else { None };
@@ -258,15 +278,20 @@ impl QueuedRoomCall {
         }
     }
 
-    /// Returns the outline of the room's value, if `#[left]` could clean up after this call's failure.
-    fn outline_for_newcomer(&self, role: Role, Instance { value, room }: &Instance) -> Option<u64> {
-        let call = &self.room_call.call;
-        let mounted = call.entry().service::<Arc<MountedService>>()?;
-        let is_newcomer = role == Role::Member && !room.contains(call.session());
-        if !is_newcomer || mounted.left.is_empty() || room.is_built_in() {
-            return None;
-        }
-        mounted.codec.as_ref()?.outline(value)
+    /// Whether `#[left]` might have to clean up after this call's failure. A script's engine decides that itself.
+    fn may_leave_traces(&self, role: Role, room: &Room) -> bool {
+        let is_newcomer = role == Role::Member && !room.contains(self.room_call.call.session());
+        let can_clean_up =
+            self.mounted().is_some_and(|mounted| !mounted.left.is_empty() && !mounted.is_converted);
+        is_newcomer && can_clean_up && !room.is_built_in()
+    }
+
+    fn outline(&self, instance: &Instance) -> Option<u64> {
+        self.mounted()?.codec.as_ref()?.outline(&instance.value)
+    }
+
+    fn mounted(&self) -> Option<&Arc<MountedService>> {
+        self.room_call.call.entry().service()
     }
 }
 

@@ -52,6 +52,8 @@ pub(in crate::room) struct MountedService {
     pub(in crate::room) synced: SyncSpec,
     /// Set if the service's rooms can move or are saved.
     pub(in crate::room) codec: Option<Codec>,
+    /// Whether the value is written through a conversion, as a script's is, or would be if it weren't ephemeral.
+    pub(in crate::room) is_converted: bool,
     /// Set if the rooms' code runs elsewhere.
     pub(in crate::room) external: Option<Box<dyn ExternalRooms<AnyValue>>>,
     /// Rooms that are moving here: already decoded, but not started yet.
@@ -160,7 +162,7 @@ impl LocalService for MountedService {
     }
 
     fn decoding_tasks(&self, state_len: usize) -> Option<Tasks> {
-        self.codec.as_ref().filter(|codec| codec.may_block() || is_large(state_len))?;
+        self.codec.as_ref().filter(|codec| codec.is_converted() || is_large(state_len))?;
         Some(self.table.started().ok()?.parts.tasks.clone())
     }
 

@@ -91,12 +91,9 @@ impl MountedService {
         whole_room(error.to_string())
     }
 
-    fn declared(&self) -> Option<&Declared> {
-        self.codec.as_ref()?.declared.as_ref()
-    }
-
     fn compare_declared(&self, running: &Declared) -> Vec<Mismatch> {
-        self.declared().and_then(|own| own.lack(running)).map_or_else(Vec::new, whole_room)
+        let own = self.codec.as_ref().and_then(Codec::readable);
+        own.and_then(|own| own.lack(running)).map_or_else(Vec::new, whole_room)
     }
 
     /// Returns the scheduled calls that this node can't read. Fails if it can't read the room at all.
@@ -121,7 +118,8 @@ impl MountedService {
         // Each room holds a reference while it is being serialized.
         let sampling = Arc::new(());
         let mut copying = FuturesUnordered::new();
-        let mut samples = Vec::from_iter(self.declared().cloned().map(Sample::of_declared));
+        let declared = self.codec.as_ref().and_then(Codec::writable);
+        let mut samples = Vec::from_iter(declared.map(Sample::of_declared));
         while !Sample::is_full(&samples) {
             for room in rooms.by_ref().take(INSPECTIONS_MAX - copying.len()) {
                 copying.push(self.clone().copy(room, Arc::downgrade(&sampling)));

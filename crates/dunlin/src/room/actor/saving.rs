@@ -16,6 +16,7 @@ use crate::context::unix_ms;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
 use crate::room::limits::{HOLD_TIME, ORIGIN_EVERY, RENEW_EVERY};
+use crate::room::state::codec;
 use crate::room::state::life::{Beginning, Content, Event};
 use crate::room::state::packed::PackedRoom;
 use crate::room::state::refusal;
@@ -43,6 +44,15 @@ pub(super) struct Saver {
     logged: Option<Content>,
     /// Whether the store knows that the room is closed.
     has_committed: bool,
+    /// That of the last save, if it was optional.
+    digest: Option<Digest>,
+}
+
+/// Tells whether two saves would store the same, apart from the room's clocks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Digest {
+    hash: u64,
+    wake_ms: Option<u64>,
 }
 
 impl MountedService {
@@ -175,6 +185,7 @@ impl Actor {
             unstored_since,
             logged: None,
             has_committed: false,
+            digest: None,
         }));
         Some(Box::new(saves))
     }
@@ -248,6 +259,11 @@ impl Actor {
         };
 
         room.record(Event::Serialized(value.len()));
+        if self.is_stored_already(&value) {
+            waiters.confirm(true);
+            return room.record(Event::Saved(Saved::Ok));
+        }
+
         let (mut sender, running) = oneshot::channel();
         let storage = self.replace_save(Some(running));
 
@@ -268,6 +284,17 @@ impl Actor {
 
         // Spawning only fails during shutdown, which also ends the room.
         self.parts.tasks.spawn(saving).ok();
+    }
+
+    /// Whether the store already has this state, apart from the room's clocks. Otherwise the caller must save it.
+    fn is_stored_already(&mut self, state: &[u8]) -> bool {
+        // The cluster waits for a new room's next save.
+        let is_optional = self.saver().unstored_since.is_none() && self.instance.room.is_save_optional();
+        let hash = if is_optional { codec::digest(state) } else { None };
+        let digest = hash.map(|hash| Digest { hash, wake_ms: self.instance.room.wake_time() });
+
+        let previous = std::mem::replace(&mut self.saver().digest, digest);
+        digest.is_some() && digest == previous
     }
 
     /// Saves a closed room, and waits for the result. If the store is down, the members can't wait for it, and

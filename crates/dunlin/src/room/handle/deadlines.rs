@@ -23,7 +23,7 @@ impl Room {
     }
 
     /// When the stored room must be reopened, in Unix milliseconds.
-    fn wake_time(&self) -> Option<u64> {
+    pub(in crate::room) fn wake_time(&self) -> Option<u64> {
         let locked = self.lock();
         if let Some(finished) = &locked.finished {
             return Some(finished.until_ms);

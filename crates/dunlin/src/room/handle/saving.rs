@@ -73,6 +73,10 @@ impl Room {
         Box::pin(async move { result.wait_for(|is_stored| *is_stored).await.is_ok() })
     }
 
+    pub(in crate::room) fn is_save_optional(&self) -> bool {
+        self.lock().life.is_save_optional()
+    }
+
     pub(in crate::room) fn take_save_waiters(&self) -> SaveWaiters {
         std::mem::take(&mut self.lock().save_waiters)
     }

@@ -5,7 +5,10 @@
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::fmt;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use dunlin_files::chain;
@@ -15,13 +18,15 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::packed::PackedRoom;
+use super::samples::Declared;
 use super::strikes::Strike;
 use crate::context::contain;
 use crate::error::{Error, Result};
 use crate::room::large::{without_stalling, write_value};
 use crate::room::limits::{STATE_DEPTH_MAX, STATE_LEN_MAX};
-use crate::serializer::exact::{self, DEPTH_MAX, Document, ExactError, Format, Unread};
+use crate::serializer::exact::{self, DEPTH_MAX, Document, ExactError, Format, Unread, ignored_fields};
 use crate::serializer::outline::outline;
+use crate::serializer::shape::{self, Finding, Shape};
 use crate::service::AnyValue;
 
 /// Stack space per nesting level, enough for large types in a debug build. Unused stack costs no memory.
@@ -187,13 +192,15 @@ pub(in crate::room) struct Codec {
     write: fn(&AnyValue, Format, usize) -> Result<String, ExactError>,
     read: fn(Document<'_>, &mut Unread) -> Result<AnyValue, ExactError>,
     outline: fn(&AnyValue) -> u64,
+    probe: fn(&[usize]) -> Option<Finding>,
+    shape: OnceLock<Shape>,
     /// `None` for version 1.
     version: Option<Version>,
     downgrade: Option<Downgrade>,
     /// If set, `read` returns the written type, and `version` and `downgrade` are `None`.
     conversion: Option<Conversion>,
-    /// Set if a joining node must match it.
-    pub(in crate::room) declared: Option<super::samples::Declared>,
+    /// The names that a conversion can write, if it has declared them.
+    pub(in crate::room) names: Option<BTreeSet<String>>,
 }
 
 impl Codec {
@@ -202,10 +209,12 @@ impl Codec {
             write: |value, format, depth_max| write_value(value.get::<S>(), format, depth_max),
             read: |value, unread| value.read::<S>(unread).map(AnyValue::new),
             outline: |value| outline(value.get::<S>()),
+            probe: shape::probe::<S>,
+            shape: OnceLock::new(),
             version: None,
             downgrade: None,
             conversion: None,
-            declared: None,
+            names: None,
         }
     }
 
@@ -237,8 +246,8 @@ impl Codec {
         self.downgrade = downgrade.filter(|downgrade| downgrade.number < self.newest_version());
     }
 
-    /// Whether reading does more than deserialize, such as starting an interpreter.
-    pub(in crate::room) const fn may_block(&self) -> bool {
+    /// Whether the value has a conversion, so that reading does more than deserialize, and may block.
+    pub(in crate::room) const fn is_converted(&self) -> bool {
         self.conversion.is_some()
     }
 
@@ -250,6 +259,27 @@ impl Codec {
 
     pub(in crate::room) fn written_version(&self) -> u32 {
         self.downgrade.as_ref().map_or_else(|| self.newest_version(), |downgrade| downgrade.number)
+    }
+
+    fn shape(&self) -> &Shape {
+        let probe = |path: &[usize]| {
+            let mut finding = None;
+            contain("exploring a room's type", || finding = (self.probe)(path));
+            finding
+        };
+        self.shape.get_or_init(|| Shape::explore(&probe))
+    }
+
+    /// Declares what this release can read. A conversion that has declared no names only has its samples.
+    pub(in crate::room) fn readable(&self) -> Option<Declared> {
+        let shape = self.conversion.is_none().then(|| self.shape().clone());
+        let names = self.names.clone().or_else(|| shape.is_some().then(BTreeSet::new))?;
+        Some(Declared { version: self.newest_version(), names, shape: shape.unwrap_or_default() })
+    }
+
+    /// Declares what this release can write. The type of a downgrade has no known shape.
+    pub(in crate::room) fn writable(&self) -> Option<Declared> {
+        self.readable().filter(|_| self.downgrade.is_none())
     }
 
     /// Serializes a room. `value` isn't modified; it is `&mut` because it may cross threads and isn't `Sync`.
@@ -328,12 +358,11 @@ impl Codec {
         Ok(state)
     }
 
-    /// Returns a hash that shows an addition to the value. A value with a conversion has none.
+    /// Returns a hash that shows an addition to a value without a conversion.
     pub(in crate::room) fn outline(&self, value: &AnyValue) -> Option<u64> {
+        assert!(!self.is_converted(), "only the written type has an outline");
         let mut outline = None;
-        if self.conversion.is_none() {
-            contain("writing a room", || outline = Some((self.outline)(value)));
-        }
+        contain("writing a room", || outline = Some((self.outline)(value)));
         outline
     }
 
@@ -369,7 +398,8 @@ impl Codec {
         purpose: ReadPurpose,
     ) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
         let read = |depth_max| {
-            let (mut room, unread) = self.read_within(state, depth_max)?;
+            let (mut room, mut unread) = self.read_within(state, depth_max)?;
+            unread.unknown.extend(self.find_ignored(state, &room, depth_max).unwrap_or_default());
             if let Some(conversion) = self.conversion.as_ref().filter(|_| room.finished.is_none()) {
                 room.value = (conversion.read)(room.value, room.version.unwrap_or(1), purpose)
                     .map_err(|error| CodecError::of_read(&error))?;
@@ -377,6 +407,29 @@ impl Codec {
             Ok((room, unread))
         };
         without_stalling(state.len(), || with_enough_stack(read))
+    }
+
+    /// Returns the fields of `state` that the buffered parts of the type have dropped while reading `room`.
+    fn find_ignored(
+        &self,
+        state: &[u8],
+        room: &PackedRoom<AnyValue>,
+        depth_max: usize,
+    ) -> Option<BTreeSet<String>> {
+        let is_own_type = self.conversion.is_none() && room.version.unwrap_or(1) == self.newest_version();
+        if !is_own_type || room.finished.is_some() || !self.shape().has_buffered_part() {
+            return None;
+        }
+
+        let document = Document::new(state, depth_max).ok()?;
+        let stored =
+            document.part(document.read::<PackedRoom<&RawValue>>(&mut Unread::default()).ok()?.value);
+        let write = |value: &AnyValue| (self.write)(value, stored.format, depth_max).ok();
+        let rewrite = |text: &str| {
+            let document = Document::of_field(text, stored.format, depth_max);
+            write(&(self.read)(document, &mut Unread::default()).ok()?)
+        };
+        Some(ignored_fields(stored.text, &write(&room.value)?, &rewrite))
     }
 
     fn read_within(&self, state: &[u8], depth_max: usize) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
@@ -413,6 +466,21 @@ impl Codec {
 
         Ok((room.with_value(value), unread.into_inner()))
     }
+}
+
+/// Returns a hash of a written room that ignores its clocks.
+pub(in crate::room) fn digest(state: &[u8]) -> Option<u64> {
+    without_stalling(state.len(), || {
+        let document = Document::new(state, DEPTH_MAX).ok()?;
+        let room: PackedRoom<&RawValue> = document.read(&mut Unread::default()).ok()?;
+        let value = room.value.get();
+        let others =
+            exact::write_as(&room.with_value(()).without_clocks(), Format::Tagged, DEPTH_MAX).ok()?;
+
+        let mut hasher = DefaultHasher::new();
+        (value, others).hash(&mut hasher);
+        Some(hasher.finish())
+    })
 }
 
 /// Writes a finished room, which has no value.

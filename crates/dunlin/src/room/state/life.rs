@@ -161,7 +161,7 @@ impl Life {
                 self.usage = if is_ok || self.is_used() { Usage::Used } else { Usage::Rejected };
                 self.is_evicted = false;
                 self.idle_since = now;
-                self.with_saves(Saves::handle_change);
+                self.with_saves(Saves::handle_call);
             }
             Event::Rejected if self.is_used() => {}
             Event::Rejected => self.usage = Usage::Rejected,
@@ -299,6 +299,14 @@ impl Life {
 
     pub(in crate::room) const fn outlives_members(&self) -> bool {
         self.rules.outlives_members
+    }
+
+    /// Whether the running save is needless if the room is just as it was at the last one, as after ticks that
+    /// changed nothing. A room with `saved` keeps its clock and its expiry within its author's interval.
+    pub(in crate::room) fn is_save_optional(&self) -> bool {
+        !self.rules.outlives_members
+            && !self.rules.expires
+            && self.saves().is_some_and(|saves| saves.is_optional)
     }
 
     pub(in crate::room) fn is_unsaved(&self) -> bool {

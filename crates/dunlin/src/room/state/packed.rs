@@ -228,6 +228,24 @@ impl<V> PackedRoom<V> {
         self.entry.as_ref().map_or(Duration::ZERO, |entry| entry.age)
     }
 
+    /// Removes what changes in any room as time passes. A countdown that decides something stays.
+    pub(super) fn without_clocks(mut self) -> Self {
+        self.tick_waits.clear();
+        self.save_wait = None;
+        if let Some(entry) = &mut self.entry {
+            entry.age = Duration::ZERO;
+        }
+
+        // A deadline keeps its wall-clock time however old its save is, unless a turn is paused.
+        for call in &mut self.scheduled {
+            if let Some(deadline) = call.deadline.as_mut().filter(|deadline| deadline.turn.is_none()) {
+                let due_ms = std::mem::take(&mut deadline.saved_at_ms).saturating_add(ms(call.wait));
+                call.wait = Duration::from_secs(due_ms / 1_000);
+            }
+        }
+        self
+    }
+
     /// Returns the past timelines of a room that begins a new one from this state.
     pub(in crate::room) fn timelines_until_now(&self) -> Vec<PastTimeline> {
         let mut timelines = self.past_timelines.clone();

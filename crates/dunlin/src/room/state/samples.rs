@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::room::large::without_stalling;
 use crate::room::limits::SAMPLES_LEN;
+use crate::serializer::shape::Shape;
 
 /// A copy of a room, as it would be saved or moved, or what a host declares about all its rooms.
 #[derive(Debug, Serialize, Deserialize)]
@@ -25,13 +26,16 @@ pub(crate) struct Sample {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Declared {
     pub(in crate::room) version: u32,
+    /// Those of a script's classes and timers.
     pub(in crate::room) names: BTreeSet<String>,
+    /// That of a Rust room's type.
+    pub(in crate::room) shape: Shape,
 }
 
 impl Declared {
     /// Returns why this release couldn't read all rooms that a running one can write.
     pub(in crate::room) fn lack(&self, running: &Self) -> Option<String> {
-        let Self { version, names } = running;
+        let Self { version, names, shape } = running;
         if self.version < *version {
             return Some(format!(
                 "a running release has version {version}, and this one has version {}; to return to older \
@@ -41,7 +45,12 @@ impl Declared {
         }
 
         // A higher version marks a removal as deliberate.
-        let name = names.difference(&self.names).next().filter(|_| self.version == *version)?;
+        if self.version > *version {
+            return None;
+        }
+
+        let name =
+            names.difference(&self.names).next().cloned().or_else(|| self.shape.first_missing(shape))?;
         Some(format!(
             "this release lacks `{name}`, which the rooms of a running one can start to use at any time; \
              keep a stand-in with that name, or raise `version` above {version} and add `migrate`"

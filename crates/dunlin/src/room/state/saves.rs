@@ -49,6 +49,10 @@ pub(in crate::room) struct Saves {
     is_stored: bool,
     /// Whether there are changes since the last save began.
     has_changes: bool,
+    /// Whether the next save must reach the store, even if the room is just as it was at the last one.
+    must_write: bool,
+    /// Whether the running save may be left out in that case.
+    pub(super) is_optional: bool,
     /// Whether the next save is urgent, because of `Room::save` or a deadline.
     pub(super) is_requested: bool,
     is_saving: bool,
@@ -68,6 +72,8 @@ impl Saves {
             origin: None,
             is_stored,
             has_changes: false,
+            must_write: false,
+            is_optional: false,
             is_requested: false,
             is_saving: false,
             is_refused: false,
@@ -101,8 +107,14 @@ impl Saves {
         self.is_stored = false;
     }
 
-    pub(super) fn handle_request(&mut self) {
+    /// A client that has made a call takes it for undone unless the stored clock is later.
+    pub(super) fn handle_call(&mut self) {
         self.handle_change();
+        self.must_write = true;
+    }
+
+    pub(super) fn handle_request(&mut self) {
+        self.handle_call();
         self.is_requested = true;
     }
 
@@ -119,6 +131,7 @@ impl Saves {
         if self.is_stored || self.is_saving {
             self.handle_change();
         }
+        self.must_write = true;
         self.next = self.next.min(now.max(self.retry));
     }
 
@@ -131,6 +144,7 @@ impl Saves {
 
     pub(in crate::room) fn begin(&mut self, now: Instant) {
         assert!(!self.is_saving, "two saves of a room at the same time");
+        self.is_optional = !std::mem::take(&mut self.must_write);
         self.is_requested = false;
         self.has_changes = false;
         self.is_saving = true;
@@ -144,6 +158,7 @@ impl Saves {
 
     /// Abandons a save whose value can't be serialized. The next change triggers another attempt.
     pub(in crate::room) fn skip(&mut self) {
+        self.must_write = true;
         self.is_saving = false;
     }
 
@@ -154,6 +169,7 @@ impl Saves {
             Saved::Refused => self.is_refused = true,
             Saved::Failed => {
                 self.has_changes = true;
+                self.must_write = true;
                 self.retry = now + self.interval.clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
                 self.next = self.retry;
             }

@@ -18,8 +18,8 @@ const UNREAD_MAX: usize = 16;
 /// The text of one value.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Document<'de> {
-    text: &'de str,
-    format: Format,
+    pub(crate) text: &'de str,
+    pub(crate) format: Format,
     depth_max: usize,
 }
 

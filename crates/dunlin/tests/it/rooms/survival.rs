@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dunlin::{
     App, CallError, Error, Left, LocalClient, Msg, Result, Room, RoomCondition, RoomEnded, RoomLost,
-    RoomOpened, RoomStore, Session, State, Uid, service,
+    RoomOpened, RoomStore, Session, State, TestCluster, Uid, service,
 };
 use dunlin_client::StayEnd;
 use serde::{Deserialize, Serialize, Serializer, ser};
@@ -354,6 +354,127 @@ async fn a_failed_entry_is_cleaned_up_only_if_it_has_changed_the_room() {
     nameless.request::<u32>("Pond.enter", "pond").await.unwrap_err();
     assert_eq!(ann.request::<Vec<String>>("Pond.players", ()).await.unwrap(), ["ann"]);
     assert_eq!(journal.entries(), ["nameless Failed"]);
+}
+
+#[derive(Default)]
+struct Hall {
+    guests: Vec<String>,
+}
+
+#[service(room, ephemeral)]
+impl Hall {
+    #[request(enter)]
+    async fn enter(&mut self, Uid(user): Uid, Msg(_key): Msg<String>) -> Result<Vec<String>> {
+        if &*user == "banned" {
+            return Err(Error::forbidden("not you"));
+        }
+
+        self.guests.push(user.to_string());
+        if &*user == "unlucky" { Err(Error::unavailable("no profile")) } else { Ok(self.guests.clone()) }
+    }
+
+    #[left]
+    async fn left(&mut self, session: Session, why: Left, State(journal): State<Journal>) {
+        let user = session.uid().unwrap();
+        self.guests.retain(|guest| *guest != *user);
+        journal.note(format!("{user} {why:?}"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ephemeral_room_cleans_up_after_a_failure_but_not_after_a_rejection() {
+    let journal = Journal::default();
+    let app = gate().rooms::<Hall>().state(journal.clone());
+    let ann = user(&app, "ann").await;
+    ann.request::<Value>("Hall.enter", "hall").await.unwrap();
+    for name in ["banned", "unlucky"] {
+        user(&app, name).await.request::<Value>("Hall.enter", "hall").await.unwrap_err();
+    }
+
+    let bob = user(&app, "bob").await;
+    assert_eq!(bob.request::<Vec<String>>("Hall.enter", "hall").await.unwrap(), ["ann", "bob"]);
+    assert_eq!(journal.entries(), ["unlucky Failed"]);
+}
+
+/// Its ticks only change it while the bomb is burning.
+#[derive(Default, Serialize, Deserialize)]
+struct Bomb {
+    fuse: u32,
+    #[serde(serialize_with = "fail_if_set")]
+    is_broken: bool,
+}
+
+#[service(room)]
+impl Bomb {
+    #[request(enter)]
+    async fn add(&mut self, room: Room, Msg(ticks): Msg<String>) -> Result<u32> {
+        room.set_deadline("end", Duration::from_secs(86_400), "Bomb.explode", &())?;
+        self.fuse += ticks.parse::<u32>().unwrap_or_default();
+        Ok(self.fuse)
+    }
+
+    #[request]
+    async fn look(&mut self) -> Result<u32> {
+        Ok(self.fuse)
+    }
+
+    #[request(to)]
+    async fn spoil(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        self.is_broken = !self.is_broken;
+        Ok(())
+    }
+
+    #[request(internal)]
+    async fn explode(&mut self, room: Room) -> Result<()> {
+        room.end();
+        Ok(())
+    }
+
+    #[every("100ms")]
+    async fn burn(&mut self) {
+        self.fuse = self.fuse.saturating_sub(1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ticking_room_is_only_written_while_it_changes_or_has_calls() {
+    let shelf = Shelf::default();
+    let app = gate().rooms::<Bomb>().room_store(shelf.clone());
+    let ann = user(&app, "ann").await;
+    let saves_in = async |seconds| {
+        let before = shelf.lock().saves;
+        wait(seconds).await;
+        shelf.lock().saves - before
+    };
+    let stored = || String::from_utf8(shelf.lock().rooms.values().next().unwrap().1.to_vec()).unwrap();
+
+    ann.request::<u32>("Bomb.add", "200").await.unwrap();
+    assert!(saves_in(25).await >= 10);
+    assert!(stored().contains(r#""fuse":0"#), "{}", stored());
+    assert!(saves_in(600).await <= 1, "only its cleanup time advances");
+
+    ann.request::<u32>("Bomb.look", ()).await.unwrap();
+    assert!(saves_in(3).await >= 1, "the call would count as undone");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_without_a_store_lists_a_room_for_as_long_as_it_could_not_move() {
+    let mut cluster = TestCluster::new();
+    cluster.start("a", gate().rooms::<Bomb>()).await.unwrap();
+    let ann = logged_in(cluster.connect("a").await.unwrap(), "ann").await;
+    ann.request::<u32>("Bomb.add", "1").await.unwrap();
+
+    ann.request::<()>("Bomb.spoil", "1").await.unwrap();
+    wait(11).await;
+    let failing = cluster.node("a").failing_rooms();
+    assert!(
+        matches!(&*failing, [room] if room.condition == RoomCondition::Unsavable && room.cause.contains("broken")),
+        "{failing:?}"
+    );
+
+    ann.request::<()>("Bomb.spoil", "1").await.unwrap();
+    wait(11).await;
+    assert_eq!(cluster.node("a").failing_rooms(), []);
 }
 
 #[tokio::test(start_paused = true)]

@@ -138,6 +138,35 @@ async fn a_release_that_cannot_read_a_running_room_is_never_ready_and_logs_what_
     }
 }
 
+/// Has all that `Old` has, and a field that no room has used yet.
+#[derive(Default, Serialize, Deserialize)]
+struct WithPrize {
+    moves: u32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    prize: Option<u32>,
+}
+
+#[service(room, name = "Match")]
+impl WithPrize {
+    #[request(enter)]
+    async fn play(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        self.moves += 1;
+        Ok(self.moves)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_halts_for_a_field_that_rooms_could_start_to_use_after_the_check() {
+    let (lines, _guard) = Lines::caught();
+    let mut site = Site::new(None, "plain").await;
+    let new = App::for_tests().configure(|gate| gate.checks_rooms = true).rooms::<WithPrize>();
+    assert!(site.start("new", new).await);
+    site.cluster.stop("old").await;
+
+    assert!(!site.start("back", Old::app()).await);
+    assert_eq!(lines.with("this release lacks `prize`").len(), 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_route_that_one_of_many_rooms_has_scheduled_halts_the_rollout_even_after_that_room_ends() {
     let mut site = Site::new(None, "timer").await;

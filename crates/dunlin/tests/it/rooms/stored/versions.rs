@@ -101,6 +101,28 @@ async fn a_room_is_not_loaded_by_a_type_that_has_lost_one_of_its_fields() {
     assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 2);
 }
 
+#[derive(Default, Serialize, Deserialize)]
+struct Flattened {
+    #[serde(flatten)]
+    farm: Renamed,
+}
+
+#[service(room, name = "Farm", saved = "10s")]
+impl Flattened {
+    #[request(enter)]
+    async fn pick(&mut self, Msg(_key): Msg<String>) -> Result<u32> {
+        Ok(0)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_type_that_buffers_its_fields_loses_none_either() {
+    let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
+    pick(App::for_tests().rooms::<First>(), &ledger).await;
+    assert_refused(App::for_tests().rooms::<Flattened>(), &ledger).await;
+    assert_eq!(lines.with("its type lacks the stored fields `apples`").len(), 1);
+}
+
 /// Writes a field that it never reads.
 #[derive(Default, Serialize, Deserialize)]
 struct Derived {
@@ -246,9 +268,9 @@ mod rollouts {
     #[tokio::test(start_paused = true)]
     async fn an_old_node_halts_if_it_restarts_in_the_middle_of_a_rollout() {
         let mut rollout = Rollout::new();
-        assert!(rollout.start("new", App::for_tests().rooms::<Second>()).await);
-        // Nothing has version 2 yet.
         assert!(rollout.start("old-1", App::for_tests().rooms::<First>()).await);
+        assert!(rollout.start("new", App::for_tests().rooms::<Second>()).await);
+        assert!(!rollout.start("early", App::for_tests().rooms::<First>()).await, "any call can open a room");
         let mut members = Vec::new();
         for key in 0..20 {
             let client = rollout.cluster.connect("new").await.unwrap();
