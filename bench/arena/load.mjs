@@ -33,6 +33,9 @@ const { values: options } = parseArgs({
     "round-robin": { type: "boolean", default: false },
     // Admin ports of a cluster's nodes, whose metrics show where the players are.
     admin: { type: "string", multiple: true, default: [] },
+    // Admin ports of the nodes whose saves count.
+    "saves-at": { type: "string", multiple: true, default: [] },
+    "no-inputs": { type: "boolean", default: false },
     // Players stay on the nodes that they reach first.
     "no-gather": { type: "boolean", default: false },
     // No session or room moves, so a tick without its own patch counts as lost.
@@ -62,12 +65,16 @@ async function measureIdle() {
   return (await measureRates(1000, pids)).cpuUs;
 }
 
-/** Each node's sum of a metric. @param {string} metric */
-async function readMetric(metric) {
-  const texts = await Promise.all(options.admin.map(async (admin) => (await fetch(`http://${admin}/metrics`)).text()));
+/** Each node's sum of a metric. @param {string} metric @param {string[]} admins */
+async function readMetric(metric, admins = options.admin) {
+  const texts = await Promise.all(admins.map(async (admin) => (await fetch(`http://${admin}/metrics`)).text()));
   const samples = texts.map((text) => [...text.matchAll(new RegExp(`^${metric}(?:\\{.*\\})? (\\S+)$`, "gm"))]);
-  if (samples.flat().length === 0) throw new Error(`no node has ${metric}`);
+  if (admins.length > 0 && samples.flat().length === 0) throw new Error(`no node has ${metric}`);
   return samples.map((all) => all.reduce((sum, [, value]) => sum + Number(value), 0));
+}
+
+async function countSaves() {
+  return (await readMetric("dunlin_room_saves_total", options["saves-at"])).reduce((sum, one) => sum + one, 0);
 }
 
 /** Waits until the players of a cluster have gathered, and reports where they are. @param {number} count */
@@ -112,11 +119,12 @@ const players = await joinAll();
 /** @param {(player: Player) => number} count */
 const total = (count) => players.reduce((sum, player) => sum + count(player), 0);
 
-const stopInputs = sendInputs(players, Number(options["batch-ms"]));
+const stopInputs = options["no-inputs"] ? () => {} : sendInputs(players, Number(options["batch-ms"]));
 await sleep(COUNTING_MS);
 const placement = await awaitGathering(players.length);
 // Reading the metrics disturbs this process, so the warm-up follows it. Otherwise only a cluster would pay for that.
 await sleep(Number(options["warm-up-ms"]));
+const savesBefore = await countSaves();
 const meters = [startMeter(pids), startMeter(["self"])];
 const begin = performance.now();
 for (const player of players) player.beginMeasurement();
@@ -127,6 +135,7 @@ stopInputs();
 const end = performance.now();
 const patches = total((player) => player.patches);
 const [servers, load] = meters.map((read) => read());
+const saves = (await countSaves()) - savesBefore;
 while (total((player) => player.missing) > 0 && performance.now() < end + PATIENCE_MS) await sleep(10);
 
 const delays = players.flatMap((player) => player.delaysMs);
@@ -136,6 +145,8 @@ const report = {
   server_cpu_us_per_op: servers.cpuUs / delays.length,
   net_cpu_us_per_op: (servers.cpuUs - (idle_cpu_us_per_s * (end - begin)) / 1000) / delays.length,
   client_cpu_us_per_op: load.cpuUs / delays.length,
+  server_cpu_us_per_s: (servers.cpuUs * 1000) / (end - begin),
+  saves_per_s: (saves * 1000) / (end - begin),
   idle_cpu_us_per_s,
   switches_per_op: servers.switches / delays.length,
   server_bytes: residentBytes(options.pid),

@@ -162,5 +162,5 @@ pub fn app() -> App {
         .rooms::<Busy>()
         .rooms::<Arena>()
         .rooms::<Ranked>()
-        .rooms_as("UnsavedRanked", Ranked::default, |rooms| rooms.in_memory())
+        .rooms_as("EphemeralRanked", Ranked::default, |rooms| rooms.ephemeral())
 }

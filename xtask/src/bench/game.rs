@@ -100,6 +100,9 @@ impl Area for Game {
         bar(("game/restart/", ""), PAUSE_P99.0, Bound::Ours(150.0)),
         bar(("game/crash/", ""), PAUSE_P99.0, Bound::Ours(2_000.0)),
         bar(("game/saved/", ""), COST.0, Bound::Ratio(Plain, 1.05)),
+        bar(("game/saved/unchanged", ""), arena::UNCHANGED_COST.0, Bound::Ratio(Plain, 1.02)),
+        // Each of the 30 rooms renews its cleanup time once in 10 minutes.
+        bar(("game/saved/unchanged", ""), arena::SAVES.0, Bound::Ours(0.2)),
         bar(("game/", ""), LOST.0, Bound::Ours(0.0)),
     ];
 
@@ -182,7 +185,10 @@ impl Area for Game {
             |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::Restart | Layout::Crash));
         programs.require("the rolling restart and the crash", trials, has_balancer, |_| haproxy::install());
         let has_database = |trial: &Trial<Setting>| {
-            matches!(trial.setting.arena, Some(Layout::Saved | Layout::Crash | Layout::IdleDatabase))
+            matches!(
+                trial.setting.arena,
+                Some(Layout::Saved | Layout::Unchanged | Layout::Crash | Layout::IdleDatabase)
+            )
         };
         programs.require("all trials with PostgreSQL", trials, has_database, |_| postgres::check_installed());
     }

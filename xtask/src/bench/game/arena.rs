@@ -25,6 +25,10 @@ pub(super) const CLIENT_COST: Metric = ("client_cpu_us_per_op", "us");
 pub(super) const IDLE_COST: Metric = ("idle_cpu_us_per_s", "us");
 /// The cost without what the same servers use while they are idle.
 pub(super) const NET_COST: Metric = ("net_cpu_us_per_op", "us");
+/// The CPU time of all servers while no player sends inputs.
+pub(super) const UNCHANGED_COST: Metric = ("server_cpu_us_per_s", "us");
+/// The saves that reach the store.
+pub(super) const SAVES: Metric = ("saves_per_s", "saves");
 /// What each idle node uses.
 pub(super) const NODE_COST: Metric = ("node_cpu_us_per_s", "us");
 const NODE_SWITCHES: Metric = ("node_switches_per_s", "switches");
@@ -50,7 +54,7 @@ const ROOM_SIZE: usize = 10;
 
 /// Time in which the inputs of each player meet every phase of the tick once.
 pub(super) const DURATION: Duration = Duration::from_secs(5);
-/// Duration with a database: ten saves of each room, and more than the lease of a dead node.
+/// Duration with a database: five saves of each room, and more than the lease of a dead node.
 const SAVED_DURATION: Duration = Duration::from_secs(10);
 
 /// The servers of a trial.
@@ -74,11 +78,15 @@ pub(super) enum Layout {
     Restart,
     /// Three nodes with PostgreSQL as their registry and store. Players log in, and take the nodes in turn.
     Saved,
-    /// The same behind HAProxy. One node is killed, and stays down.
+    /// The same, but no player sends inputs, so the ticks change nothing.
+    Unchanged,
+    /// One node with a directory as its store. Players log in.
+    SavedInDirectory,
+    /// The nodes of `Saved` behind HAProxy. One node is killed, and stays down.
     Crash,
 }
 
-pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 17] {
+pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 19] {
     let row = |name: &str, layout, load: &str, sides: &[Side]| {
         let name = format!("game/{name}");
         // The last of two equal options counts.
@@ -96,7 +104,11 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 17] {
             load: words(&format!("{load} {shorter}")),
             figures: figures(&name, &metrics(layout)),
             name,
-            runs: if matches!(layout, Layout::Steady(3) | Layout::Saved | Layout::Crash) { 5 } else { 3 },
+            runs: match layout {
+                Layout::Steady(3) | Layout::Crash => 5,
+                Layout::Saved | Layout::Unchanged | Layout::SavedInDirectory => 7,
+                _ => 3,
+            },
             limit: Duration::from_secs(60),
         }
     };
@@ -125,7 +137,10 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 17] {
         row("idle/postgres", Layout::IdleDatabase, "--duration-ms 10000", &[Ours]),
         // One thread reconnects all players, so it must not block between inputs.
         row("restart/3-nodes", Layout::Restart, "--rooms 10 --batch-ms 1", &[Ours]),
+        row("saved/1-node", Layout::SavedInDirectory, "--rooms 30", &[Ours, Plain]),
         row("saved/3-nodes", Layout::Saved, "--rooms 30", &[Ours, Plain]),
+        // The last saves after the joins take a few intervals.
+        row("saved/unchanged", Layout::Unchanged, "--rooms 30 --no-inputs --warm-up-ms 8000", &[Ours, Plain]),
         row("crash/3-nodes", Layout::Crash, "--rooms 10 --batch-ms 1", &[Ours]),
     ]
 }
@@ -143,7 +158,9 @@ pub(super) fn metrics(layout: Layout) -> Vec<Metric> {
         Layout::Idle(_) => vec![NODE_COST, NODE_SWITCHES],
         Layout::IdleDatabase => vec![IDLE_COST, NODE_COST, NODE_SWITCHES],
         Layout::Restart => vec![PAUSE_P50, PAUSE_P99, REMOTE, LOST],
-        Layout::Saved => costs.into_iter().chain([P99, PAUSE_P99, LOST]).collect(),
+        Layout::Saved => costs.into_iter().chain([SAVES, P99, PAUSE_P99, LOST]).collect(),
+        Layout::Unchanged => vec![UNCHANGED_COST, SAVES],
+        Layout::SavedInDirectory => vec![COST, SWITCHES, PLAYERS, SAVES, P99, PAUSE_P99, LOST],
         Layout::Crash => vec![PAUSE_P50, PAUSE_P99, UNDONE, REMOTE, LOST_SEATS, LOST],
     }
 }
@@ -153,7 +170,13 @@ pub(super) fn set_players(trials: &mut [Trial<Setting>], players: usize) {
     let rooms = players.div_ceil(ROOM_SIZE);
     for trial in trials {
         match trial.setting.arena {
-            Some(Layout::Steady(_) | Layout::Script { .. } | Layout::OnNode(Load::Play) | Layout::Saved) => {
+            Some(
+                Layout::Steady(_)
+                | Layout::Script { .. }
+                | Layout::OnNode(Load::Play)
+                | Layout::Saved
+                | Layout::SavedInDirectory,
+            ) => {
                 trial.load.push(format!("--rooms={rooms}"));
             }
             Some(Layout::Capacity { .. } | Layout::OnNode(Load::Capacity)) => {
@@ -180,7 +203,8 @@ pub(super) fn measure(
         Layout::Idle(count) => measure_idle(programs, trial, count, side),
         Layout::IdleDatabase => measure_idle_database(programs, trial),
         Layout::Restart => measure_restart(programs, trial),
-        Layout::Saved => measure_saved(programs, trial, side),
+        Layout::Saved | Layout::Unchanged => measure_in_database(programs, trial, side),
+        Layout::SavedInDirectory => measure_in_directory(programs, trial, side),
         Layout::Crash => measure_crash(programs, trial),
     }
 }
@@ -255,13 +279,32 @@ fn measure_restart(programs: &Programs, trial: &Trial<Setting>) -> Result<Readin
     run_load(programs, trial, &arguments, restart)
 }
 
-fn measure_saved(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
+fn measure_in_database(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
     let database = Postgres::start(programs)?;
     let nodes = nodes::start_on_postgres(programs, vec![Vec::new(); 3], &database)?;
-    let service = if side == Ours { "Ranked" } else { "UnsavedRanked" };
-    let mut arguments = words(&format!("--round-robin --service={service} --parent={}", database.pid()?));
-    arguments.extend(nodes.iter().flat_map(|node| node.server.load_arguments()));
+    let mut arguments = words(&format!("--round-robin --parent={}", database.pid()?));
     arguments.extend(admin_arguments(&nodes));
+    measure_survival(programs, trial, side, &nodes, arguments)
+}
+
+fn measure_in_directory(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
+    let store = format!("store.directory={}", programs.empty_dir("store")?.display());
+    let nodes = nodes::start(programs, vec![vec![store]])?;
+    measure_survival(programs, trial, side, &nodes, Vec::new())
+}
+
+/// Plays in rooms without options, or on the side `plain`, in ephemeral ones.
+fn measure_survival(
+    programs: &Programs,
+    trial: &Trial<Setting>,
+    side: Side,
+    nodes: &[Node],
+    mut arguments: Vec<String>,
+) -> Result<Reading> {
+    let service = if side == Ours { "Ranked" } else { "EphemeralRanked" };
+    arguments.push(format!("--service={service}"));
+    arguments.extend(nodes.iter().flat_map(|node| node.server.load_arguments()));
+    arguments.extend(nodes.iter().map(|node| format!("--saves-at={}", node.admin)));
     run_load(programs, trial, &arguments, || {
         thread::sleep(SAVED_DURATION);
         Ok(())
