@@ -1,6 +1,8 @@
 // Finds the data that reflection doesn't show of a room, and that a move would reset: `#private` fields and closures.
 // It reads the classes' source text, so both engines use this file.
 
+import { TABLES } from "./foreign.js";
+
 const TOKEN = /\/\/.*|\/\*[^]*?\*\/|"(?:\\[^]|[^"\\])*"|'(?:\\[^]|[^'\\])*'|\s+|[#\w$\u0080-\uffff]+|[^]/y;
 /** From the start of a template or the end of a placeholder, to the end or the next placeholder. */
 const TEMPLATE_TEXT = /[`}](?:\\[^]|[^\\`$]|\$(?!\{))*(?:`|\$\{)/y;
@@ -11,6 +13,10 @@ const BLANK = /^(?:\s|\/[/*])/;
 /** The tokens after the name of a method, or of a field with a function that is written in place or bound. */
 const FUNCTION = /^(?:\(|= (?:async )?(?:function |\S+ = >|this \. \S+ \. bind \())/;
 const FUNCTION_TOKENS_MAX = 8;
+const BLANK_OR_LITERAL = /^(?:\s|["'`]|[/}][^])/;
+/** Matches `++n`, `n++`, `n += 1` and `n = n * 3`, and captures the variable. */
+const UPDATE =
+  /(?:\+\+|--)([\w$]+)(?![\w$.[(])|(?<![\w$.#])([\w$]+)\s*(?:\+\+|--|(?:[-+*/%^|&]|\*\*|<<|>>>?)=|=[\s(]*\2\s*[-+*/%^])/g;
 
 /** @param {Function} code */
 const sourceOf = (code) => Function.prototype.toString.call(code);
@@ -40,8 +46,9 @@ export function privateData(room, Base) {
 }
 
 /**
- * Returns the names of a room's fields whose function was made outside its class.
- * @param {object} room
+ * Returns the names of a room's fields whose function was made outside its class, and of the fields and table entries
+ * whose function counts in a variable that it has captured.
+ * @param {any} room
  * @param {Function} Base
  * @param {(value: Function) => boolean} isConstant
  */
@@ -49,15 +56,59 @@ export function closures(room, Base, isConstant) {
   const source = sourcesOf(room, Base).join("\n");
   // A bound method shows as native code.
   const isForeign = (/** @type {string} */ code) => !source.includes(code) && !code.includes("[native code]");
+  // A class's own function may also count in a module's variable, which belongs to the process.
+  const counts = (/** @type {string} */ code) =>
+    capturedCounters(code).some((name) => isForeign(code) || declares(source, name));
 
-  const fields = Object.entries(Object.getOwnPropertyDescriptors(room));
-  const found = fields.filter(([, { value }]) => typeof value === "function" && !isConstant(value) && isForeign(sourceOf(value)));
-  return found.map(([name]) => name);
+  const names = [];
+  for (const [field, { value }] of Object.entries(Object.getOwnPropertyDescriptors(room))) {
+    if (typeof value !== "function" || isConstant(value)) continue;
+    if (isForeign(sourceOf(value)) || counts(sourceOf(value))) names.push(field);
+  }
+
+  // Handlers are often imported or wrapped, so being foreign proves nothing here.
+  for (const table of TABLES) {
+    for (const [entry, handler] of Object.entries(room[table] ?? {})) {
+      if (counts(sourceOf(handler))) names.push(`${table}.${entry}`);
+    }
+  }
+  return names;
+}
+
+/** Returns the variables that a function updates arithmetically, but doesn't declare. @param {string} source */
+function capturedCounters(source) {
+  // Tokens are slow on QuickJS, and only needed to rule out a match in a comment or a string.
+  if (undeclaredUpdates(source).length === 0) return [];
+
+  let code = "";
+  for (const { token } of tokensOf(source)) code += BLANK_OR_LITERAL.test(token) ? " " : token;
+  return undeclaredUpdates(code);
+}
+
+/** @param {string} code */
+function undeclaredUpdates(code) {
+  const updated = new Set(Array.from(code.matchAll(UPDATE), ([, prefixed, other]) => prefixed ?? other));
+  return [...updated].filter((name) => !declares(code, name));
+}
+
+/** Whether any scope declares this variable or parameter. @param {string} code @param {string} name */
+function declares(code, name) {
+  const word = String.raw`(?<![\w$])${name.replaceAll("$", "[$]")}(?![\w$])`;
+  const forms = [
+    String.raw`\b(?:let|var)\b(?:[^;]*[,{[:])?\s*${word}`,
+    String.raw`${word}\s*=>`,
+    String.raw`(?<!\b(?:if|for|while|switch)\s*)\([^()]*${word}[^()]*\)\s*(?:=>|\{)`,
+  ];
+  return new RegExp(forms.join("|")).test(code);
 }
 
 /** Returns the tokens of a class's body. Only the opening bracket remains of anything nested. @param {string} source */
 function memberTokens(source) {
-  const tokens = [];
+  return Array.from(tokensOf(source)).filter(({ isMember }) => isMember).map(({ token }) => token);
+}
+
+/** Yields all tokens and blanks. A member's tokens are directly in the outermost braces. @param {string} source */
+function* tokensOf(source) {
   /** The brackets and placeholders that are open. @type {string[]} */
   const open = [];
   let previous = "";
@@ -74,13 +125,14 @@ function memberTokens(source) {
     const mayBeExpression = source[at] === "/" && !OPERAND.test(previous);
     const token = (isTemplate && match(TEMPLATE_TEXT)) || (mayBeExpression && match(REGULAR_EXPRESSION)) || match(TOKEN) || " ";
     at += token.length;
-    if (BLANK.test(token)) continue;
 
-    if (open.length === 1 && open[0] === "{") tokens.push(token);
+    const isBlank = BLANK.test(token);
+    yield { token, isMember: !isBlank && open.length === 1 && open[0] === "{" };
+    if (isBlank) continue;
+
     if (")]}".includes(token[0])) open.pop();
     if (token.endsWith("${")) open.push("${");
     else if ("([{".includes(token[0])) open.push(token);
     previous = token;
   }
-  return tokens;
 }

@@ -68,6 +68,37 @@ test("a room's private data and foreign closures are reported, but not its own f
   assert.deepEqual(closures(room, Base, () => false), ["roll"]);
 });
 
+test("a function that counts in a captured variable is reported, wherever it is written", () => {
+  let moduleCount = 0;
+  const counter = (count) => () => count++;
+  const seeded = (seed) => () => (seed = (seed * 16807) % 2147483647);
+  const wrapped = (handler) => (client, data) => handler(client, data);
+  class Game extends Base {
+    state = { n: 0, list: [] };
+    messages = {
+      imported: counter(0),
+      wrapped: wrapped(() => ++this.state.n),
+      module: () => ++moduleCount,
+      text: () => `count++ ${this.state.n++} count += 1`, // count--
+      parameter: (_, count) => (count *= 2) + count,
+      reduced: () => this.state.list.reduce((count, item) => (count += item) && count, 0),
+      local() {
+        let { n: count } = this.state;
+        for (let first = 0, at = first; at < 3; at++) count += at;
+        return count;
+      },
+    };
+    timers = { roll: seeded(7) };
+
+    constructor() {
+      super();
+      let count = 0;
+      this.next = () => (count > 9 ? 0 : ++count);
+    }
+  }
+  assert.deepEqual(closures(new Game(), Base, () => false), ["next", "messages.imported", "timers.roll"]);
+});
+
 test("only a declaration counts as private data, whatever text surrounds it", () => {
   class Game extends Base {
     static #rooms = 0;
