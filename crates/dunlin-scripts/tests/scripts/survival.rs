@@ -77,6 +77,28 @@ fn a_closure_is_a_warning_in_production_but_a_private_method_is_not() {
     assert!(warnings[0].starts_with("rooms.ts:3: `roll` is a closure"), "{warnings:?}");
 }
 
+#[test]
+fn a_counter_in_a_closure_is_a_warning_inside_the_class_and_in_a_table() {
+    for (members, wanted) in [
+        ("next = (() => { let n = 0; return () => ++n })()", "`next` is a closure"),
+        ("messages = { add: counter() }", "`messages.add` is a closure"),
+        ("messages = (() => { let n: number = 0; return { add: () => (n += 1) } })()", "`messages.add` is"),
+    ] {
+        let source = format!("function counter() {{ let n = 0; return () => n++ }} {}", game(members));
+        let warnings = Project::new(&source).load(false).unwrap().warnings();
+        assert!(warnings.len() == 1 && warnings[0].contains(wanted), "{members}: {warnings:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_ephemeral_room_can_replace_the_function_in_a_field() {
+    let members = "next = () => 0; messages = { swap: () => { this.next = () => 1; return this.next() } };";
+    for (options, wanted) in [("", 500), ("static options = { ephemeral: true };", 1)] {
+        let app = app(&format!("{options} {members}"));
+        assert_eq!(ask(&join(&app, "ann", "a").await, "swap", ()).await, wanted);
+    }
+}
+
 /// Returns whether a release halts beside a running one that has no open room.
 async fn halts(running: &str, joining: &str) -> bool {
     let mut cluster = TestCluster::new();
@@ -128,13 +150,49 @@ async fn a_shutdown_waits_for_a_timeout_that_is_about_to_fire() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn a_move_reports_a_later_timeout_as_an_error() {
-    let (log, _guard) = Log::capture();
-    let (mut cluster, ann) = cluster_with(app(FUSE)).await;
-    ask(&ann, "light", 1_000_000).await;
-    cluster.start("new", app(FUSE)).await.unwrap();
-    cluster.stop("old").await;
+async fn a_move_reports_a_later_timeout_or_an_interval_as_an_error() {
+    for set in ["setTimeout", "setInterval"] {
+        let (log, _guard) = Log::capture();
+        let members = FUSE.replace("setTimeout", set);
+        let (mut cluster, ann) = cluster_with(app(&members)).await;
+        ask(&ann, "light", 1_000_000).await;
+        cluster.start("new", app(&members)).await.unwrap();
+        cluster.stop("old").await;
 
-    assert_eq!(ask(&ann, "rings", ()).await, json!(0));
-    assert_eq!(log.count("a callback of Game is lost: rooms.ts:3: this timer is dropped"), 1);
+        assert_eq!(ask(&ann, "rings", ()).await, json!(0));
+        assert_eq!(log.count("a callback of Game is lost: rooms.ts:3: this timer is dropped"), 1, "{set}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_save_warns_once_of_a_timer_that_a_crash_would_drop() {
+    for set in ["setTimeout", "setInterval"] {
+        let (log, _guard) = Log::capture();
+        let app = app(&FUSE.replace("setTimeout", set)).room_store(Store::default());
+        let ann = join(&app, "ann", "a").await;
+        for _ in 0..2 {
+            ask(&ann, "light", 12_000).await;
+            pass(3).await;
+        }
+        assert_eq!(log.count("the timer at rooms.ts:3 would not survive a crash"), 1, "{set}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_room_whose_ticks_change_nothing_is_not_written_again() {
+    let store = Store::default();
+    let app = app("state = { fuse: 100 }; onTick() { this.state.fuse = Math.max(0, this.state.fuse - 1) }");
+    let app = app.room_store(store.clone());
+    let _ann = join(&app, "ann", "a").await;
+    pass(12).await;
+
+    let mut saves = Vec::new();
+    for _ in 0..10 {
+        saves.push(store.0.lock().clone());
+        pass(2).await;
+    }
+    saves.dedup();
+    assert!(saves.len() <= 2, "only its cleanup time may advance: {saves:?}");
+    assert!(format!("{saves:?}").contains("fuse"), "{saves:?}");
 }
