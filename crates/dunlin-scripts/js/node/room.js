@@ -196,9 +196,9 @@ export class NodeRoom {
         return this.#parts.encode(JSON.parse(detail));
       case Kind.SAVE:
         this.#sliced = new SlicedJob(job, (sliced) => this.#save(sliced));
-        return this.#runSlice();
+        return this.#runSlices(1);
       case Kind.CONTINUE:
-        return this.#runSlice();
+        return this.#runSlices(Number(detail));
       case Kind.PIECE:
         this.#arriving ??= new JsonReader();
         this.#arriving.write(payload);
@@ -208,7 +208,7 @@ export class NodeRoom {
       case Kind.RESTORE:
       case Kind.RESUME:
         this.#sliced = new SlicedJob(job, () => this.#restore(job));
-        return this.#runSlice();
+        return this.#runSlices(1);
       case Kind.CHECK:
         runner.codec.warn(runner.state);
         runner.warnOfSessionIds();
@@ -229,18 +229,22 @@ export class NodeRoom {
     }
   }
 
-  /** Returns the slice's piece of the reply. */
-  #runSlice() {
+  /** Returns the slices' piece of the reply. @param {number} count */
+  #runSlices(count) {
     if (!this.#sliced) throw new Error("the room has no save or load to continue");
 
-    const { done, value } = this.#sliced.next();
-    if (done) {
-      this.#endSlices();
-      return value;
+    let piece = "";
+    for (let index = 0; index < count; index++) {
+      const { done, value } = this.#sliced.next();
+      piece += value ?? "";
+      if (done) {
+        this.#endSlices();
+        return piece;
+      }
     }
 
     this.timers.hold();
-    return `${value ?? ""}${INCOMPLETE}`;
+    return `${piece}${INCOMPLETE}`;
   }
 
   #endSlices() {

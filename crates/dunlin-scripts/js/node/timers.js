@@ -81,7 +81,8 @@ export function followTimers(currentRoom) {
 
     const pending = room.timers;
     const site = callerOf(apply);
-    if (typeof values[0] === "function") values[0] = holdable(values[0], pending, site);
+    const held = { isWaiting: false };
+    if (typeof values[0] === "function") values[0] = holdable(values[0], pending, site, held);
     const result = Reflect.apply(set, receiver, values);
 
     // A timer that comes with the room's object returns after each move.
@@ -89,7 +90,7 @@ export function followTimers(currentRoom) {
     const delay = values[result instanceof Promise ? 0 : 1];
     const lastRun = set === setInterval ? Infinity : performance.now() + (Number(delay) || 0);
     if (!(result instanceof Promise)) {
-      if (canBeLost) pending.add({ site, lastRun, isPending: () => !result._destroyed });
+      if (canBeLost) pending.add({ site, lastRun, isPending: () => !result._destroyed || held.isWaiting });
       return result;
     }
 
@@ -116,19 +117,18 @@ export function followTimers(currentRoom) {
  * @param {Function} callback
  * @param {PendingTimers} pending
  * @param {Timer["site"]} site
+ * @param {{ isWaiting: boolean }} held Node takes a waiting timeout for finished, so this shows that it isn't.
  */
-function holdable(callback, pending, site) {
-  let isWaiting = false;
-
+function holdable(callback, pending, site, held) {
   /** @this {{ _onTimeout?: Function | null }} @param {unknown[]} values */
   function runUnlessHeld(...values) {
     const hold = pending.holdFor(site);
     if (!hold) return Reflect.apply(callback, this, values);
-    if (isWaiting) return undefined;
+    if (held.isWaiting) return undefined;
 
-    isWaiting = true;
+    held.isWaiting = true;
     const retry = () => {
-      isWaiting = false;
+      held.isWaiting = false;
       // Clearing a timer removes its callback, even after it has fired.
       if (this._onTimeout) runUnlessHeld.apply(this, values);
     };

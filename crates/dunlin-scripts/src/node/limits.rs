@@ -46,6 +46,9 @@ pub(super) const LEAVE_EVERY: Duration = Duration::from_secs(2);
 pub(super) const STATE_LEN_MAX: usize = 96 << 20;
 /// A larger state is sent in pieces. Node parses one in about 10 ms, while its other rooms wait.
 pub(super) const PIECE_LEN_MAX: usize = 512 << 10;
+/// A save or load that has taken this long runs several slices with each job, up to the next limit.
+pub(super) const SLICING_PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const SLICES_PER_JOB_MAX: usize = 16;
 /// A save or load of more slices, about 8 MiB, waits for other such ones. Side by side, they would need their
 /// memory at the same time, and could all time out.
 pub(super) const CONCURRENT_SLICES_MAX: usize = 16;

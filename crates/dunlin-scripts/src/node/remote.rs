@@ -2,10 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use dunlin::{Room, Session};
+use tokio::time::Instant;
 
-use super::limits::{CONCURRENT_SLICES_MAX, OVERSIZED_HEAP_PARTS, PIECE_LEN_MAX, POSTED_MAX, STATE_LEN_MAX};
+use super::limits::{
+    CONCURRENT_SLICES_MAX, OVERSIZED_HEAP_PARTS, PIECE_LEN_MAX, POSTED_MAX, SLICES_PER_JOB_MAX,
+    SLICING_PATIENCE, STATE_LEN_MAX,
+};
 use super::outbox::Due;
 use super::process::{Process, Standing};
 use super::roster::Roster;
@@ -133,6 +138,7 @@ impl Remote {
         let mut unsent = Some(state);
         let mut reply = Vec::new();
         let mut count = 0;
+        let began = Instant::now();
 
         loop {
             if count == CONCURRENT_SLICES_MAX {
@@ -143,13 +149,15 @@ impl Remote {
             }
             count += 1;
 
-            let slice = match unsent.take().map(split_piece) {
+            let slices = slices_per_job(began.elapsed());
+            let detail = slices.to_string();
+            let slice = match unsent.take().map(|state| split_piece(state, slices * PIECE_LEN_MAX)) {
                 Some((last, "")) => Job { payload: last.as_bytes(), ..job },
                 Some((piece, rest)) => {
                     unsent = Some(rest);
                     Job { payload: piece.as_bytes(), ..Job::new(Kind::Piece) }
                 }
-                None => Job { number: job.kind as u32, ..Job::new(Kind::Continue) },
+                None => Job { number: job.kind as u32, detail: &detail, ..Job::new(Kind::Continue) },
             };
             let piece = self.run(slice).await?;
             if reply.is_empty() {
@@ -189,11 +197,36 @@ impl Drop for Remote {
     }
 }
 
+/// On a busy process, each job waits for all other rooms. A late save or load therefore doubles its share every
+/// second, so that it doesn't time out.
+fn slices_per_job(elapsed: Duration) -> usize {
+    let Some(late) = elapsed.checked_sub(SLICING_PATIENCE) else { return 1 };
+    2 << late.as_secs().min(u64::from(SLICES_PER_JOB_MAX.ilog2() - 1))
+}
+
 /// Splits the next piece off a state, between two characters.
-fn split_piece(state: &str) -> (&str, &str) {
-    let mut len = state.len().min(PIECE_LEN_MAX);
+fn split_piece(state: &str, len_max: usize) -> (&str, &str) {
+    let mut len = state.len().min(len_max);
     while !state.is_char_boundary(len) {
         len -= 1;
     }
     state.split_at(len)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_largest_state_is_fetched_in_time_although_each_job_waits_for_a_busy_process() {
+        let mut elapsed = Duration::ZERO;
+        let mut fetched = 0;
+        while fetched < STATE_LEN_MAX {
+            fetched += slices_per_job(elapsed) * PIECE_LEN_MAX;
+            elapsed += Duration::from_millis(250);
+        }
+
+        assert!(elapsed < Duration::from_secs(9), "{elapsed:?}");
+        assert_eq!([2, 3, 60].map(|seconds| slices_per_job(Duration::from_secs(seconds))), [1, 2, 16]);
+    }
 }

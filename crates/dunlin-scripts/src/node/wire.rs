@@ -48,7 +48,7 @@ pub(super) enum Kind {
     Shutdown,
     /// A piece of a large state. The `Restore` or `Resume` that follows has the last one.
     Piece,
-    /// Runs the next slice of a save or load, whose kind is `number`.
+    /// Runs the next slices of a save or load, whose kind is `number`. `detail` says how many.
     Continue,
 }
 

@@ -94,7 +94,7 @@ impl Shape {
                 let path = own.kind.extend_path(&path, name);
                 match (own.parts.get(name), their_part) {
                     (Some(Some(own_part)), Some(their_part)) => {
-                        pairs.push_back((*own_part, *their_part, path))
+                        pairs.push_back((*own_part, *their_part, path));
                     }
                     (None, _) if own.kind.has_names() => return Some(path),
                     _ => {}

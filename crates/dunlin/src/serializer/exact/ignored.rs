@@ -7,8 +7,6 @@ use serde_json::{Value, json};
 
 /// How many fields are tried, each at the cost of reading the value again.
 const SUSPECTS_MAX: usize = 16;
-/// Only a type that keeps any value can read this in a field, and it then writes it too.
-const MARKER: &str = "$dunlin/ignored";
 
 /// Returns the names of the ignored fields. `rewrite` reads a text and writes the value again, and `written`
 /// is its result for `stored`.
@@ -71,16 +69,17 @@ fn find_suspects(
     }
 }
 
-/// Whether the type neither rejects nor keeps a marker in this field.
+/// Whether the type reads the same value if this field holds nonsense.
 fn is_ignored(stored: &mut Value, pointer: &str, rewrite: &dyn Fn(&str) -> Option<String>) -> bool {
     let replace = |stored: &mut Value, value| {
         std::mem::replace(stored.pointer_mut(pointer).expect("a suspect is in the stored value"), value)
     };
+    let outcome = |stored: &Value| rewrite(&stored.to_string()).as_deref().map(byte_counts);
 
-    let original = replace(stored, json!([[{ "": [MARKER] }]]));
-    let marked = stored.to_string();
+    let original = replace(stored, json!([[{ "": ["nonsense"] }]]));
+    let with_nonsense = outcome(stored);
     replace(stored, original);
-    rewrite(&marked).is_some_and(|written| !written.contains(MARKER))
+    with_nonsense.is_some() && with_nonsense == outcome(stored)
 }
 
 #[cfg(test)]
@@ -106,6 +105,14 @@ mod tests {
     struct Player {
         #[serde(flatten)]
         bag: Bag,
+        #[serde(flatten)]
+        pet: Option<Pet>,
+    }
+
+    #[derive(Serialize, Deserialize)]
+    struct Pet {
+        #[serde(alias = "animal")]
+        species: String,
     }
 
     #[derive(Serialize, Deserialize)]
@@ -131,5 +138,6 @@ mod tests {
     #[test]
     fn a_field_that_is_read_but_not_written_under_its_name_is_not_ignored() {
         assert_eq!(ignored(r#"{"items":[{"type":"Sword","power":1,"runes":[],"extra":null}]}"#), [""; 0]);
+        assert_eq!(ignored(r#"{"items":[],"animal":"newt"}"#), [""; 0]);
     }
 }

@@ -13,6 +13,8 @@ use super::Kind;
 
 /// How deeply a probe enters a type, which may contain itself.
 const DEPTH_MAX: usize = 96;
+/// How many elements of a tuple are explored. A longer one is an array, whose elements are alike.
+const ELEMENTS_MAX: usize = 32;
 /// No variant has this name, so a tagged enum lists its variants when it reads it.
 const UNKNOWN_TAG: &str = "\0";
 
@@ -196,7 +198,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value> {
-        let part = self.enter_numbered(type_name::<V>(), Kind::List, len)?;
+        let part = self.enter_numbered(type_name::<V>(), Kind::List, len.min(ELEMENTS_MAX))?;
         visitor.visit_seq(Elements { len, next: 0, part })
     }
 
