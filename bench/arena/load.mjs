@@ -65,16 +65,18 @@ async function measureIdle() {
   return (await measureRates(1000, pids)).cpuUs;
 }
 
-/** Each node's sum of a metric. @param {string} metric @param {string[]} admins */
-async function readMetric(metric, admins = options.admin) {
+/** Each node's sum of a metric. @param {string} metric */
+async function readMetric(metric, { admins = options.admin, isRequired = true } = {}) {
   const texts = await Promise.all(admins.map(async (admin) => (await fetch(`http://${admin}/metrics`)).text()));
   const samples = texts.map((text) => [...text.matchAll(new RegExp(`^${metric}(?:\\{.*\\})? (\\S+)$`, "gm"))]);
-  if (admins.length > 0 && samples.flat().length === 0) throw new Error(`no node has ${metric}`);
+  if (isRequired && samples.flat().length === 0) throw new Error(`no node has ${metric}`);
   return samples.map((all) => all.reduce((sum, [, value]) => sum + Number(value), 0));
 }
 
 async function countSaves() {
-  return (await readMetric("dunlin_room_saves_total", options["saves-at"])).reduce((sum, one) => sum + one, 0);
+  // A counter appears with its first save.
+  const counts = await readMetric("dunlin_room_saves_total", { admins: options["saves-at"], isRequired: false });
+  return counts.reduce((sum, one) => sum + one, 0);
 }
 
 /** Waits until the players of a cluster have gathered, and reports where they are. @param {number} count */

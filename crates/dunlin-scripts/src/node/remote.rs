@@ -197,8 +197,8 @@ impl Drop for Remote {
     }
 }
 
-/// On a busy process, each job waits for all other rooms. A late save or load therefore doubles its share every
-/// second, so that it doesn't time out.
+/// On a busy process, each job waits for all other rooms. A late save or load therefore doubles its share
+/// every second, so that it doesn't time out.
 fn slices_per_job(elapsed: Duration) -> usize {
     let Some(late) = elapsed.checked_sub(SLICING_PATIENCE) else { return 1 };
     2 << late.as_secs().min(u64::from(SLICES_PER_JOB_MAX.ilog2() - 1))

@@ -13,6 +13,7 @@ pub(crate) const fn is_large(state_len: usize) -> bool {
 }
 
 /// Runs `work` on a state of this size. If that is large, another thread takes over this one's tasks first.
+#[expect(clippy::missing_panics_doc, reason = "it only passes on a panic of `work`")]
 pub fn without_stalling<T>(state_len: usize, work: impl FnOnce() -> T) -> T {
     if !is_large(state_len) || !can_replace_thread() {
         return work();

@@ -1,5 +1,5 @@
-//! [`Shape`]: the fields and variants that a type can deserialize, whether or not any value has them yet. Nodes
-//! of different versions exchange shapes. `shape/probe.rs` learns them from the type's `Deserialize`.
+//! [`Shape`]: the fields and variants that a type can deserialize, whether or not any value has them yet.
+//! Nodes of different versions exchange shapes. `shape/probe.rs` learns them from the type's `Deserialize`.
 //!
 //! Invariant: what a probe can't see is left out, so two shapes only differ where their types do.
 
@@ -34,8 +34,8 @@ enum Kind {
     /// A sequence or a tuple.
     List,
     Map,
-    /// It takes any value and looks at it later, as with serde's `tag`, `untagged` and `flatten`. Its parts are
-    /// the variants that a tag can name.
+    /// It takes any value and looks at it later, as with serde's `tag`, `untagged` and `flatten`. Its parts
+    /// are the variants that a tag can name.
     Buffered,
     /// A newer node has a kind that this version doesn't know.
     #[serde(other)]

@@ -1,5 +1,5 @@
-//! The nodes that `dunlin rooms` talks to: a cluster's hosts on their cluster ports, or a single server on its
-//! admin port.
+//! The nodes that `dunlin rooms` talks to: a cluster's hosts on their cluster ports, or a single server on
+//! its admin port.
 
 use std::io::{Write as _, stderr};
 

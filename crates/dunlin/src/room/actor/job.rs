@@ -278,7 +278,8 @@ impl QueuedRoomCall {
         }
     }
 
-    /// Whether `#[left]` might have to clean up after this call's failure. A script's engine decides that itself.
+    /// Whether `#[left]` might have to clean up after this call's failure. A script's engine decides that
+    /// itself.
     fn may_leave_traces(&self, role: Role, room: &Room) -> bool {
         let is_newcomer = role == Role::Member && !room.contains(self.room_call.call.session());
         let can_clean_up =

@@ -52,7 +52,8 @@ pub(in crate::room) struct MountedService {
     pub(in crate::room) synced: SyncSpec,
     /// Set if the service's rooms can move or are saved.
     pub(in crate::room) codec: Option<Codec>,
-    /// Whether the value is written through a conversion, as a script's is, or would be if it weren't ephemeral.
+    /// Whether the value is written through a conversion, as a script's is, or would be if it weren't
+    /// ephemeral.
     pub(in crate::room) is_converted: bool,
     /// Set if the rooms' code runs elsewhere.
     pub(in crate::room) external: Option<Box<dyn ExternalRooms<AnyValue>>>,

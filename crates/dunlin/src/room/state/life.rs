@@ -301,8 +301,8 @@ impl Life {
         self.rules.outlives_members
     }
 
-    /// Whether the running save is needless if the room is just as it was at the last one, as after ticks that
-    /// changed nothing. A room with `saved` keeps its clock and its expiry within its author's interval.
+    /// Whether the running save is needless if the room is just as it was at the last one, as after ticks
+    /// that changed nothing. A room with `saved` keeps its clock and its expiry within its author's interval.
     pub(in crate::room) fn is_save_optional(&self) -> bool {
         !self.rules.outlives_members
             && !self.rules.expires
