@@ -92,14 +92,19 @@ export class Gates {
   }
 
   /**
-   * Calls the server API of node 1, whichever node has the clients.
+   * Calls the server API of node 1, whichever node has the clients. It tries again while a node is missing.
    * @param {string} method
    * @param {object} fields
    */
   async command(method, fields) {
     const headers = { authorization: `Bearer ${this.#key}`, "content-type": "application/json" };
-    const response = await fetch(`http://${this.host}:7081/v1/${method}`, { method: "POST", headers, body: JSON.stringify(fields) });
-    assert.equal(response.status, 200, await response.text());
+    const { status, text } = await eventually(async () => {
+      const response = await fetch(`http://${this.host}:7081/v1/${method}`, { method: "POST", headers, body: JSON.stringify(fields) });
+      const text = await response.text();
+      assert.notEqual(response.status, 424, text);
+      return { status: response.status, text };
+    });
+    assert.equal(status, 200, text);
   }
 
   async close() {
