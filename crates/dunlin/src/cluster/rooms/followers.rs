@@ -25,6 +25,8 @@ use crate::session::SessionId;
 /// Route that tells the next host of a room that a member will not follow. Without a session, it ends the
 /// room.
 pub(super) const ABSENT: &str = "$room.absent";
+/// Like [`ABSENT`], for a member that keeps its seat because its user may return with a new session.
+pub(super) const CUT_OFF: &str = "$room.cut_off";
 /// Route that returns the [`FollowerCounts`] of the rooms that the caller has moved to the node.
 pub(super) const FOLLOWED: &str = "$room.followed";
 
@@ -66,8 +68,13 @@ pub(super) fn send_absent(mesh: &Mesh, session: SessionId, next: &RemoteRoom) {
         return;
     }
 
+    send_notice(mesh, ABSENT, session, next);
+}
+
+/// Sends a notice about a session to the next host of its room, which is another node.
+pub(super) fn send_notice(mesh: &Mesh, route: &str, session: SessionId, next: &RemoteRoom) {
     if let Some(peer) = mesh.links.peer(next.host) {
-        let route = ABSENT.to_owned();
+        let route = route.to_owned();
         let body = call_body(next);
         // If this is lost, the room just waits longer, or stays open.
         peer.send(frame::Call { session: session.get(), route, body, ..frame::Call::default() }).ok();
@@ -88,6 +95,14 @@ pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
         } else {
             room.handle_absent(session);
         }
+    }
+    Ok(Reply::empty())
+}
+
+pub(super) fn handle_cut_off(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
+    let room = named_room(&call.body)?;
+    if let Some(room) = mesh.router.parts().rooms.room(&room.key.service, &room.key.key, room.token) {
+        room.expect_follower(SessionId::of(call.session));
     }
     Ok(Reply::empty())
 }

@@ -12,7 +12,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::DistributedRooms;
 use super::calls::peer_of;
-use super::followers::{ABSENT, FOLLOWED, handle_absent, send_absent, send_end};
+use super::followers::{
+    ABSENT, CUT_OFF, FOLLOWED, handle_absent, handle_cut_off, send_absent, send_end, send_notice,
+};
 use super::frames::{message_of, refusal};
 use super::gates::{PING, handle_ping, has_had_gate, probe_connections, wait_for_gate};
 use super::holder::share_holder;
@@ -89,6 +91,7 @@ impl Subsystem for Arc<DistributedRooms> {
         match &*call.route {
             // Forwarded client calls always have an ID, so clients can't reach this route.
             ABSENT if call.id == 0 => Some(handle_absent(&self.mesh, call)),
+            CUT_OFF if call.id == 0 => Some(handle_cut_off(&self.mesh, call)),
             PING if call.is_from_server() => Some(Ok(handle_ping(&self.mesh, call))),
             FOLLOWED => Some(self.answer_followed(Sender::Gate(gate).node(), call)),
             _ => None,
@@ -244,6 +247,10 @@ impl RoomCluster for DistributedRooms {
 
     fn send_absent(&self, session: SessionId, next: &RemoteRoom) {
         send_absent(&self.mesh, session, next);
+    }
+
+    fn send_cut_off(&self, session: SessionId, next: &RemoteRoom) {
+        send_notice(&self.mesh, CUT_OFF, session, next);
     }
 
     fn end_moved_room(&self, next: &RemoteRoom) {

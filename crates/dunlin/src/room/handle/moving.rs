@@ -6,7 +6,7 @@
 //! next host       take ─▶ each member follows, is reported absent, or is expelled ─▶ resume
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -43,6 +43,8 @@ pub(super) struct Moving {
     following: BTreeMap<SessionId, Follower>,
     /// The spectators at the time the room stopped. The next host waits for these.
     stopped_spectators: Vec<SessionId>,
+    /// The expected members at that time. The next host doesn't wait for these to follow.
+    stopped_expected: BTreeSet<SessionId>,
     /// Counts the expected sessions on behalf of the previous host.
     followers: Option<Followers>,
 }
@@ -166,8 +168,10 @@ impl Room {
         let (sender, outcome) = oneshot::channel();
         let mut locked = self.lock();
         let spectators = locked.state.spectators().iter().map(Session::id).collect();
+        let expected = locked.state.expected().iter().map(Session::id).collect();
         let moving = locked.moving();
         moving.outcome = Some(sender);
+        moving.stopped_expected = expected;
         moving.stopped_spectators = spectators;
         outcome
     }
@@ -205,6 +209,7 @@ impl Room {
         let mut locked = self.lock();
         locked.life.handle(Instant::now(), Event::Moved);
         let mut absent = std::mem::take(&mut locked.moving().stopped_spectators);
+        let stopped_expected = std::mem::take(&mut locked.moving().stopped_expected);
         let mut members = locked.state.take_members();
         let spectators = locked.state.take_spectators();
         drop(locked);
@@ -218,6 +223,9 @@ impl Room {
         if let Some(cluster) = &cluster {
             for session in absent {
                 cluster.send_absent(session, next);
+            }
+            for member in expected.iter().filter(|member| !stopped_expected.contains(&member.id())) {
+                cluster.send_cut_off(member.id(), next);
             }
         }
 
@@ -312,6 +320,17 @@ impl Room {
         locked.clearances.remove(session);
         if role == Role::Member {
             locked.state.add_left(Session::ended(session, uid.map(Arc::from), app), Left::Closed);
+        }
+        self.wake();
+    }
+
+    /// Keeps the seat of a member that was cut off during the move, and stops waiting for it to follow.
+    pub(crate) fn expect_follower(&self, session: SessionId) {
+        let Ok(app) = self.app() else { return };
+        let follower = self.lock().moving().take_follower(session);
+        if let Some(Follower { role: Role::Member, uid }) = follower {
+            self.lock().clearances.remove(session);
+            self.add_missing(Session::ended(session, uid.map(Arc::from), app), None);
         }
         self.wake();
     }

@@ -89,6 +89,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Tells a room's next host that a member has left and won't follow.
     fn send_absent(&self, session: SessionId, next: &RemoteRoom);
 
+    /// Tells a room's next host that a member won't follow, but keeps its seat.
+    fn send_cut_off(&self, session: SessionId, next: &RemoteRoom);
+
     /// Tells a room's next host to end it.
     fn end_moved_room(&self, next: &RemoteRoom);
 
