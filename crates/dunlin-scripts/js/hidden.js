@@ -17,6 +17,9 @@ const BLANK_OR_LITERAL = /^(?:\s|["'`]|[/}][^])/;
 /** Matches `++n`, `n++`, `n += 1` and `n = n * 3`, and captures the variable. */
 const UPDATE =
   /(?:\+\+|--)([\w$]+)(?![\w$.[(])|(?<![\w$.#])([\w$]+)\s*(?:\+\+|--|(?:[-+*/%^|&]|\*\*|<<|>>>?)=|=[\s(]*\2\s*[-+*/%^])/g;
+/** Matches `last = x`, `seen.add(x)` and `scores[id] = 1`, and captures the variable. */
+const CHANGE =
+  /(?<![\w$.#])(?!this\b)([\w$]+)(?:\s*(?:\?\?|\|\|)?=(?![=>])|\.(?:push|pop|shift|unshift|splice|add|set|delete|clear)\(|(?:\.[\w$]+|\[[^\]]*\])+\s*(?:\+\+|--|[-+*/]?=(?![=>])))/g;
 
 /** @param {Function} code */
 const sourceOf = (code) => Function.prototype.toString.call(code);
@@ -47,7 +50,7 @@ export function privateData(room, Base) {
 
 /**
  * Returns the names of a room's fields whose function was made outside its class, and of the fields and table entries
- * whose function counts in a variable that it has captured.
+ * whose function counts in a variable that it has captured, or changes any that its class declares.
  * @param {any} room
  * @param {Function} Base
  * @param {(value: Function) => boolean} isConstant
@@ -59,17 +62,21 @@ export function closures(room, Base, isConstant) {
   // A class's own function may also count in a module's variable, which belongs to the process.
   const counts = (/** @type {string} */ code) =>
     capturedCounters(code).some((name) => isForeign(code) || declares(source, name));
+  // Any other change in a foreign function is likely to fill a cache.
+  const changes = (/** @type {string} */ code) =>
+    source.includes(code) && undeclared(code, CHANGE).some((name) => declaresAround(source, code, name));
+  const keepsData = (/** @type {Function} */ value) => counts(sourceOf(value)) || changes(sourceOf(value));
 
   const names = [];
   for (const [field, { value }] of Object.entries(Object.getOwnPropertyDescriptors(room))) {
     if (typeof value !== "function" || isConstant(value)) continue;
-    if (isForeign(sourceOf(value)) || counts(sourceOf(value))) names.push(field);
+    if (isForeign(sourceOf(value)) || keepsData(value)) names.push(field);
   }
 
   // Handlers are often imported or wrapped, so being foreign proves nothing here.
   for (const table of TABLES) {
     for (const [entry, handler] of Object.entries(room[table] ?? {})) {
-      if (counts(sourceOf(handler))) names.push(`${table}.${entry}`);
+      if (keepsData(handler)) names.push(`${table}.${entry}`);
     }
   }
   return names;
@@ -78,22 +85,22 @@ export function closures(room, Base, isConstant) {
 /** Returns the variables that a function updates arithmetically, but doesn't declare. @param {string} source */
 function capturedCounters(source) {
   // Tokens are slow on QuickJS, and only needed to rule out a match in a comment or a string.
-  if (undeclaredUpdates(source).length === 0) return [];
+  if (undeclared(source, UPDATE).length === 0) return [];
 
   let code = "";
   for (const { token } of tokensOf(source)) code += BLANK_OR_LITERAL.test(token) ? " " : token;
-  return undeclaredUpdates(code);
+  return undeclared(code, UPDATE);
 }
 
-/** @param {string} code */
-function undeclaredUpdates(code) {
-  const updated = new Set(Array.from(code.matchAll(UPDATE), ([, prefixed, other]) => prefixed ?? other));
+/** @param {string} code @param {RegExp} pattern */
+function undeclared(code, pattern) {
+  const updated = new Set(Array.from(code.matchAll(pattern), ([, prefixed, other]) => prefixed ?? other));
   return [...updated].filter((name) => !declares(code, name));
 }
 
 /** Whether any scope declares this variable or parameter. @param {string} code @param {string} name */
 function declares(code, name) {
-  const word = String.raw`(?<![\w$])${name.replaceAll("$", "[$]")}(?![\w$])`;
+  const word = wordPattern(name);
   const forms = [
     String.raw`\b(?:let|var)\b(?:[^;]*[,{[:])?\s*${word}`,
     String.raw`${word}\s*=>`,
@@ -101,6 +108,29 @@ function declares(code, name) {
   ];
   return new RegExp(forms.join("|")).test(code);
 }
+
+/**
+ * Whether a block of a class that contains a function declares this variable before it.
+ * @param {string} source The class's.
+ * @param {string} code The function's.
+ * @param {string} name
+ */
+function declaresAround(source, code, name) {
+  const declaration = new RegExp(String.raw`\b(?:let|var|const)\s+${wordPattern(name)}`);
+  if (declaration.test(code) || !declaration.test(source)) return false;
+
+  /** The text of each open block, without the blocks that have ended. */
+  const blocks = [""];
+  for (const { token } of tokensOf(source.slice(0, source.indexOf(code)))) {
+    if (token === "{") blocks.push("");
+    else if (token === "}" && blocks.length > 1) blocks.pop();
+    else blocks[blocks.length - 1] += BLANK_OR_LITERAL.test(token) ? " " : token;
+  }
+  return blocks.some((text) => declaration.test(text));
+}
+
+/** @param {string} name */
+const wordPattern = (name) => String.raw`(?<![\w$])${name.replaceAll("$", "[$]")}(?![\w$])`;
 
 /** Returns the tokens of a class's body. Only the opening bracket remains of anything nested. @param {string} source */
 function memberTokens(source) {

@@ -204,10 +204,11 @@ export class Runner {
   /**
    * Same as `save`, on Node. It returns the text in chunks.
    * @param {number} lenMax Packing stops with a flaw at about this length.
+   * @param {object} [witness] The `Witness` of node/state/witness.js.
    * @returns {Generator<void, string[], void>}
    */
-  *saveInSlices(lenMax) {
-    const chunks = yield* this.codec.saveInSlices(this.#checkedState(), lenMax);
+  *saveInSlices(lenMax, witness) {
+    const chunks = yield* this.codec.saveInSlices(this.#checkedState(), lenMax, witness);
     addFieldLists(chunks, this.state, this.#initialFields);
     return chunks;
   }

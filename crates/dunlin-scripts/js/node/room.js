@@ -278,10 +278,10 @@ export class NodeRoom {
     else this.#warnOfPendingTimers();
     this.#isLeaving = false;
 
-    const chunks = yield* sliced.undisturbed(() => {
+    const chunks = yield* sliced.undisturbed((witness) => {
       // The save must have the timers of the callback that has disturbed the previous attempt.
       embedder.postDeferred();
-      return runner.saveInSlices(sliced.job.number || FRAME_LEN_MAX);
+      return runner.saveInSlices(sliced.job.number || FRAME_LEN_MAX, witness);
     });
     const { flaw } = runner.codec;
     yield* this.#changes.handleSave(chunks);

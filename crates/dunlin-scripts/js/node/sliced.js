@@ -2,12 +2,14 @@
 // rooms' jobs. Read next: `run_in_slices` in src/node/remote.rs.
 //
 // Between two slices, the node sends no handler, and the room's timers and the results of its calls wait. Other
-// callbacks, such as those of `fetch`, can't be held back, so a save starts over if one uses the room, and a load
-// finishes first.
+// callbacks, such as those of `fetch`, can't be held back, so a save starts over if one uses the room or changes
+// its state, and a load finishes first.
 
 import { finish } from "./state/slices.js";
+import { Witness } from "./state/witness.js";
 
 /** @typedef {import("./wire.js").Job} Job */
+/** @template T @typedef {import("./state/slices.js").Slices<T>} Slices */
 /** Yields the pieces of the reply, if it has any. @typedef {Generator<string | void, string | void, void>} Work */
 
 /** After this many saves that callbacks have disturbed, the next one runs without a pause. */
@@ -44,21 +46,30 @@ export class SlicedJob {
   }
 
   /**
-   * Returns the result of an attempt during which no callback has used the room.
+   * Returns the result of an attempt during which no callback has used the room, or changed its state.
    * @template T
-   * @param {() => import("./state/slices.js").Slices<T>} attempt
-   * @returns {import("./state/slices.js").Slices<T>}
+   * @param {(witness?: Witness) => Slices<T>} attempt
+   * @returns {Slices<T>}
    */
   *undisturbed(attempt) {
     for (let count = 0; count < ATTEMPTS_MAX; count++) {
-      const slices = attempt();
+      const witness = new Witness();
+      const slices = attempt(witness);
       this.isDisturbed = false;
-      while (!this.isDisturbed) {
-        const step = slices.next();
-        if (step.done) return step.value;
-        yield;
-      }
+
+      const result = yield* this.#untilDisturbed(slices);
+      if (result !== undefined && (yield* this.#untilDisturbed(witness.isUnchanged()))) return result;
     }
     return finish(attempt());
+  }
+
+  /** @template T @param {Slices<T>} slices @returns {Slices<T | undefined>} */
+  *#untilDisturbed(slices) {
+    while (!this.isDisturbed) {
+      const step = slices.next();
+      if (step.done) return step.value;
+      yield;
+    }
+    return undefined;
   }
 }

@@ -68,6 +68,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/state/slices.js",
     "js/node/state/unpack.js",
     "js/node/state/warnings.js",
+    "js/node/state/witness.js",
     "js/node/sync/cells.js",
     "js/node/sync/parts.js",
     "js/node/sync/shadow.js",

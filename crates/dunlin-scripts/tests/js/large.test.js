@@ -5,6 +5,8 @@ import { test } from "node:test";
 import { beat, pulse } from "../../js/node/pulse.js";
 import { StateCodec } from "../../js/node/state/codec.js";
 import { JsonReader } from "../../js/node/state/json.js";
+import { finish } from "../../js/node/state/slices.js";
+import { Witness } from "../../js/node/state/witness.js";
 
 const codec = new StateCodec(new (class {})(), (_, text) => assert.fail(text));
 const state = {
@@ -58,6 +60,32 @@ test("a small state takes one slice, and a large one many", () => {
   }
   assert.ok(countOf(codec.restoreInSlices(state)) >= 4);
 });
+
+const CHANGES = {
+  nothing: () => {},
+  "a field": ({ first }) => first.piece.x++,
+  "a key": ({ first }) => Object.assign(first, { moved: first.piece }) && delete first.piece,
+  "a short list": ({ first }) => first.list.pop(),
+  "a long list": ({ numbers }) => numbers[0]++,
+  "a map": ({ first }) => first.map.set("a", 2),
+  "a set": ({ first }) => first.set.add(2),
+  "a date": ({ first }) => first.date.setTime(1),
+  "a typed array": ({ first }) => first.bytes[0]++,
+};
+
+for (const [name, change] of Object.entries(CHANGES)) {
+  test(`a save knows whether ${name} has changed between its slices`, () => {
+    const first = { piece: { x: 0 }, list: [NaN], map: new Map([["a", 1]]), set: new Set([1]), date: new Date(0), bytes: new Uint8Array(1) };
+    const changing = { first, numbers: [...state.numbers] };
+    const witness = new Witness();
+    const slices = codec.saveInSlices(changing, Infinity, witness);
+
+    assert.equal(slices.next().done, false);
+    change(changing);
+    finish(slices);
+    assert.equal(finish(witness.isUnchanged()), name === "nothing");
+  });
+}
 
 test("a long string has the same text wherever its chunks end", () => {
   for (const start of ["", "a", "ab", "abc", "abcd"]) {

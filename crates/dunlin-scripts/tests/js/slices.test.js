@@ -15,15 +15,20 @@ const ROOMS = `import { setTimeout as sleep } from "node:timers/promises";
   let served = 0;
   let onSave = () => {};
 
-  /** Records that number when a save or a load reaches it. */
+  /** Records that number when a load reaches it, or the first save since the last \`run\`. */
   class Mark {}
-  const MARK = { class: Mark, save: (mark) => onSave(mark) ?? served, load: () => Object.assign(new Mark(), { loadedAt: served }) };
+  const savedAt = new Map();
+  const MARK = {
+    class: Mark,
+    save: (mark) => onSave(mark) ?? savedAt.get(mark) ?? savedAt.set(mark, served).get(mark),
+    load: () => Object.assign(new Mark(), { loadedAt: served }),
+  };
 
   export class Game extends Room {
     static options = { saveEvery: 100 };
     static known = { Mark: MARK };
     state = { first: { count: 0 }, start: new Mark(), filler: null, end: new Mark(), last: { count: 0 } };
-    messages = { run(_, code) { return eval(code); }, serve: () => ++served };
+    messages = { run(_, code) { savedAt.clear(); return eval(code); }, serve: () => ++served };
 
     constructor() {
       super();
@@ -127,6 +132,7 @@ const CALLBACKS = {
   "a loop of sleeps": { isHeld: true, code: "(async () => { for (;;) await sleep(1).then(step) })()" },
   "the responses to calls": { isHeld: true, code: "(async () => { for (;;) await this.listRooms('Game').then(step) })()" },
   "any callback that uses the room": { isHeld: false, code: "const next = () => { step(); this.state; setImmediate(next) }; next()" },
+  "a callback that only has captured objects": { isHeld: false, code: "const next = () => { step(); setImmediate(next) }; next()" },
 };
 
 for (const [name, { isHeld, code }] of Object.entries(CALLBACKS)) {

@@ -99,6 +99,40 @@ test("a function that counts in a captured variable is reported, wherever it is 
   assert.deepEqual(closures(new Game(), Base, () => false), ["next", "messages.imported", "timers.roll"]);
 });
 
+test("a function that changes a variable of its constructor is reported, but not one that fills a module's cache", () => {
+  const cache = new Map();
+  class Game extends Base {
+    state = { players: {} };
+    timers = {
+      shadows() {
+        const cache = [];
+        return cache;
+      },
+      caches: (key) => cache.set(key, 1),
+    };
+
+    constructor() {
+      super();
+      const seen = new Set();
+      const scores = {};
+      const limit = 3;
+      let last;
+      this.messages = {
+        see: (_, id) => seen.add(id),
+        score: (_, id) => (scores[id] = 1),
+        remember: (_, id) => (last = id),
+        read: () => [seen.has(last), scores.a === limit],
+        local: (client) => {
+          const seen = [];
+          seen.push((client.score = limit));
+          this.state.players[client.id] = seen;
+        },
+      };
+    }
+  }
+  assert.deepEqual(closures(new Game(), Base, () => false), ["messages.see", "messages.score", "messages.remember"]);
+});
+
 test("only a declaration counts as private data, whatever text surrounds it", () => {
   class Game extends Base {
     static #rooms = 0;

@@ -81,9 +81,16 @@ export class StateCodec {
     return finish(this.saveInSlices(state, lenMax)).join("");
   }
 
-  /** Same as `save`, but returns the text in chunks. @param {object} state @param {number} lenMax @returns {Slices<string[]>} */
-  *saveInSlices(state, lenMax) {
-    const { chunks, len, problems } = yield* packInSlices(state, { known: this.#known, room: this.#room, lenMax });
+  /**
+   * Same as `save`, but returns the text in chunks.
+   * @param {object} state
+   * @param {number} lenMax
+   * @param {import("./witness.js").Witness} [witness]
+   * @returns {Slices<string[]>}
+   */
+  *saveInSlices(state, lenMax, witness) {
+    const options = { known: this.#known, room: this.#room, lenMax, witness };
+    const { chunks, len, problems } = yield* packInSlices(state, options);
     this.flaw = len > lenMax ? "its state is too large to save" : problems[0];
     for (const problem of problems) {
       this.#logOnce("error", `this room can't be saved in full until its code is fixed: ${problem}`);

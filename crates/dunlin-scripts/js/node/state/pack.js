@@ -38,6 +38,7 @@ const HIDDEN_PROBLEM = "is a getter or a hidden field: use an ordinary field, or
  * @property {string} [name] What paths call the root.
  * @property {number} [lenMax] The text ends soon after this length.
  * @property {boolean} [isThorough] Searches every object for hidden data, which is too slow for each save.
+ * @property {import("./witness.js").Witness} [witness] Learns of all that is read, and of each pause.
  * @property {(object: object, path: () => string) => void} [visit] Sees each object outside a `save`'s result.
  */
 
@@ -127,7 +128,10 @@ class Writer {
   *run(state) {
     const chunks = [this.#completeChunk(this.#begin(state))];
     while (this.#stack.length > 0 && this.#len <= this.#lenMax) {
-      if (chunks.length % CHUNKS_PER_SLICE === 0) yield;
+      if (chunks.length % CHUNKS_PER_SLICE === 0) {
+        this.#options.witness?.handlePause();
+        yield;
+      }
       chunks.push(this.#completeChunk(""));
     }
 
@@ -295,6 +299,7 @@ class Writer {
     const data = custom.save(object);
     if (data instanceof Promise) return this.#lose(`needs a \`known.${name}.save\` that isn't async`);
 
+    this.#options.witness?.addSave({ custom, object, data });
     const id = this.#ids.size;
     this.#push(object, "custom", [data], "}");
     this.#saving.push(id);
@@ -334,6 +339,7 @@ class Writer {
     if (this.#saving.length === 0) this.#options.visit?.(object, () => this.#path());
     if (this.#stack.length > PLAIN_DEPTH_MAX) this.#isDeep = true;
 
+    if (kind !== "custom") this.#options.witness?.add(object);
     this.#ids.add(object);
     this.#stack.push({ kind, content, keys, length, next: 0, end });
   }
