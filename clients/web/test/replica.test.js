@@ -94,13 +94,14 @@ test("texts keep a leading U+FEFF, and surrogates are refused", () => {
   assert.throws(() => decode([6, 2, 0xf0, 0x9f]), MALFORMED);
 });
 
-test("integers of up to 64 bits are rounded as in JSON", () => {
+test("an integer of up to 64 bits is exact, or NaN", () => {
+  const exact = (integer) => (BigInt(Number(integer)) === integer || `${Number(integer)}` === `${integer}` ? Number(integer) : NaN);
   const dice = new Dice(1);
-  const numbers = [0n, 2n ** 28n - 1n, 2n ** 53n + 1n, 2n ** 53n + 3n, 2n ** 62n + 513n, 2n ** 63n - 1n];
+  const numbers = [0n, 2n ** 28n - 1n, 2n ** 53n + 1n, 2n ** 53n + 3n, 2n ** 60n, 1152921504606847000n, 2n ** 62n + 513n, 2n ** 63n - 1n];
   for (let bits = 1n; bits < 64n; bits += 1n) numbers.push(((BigInt(dice.below(2 ** 32)) << 32n) + BigInt(dice.below(2 ** 32))) >> bits);
   for (const number of numbers) {
-    for (const signed of [number, -number - 1n]) assert.equal(decode([3, ...int(signed)]), JSON.parse(`${signed}`));
-    assert.equal(decode([9, ...uint(2n * number + 1n)]), JSON.parse(`${2n * number + 1n}`));
+    for (const signed of [number, -number - 1n]) assert.equal(decode([3, ...int(signed)]), exact(signed));
+    assert.equal(decode([9, ...uint(2n * number + 1n)]), exact(2n * number + 1n));
   }
   assert.throws(() => decode([9, ...uint(2n ** 64n)]), MALFORMED);
 });

@@ -11,8 +11,15 @@ const GOLDEN = new URL("../../../interop/golden/state-vectors.json", import.meta
 /** A file that the test `random_steps` of dunlin-wire writes if this variable is set. */
 const RANDOM_STEPS = process.env.DUNLIN_STATE_STEPS;
 
+/** This client reads an integer as NaN, unless the nearest number has the same value or the same text. */
+function asReceived(integer) {
+  const number = Number(integer);
+  return BigInt(number) === BigInt(integer) || String(number) === integer ? integer : '{"$float":"NaN"}';
+}
+
 function read(file) {
-  return JSON.parse(readFileSync(file, "utf8"), (_, value) => (typeof value?.$float === "string" ? Number(value.$float) : value));
+  const text = readFileSync(file, "utf8").replace(/(?<=[:,[])-?\d{16,}(?=[,\]}])/g, asReceived);
+  return JSON.parse(text, (_, value) => (typeof value?.$float === "string" ? Number(value.$float) : value));
 }
 
 /** Plays a vector with immutable values, with its parts updated in place, and with their fields so. */
@@ -25,6 +32,7 @@ async function check(file, vector) {
 async function play({ service, key }, { name, steps }, inPlace) {
   const WebSocket = fakeWebSocket();
   const client = connect("ws://gate.test/", { WebSocket });
+  client.on("error", ({ code }) => assert.equal(code, "inexact"));
   WebSocket.last.welcome({});
   const table = sync(client, `${service}.join`, key, { room: key, inPlace });
   WebSocket.last.answer(WebSocket.last.takeMessages()[0].id, {});

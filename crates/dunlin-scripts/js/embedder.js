@@ -94,7 +94,18 @@ export class Client {
   }
 
   get claims() {
-    return this.#link.command("Claims", { slot: this.#slot }) ?? {};
+    const claims = this.#link.command("Claims", { slot: this.#slot }) ?? {};
+    if (claims.$inexact === undefined) return claims;
+
+    // src/payload.rs lists the claims that JavaScript would round.
+    const { $inexact: problems, ...exact } = claims;
+    for (const [name, problem] of Object.entries(problems)) {
+      const get = () => {
+        throw new TypeError(`cannot read the claim \`${name}\`: ${problem}`);
+      };
+      Object.defineProperty(exact, name, { enumerable: true, get });
+    }
+    return exact;
   }
 
   get isConnected() {

@@ -24,7 +24,7 @@ use crate::limits::OPERATIONS_MAX;
 use crate::log::ScriptLog;
 use crate::node::Calls;
 use crate::outside;
-use crate::payload::{AnyJson, check_keys};
+use crate::payload::{AnyJson, check_keys, claims_json};
 use crate::quickjs::fetch::{Fetch, Http};
 
 /// The number by which a script knows a session. A session that changes its user gets a new one.
@@ -269,7 +269,9 @@ impl Embedder {
         let nothing = |()| Value::Null;
         Ok(match parse_json(command.as_bytes()).map_err(|error| format!("invalid argument: {error}"))? {
             Command::Identify { slot } => identity(&self.session(slot).ok_or("the client has left")?),
-            Command::Claims { slot } => json!(self.session(slot).and_then(|session| session.get::<Claims>())),
+            Command::Claims { slot } => {
+                claims_json(self.session(slot).and_then(|session| session.get::<Claims>()).as_ref())
+            }
             Command::Send { slot, event, after_sync } => {
                 self.send(slot, &Push::new(event, body)?, after_sync).map(nothing)?
             }

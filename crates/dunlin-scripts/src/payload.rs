@@ -4,9 +4,10 @@ use std::fmt;
 
 use dunlin::bytes::Bytes;
 use dunlin::service::Call;
-use dunlin::{Error, Result};
+use dunlin::{Claims, Error, Result};
 use dunlin_wire::{parse_json, repair_json};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value, json};
 
 /// `serde_json` replaces an object that starts with this key by the JSON in its value.
 const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
@@ -47,6 +48,26 @@ pub(crate) fn check_keys(json: &str) -> Result<(), String> {
         return Err(format!("the key {} is reserved: rename it", RESERVED_KEY.trim_end_matches(':')));
     }
     Ok(())
+}
+
+/// Returns a client's claims for `js/embedder.js`. A claim that JavaScript would round moves to `$inexact`,
+/// with its problem, so that it fails only the code that reads it.
+pub(crate) fn claims_json(claims: Option<&Claims>) -> Value {
+    let Value::Object(all) = json!(claims) else { return Value::Null };
+
+    let mut exact = Map::new();
+    let mut problems = Map::new();
+    for (name, claim) in all {
+        match check_integers(claim.to_string().as_bytes()) {
+            Ok(()) => exact.insert(name, claim),
+            Err(problem) => problems.insert(name, problem.into()),
+        };
+    }
+
+    if !problems.is_empty() {
+        exact.insert("$inexact".to_owned(), problems.into());
+    }
+    exact.into()
 }
 
 /// Rejects JSON with an integer that JavaScript would round, such as a 64-bit ID from another language.

@@ -1,7 +1,8 @@
-// Encodes the application's values as JSON with bytes, or rejects what would change on the way.
+// Encodes and decodes the application's values as JSON with bytes, or rejects what would change on the way.
 // docs/protocol/message.md specifies the form of bytes.
-import { bytesOf, encodeText, isBytes, parsed, toBytes, toJson } from "./bytes.js";
+import { bytesOf, encodeText, isBytes, parsed, toBytes } from "./bytes.js";
 import { DunlinError } from "./errors.js";
+import { inexactError, markInexact, mayBeInexact } from "./integers.js";
 import { runtime } from "./runtime.js";
 
 /** It ends a cycle, well within the stack. */
@@ -24,6 +25,12 @@ const CURES = {
 export class Bodies {
   /** The last handshake's services that take bytes only within JSON. @type {string[]} */
   taggingServices = [];
+  #report;
+
+  /** @param {(error: DunlinError) => void} report Receives the error for an integer that has become NaN. */
+  constructor(report) {
+    this.#report = report;
+  }
 
   /** @param {any} body @param {string} [route] */
   encode(body = {}, route = "") {
@@ -33,9 +40,22 @@ export class Bodies {
     return encodeText(JSON.stringify(body, checkValue(body, ["body"]) ? replaceBytes : undefined));
   }
 
-  /** @param {Uint8Array} bytes */
-  decode(bytes) {
-    return bytes.length === 0 ? toJson(bytes) : parsed(bytes, "JSON", parseWithBytes);
+  /**
+   * Throws if JavaScript would round an integer. In the framework's own messages it becomes NaN instead, or else one
+   * user's item would block a channel for everyone.
+   * @param {Uint8Array} bytes
+   * @param {string} route
+   */
+  decode(bytes, route) {
+    if (bytes.length === 0) return undefined;
+
+    const { value, integer } = parsed(bytes, "JSON", parseBody);
+    if (integer === null) return value;
+
+    const error = inexactError(`a message of ${route}`, integer);
+    if (!route.startsWith("$")) throw error;
+    this.#report(error);
+    return value;
   }
 
   /** Returns the body for the option `binary`: a room's bare bytes, or else the body itself. @param {Uint8Array} bytes */
@@ -44,7 +64,7 @@ export class Bodies {
     for (let at = 0; at < TAGGED_START.length; at += 1) if (bytes[at] !== TAGGED_START.charCodeAt(at)) return bytes;
 
     try {
-      const value = this.decode(bytes);
+      const value = this.decode(bytes, "");
       return isBytes(value) ? value : bytes;
     } catch {
       return bytes;
@@ -137,16 +157,33 @@ function toBase64(bytes) {
   return parsed(digits, "Base64", String);
 }
 
-/** It doesn't recurse, because another client may have chosen the depth. @param {string} text */
-function parseWithBytes(text) {
-  if (!text.includes("$bytes")) return JSON.parse(text);
+/**
+ * Also returns the first integer that has become NaN, or `null`.
+ * @param {string} text
+ * @returns {{ value: any, integer: string | null }}
+ */
+function parseBody(text) {
+  if (mayBeInexact(text)) {
+    const { marked, integer } = markInexact(text);
+    return { value: revive(JSON.parse(marked)), integer };
+  }
 
-  const root = [JSON.parse(text)];
+  const value = JSON.parse(text);
+  return { value: text.includes("$bytes") ? revive(value) : value, integer: null };
+}
+
+/**
+ * Converts tagged bytes and marked integers. It doesn't recurse, because another client may have chosen the depth.
+ * @param {unknown} value
+ */
+function revive(value) {
+  const root = [value];
   /** @type {any[]} */
   const containers = [root];
   while (containers.length > 0) {
     const container = containers.pop();
     for (const [key, item] of Object.entries(container)) {
+      if (item === Infinity) container[key] = NaN;
       if (typeof item !== "object" || item === null) continue;
       if (isTagged(item)) container[key] = bytesOf(runtime.atob(item.$bytes));
       else containers.push(item);

@@ -1,6 +1,6 @@
 // Outgoing requests, notifications and pings, from their encoding until they settle. Wherever a method takes
 // a link, `null` stands for the queue that waits for the next connection.
-import { bytesOf, concat, isBytes, toJson } from "./bytes.js";
+import { bytesOf, concat, isBytes } from "./bytes.js";
 import { Deadline } from "./deadline.js";
 import { DunlinError, OTHER_USER, aborted, tooLong } from "./errors.js";
 import { Dictionary, decodeMessage, messageOf } from "./message.js";
@@ -31,6 +31,7 @@ const SEND_LIMIT_DEFAULT = 1 << 16;
  * @typedef {object} Pending
  * @property {(value: any) => void} resolve
  * @property {(error: unknown) => void} reject
+ * @property {string} [route] A ping has none.
  * @property {() => void} release Stops its timeout, and removes its signal's listener.
  * @property {boolean} binary
  * @property {Outgoing | null} queued Its entry in the queue, if it ever had one.
@@ -118,9 +119,9 @@ export class Calls {
 
     const message = { type: MESSAGE.request, id: this.#lastId, route, body };
     const packet = this.encode(message);
-    if (link === null) return this.#waitFor(null, message.id, options, { queued: this.#queue(message) });
+    if (link === null) return this.#waitFor(null, message.id, options, { route, queued: this.#queue(message) });
 
-    const response = this.#waitFor(link, message.id, options, { packet });
+    const response = this.#waitFor(link, message.id, options, { route, packet });
     this.#send(link, packet, message.id);
     return response;
   }
@@ -230,8 +231,9 @@ export class Calls {
     if (!request) return;
 
     try {
-      if (flags & FLAG.error) this.#handleError(id, request, serverError(body));
-      else this.#settle(id, null, request.binary ? this.#bodies.unwrap(body).slice() : this.#bodies.decode(body));
+      if (flags & FLAG.error) this.#handleError(id, request, serverError(body, this.#bodies));
+      else if (request.binary) this.#settle(id, null, this.#bodies.unwrap(body).slice());
+      else this.#settle(id, null, this.#bodies.decode(body, request.route ?? ""));
     } catch (error) {
       this.#settle(id, error);
     }
@@ -342,7 +344,7 @@ export class Calls {
    * @param {Link | null} link
    * @param {number} id
    * @param {RequestOptions} options
-   * @param {{ queued?: Outgoing, packet?: Bytes }} [content]
+   * @param {{ route: string, queued?: Outgoing, packet?: Bytes }} [content]
    * @returns {Promise<any>}
    */
   #waitFor(link, id, { timeout = this.#options.timeout, signal, binary = false, onDisplaced, announce }, content) {
@@ -386,19 +388,20 @@ export class Calls {
   }
 }
 
-/** Decodes an error response, in dunlin's format or pitaya's. @param {Uint8Array} body */
-function serverError(body) {
-  const { code = 500, message, msg, details, metadata } = errorFields(body) ?? {};
+/** Decodes an error response, in dunlin's format or pitaya's. @param {Uint8Array} body @param {Bodies} bodies */
+function serverError(body, bodies) {
+  const { code = 500, message, msg, details, metadata } = errorFields(body, bodies) ?? {};
   return new DunlinError(code, message ?? msg ?? `server error ${code}`, { details: details ?? metadata });
 }
 
 /**
  * JSON comes first, because it can begin with a line break, which is also a protobuf tag.
  * @param {Uint8Array} body
+ * @param {Bodies} bodies
  */
-function errorFields(body) {
+function errorFields(body, bodies) {
   try {
-    return toJson(body);
+    return bodies.decode(body, "$error");
   } catch (error) {
     const fields = readProtobufError(body);
     if (fields) return fields;

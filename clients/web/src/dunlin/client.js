@@ -1,5 +1,6 @@
 // The client that applications use. dunlin.d.ts describes its members in full.
 import { DunlinError, aborted } from "./errors.js";
+import { inexactError } from "./integers.js";
 import { socketUrl } from "./options.js";
 import { watchPage } from "./page.js";
 import { Parts } from "./parts.js";
@@ -167,6 +168,11 @@ export class Client {
    */
   renewLogin(user) {
     return this.#parts.login.renew(user);
+  }
+
+  /** Reports an integer that has become NaN. @param {string} source @param {string} integer */
+  moduleReportInexact(source, integer) {
+    this.#parts.listeners.reportInexact(inexactError(source, integer));
   }
 
   /** Has the gate check the login soon, because the user may have changed. */

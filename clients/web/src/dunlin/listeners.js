@@ -14,6 +14,7 @@ export class Listeners {
   #lastPush = null;
   /** The routes of undeliverable pushes that were reported. @type {Set<string>} */
   #undelivered = new Set();
+  #hasLoggedInexact = false;
 
   /**
    * Returns a function that removes the listener.
@@ -41,6 +42,14 @@ export class Listeners {
     this.#undelivered.add(route);
     const message = `no listener for pushes of ${route}, which is also an event: use push:${route}`;
     this.emit("error", new DunlinError("undelivered", message, { details: { route } }));
+  }
+
+  /** Without a listener for errors, the first one goes to the console. @param {DunlinError} error */
+  reportInexact(error) {
+    if (this.#get("error").length > 0) return this.emit("error", error);
+
+    if (!this.#hasLoggedInexact) console.error(error);
+    this.#hasLoggedInexact = true;
   }
 
   /**

@@ -57,7 +57,7 @@ export class Parts {
     this.users = new Users(this);
     this.stays = new Stays(this);
     this.ties = new Ties(this);
-    this.bodies = new Bodies();
+    this.bodies = new Bodies((error) => this.listeners.reportInexact(error));
     this.calls = new Calls(options, this.bodies, {
       onSettled: (link) => this.driver.checkIdle(link),
       onTimeout: (beganAt) => this.heartbeat.handleTimeout(beganAt),

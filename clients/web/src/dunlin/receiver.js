@@ -1,6 +1,5 @@
 // Routes each incoming packet and message to the part that handles it. An error that it throws ends the
 // connection.
-import { toJson } from "./bytes.js";
 import { protocolError } from "./errors.js";
 import { decodeMessage, readVarint } from "./message.js";
 import { MESSAGE, PACKET } from "./protocol.js";
@@ -28,7 +27,7 @@ export class Receiver {
    * @param {Packet} packet
    */
   handlePacket(link, { type, body }) {
-    const { admission, client, connection, heartbeat, session } = this.#parts;
+    const { admission, bodies, client, connection, heartbeat, session } = this.#parts;
     if (type === PACKET.kick) return admission.handleKick(body);
 
     if (connection.isAdmitted) {
@@ -36,7 +35,7 @@ export class Receiver {
       if (type === PACKET.heartbeat) return heartbeat.handleHeartbeat(link);
       if (type === PACKET.received && session?.isGranted) return session.acknowledge(readVarint(body, 0)[0]);
     } else {
-      if (type === PACKET.handshake) return admission.handleResponse(link, toJson(body));
+      if (type === PACKET.handshake) return admission.handleResponse(link, bodies.decode(body, "$handshake"));
       // A gate names itself if the URL has a hint. This connection takes whichever gate it has reached.
       if (type === PACKET.heartbeat || type === PACKET.gate) return;
     }
@@ -94,8 +93,9 @@ export class Receiver {
 
     let value;
     try {
-      if (isOwn || recipients.some(({ binary }) => !binary)) value = bodies.decode(body);
+      if (isOwn || recipients.some(({ binary }) => !binary)) value = bodies.decode(body, route);
     } catch (/** @type {any} */ cause) {
+      if (cause.code === "inexact") return listeners.reportInexact(cause);
       return listeners.emit("error", protocolError(`malformed push of ${route}: ${cause.message}`, cause));
     }
 

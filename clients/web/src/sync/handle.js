@@ -441,6 +441,7 @@ export class Synced {
       if (bytes && (key === undefined || key === readHead(bytes).key) && this.#replica.apply(bytes)) {
         this.#setClock(readHead(bytes));
         this.#lastPush = "snapshot";
+        this.#reportInexact();
       }
     } catch (error) {
       if (!(error instanceof DunlinError)) throw error;
@@ -540,7 +541,13 @@ export class Synced {
     const failed = this.value?.$failed;
     if (!Array.isArray(failed) || !failed.includes("$tick")) this.#tickError = null;
     else this.#tickError ??= new DunlinError(500, "the room's tick keeps failing", { details: { reason: "tick_failed" } });
+    this.#reportInexact();
     this.#update(this.#tickError);
+  }
+
+  #reportInexact() {
+    const { inexact } = this.#replica;
+    if (inexact !== null) this.#client.moduleReportInexact?.(`the state of ${this.#service}`, inexact);
   }
 
   /** @param {Head} head */

@@ -1,4 +1,5 @@
 // Reads the numbers, strings and keys of a push.
+import { isExactInteger } from "../shared/exact.js";
 import { ADDEND_MAX, KEY, OP, REPEATED_NAME_LENGTH_MAX, TAG, malformed } from "./format.js";
 import { runtime } from "./runtime.js";
 
@@ -27,6 +28,8 @@ export class Reader {
   names = [];
   /** The bits of the last varint from the 29th on. */
   high = 0;
+  /** The first integer that has become NaN, because JavaScript would round it. @type {string | null} */
+  inexact = null;
 
   /** @param {Uint8Array} bytes */
   constructor(bytes) {
@@ -100,8 +103,7 @@ export class Reader {
   }
 
   /**
-   * Reads a varint in two exact halves, so that their sum is rounded once, as in JSON. Returns the low 28
-   * bits, and sets `high`.
+   * Reads a varint in two exact halves. Returns the low 28 bits, and sets `high`.
    */
   varint() {
     let low = 0;
@@ -121,8 +123,27 @@ export class Reader {
 
   int64() {
     const low = this.varint();
-    const size = this.high * 2 ** 27 + ((low + 1) >> 1);
+    const size = this.integer((low + 1) >> 1, 2 ** 27);
     return low & 1 ? -size : size;
+  }
+
+  /**
+   * Joins the halves of the last varint. Returns NaN if that would round it.
+   * @param {number} low
+   * @param {number} scale What `high` counts.
+   */
+  integer(low, scale) {
+    const number = this.high * scale + low;
+    if (number <= Number.MAX_SAFE_INTEGER) return number;
+
+    // Mini games may have no `BigInt`. Without its last four digits, the integer is safe.
+    const rest = (this.high % 1e4) * scale + low;
+    const start = Math.floor(this.high / 1e4) * scale + Math.floor(rest / 1e4);
+    const digits = `${start}${String(rest % 1e4).padStart(4, "0")}`;
+    if (isExactInteger(digits)) return number;
+
+    this.inexact ??= digits;
+    return NaN;
   }
 
   uint() {
@@ -193,7 +214,7 @@ export class Reader {
     if (tag === TAG.null) return null;
     if (tag === TAG.false || tag === TAG.true) return tag === TAG.true;
     if (tag === TAG.int) return this.int64();
-    if (tag === TAG.uint) return this.uint64();
+    if (tag === TAG.uint) return this.integer(this.varint(), 2 ** 28);
     if (tag === TAG.f32) return this.f32();
     if (tag === TAG.f64) return this.f64();
     if (tag === TAG.text) return this.text(this.uint());

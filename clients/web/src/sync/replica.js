@@ -16,6 +16,8 @@ export class Replica {
   time = undefined;
   /** @type {number | undefined} */
   stream = undefined;
+  /** For the handle: an integer of the last push that has become NaN. @type {string | null} */
+  inexact = null;
   #root = new Branch([], [], []);
   /** The index of each part in the root. @type {Map<string, number>} */
   #parts = new Map();
@@ -78,6 +80,7 @@ export class Replica {
     this.value = value;
     this.time = time;
     this.stream = stream;
+    this.inexact = reader.inexact;
     return true;
   }
 

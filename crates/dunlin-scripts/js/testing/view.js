@@ -33,7 +33,13 @@ export function received(value, path, ancestors = []) {
 
 /** @param {[unknown, unknown][]} entries @param {string} path @param {unknown[]} ancestors */
 function receivedObject(entries, path, ancestors) {
-  const items = new Map(entries.map(([key, item]) => [receivedKey(key, path, ancestors), item]));
+  const items = new Map();
+  for (const [key, item] of entries) {
+    const name = receivedKey(key, path, ancestors);
+    if (items.has(name)) throw new TypeError(`two keys of \`${path}\` are both \`${name}\` as text: make them differ, or send a list of pairs`);
+    items.set(name, item);
+  }
+
   const keys = [...items.keys()].sort();
   return Object.fromEntries(keys.map((key) => [key, received(items.get(key), `${path}.${key}`, ancestors)]));
 }

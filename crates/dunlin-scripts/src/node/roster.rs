@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::wire::{Job, Kind};
 use crate::embedder::{Embedder, Slot, identity, is_connected};
+use crate::payload::claims_json;
 
 /// The facts that were last sent.
 #[derive(Default)]
@@ -36,7 +37,7 @@ impl Roster {
                 slot,
                 number: facts.is_connected.into(),
                 detail: &identity(session).to_string(),
-                payload: json!(facts.claims).to_string().as_bytes(),
+                payload: claims_json(facts.claims.as_ref()).to_string().as_bytes(),
                 ..Job::new(Kind::Client)
             });
             self.clients.insert(slot, facts);

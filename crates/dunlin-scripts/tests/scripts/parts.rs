@@ -69,6 +69,26 @@ async fn a_part_that_cannot_be_encoded_leaves_the_versions_of_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_map_fails_its_part_while_two_keys_look_alike() {
+    let (log, _guard) = Log::capture();
+    let app = app("state = { seats: new Map([[1, 'ann']]) }; sync = { seats: () => this.state.seats };
+        messages = { fill: (_, pairs) => { this.state.seats = new Map(pairs) } }");
+    let (ann, mut anns) = member(&app, "ann").await;
+    until(&mut anns, |view| view["seats"] == json!({ "1": "ann" })).await;
+
+    ask(&ann, "fill", json!([["1", "bob"]])).await;
+    until(&mut anns, |view| view["seats"] == json!({ "1": "bob" })).await;
+
+    ask(&ann, "fill", json!([[1, "cy"], ["1", "di"]])).await;
+    let view = until(&mut anns, |view| view["$failed"] == json!(["seats"])).await;
+    assert_eq!(view["seats"], json!({ "1": "bob" }));
+    log.assert_has("two keys are both `1` as text");
+
+    ask(&ann, "fill", json!([[1, "cy"], ["2", "di"]])).await;
+    until(&mut anns, |view| view["seats"] == json!({ "1": "cy", "2": "di" })).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_precision_rounds_fractions_and_keeps_integers_and_keys() {
     let app = app("state = { x: 1 / 3 };
         all() { return [this.state.x, -0.126, 1.999, 2 ** 40 + 1, 1e9 + 0.123, new Map([[0.123, 0.123]])] }

@@ -1,6 +1,6 @@
 //! What `tests/js/payloads.test.js` can't reach: clusters, services in Rust, and mistakes at startup.
 
-use dunlin::Msg;
+use dunlin::{ClientConfig, Msg};
 use serde_json::{Value, json};
 
 use crate::lifecycle::cluster_with;
@@ -60,6 +60,21 @@ async fn a_response_with_an_integer_that_javascript_would_round_fails_its_call()
     let error = "TypeError: cannot read the response of `Ids.next`: JavaScript would round the integer \
                  9007199254740993: send it as a string";
     assert_eq!(ask(&ann, "id", 53).await, error);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_claim_that_javascript_would_round_fails_only_the_code_that_reads_it() {
+    let app = app(
+        "messages = { claim(client, name) { try { return client.claims[name] } catch (error) { return error.message } } }",
+    );
+    let claims = json!({ "name": "ann", "guilds": [(1_u64 << 53) + 1] });
+    let ann = app.connect_with(ClientConfig { user: claims, ..user("ann") }).await.unwrap();
+    ask(&ann, "join", "a").await;
+
+    assert_eq!(ask(&ann, "claim", "name").await, "ann");
+    let error = "cannot read the claim `guilds`: JavaScript would round the integer 9007199254740993: send it \
+                 as a string";
+    assert_eq!(ask(&ann, "claim", "guilds").await, error);
 }
 
 #[tokio::test(start_paused = true)]

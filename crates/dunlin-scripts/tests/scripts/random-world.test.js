@@ -30,8 +30,16 @@ const point = () => ({ x: 0.5, '"]`${y}': "text", a: undefined });
 const crowd = Array.from({ length: 1000 }, point);
 
 const NAMES = ["a", "b", "x", "é", "", "1", "7", "10", "constructor", "9007199254740993", "a name of more than sixteen bytes"];
-// Clients see 1 and "1" as the same key.
 const mapKey = () => (below(12) === 0 ? pick([1, 7, true]) : pick(NAMES));
+
+/** Clients see 1 and "1" as the same key, so one replaces the other. */
+function put(map, [key, item]) {
+  for (const other of map.keys()) {
+    if (other !== key && String(other) === String(key)) map.delete(other);
+  }
+  return map.set(key, item);
+}
+
 const scalar = () => pick([0, 1, -7, 2 ** 31, 2 ** 40, 0.25, -1.5, "", "text", "😀", true, false, null, undefined, 5n, new Date(clock)]);
 
 function value(depth) {
@@ -43,7 +51,7 @@ function value(depth) {
     () => some(child),
     () => Array.from({ length: 31 + below(4) }, () => below(9) / 4),
     () => new Set(some(child)),
-    () => new Map(some(() => [mapKey(), child()])),
+    () => some(() => [mapKey(), child()]).reduce(put, new Map()),
     () => new Map(some(() => [below(20), child()])),
     () => Object.fromEntries(some(() => [pick(NAMES), child()])),
     () => Object.assign(Object.create(null), { x: child() }),
@@ -87,7 +95,7 @@ function change(root) {
   } else if (target instanceof Map) {
     const [first] = target.keys();
     if (isRemoval) target.delete(pick([...target.keys()]));
-    else target.set(typeof first === "number" && below(8) > 0 ? below(20) : mapKey(), next);
+    else put(target, [typeof first === "number" && below(8) > 0 ? below(20) : mapKey(), next]);
   } else if (isRemoval) {
     delete target[pick(Object.keys(target))];
   } else {
@@ -105,7 +113,7 @@ function replacer(_, item) {
 const roots = { world: new Map(), ann: {}, bob: [] };
 /** Fails in the process, or in the node. */
 let fault;
-const FAULTS = [() => new WeakMap(), () => new Map([[null, 1]])];
+const FAULTS = [() => new WeakMap(), () => new Map([[null, 1]]), () => new Map([[1, 1], ["1", 2]])];
 
 export class Game extends Room {
   sync = { step: () => clock, crowd: () => crowd, world: () => (fault ? new Map([...roots.world, ["bad", fault()]]) : roots.world) };

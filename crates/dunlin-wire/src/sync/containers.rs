@@ -100,7 +100,7 @@ impl ser::SerializeMap for Map<'_> {
     fn end(mut self) -> Written {
         if !self.is_sorted {
             let start = self.writer.start;
-            self.writer.buffer.detached(|buffer| keys::sort(buffer, start));
+            self.writer.buffer.detached(|buffer| keys::sort(buffer, start))?;
         }
         Ok(self.writer.close())
     }
@@ -152,7 +152,7 @@ impl<'a> Record<'a> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn close(&mut self) -> Written {
-        if self.is_json { replace_json(&mut self.writer) } else { Ok(self.writer.close_record(self.shape)) }
+        if self.is_json { replace_json(&mut self.writer) } else { self.writer.close_record(self.shape) }
     }
 }
 

@@ -23,6 +23,12 @@ pub enum SerializeError {
     /// A map has a key that is `null` in JSON.
     #[error("map key is `None`, `()` or a number that is not finite")]
     InvalidKey,
+    /// Two keys of a map, or two fields of a struct, have this name in JSON. A client would see only one.
+    #[error("two keys are both `{0:.40}` as text: make them differ, or send a list of pairs")]
+    RepeatedKey(String),
+    /// An `i128` or a `u128` has a value that no client can read.
+    #[error("integer has more than 64 bits: send it as a string or a float")]
+    WideInteger,
     /// The value's implementation of `Serialize` failed with this message.
     #[error("{0}")]
     Custom(String),

@@ -125,17 +125,31 @@ pub(super) fn stays_sorted(buffer: &Buffer<'_>, is_sorted: bool, a: usize, b: us
     is_sorted && buffer.since(a).is_some_and(|bytes| Key::of(bytes) < Key::of(after(bytes, b - a)))
 }
 
-/// Sorts the entries from `start` on. For duplicate keys the last entry wins, as in JSON parsing.
-pub(super) fn sort(buffer: &mut Buffer<'_>, start: usize) {
-    let Some(content) = buffer.since(start).map(<[u8]>::to_vec) else { return };
+/// Sorts the entries from `start` on. Fails if two of them have the same key.
+pub(super) fn sort(buffer: &mut Buffer<'_>, start: usize) -> Result<(), Failure> {
+    let content = buffer.since(start).ok_or(SerializeError::TooLong)?.to_vec();
     let mut entries: Vec<_> = layout::entries(&content).map(|entry| (rank(Key::of(entry)), entry)).collect();
     let order =
         |a: &(u64, &[u8]), b: &(u64, &[u8])| a.0.cmp(&b.0).then_with(|| Key::of(a.1).cmp(&Key::of(b.1)));
     entries.sort_by(order);
     buffer.len = start;
-    for (_, entry) in entries.chunk_by(|a, b| order(a, b).is_eq()).filter_map(<[_]>::last) {
-        buffer.append(entry);
+    for same_key in entries.chunk_by(|a, b| order(a, b).is_eq()) {
+        match same_key {
+            [(_, entry)] => buffer.append(entry),
+            [(_, entry), ..] => return Err(repeated(entry)),
+            [] => {}
+        }
     }
+    Ok(())
+}
+
+#[cold]
+fn repeated(entry: &[u8]) -> Failure {
+    let name = match Key::of(entry) {
+        Key::Integer(integer) => integer.to_string(),
+        Key::Name(name) => String::from_utf8_lossy(name).into_owned(),
+    };
+    SerializeError::RepeatedKey(name).into()
 }
 
 /// Whether `iterator` names the iterator of a hash set, whose order differs between equal sets.
@@ -159,10 +173,16 @@ pub(super) fn sort_elements(buffer: &mut Buffer<'_>, start: usize) {
     }
 }
 
-/// Whether a struct has a duplicate field name, such as an enum's tag and a field of the same name.
-pub(super) fn has_repeated_field(fields: &[u8]) -> bool {
-    let names: Vec<_> = layout::entries(fields).map(layout::first).collect();
-    names.iter().enumerate().any(|(index, name)| names.iter().take(index).any(|earlier| earlier == name))
+/// Fails if a struct has a duplicate field name, such as an enum's tag and a field of the same name.
+pub(super) fn check_fields(fields: &[u8]) -> Result<(), Failure> {
+    let mut names = Vec::new();
+    for name in layout::entries(fields).map(layout::first) {
+        if names.contains(&name) {
+            return Err(repeated(name));
+        }
+        names.push(name);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use serde::ser::{self, Serialize, SerializeSeq as _};
 
 use super::buffer::{Buffer, Bytes};
 use super::containers::{List, Map, MapValue, Record, Variant};
+use super::encoded::SerializeError;
 use super::format::tag;
 use super::keys;
 use super::layout::RECORD;
@@ -95,13 +96,13 @@ impl<'a, const IS_KEY: bool, Caller> ser::Serializer for Slot<'a, IS_KEY, Caller
         self.scalar(|buffer| buffer.detached(|buffer| buffer.uint(tag::UINT, uint)))
     }
 
-    /// Beyond 64 bits a value becomes the float that a JSON parser reads, while a key keeps its digits.
+    /// The format has no wider integers than 64 bits, but a key keeps its digits as a name.
     fn serialize_i128(self, int: i128) -> Written {
         match (u128::try_from(int), i64::try_from(int)) {
             (Ok(uint), _) => self.serialize_u128(uint),
             (_, Ok(int)) => self.serialize_i64(int),
             _ if IS_KEY => self.collect_str(&int),
-            _ => self.serialize_f64(int as f64),
+            _ => Err(SerializeError::WideInteger.into()),
         }
     }
 
@@ -109,7 +110,7 @@ impl<'a, const IS_KEY: bool, Caller> ser::Serializer for Slot<'a, IS_KEY, Caller
         match u64::try_from(uint) {
             Ok(uint) => self.serialize_u64(uint),
             Err(_) if IS_KEY => self.collect_str(&uint),
-            Err(_) => self.serialize_f64(uint as f64),
+            Err(_) => Err(SerializeError::WideInteger.into()),
         }
     }
 

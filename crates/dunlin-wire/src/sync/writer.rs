@@ -77,12 +77,12 @@ impl<'a> Writer<'a> {
         self.buffer.close(self.start)
     }
 
-    /// Closes a struct, keeping only the last of any duplicate fields. `shape` is a hash of its field names,
-    /// so that each shape is checked once.
+    /// Closes a struct, and fails if it has duplicate fields. `shape` is a hash of its field names, so that
+    /// each shape is checked once.
     #[inline(always)]
-    pub(super) fn close_record(&mut self, shape: u64) -> usize {
+    pub(super) fn close_record(&mut self, shape: u64) -> Written {
         if *self.buffer.shape_slot(shape) == shape.to_le_bytes() {
-            self.close()
+            Ok(self.close())
         } else {
             close_unchecked(Buffer { bytes: self.buffer.bytes, len: self.buffer.len }, self.start, shape)
         }
@@ -97,12 +97,8 @@ fn past_limit(len: usize) -> Failure {
 
 #[cold]
 #[inline(never)]
-fn close_unchecked(mut buffer: Buffer<'_>, start: usize, shape: u64) -> usize {
-    match buffer.since(start).map(keys::has_repeated_field) {
-        Some(true) => keys::sort(&mut buffer, start),
-        Some(false) => *buffer.shape_slot(shape) = shape.to_le_bytes(),
-        // The value is too long, and its fields are lost.
-        None => {}
-    }
-    buffer.close(start)
+fn close_unchecked(mut buffer: Buffer<'_>, start: usize, shape: u64) -> Written {
+    keys::check_fields(buffer.since(start).ok_or(SerializeError::TooLong)?)?;
+    *buffer.shape_slot(shape) = shape.to_le_bytes();
+    Ok(buffer.close(start))
 }

@@ -203,7 +203,6 @@ function putEditWithKeys(at, { kind, shape, values }, { changed, removed = [] })
   const first = reserve(count * CELL_LEN);
   set(at, OBJECT, keysAt, first);
 
-  // The removals come first, because the last of two equal keys wins: "1" may have replaced 1.
   let position = 0;
   for (const key of removed) {
     putKey(keysAt, position, key);

@@ -283,7 +283,9 @@ function reshape(container, shape) {
   const { keys, isEditable } = container.shape;
   const { values } = container;
   container.shape = shape;
-  if (!isEditable) container.edit = WHOLE;
+  // An edit can't both remove `1` and set `"1"`.
+  const hasOtherKeyType = keys.length > 0 && shape.keys.length > 0 && typeof keys[0] !== typeof shape.keys[0];
+  if (!isEditable || hasOtherKeyType) container.edit = WHOLE;
 
   // Keys are mostly appended or deleted, so the others keep their order.
   let kept = 0;

@@ -65,9 +65,12 @@ fn structs_tuples_bytes_and_tagged_enums_are_as_in_json() {
 }
 
 #[test]
-fn integers_are_exact_up_to_64_bits_and_floats_beyond() {
+fn integers_are_exact_up_to_64_bits_and_rejected_beyond() {
     round_trip(&(i64::MIN, u64::MAX, i128::from(i64::MIN), i128::from(u64::MAX), u128::from(u64::MAX)));
-    Pair::new().check(&(i128::MIN, i128::MAX, u128::MAX, u128::from(u64::MAX) + 1));
+    for wide in [i128::from(i64::MIN) - 1, i128::from(u64::MAX) + 1] {
+        assert_eq!(Encoded::new(&wide, None), Err(SerializeError::WideInteger));
+    }
+    assert_eq!(Encoded::new(&u128::MAX, None), Err(SerializeError::WideInteger));
 }
 
 #[test]
@@ -190,7 +193,7 @@ fn the_order_of_a_map_does_not_change_its_bytes() {
 }
 
 #[test]
-fn of_equal_keys_the_last_one_stays() {
+fn keys_that_look_alike_are_rejected() {
     #[derive(Serialize)]
     struct Flat {
         #[serde(rename = "1")]
@@ -208,11 +211,21 @@ fn of_equal_keys_the_last_one_stays() {
     enum Tagged {
         Card(Card),
     }
-    Pair::new().check(&Entries(vec![("a", 1), ("a", 2), ("b", 3), ("b", 4)]));
-    Pair::new().check(&Flat { one: 1, rest: BTreeMap::from([(1, 2)]) });
-    let mut pair = Pair::new();
+    #[track_caller]
+    fn rejects(value: &impl Serialize, key: &str) {
+        assert_eq!(Encoded::new(value, None), Err(SerializeError::RepeatedKey(key.to_owned())));
+    }
+
+    rejects(&Entries(vec![("a", 1), ("a", 1)]), "a");
+    rejects(&Entries(vec![("a long name", 1), ("b", 2), ("a long name", 3)]), "a long name");
+    rejects(&Entries(vec![(json!(1), 1), (json!(2), 2), (json!("1"), 3)]), "1");
+    rejects(&Entries(vec![(json!(true), 1), (json!("true"), 2)]), "true");
+    rejects(&Flat { one: 1, rest: BTreeMap::from([(1, 2)]) }, "1");
+
+    // The second round finds the valid shape in the cache.
     for value in 0..2 {
-        pair.check(&[1, 2].map(|kind| (Card { kind, value }, Tagged::Card(Card { kind, value }))));
+        Pair::new().check(&Card { kind: 1, value });
+        rejects(&Tagged::Card(Card { kind: 1, value }), "kind");
     }
 }
 
