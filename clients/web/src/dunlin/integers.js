@@ -6,9 +6,8 @@ import { DunlinError } from "./errors.js";
 const INEXACT_DIGITS_MIN = 16;
 /** An escape, a quote or a number. A pattern for whole strings could overflow the stack. */
 const JSON_TOKEN = /\\.|"|-?\d[\d.eE+-]*/g;
-/** The characters before and after an integer. At either end of the text there is none. */
-const BEFORE_INTEGER = "[,:- \t\r\n";
-const AFTER_INTEGER = "],} \t\r\n";
+const POINT = 0x2e;
+const QUOTE = 0x22;
 
 /** @param {string} source What contains the integer. @param {string} integer */
 export function inexactError(source, integer) {
@@ -25,13 +24,15 @@ export function mayBeInexact(text) {
     if (!isDigitAt(text, at)) continue;
 
     let start = at;
-    while (start > 0 && isDigitAt(text, start - 1)) start -= 1;
-    while (at < text.length && isDigitAt(text, at)) at += 1;
-    if (at - start < INEXACT_DIGITS_MIN) continue;
+    const previous = at - INEXACT_DIGITS_MIN;
+    while (start > previous && start > 0 && isDigitAt(text, start - 1)) start -= 1;
 
-    // Most long runs of digits are fractions, or IDs in strings.
-    const isInteger = BEFORE_INTEGER.includes(text.charAt(start - 1)) && AFTER_INTEGER.includes(text.charAt(at));
-    if (isInteger && !isExactInteger(text.slice(start, at))) return true;
+    // Most long runs of digits are fractions, or IDs in strings. The previous step may have skipped this one.
+    const before = start > 0 ? text.charCodeAt(start - 1) : 0;
+    if (before === POINT || before === QUOTE || start === previous) continue;
+
+    while (at < text.length && isDigitAt(text, at)) at += 1;
+    if (at - start >= INEXACT_DIGITS_MIN && !isExactInteger(text.slice(start, at))) return true;
   }
   return false;
 }
