@@ -32,7 +32,7 @@ const errorIn = (source) => `inexact: cannot read ${source}: JavaScript would ro
 
 test("a response with such an integer fails its request, at any offset", async (t) => {
   const { client, respond } = connected(t);
-  const forms = [ID, `-${ID}`, `[1,${ID}]`, `{"a\\\\":"\\"","id": ${ID} }`, "18446744073709551615", "7".repeat(400)];
+  const forms = [ID, `-${ID}`, `[1,${ID}]`, `{"a\\\\":"\\"","id": ${ID} }`, "-9223372036854775808", "1677754781478694912", "7".repeat(400)];
   for (let padding = 0; padding <= 32; padding += 1) {
     for (const json of forms.flatMap((form) => [" ".repeat(padding) + form, `["${"1".repeat(padding)}",${form}]`])) {
       const response = client.request("Ids.next");
@@ -44,7 +44,7 @@ test("a response with such an integer fails its request, at any offset", async (
 
 test("long digits that arrive intact are no error", async (t) => {
   const { client, respond, errors } = connected(t);
-  const exact = ["9007199254740991", "9007199254740992", "-9223372036854775808", JSON.stringify(2 ** 60)];
+  const exact = ["9007199254740991", "9007199254740992", JSON.stringify(2 ** 60)];
   const others = [`"${ID}"`, `{"${ID}":1}`, `"\\", ${ID}, \\\\"`, `0.${ID}`, `${ID}.5`, `${ID}e-3`];
   for (const json of [...exact, ...others]) {
     const response = client.request("Ids.next");

@@ -95,7 +95,7 @@ test("texts keep a leading U+FEFF, and surrogates are refused", () => {
 });
 
 test("an integer of up to 64 bits is exact, or NaN", () => {
-  const exact = (integer) => (BigInt(Number(integer)) === integer || `${Number(integer)}` === `${integer}` ? Number(integer) : NaN);
+  const exact = (integer) => (`${Number(integer)}` === `${integer}` ? Number(integer) : NaN);
   const dice = new Dice(1);
   const numbers = [0n, 2n ** 28n - 1n, 2n ** 53n + 1n, 2n ** 53n + 3n, 2n ** 60n, 1152921504606847000n, 2n ** 62n + 513n, 2n ** 63n - 1n];
   for (let bits = 1n; bits < 64n; bits += 1n) numbers.push(((BigInt(dice.below(2 ** 32)) << 32n) + BigInt(dice.below(2 ** 32))) >> bits);

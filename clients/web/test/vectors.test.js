@@ -11,10 +11,9 @@ const GOLDEN = new URL("../../../interop/golden/state-vectors.json", import.meta
 /** A file that the test `random_steps` of dunlin-wire writes if this variable is set. */
 const RANDOM_STEPS = process.env.DUNLIN_STATE_STEPS;
 
-/** This client reads an integer as NaN, unless the nearest number has the same value or the same text. */
+/** This client reads an integer as NaN, unless the nearest number has the same text. */
 function asReceived(integer) {
-  const number = Number(integer);
-  return BigInt(number) === BigInt(integer) || String(number) === integer ? integer : '{"$float":"NaN"}';
+  return String(Number(integer)) === integer ? integer : '{"$float":"NaN"}';
 }
 
 function read(file) {

@@ -105,9 +105,10 @@ fn string_len(json: &[u8]) -> usize {
     json.len()
 }
 
-/// JavaScript itself writes a large number with its shortest digits, followed by zeros.
+/// Whether JavaScript writes the number back with these digits. It uses the shortest ones, followed by zeros,
+/// so even an ID that a float holds exactly would return as another.
 fn is_exact(digits: &str) -> bool {
-    digits.parse::<f64>().is_ok_and(|number| number.to_string() == digits || format!("{number:.0}") == digits)
+    digits.parse::<f64>().is_ok_and(|number| number.to_string() == digits)
 }
 
 /// Accepts what a `Value` accepts, without allocating. `IgnoredAny` would skip the limit on nesting.

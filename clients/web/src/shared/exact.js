@@ -1,11 +1,10 @@
 // Decides whether an integer arrives intact. dunlin-scripts has the same rule in src/payload.rs.
 
 /**
- * Whether a number keeps these digits. JavaScript itself writes a large number with its shortest digits,
- * followed by zeros.
+ * Whether JavaScript writes the number back with these digits. It uses the shortest ones, followed by zeros, so even
+ * an ID that a number holds exactly would return as another.
  * @param {string} digits Without a sign.
  */
 export function isExactInteger(digits) {
-  const number = Number(digits);
-  return String(number) === digits || (digits.length <= 100 && number.toPrecision(digits.length) === digits);
+  return String(Number(digits)) === digits;
 }

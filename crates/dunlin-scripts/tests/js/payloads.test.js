@@ -329,7 +329,7 @@ for (const name of ["Node", "QuickJS"]) {
         const text = '{"room":"a","first":1,"inputs":[-9007199254740993]}';
         await assert.rejects(sendText(method, text), { code: 400, message: /would round the integer 9007199254740993: send it/ });
       }
-      const exact = String.raw`[9223372036854775808,0.90071992547409931,"\"9007199254740993"]`;
+      const exact = String.raw`[9223372036854776000,0.90071992547409931,"\"9007199254740993"]`;
       assert.deepEqual(JSON.parse(await sendText("echo", exact)), JSON.parse(exact));
     });
 

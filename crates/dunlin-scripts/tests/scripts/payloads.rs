@@ -67,13 +67,13 @@ async fn a_claim_that_javascript_would_round_fails_only_the_code_that_reads_it()
     let app = app(
         "messages = { claim(client, name) { try { return client.claims[name] } catch (error) { return error.message } } }",
     );
-    let claims = json!({ "name": "ann", "guilds": [(1_u64 << 53) + 1] });
+    let claims = json!({ "name": "ann", "guilds": [1_u64 << 60] });
     let ann = app.connect_with(ClientConfig { user: claims, ..user("ann") }).await.unwrap();
     ask(&ann, "join", "a").await;
 
     assert_eq!(ask(&ann, "claim", "name").await, "ann");
-    let error = "cannot read the claim `guilds`: JavaScript would round the integer 9007199254740993: send it \
-                 as a string";
+    let error = "cannot read the claim `guilds`: JavaScript would round the integer 1152921504606846976: \
+                 send it as a string";
     assert_eq!(ask(&ann, "claim", "guilds").await, error);
 }
 
