@@ -105,7 +105,11 @@ export class Visitor {
       // A page may also be in a lobby.
       client.on(route, whileLoaded((room) => (room.service === this.#workload.service ? leave("room lost", room) : this.note("room lost", room))));
     }
-    client.on("$gap", whileLoaded((gap) => leave(gap.reason === "reloaded" ? "reloaded" : "gap", gap)));
+    client.on("$gap", whileLoaded((gap) => {
+      // A lost notification costs no seat, and excuses no missing push.
+      if (gap.reason === "notification") this.note("failed call", gap);
+      else leave(gap.reason === "reloaded" ? "reloaded" : "gap", gap);
+    }));
     // Errors without a connection are failed attempts to connect.
     client.on("error", whileLoaded((error) => client.state === "connected" && this.note("error", error.message)));
     client.on("state", whileLoaded(({ state, resume, reason }) => {

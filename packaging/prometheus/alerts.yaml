@@ -132,8 +132,9 @@ groups:
       - alert: DunlinGaps
         expr: |
           sum by (reason) (
-            increase(dunlin_session_gaps_total[10m]) > 0
-            or dunlin_session_gaps_total > 0 and on (job, instance) time() - process_start_time_seconds < 600
+            increase(dunlin_session_gaps_total{reason!="notification"}[10m]) > 0
+            or dunlin_session_gaps_total{reason!="notification"} > 0
+            and on (job, instance) time() - process_start_time_seconds < 600
           )
         labels: { severity: ticket }
         annotations:

@@ -80,7 +80,7 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_node_resource_utilization", "Share of its CPU and of its memory that the node needs."),
     ("dunlin_node_utilization", "Share of its capacity that the node needs; it is full at 0.8."),
     ("dunlin_nodes_removed_total", "Dead nodes that this node removed before their leases expired."),
-    ("dunlin_notifications_lost_total", "Notifications that may not have reached their node or room."),
+    ("dunlin_notifications_lost_total", "Notifications that may not have run because of a server fault."),
     ("dunlin_origins_refused_total", "WebSocket upgrades rejected for their `Origin` header."),
     ("dunlin_overloads_total", "Calls rejected because a queue or the node was full."),
     ("dunlin_panics_total", "Panics in handlers, ticks and room hooks."),

@@ -12,12 +12,14 @@
 //! - `frame/handover.rs`: sessions that move to another gate
 //! - `frame/rooms.rs`: rooms
 //! - `frame/keys.rs`: call keys
+//! - `frame/reach.rs`: groups and users on all nodes
 //! - `frame/replay.rs`: resuming a link on a new connection
 
 mod calls;
 mod handover;
 mod keys;
 mod logins;
+mod reach;
 mod replay;
 mod rooms;
 
@@ -26,17 +28,20 @@ use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
 pub use self::calls::{
-    Alive, Altered, Answer, Approval, Attributes, Call, CallingRoom, Client, Close, Ended, Hurry, Outcome,
-    Push, Refusal, Reply, SessionCall, Stay, Version, Versions,
+    Alive, Altered, Answer, Approval, Attributes, Call, CallingRoom, Client, Close, Ended, Holding, Hurry,
+    Outcome, Push, Refusal, Reply, SessionCall, Stay, Version, Versions,
 };
 pub use self::handover::{
-    Claim, ClaimStatus, Claimed, Installed, Late, LoginProof, QueuedPacket, Rehome, Revoke, SeenNumbers,
-    SeenPushes, SessionOffer, SessionState, UnconfirmedResume,
+    Claim, ClaimStatus, Claimed, Installed, Late, LoginProof, QueuedPacket, Rehome, Revoke, SessionOffer,
+    SessionState, UnconfirmedResume,
 };
 pub use self::keys::{ClaimKey, KeyClaimed, KeyStatus, Keys, KeysState};
 pub use self::logins::{
     Bind, BindResult, BindStatus, Check, Displace, Displaced, Login, LoginResult, LoginStatus, Logout,
     Owners, PartitionSum, Report, ToUser, ToUserResult, UserPush, UserPushStatus, UserPushed,
+};
+pub use self::reach::{
+    Broadcast, CatchUp, CaughtUp, ReachAnswer, ReachRequest, SenderPosition, Subscribe, Subscribed,
 };
 pub use self::replay::{Draining, Gap, Parting, Position};
 pub use self::rooms::{
@@ -87,7 +92,7 @@ pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
         oneof = "Said",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 57, 61, 62, 63, 64, 65, 66, 67, 70, 71"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 57, 61, 62, 63, 64, 65, 66, 67, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
     pub said: Option<Said>,
 }
@@ -246,6 +251,27 @@ pub enum Said {
     /// The response to [`SessionCall`].
     #[prost(message, tag = "71")]
     SessionAnswer(Answer),
+    /// A change of the groups whose broadcasts the sender wants.
+    #[prost(message, tag = "72")]
+    Subscribe(Subscribe),
+    /// The response to [`Subscribe`].
+    #[prost(message, tag = "73")]
+    Subscribed(Subscribed),
+    /// A push to a group, a user or all clients.
+    #[prost(message, tag = "74")]
+    Broadcast(Broadcast),
+    /// A request for the broadcasts that a moving session has missed.
+    #[prost(message, tag = "75")]
+    CatchUp(CatchUp),
+    /// The response to [`CatchUp`].
+    #[prost(message, tag = "76")]
+    CaughtUp(CaughtUp),
+    /// A request to count, list, change or kick clients.
+    #[prost(message, tag = "77")]
+    ReachRequest(ReachRequest),
+    /// The response to [`ReachRequest`] or [`Broadcast`].
+    #[prost(message, tag = "78")]
+    ReachAnswer(ReachAnswer),
 }
 
 impl From<Said> for Frame {
@@ -268,6 +294,7 @@ said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, Bind
 said!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
 said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, PieceAck, Carried, List, Listed);
 said!(ClaimKey, KeyClaimed, Keys);
+said!(Subscribe, Subscribed, Broadcast, CatchUp, CaughtUp, ReachRequest, ReachAnswer);
 said!(Gap, Parting, Draining);
 
 impl Frame {
@@ -316,6 +343,13 @@ impl Frame {
             Some(Said::Claim(_) | Said::SessionOffer(_)) => 2 * FRAME_OVERHEAD,
             Some(Said::Keys(keys)) => 8 * keys.keys.len(),
             Some(Said::Revoke(revoke)) => revoke.reason.len(),
+            Some(Said::Subscribe(frame)) => frame.encoded_len(),
+            Some(Said::Subscribed(frame)) => frame.encoded_len(),
+            Some(Said::Broadcast(frame)) => frame.encoded_len(),
+            Some(Said::CatchUp(frame)) => frame.encoded_len(),
+            Some(Said::CaughtUp(frame)) => frame.encoded_len(),
+            Some(Said::ReachRequest(request)) => request.body.len(),
+            Some(Said::ReachAnswer(answer)) => answer.body.len(),
             Some(
                 Said::Hello(_)
                 | Said::Ping(_)
@@ -363,6 +397,8 @@ impl Frame {
                     | Said::List(_)
                     | Said::Listed(_)
                     | Said::Keys(_)
+                    | Said::Subscribe(_)
+                    | Said::Subscribed(_)
                     | Said::Gap(_)
                     | Said::Parting(_)
             )

@@ -84,6 +84,21 @@ struct Owner {
     /// Set for the application's timers. A session's timers run on the current runtime.
     tasks: Option<Tasks>,
     set: Mutex<Set>,
+    observer: OnceLock<Weak<dyn TimerObserver>>,
+}
+
+impl Owner {
+    fn report_change(&self) {
+        if let Some(observer) = self.observer.get().and_then(Weak::upgrade) {
+            observer.handle_change();
+        }
+    }
+}
+
+/// Learns when an owner's timers change.
+pub(crate) trait TimerObserver: Send + Sync {
+    /// Called after a timer was set or has ended, while the timers are unlocked.
+    fn handle_change(self: Arc<Self>);
 }
 
 #[derive(Default)]
@@ -134,7 +149,12 @@ impl State {
 impl Timers {
     /// Timers run on `tasks` if given, and otherwise on the runtime that sets them.
     pub(crate) fn new(timers_max: usize, tasks: Option<Tasks>) -> Self {
-        Self(Arc::new(Owner { timers_max, tasks, set: Mutex::default() }))
+        Self(Arc::new(Owner { timers_max, tasks, set: Mutex::default(), observer: OnceLock::new() }))
+    }
+
+    /// Only the first call has an effect.
+    pub(crate) fn set_observer(&self, observer: Weak<impl TimerObserver + 'static>) {
+        self.0.observer.set(observer).ok();
     }
 
     /// Runs `work` once after `delay`.
@@ -217,6 +237,8 @@ impl Timers {
         let state = Arc::new(State { work, is_stopped: AtomicBool::new(false), stopped: Notify::new() });
         // This guard unregisters the timer whether its task finishes, is rejected, or dies with its runtime.
         let entry = Entry { owner: Arc::downgrade(&self.0), id: self.enter(state.clone())? };
+        self.0.report_change();
+
         let timer = Timer(Arc::downgrade(&state));
         let work = run(state);
         let task = async move {
@@ -278,6 +300,7 @@ impl Drop for Entry {
     fn drop(&mut self) {
         if let Some(owner) = self.owner.upgrade() {
             owner.set.lock().timers.remove(&self.id);
+            owner.report_change();
         }
     }
 }

@@ -328,6 +328,10 @@ impl Checker {
                 ensure!(!is_deployment, "the session is lost or has a gap in a deployment: {seen:?}");
                 self.handle_notice(user, None);
             }
+            // It says nothing about pushes, so it excuses no loss.
+            Seen::Gap { reason } if reason == dunlin::SessionGap::NOTIFICATION => {
+                ensure!(!is_deployment, "a notification was lost in a deployment");
+            }
             Seen::Gap { reason } => {
                 // Only a feed has state that cannot move.
                 let has_feed = self.views.keys().any(|(other, room)| *other == user && !room.kind.is_room);

@@ -132,7 +132,11 @@ namespace Dunlin
             }
             else if (route == "$session.gap")
             {
-                _gap.Raise(value["reason"].Text);
+                var reason = value["reason"].Text;
+                _gap.Raise(reason);
+
+                // A lost notification costs no seat, and entering again would add to the load that may have caused it.
+                if (reason == "notification") return;
                 foreach (var stay in stays) stay.Repeat();
             }
             else if (route == "$room.opened")

@@ -89,6 +89,7 @@ namespace Dunlin
 
         /// <summary>
         /// Raised when the session continues but pushes may have been lost. The argument is the reason.
+        /// With <c>notification</c>, no push is missing, but one of the client's notifications may not have run.
         /// </summary>
         public event Action<string?> Gap { add => _gap.Add(value); remove => _gap.Remove(value); }
 

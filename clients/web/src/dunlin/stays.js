@@ -100,6 +100,9 @@ export class Stays {
     // A stay that a listener adds makes its own first call.
     const stays = this.list();
     this.#parts.listeners.emit("$gap", { reason });
+    // A lost notification costs no seat, and entering again would add to the load that may have caused it.
+    if (reason === "notification") return;
+
     for (const stay of stays) stay.enter();
   }
 

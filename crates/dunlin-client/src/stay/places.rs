@@ -135,6 +135,12 @@ enum Caller {
     PreviousUser,
 }
 
+/// Body of the push `$session.gap`.
+#[derive(Deserialize)]
+struct Gap {
+    reason: String,
+}
+
 /// Body of the pushes `$room.opened`, `$room.lost`, `$room.ended` and `$room.left`.
 #[derive(Deserialize)]
 struct RoomEvent {
@@ -174,7 +180,7 @@ impl Places {
     /// Handles a push of any route.
     pub(crate) fn handle_push(&self, route: &str, payload: &[u8]) {
         if route == "$session.gap" {
-            return self.handle_gap();
+            return self.handle_gap(payload);
         }
         let Some(kind) = route.strip_prefix("$room.") else { return };
         let Ok(event) = serde_json::from_slice::<RoomEvent>(payload) else { return };
@@ -259,7 +265,12 @@ impl Places {
 
     /// Handles pushes lost by another node. This doesn't end any membership: lost rooms are reported
     /// separately.
-    fn handle_gap(&self) {
+    fn handle_gap(&self, payload: &[u8]) {
+        // A lost notification costs no seat, and entering again would add to any overload.
+        if serde_json::from_slice::<Gap>(payload).is_ok_and(|gap| gap.reason == "notification") {
+            return;
+        }
+
         for place in self.open_places() {
             if place.inbox.is_some() {
                 place.repeat();

@@ -70,6 +70,13 @@ pub struct Call {
     /// Set if the client has announced that the call belongs to one of its stays.
     #[prost(message, optional, boxed, tag = "19")]
     pub stay: Option<Box<Stay>>,
+    /// Set if the session's user may have decided the receiver, and an earlier call may change that user:
+    /// whether it was a guest. After a login or logout, the receiver responds with an [`Address`] of 0.
+    #[prost(bool, optional, tag = "20")]
+    pub is_for_guest: Option<bool>,
+    /// Whether the session has no room of the call's service, so that it needn't leave one to enter.
+    #[prost(bool, tag = "21")]
+    pub is_unseated: bool,
 }
 
 /// What a client has said about the stay that a [`Call`] belongs to.
@@ -375,6 +382,21 @@ pub struct Altered {
     /// Whether the sender has abandoned a [`Bind`](super::Bind), so that the gate must log the session out.
     #[prost(bool, tag = "11")]
     pub withdraws_login: bool,
+    /// What a node with a copy holds for the session from now on. The gate confirms it by sending it back.
+    #[prost(enumeration = "Holding", optional, tag = "12")]
+    pub holding: Option<i32>,
+}
+
+/// What a session would lose with a node, besides its seats, which the gate tracks itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum Holding {
+    /// At most its running calls, which then fail.
+    Nothing = 0,
+    /// Pushes that the node sends outside of the session's calls.
+    Pushes = 1,
+    /// Groups, values, timers or close callbacks, and possibly pushes.
+    State = 2,
 }
 
 /// Session attributes that are shared between nodes.

@@ -1,8 +1,8 @@
 //! Routes calls to the nodes that serve them, and fails over if one is unreachable.
 //!
 //! `ARCHITECTURE.md` has the path of a forwarded call. This file has its first steps, *route* and *send*.
-//! `calls/order.rs` keeps calls in order during a key lookup, a failover or a node's shutdown. On the
-//! receiving node, `calls/remote_calls.rs` runs them in order, as `calls/ordered_routes.rs` announces.
+//! `calls/order.rs` keeps a service's calls in order if they go to different nodes. On the receiving node,
+//! `calls/remote_calls.rs` runs them in order, with the exceptions that `calls/ordered_routes.rs` announces.
 //! `calls/session_calls.rs` takes a handler's call to its gate, and `calls/bridged_calls.rs` runs a Go
 //! handler's there.
 
@@ -18,10 +18,9 @@ use dunlin_cluster::{Lost, Peer, PendingAnswer, SendError, frame};
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
 
-use self::order::{Position, Stage};
+use self::order::{Destination, Login, Position, Stage};
 use super::keys::Keys;
-use super::mesh::delivery::Delivery;
-use super::mesh::dispatch::KeyedCall;
+use super::mesh::dispatch::{Dispatch, KeyedCall};
 use super::mesh::forward::{Choice, count_forwarded, is_idempotent, lost, overloaded, unreached};
 use super::mesh::own::{self, Sent};
 use super::mesh::target::Target;
@@ -37,6 +36,14 @@ pub(super) struct Calls {
     pub(super) mesh: Arc<Mesh>,
     pub(super) keys: Arc<Keys>,
     pub(super) rooms: Arc<DistributedRooms>,
+}
+
+/// A service whose calls the gate streams, so that only their receiver keeps them in order.
+#[derive(Clone)]
+struct Streamed {
+    service: Arc<str>,
+    /// Whether the session's user may decide a call's node.
+    depends_on_user: bool,
 }
 
 /// The nodes that have failed one call.
@@ -65,17 +72,49 @@ impl Failover {
     }
 }
 
-/// Makes the checks of a backend's queue for an ordered call that may have waited here instead. Returns that
-/// wait in milliseconds.
-fn end_hold(call: &Call, position: &mut Position<'_>) -> Result<u32> {
-    if position.is_displaced() {
+/// Makes the checks of a backend's queue for a call that may have waited here instead. Returns that wait in
+/// milliseconds. `user` is the one from before.
+fn end_hold(
+    call: &Call,
+    position: &mut Position<'_>,
+    user: Option<&Arc<str>>,
+    is_ordered: bool,
+) -> Result<u32> {
+    let session = call.session();
+    // Only an earlier call can log in ahead of an ordered one, unless another gate has taken the session.
+    let may_be_overtaken = !is_ordered || session.is_remote();
+    if may_be_overtaken && user.is_some() && session.uid().is_some_and(|uid| Some(&uid) != user) {
+        return Err(user_changed());
+    }
+    if is_ordered && position.is_displaced() {
         return Err(user_changed());
     }
     let Some(time) = position.take_held_time() else { return Ok(0) };
 
     call.record_wait(time)?;
-    call.session().uid_of_call()?;
     Ok(millis(time))
+}
+
+/// Returns the fields with which the receiver can tell that a call belongs on another node by now.
+fn routing_fields(key: Option<CallKey>, destination: Destination, position: &Position<'_>) -> frame::Call {
+    // Only an unfinished call can change the user before this one starts.
+    let login = destination.login.filter(|_| position.follows_calls());
+    frame::Call {
+        key: key.map_or(0, CallKey::number),
+        logouts: login.map(|login| login.logouts),
+        is_for_guest: login.map(|login| login.is_guest),
+        ..frame::Call::default()
+    }
+}
+
+/// Converts a node's response, and holds back the later calls if it has rejected the next user's login.
+fn result_of(outcome: frame::Outcome, call: &Call, position: &Position<'_>) -> Result<Reply> {
+    convert::result(outcome).inspect_err(|error| {
+        // A handler that has made the call may recover, and the session then continues.
+        if call.origin() == CallOrigin::Client && call.session().is_next_users_login(error) {
+            position.handle_next_users_login();
+        }
+    })
 }
 
 /// Remembers a client's request during which a user has logged in. `user` is the one from before.
@@ -97,16 +136,17 @@ impl Calls {
     }
 
     /// Returns the handler of a route that only other nodes serve.
-    pub(super) fn forwarder(self: &Arc<Self>, route: &str, is_ordered: bool) -> Arc<dyn RouteFn> {
-        self.handler(None, is_ordered.then(|| service_name(route).into()))
+    fn forwarder(self: &Arc<Self>, route: &str, is_ordered: bool) -> Arc<dyn RouteFn> {
+        let service = service_name(route);
+        let depends_on_user = self.mesh.dispatch.get(service).is_some_and(Dispatch::is_for_all_nodes);
+        self.handler(None, is_ordered.then(|| Streamed { service: service.into(), depends_on_user }))
     }
 
     /// Returns a route's handler. `here` handles the local calls, if this node is among the service's nodes.
-    /// `ordered` is the route's service, if only the receiving node keeps its calls in order.
     fn handler(
         self: &Arc<Self>,
         here: Option<Arc<dyn RouteFn>>,
-        ordered: Option<Arc<str>>,
+        ordered: Option<Streamed>,
     ) -> Arc<dyn RouteFn> {
         let calls = self.clone();
         route_fn(move |call| {
@@ -118,7 +158,7 @@ impl Calls {
                 if here.is_none() {
                     count_forwarded(&call);
                 }
-                Delivery::of(&call).check(calls.dispatch(call, here, ordered).await)
+                calls.dispatch(call, here, ordered).await
             }
         })
     }
@@ -131,38 +171,37 @@ impl Calls {
         &self,
         call: Call,
         here: Option<Arc<dyn RouteFn>>,
-        ordered: Option<Arc<str>>,
+        ordered: Option<Streamed>,
     ) -> Result<Reply> {
         let mut is_counted = here.is_none();
         let mut failover = Failover::default();
-        let kept = self.keys.kept_key(&call);
         let user = call.session().uid();
+        let depends_on_user = ordered.as_ref().is_some_and(|streamed| streamed.depends_on_user);
         let mut position = Position::new(call.session(), service_name(call.route()));
 
         loop {
             // Route the call.
+            let login = depends_on_user.then(|| Login::of(call.session()));
             let choice = Choice { avoided: &failover.avoided, is_here: here.is_some() };
-            let (target, key) = match kept {
+            let routed = match self.keys.kept_key(&call) {
                 Some(key) => {
                     position.wait_for_lookups().await;
-                    self.keys.target_by_key(&call, key, choice, || position.set(Stage::Lookup)).await?
+                    self.keys.target_by_key(&call, key, choice, || position.set(Stage::Lookup)).await
                 }
-                None => (self.mesh.target(&call, choice)?, None),
+                None => self.mesh.target(&call, choice).map(|target| (target, None)),
             };
 
-            // Don't overtake an earlier call that a stopping node is running, or that may still be rerouted.
-            let node = target.node(&self.mesh);
-            if ordered.is_some() && position.wait_for_draining_node(node).await {
+            // Don't overtake an earlier call. Even a call without a node may have one after a login.
+            let node = routed.as_ref().map_or(NodeId::default(), |(target, _)| target.node(&self.mesh));
+            let destination = Destination { node, login };
+            if ordered.is_some() && position.wait_for_other_destination(destination).await {
                 continue;
             }
+            let (target, key) = routed?;
             if position.wait_if_overtaking(node).await {
                 continue;
             }
-            // Later calls don't wait while this one is delayed or retried.
-            if user.is_some() && call.session().uid().is_some_and(|uid| Some(uid) != user) {
-                return Err(user_changed());
-            }
-            let waited_ms = if ordered.is_some() { end_hold(&call, &mut position)? } else { 0 };
+            let waited_ms = end_hold(&call, &mut position, user.as_ref(), ordered.is_some())?;
 
             let peer = match (target, &here) {
                 (Target::Peer(peer), _) => peer,
@@ -181,34 +220,29 @@ impl Calls {
             if !std::mem::replace(&mut is_counted, true) {
                 count_forwarded(&call);
             }
-            let fields =
-                frame::Call { key: key.map_or(0, CallKey::number), waited_ms, ..frame::Call::default() };
+            let fields = frame::Call { waited_ms, ..routing_fields(key, destination, &position) };
             let Some(mut answering) = self.send(&call, &peer, fields, &mut position)? else {
                 failover.handle_unsent(&peer);
                 continue;
             };
 
             // Wait for its response.
-            let running = ordered.as_ref().and_then(|service| position.begin_running(service, &peer));
-            let answer = (&mut answering).await;
-            drop(running);
-
-            match answer {
+            let running =
+                ordered.as_ref().and_then(|streamed| position.begin_running(&streamed.service, destination));
+            match (&mut answering).await {
                 Ok(outcome) => {
-                    let reply = convert::result(outcome).inspect_err(|error| {
-                        // A handler that has made the call may recover, and the session then continues.
-                        let is_clients = call.origin() == CallOrigin::Client;
-                        if is_clients && !peer.takes_calls() && call.session().is_next_users_login(error) {
-                            position.handle_next_users_login();
-                        }
-                    })?;
-                    if !self.forget_moved_key(&reply, key) {
+                    let reply = result_of(outcome, &call, &position)?;
+                    let is_misrouted = login.is_some() && reply.host().is_some();
+                    if !self.forget_moved_key(&reply, key) && !is_misrouted {
                         note_login(&call, user.as_ref());
                         return Ok(reply);
                     }
                 }
                 Err(Lost) if answering.is_unsent() => failover.handle_unsent(&peer),
                 Err(Lost) => failover.handle_lost(&peer, call.route())?,
+            }
+            if let Some(running) = running {
+                running.handle_returned();
             }
         }
     }

@@ -5,10 +5,12 @@
 //! (`hub/outgoing.rs`), a [`Gap`] frame, or an interrupted handover (`dunlin-handover`). The
 //! client receives `$room.lost` for its rooms on that node, then `$session.gap`. Both are normal pushes, so
 //! they are queued for an offline client and follow a session to its next gate.
+//!
+//! A lost link affects only the sessions for which the node held something (`session/handle/holding.rs`).
 
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{Gap, RoomState};
+use dunlin_cluster::frame::{Gap, Holding, RoomState};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 
@@ -36,6 +38,33 @@ impl Gaps {
             }
             notify(session, &SessionGap::counted(SessionGap::LINK));
         }
+    }
+
+    /// Handles the loss of a node that has copies of `sessions`. Returns those that were notified.
+    pub(super) fn report_node_lost(&self, sessions: Vec<Session>, record: &NodeRecord) -> Vec<Session> {
+        let node = record.node_id();
+        let mut stranded = Vec::new();
+        let mut missed = Vec::new();
+        let mut spared = Vec::new();
+        for session in sessions {
+            match session.holding_on(node) {
+                Holding::State => stranded.push(session),
+                Holding::Pushes => missed.push(session),
+                Holding::Nothing => spared.push(session),
+            }
+        }
+
+        self.report_state_lost(&stranded, node, Some(record));
+        for session in &missed {
+            self.report_missed(session, Some(node));
+        }
+
+        // The node's services may have kept something of their own for these.
+        self.run_lost_hooks(&missed, node, Some(record));
+        self.run_lost_hooks(&spared, node, Some(record));
+
+        stranded.extend(missed);
+        stranded
     }
 
     /// Notifies sessions that `node` has closed its copies of them, and removes them from that node's rooms.

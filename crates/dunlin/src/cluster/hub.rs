@@ -32,7 +32,7 @@ use super::keys::Keys;
 use super::kicks::Kicks;
 use super::logins::UserLogins;
 use super::mesh::Mesh;
-use super::notices::Notices;
+use super::reach::ClusterReach;
 use super::revocations::SharedRevocations;
 use super::rooms::DistributedRooms;
 use super::subsystem::{Sender, Subsystem};
@@ -44,7 +44,7 @@ pub(crate) struct ClusterHub {
     keys: Arc<Keys>,
     kicks: Arc<Kicks>,
     revocations: Arc<SharedRevocations>,
-    notices: Arc<Notices>,
+    pub(super) reach: Arc<ClusterReach>,
     gathering: Arc<Gathering>,
     endings: Arc<Endings>,
     pub(super) rooms: Arc<DistributedRooms>,
@@ -66,10 +66,16 @@ impl ClusterHub {
         let keys = Arc::new(Keys::new(mesh.clone()));
         let kicks = Arc::new(Kicks::new(mesh.clone()));
         let gathering = Arc::new(Gathering::new(mesh.clone()));
-        let endings = Arc::new(Endings { mesh: mesh.clone(), keys: keys.clone(), kicks: kicks.clone() });
+        let endings = Arc::new(Endings {
+            mesh: mesh.clone(),
+            keys: keys.clone(),
+            kicks: kicks.clone(),
+            overdue_gaps: dunlin_lock::Mutex::default(),
+        });
+        let reach = ClusterReach::new(mesh.clone());
         let handovers = Arc::new_cyclic(|handovers: &Weak<Handovers>| {
             let rooms = DistributedRooms::new(mesh.clone(), gathering.clone(), handovers.clone());
-            Handovers::new(mesh.clone(), Arc::new(rooms))
+            Handovers::new(mesh.clone(), Arc::new(rooms), reach.clone())
         });
         let rooms = handovers.rooms.clone();
         let gaps = handovers.gaps.clone();
@@ -77,13 +83,13 @@ impl ClusterHub {
         Self {
             session_calls: Arc::new(SessionCalls::new(&calls, handovers.clone())),
             revocations: Arc::new(SharedRevocations { mesh: mesh.clone() }),
-            notices: Arc::new(Notices::new(mesh.clone())),
             logins: UserLogins::new(mesh.clone(), handovers.clone(), gaps.clone(), kicks.clone()),
             balance: Arc::new(Balance::new(mesh.clone(), rooms.clone(), gathering.clone(), is_balanced)),
             calls,
             mesh,
             keys,
             kicks,
+            reach,
             gathering,
             endings,
             rooms,
@@ -110,9 +116,20 @@ impl ClusterHub {
 
     /// All subsystems. Handovers come first, because a new link must announce moves before any other frame.
     fn subsystems(&self) -> impl Iterator<Item = &dyn Subsystem> {
-        let Self { handovers, gathering, rooms, keys, logins, kicks, balance, session_calls, .. } = self;
-        let all: [&dyn Subsystem; 9] =
-            [handovers, gathering, rooms, keys, logins, kicks, &self.revocations, balance, session_calls];
+        let Self { handovers, reach, gathering, rooms, keys, logins, kicks, balance, session_calls, .. } =
+            self;
+        let all: [&dyn Subsystem; 10] = [
+            handovers,
+            reach,
+            gathering,
+            rooms,
+            keys,
+            logins,
+            kicks,
+            &self.revocations,
+            balance,
+            session_calls,
+        ];
         all.into_iter()
     }
 

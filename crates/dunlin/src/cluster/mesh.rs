@@ -2,7 +2,7 @@
 //! features build on it, and it knows none of them.
 //!
 //! - On the client's gate, `forward.rs` sends calls to the node that `dispatch.rs` and `target.rs` pick.
-//!   `copied_sessions.rs` tracks the copies, and `delivery.rs` reports lost notifications.
+//!   `copied_sessions.rs` tracks the copies, and `delivery.rs` pushes notices to clients.
 //! - On the receiving node, `gate_link.rs` represents the gate, and `remote_session.rs` one of its sessions.
 //!   `binds.rs` logs those in.
 //! - `own.rs` sends the node's own calls, `requests.rs` tracks pending requests, and `convert.rs` maps

@@ -140,6 +140,8 @@ impl ClusterHub {
         let members = self.rooms.await_followers(deadline).await;
         losses.count(|losses| losses.members = losses.members.saturating_add(members));
 
+        self.reach.part(deadline).await;
+
         // Links accept no pushes after `part`, so also wait for those that are buffered for moving sessions.
         let is_buffering = || self.mesh.all_gates().iter().any(|gate| !buffering_sessions(gate).is_empty());
         while (self.mesh.running() > 0 || is_buffering()) && Instant::now() < deadline {
@@ -208,7 +210,7 @@ impl ClusterHub {
                 count_gaps(sessions);
             }
         };
-        // A gate that misses anything notifies all sessions that have called this node.
+        // A gate that misses anything notifies all sessions for which this node holds something.
         join_all(gates.iter().map(part)).await;
     }
 }

@@ -5,10 +5,11 @@ use serde::{Deserialize, Serialize};
 use super::Event;
 use crate::serializer::{SerializeError, SerializerKind};
 
-/// The gap notice: the session continues, but another node has lost some of its pushes or state.
+/// The gap notice: the session continues, but some of its pushes, state or notifications were lost.
 ///
-/// The client receives it as `$session.gap` before any later push from that node, always as JSON. It should
-/// then rejoin its rooms and groups, and reload any data that it derives from pushes.
+/// The client receives it as `$session.gap`, always as JSON. If another node has lost pushes or state, it
+/// precedes that node's later pushes. The client should then rejoin its rooms and groups, and reload any data
+/// that it derives from pushes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionGap {
@@ -24,7 +25,7 @@ impl SessionGap {
     /// A node has lost the session's values, groups and timers. Pushes may be missing too.
     pub const STATE: &'static str = "state";
 
-    /// Some of the client's notifications may not have reached their handlers.
+    /// Some of the client's notifications may not have run. It has missed no push, and needn't rejoin.
     pub const NOTIFICATION: &'static str = "notification";
 
     /// Creates the notice for one session, and counts it in the metrics.

@@ -18,8 +18,8 @@ use crate::error::Error;
 
 /// A layer that limits each session's call rate with a token bucket.
 ///
-/// Requests over the limit are rejected with code 429. Notifications over the limit are dropped and counted.
-/// Only the calls that clients send count toward the limit.
+/// Requests over the limit are rejected with code 429. Notifications over the limit are dropped, and their
+/// sender receives a [gap notice](crate::SessionGap). Only clients' own calls count toward the limit.
 ///
 /// ```
 /// use std::time::Duration;
@@ -101,17 +101,13 @@ impl Limit {
         call.session().with_scratch(Buckets::default, take).unwrap_or(true)
     }
 
-    fn refuse(&self, kind: CallKind) -> Result<Reply, Error> {
-        match kind {
-            CallKind::Request => {
-                self.requests_refused.fetch_add(1, Ordering::Relaxed);
-                Err(Error::rate_limited("too many calls; slow down"))
-            }
-            CallKind::Notify => {
-                self.notifies_dropped.fetch_add(1, Ordering::Relaxed);
-                Ok(Reply::empty())
-            }
-        }
+    fn refuse(&self, kind: CallKind) -> Error {
+        let count = match kind {
+            CallKind::Request => &self.requests_refused,
+            CallKind::Notify => &self.notifies_dropped,
+        };
+        count.fetch_add(1, Ordering::Relaxed);
+        Error::rate_limited("too many calls; slow down")
     }
 }
 
@@ -140,7 +136,7 @@ impl Layered for RateLimited {
         if self.limit.admits(&call) {
             return self.inner.start(call, handler);
         }
-        Started::Done(self.limit.refuse(call.kind()))
+        Started::Done(Err(self.limit.refuse(call.kind())))
     }
 }
 
@@ -157,6 +153,6 @@ impl tower_service::Service<Call> for RateLimited {
         if self.limit.admits(&call) {
             return self.inner.call(call);
         }
-        Box::pin(std::future::ready(self.limit.refuse(call.kind())))
+        Box::pin(std::future::ready(Err(self.limit.refuse(call.kind()))))
     }
 }

@@ -129,6 +129,11 @@ impl RoomOrder {
         (listed.map_or(CallRole::Other, |(_, role)| role), read_field(body, field))
     }
 
+    /// Whether a client leaves a room with this route.
+    pub(crate) fn is_leave(&self, route: &str) -> bool {
+        route.rsplit_once('.').is_some_and(|(_, method)| self.leaves.iter().any(|name| name == method))
+    }
+
     /// Returns the declared field if it doesn't hold `key`, which the handler read from the same payload.
     pub(crate) fn wrong_field(&self, body: &[u8], key: &str) -> Option<&str> {
         (read_field(body, &self.field).as_deref() != Some(key)).then_some(self.field.as_str())

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use dunlin_cluster::Peer;
-use dunlin_cluster::frame::Client;
+use dunlin_cluster::frame::{Client, Holding};
 use dunlin_ids::NodeId;
 use tokio::time::Instant;
 
@@ -25,6 +25,8 @@ struct CopyNode {
     peer: Arc<Peer>,
     /// The generation of the link that last carried the full state.
     link: u64,
+    /// What the node last reported (`handle/holding.rs`). After a move, it's `State` until the next report.
+    holding: Holding,
 }
 
 /// The state of a node's copy before the session's next call arrives.
@@ -62,9 +64,21 @@ impl Copies {
                 CopyState::Stale
             }
             None => {
-                self.nodes.push(CopyNode { peer: peer.clone(), link });
+                self.nodes.push(CopyNode { peer: peer.clone(), link, holding: Holding::Nothing });
                 CopyState::Missing
             }
+        }
+    }
+
+    /// Registers a copy that another gate has created, and that may hold anything.
+    fn adopt(&mut self, peer: &Arc<Peer>) {
+        self.renew(peer);
+        self.set_holding(peer.node_id(), Holding::State);
+    }
+
+    fn set_holding(&mut self, node: NodeId, holding: Holding) {
+        if let Some(copy) = self.nodes.iter_mut().find(|copy| copy.peer.node_id() == node) {
+            copy.holding = holding;
         }
     }
 
@@ -127,13 +141,34 @@ impl Session {
         }
     }
 
+    /// Records what a node with a copy holds for the session.
+    pub(crate) fn set_holding_on(&self, node: NodeId, holding: Holding) {
+        if let Some(copies) = self.state().as_mut().and_then(|state| state.copies.as_mut()) {
+            copies.set_holding(node, holding);
+        }
+    }
+
+    /// Returns what the session would lose with a node, including its seats. That may be anything if the node
+    /// can't have reported it: it runs Go's nano, or doesn't know this gate yet.
+    pub(crate) fn holding_on(&self, node: NodeId) -> Holding {
+        if self.has_membership(|membership| membership.host() == Some(node)) {
+            return Holding::State;
+        }
+
+        let reported = self.with_copies(|copies| {
+            let copy = copies.nodes.iter().find(|copy| copy.peer.node_id() == node)?;
+            (!copy.peer.record().is_bridged()).then_some(copy.holding)
+        });
+        reported.flatten().unwrap_or(Holding::State)
+    }
+
     pub(crate) fn replace_copies(&self, copies: Copies) -> Option<Box<Copies>> {
         self.state().get_or_insert_default().copies.replace(Box::new(copies))
     }
 
     /// Registers an existing copy after this node becomes the session's gate.
     pub(crate) fn add_copy(&self, peer: &Arc<Peer>) {
-        self.state().get_or_insert_default().copies.get_or_insert_default().renew(peer);
+        self.state().get_or_insert_default().copies.get_or_insert_default().adopt(peer);
     }
 
     /// Returns the node's peer, if the node has a copy.
@@ -194,7 +229,7 @@ impl Session {
         let state = guard.get_or_insert_default();
         let is_sent = send(self.describe(state));
         if is_sent {
-            state.copies.get_or_insert_default().renew(peer);
+            state.copies.get_or_insert_default().adopt(peer);
         }
         is_sent
     }

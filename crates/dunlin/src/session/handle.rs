@@ -6,7 +6,7 @@
 //! gates. `call_number.rs` ties a handle to its call's user. `seatings.rs` makes calls wait for a new seat.
 //! `identity.rs` tracks what the client has proved, and `approval.rs` when the application accepted that.
 //! `grants.rs` ends what a login was granted. `values.rs` stores typed values, and `teardown.rs` ends the
-//! session.
+//! session. `holding.rs` tells a remote session's gate what it would lose with this node.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.
@@ -16,6 +16,8 @@ mod call_number;
 mod detached;
 mod expiry;
 mod grants;
+#[cfg(feature = "cluster")]
+mod holding;
 mod identity;
 mod later_homes;
 mod login;
@@ -26,6 +28,7 @@ mod subscribing;
 mod teardown;
 mod trial;
 mod values;
+mod weak;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -55,6 +58,7 @@ pub(crate) use self::login::{ClientId, SessionLogin};
 use self::output::Out;
 pub(crate) use self::seatings::PendingSeat;
 pub(crate) use self::trial::Occasion;
+pub(super) use self::weak::WeakSession;
 use super::attributes::Attributes;
 use super::home::{Home, HomeRef, SessionChange};
 use super::outgoing::{Outgoing, PushError};
@@ -363,7 +367,11 @@ impl Session {
 
     #[inline]
     fn send_for_call(&self, outgoing: &mut Outgoing<'_>) -> Result<Pushed, PushError> {
-        if self.is_call_outdated() { Err(PushError::Closed) } else { self.send(outgoing) }
+        if self.is_call_outdated() {
+            return Err(PushError::Closed);
+        }
+        self.note_push();
+        self.send(outgoing)
     }
 
     /// Sends everything that is queued, then sends `reason` to the client and closes the session.
@@ -493,6 +501,14 @@ impl Session {
     }
 
     pub(crate) fn hurry_calls(&self) {}
+
+    fn note_held(&self, _: &mut State) {}
+
+    fn review_holding(&self, _: &mut State) {}
+
+    fn note_push(&self) {}
+
+    pub(crate) fn expect_pushes(&self) {}
 
     pub(crate) fn can_move(&self) -> bool {
         true

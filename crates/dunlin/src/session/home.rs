@@ -72,12 +72,21 @@ pub(crate) trait RemoteGate: Send + Sync {
 
     fn app(&self) -> &Arc<AppContext>;
 
+    /// Whether the gate speaks another protocol, such as that of Go's nano.
+    fn is_bridged(&self) -> bool {
+        false
+    }
+
     /// Sends a push to at most [`REMOTE_SESSIONS_MAX`] of the gate's sessions.
     fn push(&self, push: &PushContent<'_>, sessions: &[Addressee]) -> Result<(), PushError>;
 
     /// Sends the state of this node's copy. The session is locked meanwhile.
     #[cfg(feature = "cluster")]
     fn update(&self, update: dunlin_cluster::frame::Altered);
+
+    /// Whether one of the session's ordered calls is running or queued on this node.
+    #[cfg(feature = "cluster")]
+    fn is_serving(&self, session: SessionId) -> bool;
 
     /// Forwards an encoded packet for a session that has moved from this node to the gate.
     fn forward(&self, session: SessionId, packet: Bytes);
@@ -157,6 +166,10 @@ mod tests {
         fn update(&self, update: Altered) {
             let client = update.client.expect("an update has a client");
             self.record(format!("user {:?}, has values: {}", client.uid, !client.attributes.is_empty()));
+        }
+
+        fn is_serving(&self, _: SessionId) -> bool {
+            true
         }
 
         fn forward(&self, session: SessionId, packet: Bytes) {

@@ -1,5 +1,5 @@
-//! Acts for a *plain* client, which knows only the protocol of nano, pomelo or pitaya, and so can't read
-//! dunlin's notices about its rooms and its session.
+//! Reports lost notifications to their sender. Also acts for a *plain* client, which knows only the protocol
+//! of nano, pomelo or pitaya, and so can't read dunlin's notices about its rooms and its session.
 //!
 //! Every loss on any node becomes such a notice, and passes the client's gate. So the gate reads it in the
 //! client's place: it lets the application recover, or else disconnects the client, which then reconnects.
@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use serde::Deserialize;
+use tokio::runtime::Handle;
 use tokio::time::sleep;
 
 use super::{CloseReason, PushContent, Session};
@@ -18,6 +19,9 @@ use crate::event::{Event as _, SessionGap};
 
 /// One failure causes several notices. The hook waits this long, so that it runs once for all of them.
 const GATHERING_TIME: Duration = Duration::from_millis(20);
+
+/// One gap notice covers all notifications lost in this period, since a client may react with another.
+const NOTIFICATION_GAP_PERIOD: Duration = Duration::from_secs(1);
 
 /// What a nano, pomelo or pitaya client has lost. See [`App::on_client_loss`](crate::App::on_client_loss).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -117,6 +121,10 @@ struct Backlog {
     has_task: bool,
 }
 
+/// Whether a gap notice for lost notifications is scheduled.
+#[derive(Default)]
+struct GapDue(bool);
+
 impl PushContent<'_> {
     /// Whether this is one of dunlin's notices about a client's rooms or its session.
     pub(crate) fn is_notice(&self) -> bool {
@@ -125,6 +133,28 @@ impl PushContent<'_> {
 }
 
 impl Session {
+    /// Schedules the gap notice for a notification that may not have run, unless one is already due.
+    pub(crate) fn report_lost_notification(&self) {
+        let Ok(runtime) = Handle::try_current() else { return };
+        if self.with_scratch(GapDue::default, |due| std::mem::replace(&mut due.0, true)) != Some(false) {
+            return;
+        }
+
+        let session = self.without_call();
+        runtime.spawn(async move {
+            sleep(NOTIFICATION_GAP_PERIOD).await;
+            session.send_due_gap();
+        });
+    }
+
+    /// Sends the scheduled gap notice now, if there is one.
+    pub(crate) fn send_due_gap(&self) {
+        if self.take_scratch::<GapDue>().is_some() {
+            // A client with a full queue is disconnected, or learns about dropped pushes when it resumes.
+            self.push(&SessionGap::counted(SessionGap::NOTIFICATION)).ok();
+        }
+    }
+
     /// Acts on a push to a plain client if it is a notice. Returns whether to withhold it from the client.
     pub(crate) fn intercept_notice(&self, push: &PushContent<'_>) -> bool {
         if !push.is_notice() {

@@ -150,7 +150,7 @@ impl Session {
 
     fn update_frame(&self, state: &mut State) -> Altered {
         let client = Some(Box::new(self.describe(state)));
-        Altered { session: self.id().get(), client, withdraws_login: false }
+        Altered { session: self.id().get(), client, ..Altered::default() }
     }
 
     /// Changes the replica and passes on what was new. `change` receives the version for any write of its

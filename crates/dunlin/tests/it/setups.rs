@@ -4,6 +4,7 @@ mod bursts;
 mod game;
 mod layers;
 mod layouts;
+mod notifications;
 mod origins;
 mod pipeline;
 mod plain_clients;

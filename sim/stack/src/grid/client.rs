@@ -17,7 +17,7 @@ use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
 use super::history::{Event, History};
-use super::operations::{Joins, Operation};
+use super::operations::{Joins, Operation, Work};
 use super::sabotage::Sabotage;
 use super::secrets::{Farewell, Secret};
 use super::services::{Action, Number, Request, groups_of};
@@ -177,6 +177,21 @@ impl GridClient {
                 Joins::Seat => self.call("There", Action::Seat).await,
                 Joins::Nothing | Joins::Part | Joins::Channel => true,
             }
+            && self.greet().await
+    }
+
+    /// Pushes once from a server that acts outside of calls, and holds no group or seat for the session. Only
+    /// from then on must the gate report that server's loss.
+    async fn greet(&self) -> bool {
+        let is_needed = matches!(self.operation.work, Work::Push(_) | Work::Change(_))
+            && matches!(self.operation.joins, Joins::Nothing | Joins::Groups("Here"));
+        if !is_needed {
+            return true;
+        }
+
+        let is_sent = self.on_server().is_some_and(|session| session.push_raw("onGreeting", "null").is_ok());
+        // The response follows the push.
+        is_sent && self.call("There", Action::Touch).await
     }
 
     async fn read_pushes(self: Rc<Self>, pushes: Pushes) {

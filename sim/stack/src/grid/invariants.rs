@@ -11,7 +11,7 @@ use super::secrets::VALIDATED;
 pub(crate) type Verdict = Result<(), String>;
 
 /// A call runs once, and never as a user who had logged out or whom a later call logged in. Only a guest's
-/// forwarded call may see a later login, because the gate doesn't wait for it.
+/// forwarded call may see a later login, if a fault has made the gate give up on it.
 pub(crate) fn check_users(events: &[Event]) -> Verdict {
     let mut calls = Vec::new();
     for event in events {
@@ -42,6 +42,35 @@ pub(crate) fn check_users(events: &[Event]) -> Verdict {
                 return Err(format!("call {call} ran without user {switch}"));
             }
             _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Each call runs as the user whom the call's latest predecessor has logged in, on whichever nodes the two
+/// run. This holds unless a fault makes the gate give up on a call.
+pub(super) fn check_order(events: &[Event]) -> Verdict {
+    for event in events {
+        let Event::Ran { session, call, user } = *event else { continue };
+        let earlier = events.iter().filter_map(|event| match *event {
+            Event::Switching(switch) if switch < call => Some(switch),
+            _ => None,
+        });
+        let expected = match earlier.max() {
+            None => Some(0),
+            Some(switch) => {
+                let has_switched =
+                    |has_user| events.contains(&Event::Switched { session, call: switch, has_user });
+                // The client may have discarded that call.
+                if !has_switched(true) && !has_switched(false) {
+                    continue;
+                }
+                has_switched(true).then_some(switch)
+            }
+        };
+
+        if user != expected {
+            return Err(format!("call {call} ran out of order, as user {user:?} instead of {expected:?}"));
         }
     }
     Ok(())
@@ -101,14 +130,13 @@ pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verd
     }
     check_validations(original, copies)?;
 
-    // A write can be lost with its link, but only if the client is notified. A paused node may run a call
-    // late, when the client already has its error and the notice.
-    for (at, event) in events.iter().enumerate().rev() {
+    // A write can be lost with its link, but only if the client is notified, or the call that made it fails.
+    for event in events.iter().rev() {
         if matches!(event, Event::Notice(_)) {
             break;
         }
         if let Event::Overwritten { old, call } = *event
-            && !call.is_some_and(|call| was_given_up(&events[..at], call))
+            && !call.is_some_and(|call| has_failed(events, call))
             && original.shared("role") == Some(old)
         {
             return Err(format!("the overwritten value `{old}` has returned"));
@@ -117,11 +145,8 @@ pub(crate) fn check_copies(events: &[Event], copies: &[(&str, Session)]) -> Verd
     Ok(())
 }
 
-/// Whether a call has failed, and the client has received a notice since it sent the call.
-fn was_given_up(events: &[Event], call: u64) -> bool {
-    let mut since = events.iter().skip_while(|event| **event != Event::Called(call));
-    since.clone().any(|event| matches!(event, Event::Notice(_)))
-        && since.any(|event| matches!(event, Event::CallFailed(failed, _) if *failed == call))
+fn has_failed(events: &[Event], call: u64) -> bool {
+    events.iter().any(|event| matches!(event, Event::CallFailed(failed, _) if *failed == call))
 }
 
 fn state_of(session: &Session) -> Value {
@@ -161,8 +186,9 @@ pub(crate) fn check_pushes(events: &[Event]) -> Verdict {
     Ok(())
 }
 
-/// A call to a new zone runs there, and a leave is confirmed only after its hook. A failure or a notice
-/// excuses the zones that the client had set out for by then.
+/// A call to a new zone runs there. The previous zone's hook finishes before the next zone is entered, and
+/// before a leave is confirmed. A failure or a notice excuses the zones that the client had set out for by
+/// then.
 pub(super) fn check_trips(events: &[Event]) -> Verdict {
     let is_excused =
         |trip| events.iter().skip_while(|event| **event != Event::Departed(trip)).any(is_disturbance);
@@ -174,7 +200,7 @@ pub(super) fn check_trips(events: &[Event]) -> Verdict {
                 return Err(format!("the answer of trip {trip} ran in the zone of trip {ran_in}"));
             }
             Event::Answered { ran_in, .. } => zone = Some(ran_in),
-            Event::LeaveConfirmed => {
+            Event::LeaveConfirmed | Event::Entering(_) => {
                 if let Some(trip) = zone.take()
                     && !events[..at].contains(&Event::LeaveHookFinished(trip))
                     && !is_excused(trip)
@@ -223,6 +249,17 @@ mod tests {
         assert_eq!(check(2, Some(4)), Ok(()));
         assert_eq!(check(3, Some(4)), Err("call 2 ran as the later user 4".to_owned()));
         assert_eq!(check(2, Some(0)), Err("call 2 ran as the logged-out user 0".to_owned()));
+    }
+
+    #[test]
+    fn a_call_runs_as_the_user_of_the_login_ahead_of_it() {
+        let session = SessionId::of(1);
+        let check = |user| {
+            let login = Switched { session, call: 1, has_user: true };
+            check_order(&[Event::Switching(1), Called(2), Ran { session, call: 2, user }, login])
+        };
+        assert_eq!(check(Some(1)), Ok(()));
+        assert!([None, Some(0), Some(3)].into_iter().all(|user| check(user).is_err()));
     }
 
     #[test]

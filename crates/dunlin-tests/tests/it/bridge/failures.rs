@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::http::StatusCode;
-use dunlin::{App, Error};
+use dunlin::{App, Error, SessionGap};
 use dunlin_bridge::{HttpServices as _, REQUESTS_MAX_DEFAULT, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -51,6 +51,18 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
     let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
     assert_eq!(code(&refused), Error::UNAVAILABLE);
     assert_eq!(app.received().len(), REQUESTS_MAX_DEFAULT);
+}
+
+#[tokio::test]
+async fn notification_to_an_application_that_is_down_or_lacks_the_route_causes_a_gap() {
+    let down = WebApp::own(dunlin_test_ports::reserve().unwrap());
+    let without_route = WebApp::start(|_| async { StatusCode::NOT_FOUND }).await;
+    for app in [down, without_route] {
+        let gate = app.gate();
+        let client = gate.connect().await.unwrap();
+        client.notify("Chat.say", 1).await.unwrap();
+        assert_eq!(client.expect::<SessionGap>().await.unwrap().reason, SessionGap::NOTIFICATION);
+    }
 }
 
 #[tokio::test(start_paused = true)]

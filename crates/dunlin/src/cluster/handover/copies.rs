@@ -113,6 +113,10 @@ impl Handovers {
             Some(previous) => self.rehome_copy(&previous, gate, rehome, announcement),
             None => self.rehome_without_copy(gate, rehome, announcement),
         }
+
+        if let Some(session) = gate.known_session(id).filter(|session| gate.is_home_of(session)) {
+            session.report_holding();
+        }
     }
 
     fn rehome_copy(

@@ -116,7 +116,7 @@ impl Shell<'_> {
             // The session may already be closed.
             Effect::End(reason) => session.end(reason_of_text(&reason)).unwrap_or_default(),
             Effect::ContinueWithout(gate) => {
-                handovers.transits.arrive(session, gate, None);
+                handovers.reach.arrive(session, gate, None);
                 session.fail_elsewhere(&lost());
             }
             Effect::BeginCalls => self.agent.send(MoveEvent::Settled),
@@ -248,7 +248,14 @@ impl Shell<'_> {
 
     fn send_done(&self, to: NodeId, nodes: &[NodeId]) {
         let Self { handovers, mesh, session, .. } = self;
-        let pushes = handovers.transits.depart(session, &moving_groups(mesh, session, to));
+        let pushes = handovers.reach.depart(session, &moving_groups(mesh, session, to));
+
+        // This gate still runs the session's concurrent calls, and relays their pushes.
+        session.expect_pushes();
+        session.report_holding();
+        // It may also stop before the notice is due.
+        session.send_due_gap();
+
         let session = session.id().get();
         let known_to = nodes.iter().map(|node| node.0).collect();
         let done = Late { session, ends_ordered_call: true, known_to, ..pushes };

@@ -47,6 +47,7 @@ impl Handler {
         let known = gate.known_sessions();
         let state =
             Mutex::new(State { starters: None, unconfirmed: known.iter().map(Session::id).collect() });
+        hub.endings.send_overdue_gaps(&gate);
         hub.set_linked(&gate, true);
         let router = hub.rooms.distribute(hub.mesh.router.for_shard());
         let runner =
@@ -104,8 +105,12 @@ impl Incoming {
         let id = SessionId::of(change.session);
         // A new gate's hooks can change the session before it confirms that it has it.
         let session = gate.known_session(id).or_else(|| self.hub.handovers.frozen_session(id));
-        if let (Some(session), Some(client)) = (session, &change.client) {
+        let Some(session) = session else { return };
+        if let Some(client) = &change.client {
             session.merge(client, Source::Gate(gate.node()));
+        }
+        if change.holding.is_some() && gate.is_home_of(&session) {
+            session.confirm_holding();
         }
     }
 
@@ -172,6 +177,7 @@ impl ClusterHub {
             return self.endings.end_all(gate, &CloseReason::BackendStopped, has_hooks);
         }
         let sessions = gate.known_sessions();
+        self.endings.keep_overdue_gaps(gate, &sessions);
         self.endings.end_all(gate, &CloseReason::GateLost, |_| true);
         self.endings.report_ended_copies(&sessions);
     }

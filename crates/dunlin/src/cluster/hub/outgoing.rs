@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{Close, Frame, Gap, Push, Said};
+use dunlin_cluster::frame::{Altered, Close, Frame, Gap, Holding, Push, Said};
 use dunlin_cluster::{Loss, Peer};
 use dunlin_handover::event::Event;
 use dunlin_ids::NodeId;
@@ -36,20 +36,28 @@ impl ClusterHub {
                     session.end(reason).ok();
                 }
             }
-            Some(Said::Altered(change)) => {
-                let Some(session) = self.mesh.copied.get(SessionId::of(change.session)) else { return };
-                if let Some(client) = &change.client {
-                    session.merge(client, Source::Copy(peer.node_id()));
-                }
-                if change.withdraws_login {
-                    withdraw_login(&session, peer.node_id());
-                }
-            }
+            Some(Said::Altered(change)) => self.handle_change(peer, &change),
             Some(Said::Call(call)) if peer.record().is_bridged() => {
                 bridged_calls::queue(&self.mesh, self.session_calls.clone(), call);
             }
             Some(said) => self.handle_feature_frame(Sender::Peer(peer), said),
             None => {}
+        }
+    }
+
+    fn handle_change(&self, peer: &Peer, change: &Altered) {
+        let Some(session) = self.mesh.copied.get(SessionId::of(change.session)) else { return };
+        if let Some(client) = &change.client {
+            session.merge(client, Source::Copy(peer.node_id()));
+        }
+        if change.withdraws_login {
+            withdraw_login(&session, peer.node_id());
+        }
+
+        if let Some(holding) = change.holding {
+            session.set_holding_on(peer.node_id(), Holding::try_from(holding).unwrap_or(Holding::State));
+            // Without this confirmation, the node reports a loss itself on its next link.
+            peer.send(Altered { session: change.session, holding: Some(holding), ..Altered::default() }).ok();
         }
     }
 
@@ -129,13 +137,16 @@ impl ClusterHub {
         let mut sessions = self.mesh.copied.on_node(node);
         // Sessions that have moved are notified by their new gates, which have their own links to the node.
         sessions.retain(|session| self.rooms.gate_after_move(session).is_none());
+        for session in &others {
+            // The node has been reporting to the session's previous gate.
+            session.set_holding_on(node, Holding::State);
+        }
         sessions.extend(others);
         if record.services.is_empty() {
             // The node was only a previous gate of these sessions, and stored nothing for them.
             sessions.clear();
         }
 
-        let mut notified = sessions.len();
         match loss {
             // The node has already listed the sessions that lose anything besides rooms.
             Loss::Stopped => {
@@ -144,14 +155,16 @@ impl ClusterHub {
                     .for_each(|session| lose_rooms(session, |membership| membership.host() == Some(node)));
                 self.gaps.run_lost_hooks(&sessions, node, Some(&record));
             }
-            _ => self.gaps.report_state_lost(&sessions, node, Some(&record)),
+            _ => sessions = self.gaps.report_node_lost(sessions, &record),
         }
 
         self.mesh.copied.forget_node(node);
         self.handovers.handle_all(&Event::LossReported(node));
 
+        let members = self.reach.handle_loss(peer, loss, &sessions);
         if loss != Loss::Stopped {
-            notified += self.logins.report_to_users(&record, &sessions);
+            sessions.extend(members);
+            let notified = sessions.len() + self.logins.report_to_users(&record, &sessions);
             if notified > 0 {
                 tracing::warn!(
                     node = %record.name,

@@ -28,7 +28,7 @@ impl Drop for Request<'_> {
             // If the session has moved, the login has an epoch that only the gate knows, so the gate must
             // write a logout of its own.
             let session = self.session.id().get();
-            self.gate.send(Altered { session, client: None, withdraws_login: true }).ok();
+            self.gate.send(Altered { session, withdraws_login: true, ..Altered::default() }).ok();
         }
     }
 }
@@ -86,11 +86,17 @@ impl GateLink {
 /// Logs in a local session on behalf of a handler on another node, and sends back the result.
 pub(in crate::cluster) fn handle_bind(session: Option<Session>, peer: &Arc<Peer>, bind: Bind) {
     let peer = peer.clone();
+    let generation = peer.generation();
     tokio::spawn(async move {
         let bound = match session {
             // The call that asks has failed with its link, and a later one may have logged out since.
             Some(session) if session.copy_on(peer.node_id()).is_none() => Err(BindError::Unavailable),
-            Some(session) => session.bind(bind.uid).await,
+            // That can also happen while the login waits for the user's owner.
+            Some(session) => tokio::select! {
+                biased;
+                () = peer.wait_for_end(generation) => Err(BindError::Unavailable),
+                bound = session.bind(bind.uid) => bound,
+            },
             None => Err(BindError::Closed),
         };
 

@@ -277,6 +277,10 @@ impl RemoteGate for GateLink {
         &self.app
     }
 
+    fn is_bridged(&self) -> bool {
+        self.is_bridged
+    }
+
     fn push(&self, push: &PushContent<'_>, sessions: &[Addressee]) -> Result<(), PushError> {
         debug_assert!(sessions.len() <= REMOTE_SESSIONS_MAX, "a push to {} sessions", sessions.len());
         if self.is_bridged && push.is_notice() {
@@ -297,6 +301,10 @@ impl RemoteGate for GateLink {
     fn update(&self, update: Altered) {
         // If the gate misses this, either the copy ends, or `merge_state` sends it to the next gate.
         self.send(update).ok();
+    }
+
+    fn is_serving(&self, session: SessionId) -> bool {
+        self.sessions.lock().get(&session).is_some_and(|remote| remote.order.must_wait(Some(&remote.waiting)))
     }
 
     fn forward(&self, session: SessionId, packet: Bytes) {

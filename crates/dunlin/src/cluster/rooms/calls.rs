@@ -16,14 +16,13 @@ use tokio::time::{Instant, sleep};
 
 use super::DistributedRooms;
 use super::reentry::Reentry;
-use crate::cluster::mesh::delivery::Delivery;
 use crate::cluster::mesh::forward::{self, Choice, count_forwarded};
 use crate::cluster::mesh::own::{self, Sent};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::room::{
-    KEY_LEN_MAX, Membership, OpeningCharge, RoomAddress, refusal as room_refusal, synced_room,
+    KEY_LEN_MAX, Membership, OpeningCharge, RoomAddress, is_unseated, refusal as room_refusal, synced_room,
     with_session_rooms,
 };
 use crate::service::codegen::{RouteFn, route_fn};
@@ -69,7 +68,6 @@ impl DistributedRooms {
             let rooms = rooms.clone();
             let here = here.clone();
             async move {
-                let delivery = Delivery::of(&call);
                 let reentry = Reentry::of(&call);
                 let opener = names_room.then(|| call.session().clone());
                 let attempt = EntryAttempt::begin(&call);
@@ -81,7 +79,7 @@ impl DistributedRooms {
                 if let Some(session) = opener {
                     OpeningCharge::settle_forwarded(&session, &outcome);
                 }
-                delivery.check(reentry.check(outcome))
+                reentry.check(outcome)
             }
         })
     }
@@ -216,7 +214,8 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
         return send_own(&peer, frame, Instant::now() + session.app().gate.request_timeout).await;
     }
 
-    match mesh.send(call, &peer)? {
+    let is_unseated = call.info().may_seat && is_unseated(session, call.info().service());
+    match mesh.send_with(call, &peer, frame::Call { is_unseated, ..frame::Call::default() })? {
         Ok(mut answering) => match (&mut answering).await {
             Ok(outcome) => convert::result(outcome).map(Some),
             Err(_) if answering.is_unsent() => Ok(None),

@@ -7,6 +7,7 @@
 //! - `upgrade.rs` detects whether the client uses TCP or WebSocket, and `handshake.rs` admits it.
 //! - `entrance.rs` drives a protocol adapter instead, for clients of other protocols. `http.rs` serves pages.
 //! - `input.rs` decodes packets, `routes.rs` finds their routes, and `dispatch.rs` runs the calls.
+//! - `stream.rs` lets calls to one destination follow each other without waiting.
 //! - `response.rs` writes their responses, and `output.rs` the session's queued packets.
 //! - `backlog.rs` queues input and calls, `capacity.rs` bounds them, and `flood.rs` limits the message rate.
 //! - `timers.rs` sends heartbeats and checks deadlines. `probe.rs` notices a dead connection sooner.
@@ -36,6 +37,7 @@ mod handshake;
 mod http;
 mod input;
 mod leaving;
+mod notifications;
 mod output;
 mod probe;
 mod recheck;
@@ -45,6 +47,7 @@ mod response;
 mod resume;
 mod returning;
 mod routes;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -75,7 +78,7 @@ use crate::context::{AfterResponse, ApiLabel, AppContext, Verdict, Wanted};
 use crate::edge::ClaimOutcome;
 use crate::entrance::Translations;
 use crate::error::Error;
-use crate::service::{CallOrder, PerRoomCall, Reply, ReplyTo, RouteEntry, Starters};
+use crate::service::{CallOrder, PerRoomCall, Reply, ReplyTo, RouteEntry, Starters, Stream};
 use crate::session::Session;
 
 /// Once its output reaches this length, an agent processes no more input in this turn.
@@ -106,8 +109,10 @@ pub(crate) struct CallLabel {
 /// Which of the session's later calls wait for a running call; see `service/call_order.rs`.
 #[derive(Clone, Copy)]
 enum Sequence {
-    /// None: the route is concurrent, or the node that runs the call keeps the order.
+    /// None: the route is concurrent, or the call is a request to a Go node.
     Unordered,
+    /// The ordered calls to other services. The node that runs the call keeps the order within its own.
+    Stream,
     /// All ordered calls.
     Application,
     /// Those to the same room.
@@ -185,6 +190,8 @@ pub(crate) struct Agent {
     session: Option<Session>,
     /// `None` while nothing has to wait.
     backlog: Option<Box<Backlog>>,
+    /// `None` until the first call that begins a stream.
+    stream: Option<Box<Stream>>,
     /// Set for clients that can resume their sessions.
     resume_state: Option<Box<ResumeState>>,
     /// Set for clients of protocol adapters.
@@ -224,6 +231,7 @@ impl Agent {
             frames: WsDecoder::new(),
             session: None,
             backlog: None,
+            stream: None,
             resume_state: None,
             entered: None,
             deadline: now.plus(app.gate.handshake_timeout_ms),

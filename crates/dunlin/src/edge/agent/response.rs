@@ -71,8 +71,14 @@ impl Agent {
         ctx.app().stats.errors.add(1);
         tracing::debug!(id, code = error.code(), message = error.message(), "a call failed");
 
-        if kind == CallKind::Request && !self.is_closing() {
+        if self.is_closing() {
+            return;
+        }
+        if kind == CallKind::Request {
             self.write_error(route, id, error, ctx);
+        } else if id == 0 {
+            // Any other ID belongs to a request whose response is discarded, as after a page reload.
+            self.handle_failed_notification(route, error, ctx);
         }
     }
 

@@ -241,6 +241,10 @@ impl Room {
         if role == Role::Member {
             self.0.table.count(|meter| meter.members.decrement(1.0));
         }
+        if has_last_round {
+            // The gate forgets the seat now, so a crash before that round would go unnoticed.
+            session.expect_pushes();
+        }
         self.end_membership(session, why);
         if let Some(event) = event {
             // A client that cannot be notified is disconnected.

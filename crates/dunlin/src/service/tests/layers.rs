@@ -87,7 +87,7 @@ async fn requests_over_the_rate_are_refused_and_notifies_are_dropped_and_counted
     harness.notify("A.b", "").await.unwrap();
     harness.request("A.b", "").await.unwrap();
     assert_eq!(harness.refused("A.b", "").await.code(), Error::RATE_LIMITED);
-    harness.notify("A.b", "").await.unwrap();
+    assert_eq!(harness.notify("A.b", "").await.unwrap_err().code(), Error::RATE_LIMITED);
     assert_eq!((log.take().len(), limit.requests_refused(), limit.notifies_dropped()), (2, 1, 1));
 
     tokio::time::advance(Duration::from_millis(500)).await;

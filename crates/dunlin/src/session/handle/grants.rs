@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Session, SessionChange, State};
 use crate::context::UpgradeHeaders;
-use crate::group::Group;
+use crate::group::LocalGroup;
 use crate::session::{Claims, SessionId};
 
 /// A handler sets its user's claims right after `bind`. Within this time, they are part of the sign-in.
@@ -60,7 +60,7 @@ impl Grants {
 pub(in crate::session) struct EndedGrants {
     /// An ended session with the previous user and values, for the rooms' `#[left]` hooks.
     former: Session,
-    groups: Vec<Group>,
+    groups: Vec<LocalGroup>,
 }
 
 impl Session {
@@ -69,6 +69,12 @@ impl Session {
         let outcome = VALIDATED.scope(self.id(), validation).await;
         if let Some(state) = self.state().as_mut().filter(|state| state.grants.is_some()) {
             self.replicate(state, SessionChange::Granted);
+        }
+
+        // The handshake's response acknowledges the validators' joins.
+        let changes = self.app().groups.pending();
+        if changes.delays(self.id()) {
+            changes.delay(&[self.id()], ()).await;
         }
         outcome
     }
@@ -82,12 +88,6 @@ impl Session {
         }
     }
 
-    /// Lets a validator grant a group that the session is already in, on any node. Only for `dunlin-reach`.
-    #[doc(hidden)] // Hidden because `Group::add` does this for a local group.
-    pub fn confirm_group(&self, name: &str) {
-        self.note_grant(|grants| _ = grants.groups.insert(name.to_owned()));
-    }
-
     /// Runs the hooks of a login. They don't run for the next validation, so their grants must outlast it.
     pub(super) fn run_bound_hooks(&self) {
         VALIDATED.sync_scope(SessionId::NONE, || self.app().hooks.bound(self));
@@ -97,7 +97,7 @@ impl Session {
     pub(in crate::session) fn leave_revoked_groups(&self, previous: &Grants, next: &Grants) {
         for name in previous.groups.difference(&next.groups) {
             // The session may have left already, or be a member on another node.
-            self.app().groups.group(name).remove(self).ok();
+            self.app().groups.local(name).remove(self).ok();
         }
     }
 
@@ -157,6 +157,7 @@ impl Session {
             group.remove(self).ok();
         }
 
+        self.review_holding(self.state().get_or_insert_default());
         self.settle_generation();
         for seat in &seats {
             self.report_logout(seat);
@@ -181,7 +182,7 @@ impl Session {
 
 impl State {
     /// Returns the groups on this node, excluding rooms' own groups.
-    pub(super) fn named_groups(&self) -> Vec<Group> {
-        self.groups.to_vec().into_iter().filter(|group| group.name().is_some()).map(Group::of).collect()
+    pub(super) fn named_groups(&self) -> Vec<LocalGroup> {
+        self.groups.to_vec().into_iter().filter(|group| group.name().is_some()).map(LocalGroup::of).collect()
     }
 }

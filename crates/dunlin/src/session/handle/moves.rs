@@ -11,9 +11,9 @@ use dunlin_wire::{ClientAbilities, MessageHead, PACKET_HEADER_LEN};
 
 use super::detached::ReturnedSession;
 use super::output::BufferReason;
-use super::{Home, Session, Transport};
+use super::{Home, Session, State, Transport};
 use crate::error::Error;
-use crate::group::Group;
+use crate::group::LocalGroup;
 use crate::session::outbox::Outbox;
 use crate::session::{Claims, RemoteGate};
 
@@ -31,15 +31,28 @@ impl Session {
         self.is_remote() || self.with_copies(|copies| copies.peers().next().is_some()) == Some(true)
     }
 
+    #[cfg(not(feature = "cluster"))]
+    pub(crate) fn is_on_other_nodes(&self) -> bool {
+        false
+    }
+
+    /// Whether this node acts for the client: as its gate, or in place of a Go gate that has called it.
+    pub(crate) fn is_served_here(&self) -> bool {
+        match &*self.home() {
+            Home::Gate(gate) => gate.is_bridged(),
+            Home::Shard { .. } | Home::NoClient(_) => true,
+        }
+    }
+
     /// Returns the session's groups on this node, excluding rooms' own groups. Requires the `cluster`
     /// feature.
     #[must_use]
     #[cfg(feature = "cluster")]
-    pub fn named_groups(&self) -> Vec<Group> {
+    pub fn named_groups(&self) -> Vec<LocalGroup> {
         self.groups_with_names()
     }
 
-    pub(super) fn groups_with_names(&self) -> Vec<Group> {
+    pub(super) fn groups_with_names(&self) -> Vec<LocalGroup> {
         self.state().as_ref().map(|state| state.named_groups()).unwrap_or_default()
     }
 
@@ -78,20 +91,7 @@ impl Session {
     /// Finds any node-local application state, and returns its kind and its type or name. Groups are checked
     /// last.
     pub(crate) fn local_part(&self) -> Option<(&'static str, String)> {
-        let guard = self.state();
-        let state = guard.as_ref()?;
-        let expiry = state.expiry.as_ref().map(|expiry| &expiry.timer);
-        let values: Vec<&str> =
-            state.attributes.type_names().filter(|name| *name != type_name::<Claims>()).collect();
-        if !values.is_empty() {
-            Some(("values", values.join(", ")))
-        } else if let Some((closure, _)) = state.on_close.first() {
-            Some(("on_close callbacks", (*closure).to_owned()))
-        } else if let Some(closure) = state.timers.any_work(expiry) {
-            Some(("timers", closure.to_owned()))
-        } else {
-            state.groups.to_vec().iter().find_map(|group| Some((GROUPS, group.name()?.to_string())))
-        }
+        self.state().as_ref()?.local_part()
     }
 
     /// Takes the queued packets, to hand them to the gate that claims the session.
@@ -214,6 +214,24 @@ impl Session {
             if let Ok(packet) = self.app().data_packet(&head, false, &body) {
                 self.take_late(packet);
             }
+        }
+    }
+}
+
+impl State {
+    /// See [`Session::local_part`].
+    pub(super) fn local_part(&self) -> Option<(&'static str, String)> {
+        let expiry = self.expiry.as_ref().map(|expiry| &expiry.timer);
+        let values: Vec<&str> =
+            self.attributes.type_names().filter(|name| *name != type_name::<Claims>()).collect();
+        if !values.is_empty() {
+            Some(("values", values.join(", ")))
+        } else if let Some((closure, _)) = self.on_close.first() {
+            Some(("on_close callbacks", (*closure).to_owned()))
+        } else if let Some(closure) = self.timers.any_work(expiry) {
+            Some(("timers", closure.to_owned()))
+        } else {
+            self.groups.to_vec().iter().find_map(|group| Some((GROUPS, group.name()?.to_string())))
         }
     }
 }

@@ -4,11 +4,11 @@
 
 use std::sync::Arc;
 
-use super::{CloseCallback, Session, SessionClosed};
+use super::{CloseCallback, Inner, Session, SessionClosed};
 use crate::group::{GroupInner, leave_all};
 use crate::ordered_set::{Entry as _, OrderedSet};
 use crate::session::{Claims, CloseReason};
-use crate::timer::Timers;
+use crate::timer::{TimerObserver, Timers};
 
 /// What a teardown processes after unlocking the state, because hooks and callbacks may use the session.
 struct Teardown {
@@ -29,6 +29,7 @@ impl Session {
         let mut guard = self.state();
         let state = guard.get_or_insert_default();
         let timers = state.timers.timers().clone();
+        timers.set_observer(Arc::<Inner>::downgrade(&self.0));
         if state.is_over {
             timers.end();
         }
@@ -50,6 +51,7 @@ impl Session {
             return Err(SessionClosed);
         }
         state.on_close.push((std::any::type_name_of_val(&callback), Box::new(callback)));
+        self.note_held(state);
         Ok(())
     }
 
@@ -63,6 +65,7 @@ impl Session {
         if let Some(uid) = uid {
             self.app().sessions.remove(&uid, self);
         }
+        self.app().open_sessions.remove(self);
         if let Some(cluster) = self.app().cluster.get() {
             // This must follow `is_over`: `send_to` then adds no copy that would miss the end.
             cluster.handle_end(self, reason);
@@ -145,6 +148,9 @@ impl Session {
         let inserted = insert();
         if inserted.is_some() {
             state.groups.push(group.clone());
+            if group.name().is_some() {
+                self.note_held(state);
+            }
         }
         Ok(inserted)
     }
@@ -152,6 +158,18 @@ impl Session {
     pub(crate) fn leave(&self, group: &Arc<GroupInner>) {
         if let Some(state) = self.state().as_mut() {
             state.groups.remove(group.key());
+            if group.name().is_some() {
+                self.review_holding(state);
+            }
+        }
+    }
+}
+
+impl TimerObserver for Inner {
+    fn handle_change(self: Arc<Self>) {
+        let session = Session(self, None);
+        if session.is_remote() {
+            session.review_holding(session.state().get_or_insert_default());
         }
     }
 }

@@ -2,10 +2,9 @@
 
 use std::any::{Any, TypeId};
 
-use super::{Session, State};
+use super::Session;
 use crate::context::UpgradeHeaders;
 use crate::session::Claims;
-use crate::session::attributes::Attributes;
 
 impl Session {
     /// Stores one value per type in the session, and returns the previous one. Values are dropped at a
@@ -26,6 +25,7 @@ impl Session {
         }
 
         let replaced = state.attributes.set(value);
+        self.note_held(state);
         drop(guard);
         self.announce_value::<T>();
         replaced
@@ -49,7 +49,11 @@ impl Session {
             return Some(staged);
         }
 
-        let taken = self.state().as_mut()?.attributes.remove()?;
+        let mut guard = self.state();
+        let state = guard.as_mut()?;
+        let taken = state.attributes.remove()?;
+        self.review_holding(state);
+        drop(guard);
         self.announce_value::<T>();
         Some(taken)
     }
@@ -74,7 +78,15 @@ impl Session {
         if self.is_call_outdated() {
             return None;
         }
-        self.with_value(|state| &mut state.attributes, make, work)
+
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        if state.is_forgotten {
+            return None;
+        }
+        let result = state.attributes.get_or_insert_with(make).map(work);
+        self.note_held(state);
+        result
     }
 
     /// Same as [`with_or_insert`](Self::with_or_insert), for a value that doesn't prevent a move, because the
@@ -84,7 +96,12 @@ impl Session {
         make: impl FnOnce() -> T,
         work: impl FnOnce(&mut T) -> R,
     ) -> Option<R> {
-        self.with_value(|state| &mut state.scratch, make, work)
+        let mut guard = self.state();
+        let state = guard.get_or_insert_default();
+        if state.is_forgotten {
+            return None;
+        }
+        state.scratch.get_or_insert_with(make).map(work)
     }
 
     pub(crate) fn read_scratch<T: Any, R>(&self, read: impl FnOnce(&T) -> R) -> Option<R> {
@@ -93,19 +110,5 @@ impl Session {
 
     pub(crate) fn take_scratch<T: Any>(&self) -> Option<T> {
         self.state().as_mut()?.scratch.remove()
-    }
-
-    fn with_value<T: Any + Send + Sync, R>(
-        &self,
-        values: fn(&mut State) -> &mut Attributes,
-        make: impl FnOnce() -> T,
-        work: impl FnOnce(&mut T) -> R,
-    ) -> Option<R> {
-        let mut guard = self.state();
-        let state = guard.get_or_insert_default();
-        if state.is_forgotten {
-            return None;
-        }
-        values(state).get_or_insert_with(make).map(work)
     }
 }

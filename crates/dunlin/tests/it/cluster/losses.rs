@@ -1,6 +1,7 @@
 //! What happens to calls when nodes die, freeze, or stop.
 
 mod breaks;
+mod crashes;
 mod gaps;
 mod listener;
 
