@@ -12,6 +12,7 @@ mod examples;
 mod features;
 mod grants;
 mod jwt;
+mod layouts;
 mod matchmaking;
 mod postgres;
 mod reach;
