@@ -50,7 +50,6 @@ use proc_macro::TokenStream;
 /// | `spectators_max = 50` | the spectator limit per room | 1000 |
 /// | `idle = "5m"` | a room ends after this long without members or calls | `"30s"` |
 /// | `many` | a session can be in several of the service's rooms | entering a room leaves the previous one |
-/// | `leaves_first` | an entering handler waits for the previous room's `#[left]` | that hook runs after the entry |
 /// | `ephemeral` | a room needn't survive, and ends with its host | a room moves and is saved, which requires serde's `Serialize` and `Deserialize` |
 /// | `in_memory` | a room moves, but is never saved | it is saved every 2 s, if there is a store |
 /// | `gathers` | in a cluster, members reconnect to the room's host | they stay on their gates |

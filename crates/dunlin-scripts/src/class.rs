@@ -43,7 +43,6 @@ pub(crate) struct Options {
     pub(crate) idle: Option<Millis>,
     pub(crate) lingers: Option<Millis>,
     pub(crate) gathers: bool,
-    pub(crate) leaves_first: bool,
     pub(crate) server_creates: bool,
     pub(crate) public_list: bool,
     version: Option<u16>,

@@ -130,7 +130,6 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
     mount = options.lingers.iter().fold(mount, |mount, time| mount.lingers(time.0));
     mount = if options.ephemeral { mount.ephemeral() } else { mount };
     mount = if options.gathers { mount.gathers() } else { mount };
-    mount = if options.leaves_first { mount.leaves_first() } else { mount };
     mount.tags_bytes().sync_every(class.sync_every())
 }
 

@@ -236,6 +236,15 @@ impl Peer {
         self.wait_for(|state| state.link == LinkState::Up).await;
     }
 
+    /// Waits until this [generation](Self::generation) of the link has ended.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn wait_for_end(&self, generation: u64) {
+        self.wait_for(|state| !state.has_link() || state.generation != generation).await;
+    }
+
     /// Waits for a connected link. Returns `false` once an interrupted link is lost, or an attempt to begin
     /// one has failed.
     ///

@@ -16,7 +16,7 @@ use super::stubs::is_named;
 /// The room-only options, listed in the error for an unknown option.
 pub(super) const ROOM_OPTIONS: &str = "`members_max`, `spectators_max`, `idle`, `many`, `gathers`, `strict`, \
     `ephemeral`, `in_memory`, `saved`, `rejoin`, `lingers`, `version`, `migrate`, `writes`, `downgrade`, \
-    `sync_every`, `leaves_first`";
+    `sync_every`";
 
 /// Options of `#[service(room, ..)]`.
 #[derive(Default)]
@@ -36,7 +36,6 @@ pub(super) struct RoomOptions {
     is_in_memory: bool,
     /// Whether rooms invite their members to their nodes.
     gathers: bool,
-    leaves_first: bool,
     /// Whether two rooms with one key never run at the same time.
     is_strict: bool,
     /// The interval between saves, for rooms that outlive their members.
@@ -74,7 +73,6 @@ impl RoomOptions {
             "ephemeral" => self.is_ephemeral = true,
             "in_memory" => self.is_in_memory = true,
             "gathers" => self.gathers = true,
-            "leaves_first" => self.leaves_first = true,
             "strict" => self.is_strict = true,
             "saved" => self.saved = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "stored_if_possible" => {
@@ -105,10 +103,6 @@ impl RoomOptions {
             }
             (None, Some(option)) => {
                 mistakes.push(Error::new(option.span(), format!("only rooms accept `{option}`: add `room`")));
-            }
-            (Some(_), _) if self.leaves_first && self.has_many => {
-                let message = "with `many`, entering a room leaves no other: remove `leaves_first` or `many`";
-                mistakes.push(Error::new(Span::call_site(), message));
             }
             (Some(span), _) if self.has_conflicting_survival() => {
                 mistakes.push(Error::new(span, "use only one of `ephemeral`, `in_memory` and `saved`"));
@@ -193,14 +187,13 @@ impl RoomOptions {
         let strict = self.is_strict.then(|| quote!(.strict()));
         let in_memory = self.is_in_memory.then(|| quote!(.in_memory()));
         let gathers = self.gathers.then(|| quote!(.gathers()));
-        let leaves_first = self.leaves_first.then(|| quote!(.leaves_first()));
         let version = self.version.as_ref().zip(self.migrate.as_ref());
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
         let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
         let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
         quote! {
             mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #strict #serialized #in_memory
-                #saved #stored_if_possible #gathers #leaves_first #rejoin #lingers #version #writes #sync_every
+                #saved #stored_if_possible #gathers #rejoin #lingers #version #writes #sync_every
         }
     }
 }

@@ -167,8 +167,7 @@ pub struct ClientsSection {
     pub unanswered_max: u16,
     /// Make a session's later calls wait for each of its channel calls, even while the store is stalled, for
     /// clients that rely on that order without awaiting. By default, they wait only for writes, and for at
-    /// most 250 ms. With this, they also wait for the handlers of notifications to rooms on Node. Must be the
-    /// same on every node.
+    /// most 250 ms. Must be the same on every node.
     pub strict_call_order: bool,
     /// Maximum rooms that a session can open per minute. Enforced by every node that hosts rooms, even if it
     /// is not a gate.

@@ -57,6 +57,9 @@ features! {
     /// A service takes bytes only within JSON. The service's name follows.
     BYTES_PREFIX = "bytes/1:";
 
-    /// A service runs a session's calls in order. Its name and its concurrent routes follow, with spaces.
-    ORDERED_PREFIX = "ordered/1:";
+    /// A route doesn't wait for its session's other calls, nor they for it. The route follows.
+    CONCURRENT_PREFIX = "concurrent/1:";
+
+    /// A service's rooms may post their members' notifications to another process. Its name follows.
+    POSTS_PREFIX = "posts/1:";
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use dunlin::{LocalClient, Msg, State, TestCluster};
+use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::rig::{Project, app, ask, game, gate, join, pushed, user};
@@ -46,12 +47,23 @@ async fn a_leave_resolves_after_on_leave() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_leaves_first_on_join_waits_for_on_leave() {
-    let (_cluster, ann) = start_world("{ leavesFirst: true }").await;
+async fn on_join_waits_for_on_leave() {
+    let (_cluster, ann) = start_world("{}").await;
     for zone in 0..6 {
         assert_eq!(ask(&ann, "join", zone.to_string()).await, zone);
         ann.notify("Game.loot", ()).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_room_does_not_cost_the_previous_seat() {
+    let (cluster, ann) = start_world("{ maxClients: 1 }").await;
+    let bob = cluster.node("gate").connect_with(user("bob")).await.unwrap();
+    ask(&ann, "join", "a").await;
+    ask(&bob, "join", "b").await;
+
+    assert_eq!(ask(&ann, "join", "b").await, 409);
+    assert_eq!(ask(&ann, "loot", ()).await, Value::Null);
 }
 
 #[tokio::test(start_paused = true)]

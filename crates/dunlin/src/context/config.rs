@@ -111,7 +111,6 @@ pub struct GateConfig {
     /// Whether a session's later calls wait for each [per-room ordered](crate::service::RoomOrder) call,
     /// such as a channel's. A slow permission check or a stalled store then delays them all. Default `false`:
     /// they wait only for writes (a channel's `send`, `pass` and `set_info`), and for at most 250 ms.
-    /// On the host of rooms on Node, `true` also makes them wait for each notification's handler.
     pub strict_call_order: bool,
     /// Maximum number of rooms that a session can open per minute. Clients choose the keys, and each new room
     /// costs memory and an `#[init]`. The nodes that run the service enforce it. Default 10.

@@ -56,8 +56,9 @@ pub(crate) use call::client_handles::built_in_route;
 pub use call::closures::{RoomRequest, RoomRoute};
 pub use call::key_field::KeyField;
 #[cfg(feature = "cluster")]
-pub(crate) use call::leaving::{VACATE_ROUTE, serve_vacate};
+pub(crate) use call::leaving::{VACATE_ROUTE, is_unseated, serve_vacate};
 pub use call::outside::{AdmitFn, Deferred, admit, copy_call, deferral};
+pub(crate) use call::posted::{SETTLE_ROUTE, await_posted};
 pub(crate) use call::waking::start_waking;
 pub use call::{RoomTarget, in_room, room_key};
 pub use handle::Room;

@@ -161,16 +161,6 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Makes a session leave its room before it enters another of this service: the entering handler starts
-    /// after the previous room's `#[left]` has finished, on any node. If the entry then fails, the session is
-    /// in no room, which is a [loss](crate::App::on_client_loss) for a nano, pomelo or pitaya client. Has no
-    /// effect with [`many`](Self::many).
-    #[must_use]
-    pub fn leaves_first(mut self) -> Self {
-        self.options.leaves_first = true;
-        self
-    }
-
     /// Sets the maximum number of this service's rooms per node. The default is
     /// [`GateConfig::rooms_max`](crate::GateConfig::rooms_max).
     #[must_use]
@@ -623,6 +613,7 @@ impl RoomSpec {
         for route in routes.into_iter().chain(built_in.map(|spec| AddedRoute::new(spec, None))) {
             let AddedRoute { method, function, mut spec, serializer } = route;
             spec.may_move = survival.moves();
+            spec.may_post = options.is_external && !spec.names_room && !spec.is_concurrent;
             let service = Arc::new(mounted.clone());
             let owner = RouteOwner { service, serializer, is_serial: true, is_room: true };
             mount.add_route_as(&method, function, &spec, owner);

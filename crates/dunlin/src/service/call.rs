@@ -60,6 +60,8 @@ pub struct Call {
     pub(crate) announcement: Option<Box<Announcement>>,
     /// Whether the call only repeats its route's `admit` function, for a session that already has its seat.
     pub(crate) is_review: bool,
+    /// Whether the gate that forwarded the call knew of no room that the session has to leave for it.
+    pub(crate) is_unseated: bool,
     /// Set if the call enters a room, and its route has an `admit` function.
     pub(crate) clearance: Option<Box<Clearance>>,
     /// Set if a room makes this call as the session.
@@ -84,6 +86,7 @@ impl Call {
             wait: Wait::UNLIMITED,
             announcement: None,
             is_review: false,
+            is_unseated: false,
             clearance: None,
             calling_room: None,
         }
@@ -100,6 +103,7 @@ impl Call {
             wait: self.wait,
             announcement: self.announcement.clone(),
             is_review: self.is_review,
+            is_unseated: self.is_unseated,
             clearance: self.clearance.clone(),
             calling_room: self.calling_room.clone(),
         }
@@ -136,11 +140,11 @@ impl Call {
     }
 
     /// Whether the handler of an [external room](crate::service::ExternalRooms) may post its work, so that
-    /// the session's next call can start first. That holds for notifications, unless
-    /// [`strict_call_order`](crate::GateConfig::strict_call_order) is set.
+    /// the session's next call to that room can follow at once. That holds for a member's notifications. The
+    /// session's other calls wait until the room has [drained](crate::service::Drain::Posted) the work.
     #[must_use]
     pub fn may_be_posted(&self) -> bool {
-        self.kind() != CallKind::Request && !self.session().app().gate.strict_call_order
+        self.kind() != CallKind::Request && self.info().may_post
     }
 
     /// Returns the payload, which is empty once an extractor has taken it.
@@ -282,8 +286,8 @@ pub trait Handler: Send + Sync + 'static {
         RouteOptions::default()
     }
 
-    /// Lists all methods whose [`options`](Self::options) are concurrent. Other nodes need that to keep a
-    /// session's remaining calls in order while this node shuts down. The default, `None`, means unknown.
+    /// Lists all methods whose [`options`](Self::options) are concurrent. A gate on another node
+    /// treats all others as ordered, so a session's calls to other services wait for them.
     fn concurrent_methods(&self) -> Option<Vec<String>> {
         None
     }

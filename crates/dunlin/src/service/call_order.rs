@@ -9,6 +9,9 @@
 //! | to a room | previous calls to that room, and to the application, because they may be logins |
 //! | to a concurrent route | nothing |
 //!
+//! That holds on whichever node a call runs. A gate lets the receiver do the waiting while a session keeps
+//! calling one service (`call_order/stream.rs`).
+//!
 //! A pending write to a room is also a **barrier** for later application calls, so that a logout can't
 //! overtake a `send`. A gate can't tell a stalled store from a healthy one, so it lifts the barrier once the
 //! room has made no progress for [`WRITE_PATIENCE_MS`]. Writes to other rooms also wait at barriers, but only
@@ -25,6 +28,7 @@
 //! Invariants: at most one ordered call runs in the application, and one in each room; within each of these
 //! sequences, calls start in arrival order.
 
+pub(super) mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -253,6 +257,11 @@ impl<C> CallQueue<C> {
 
     pub(crate) fn is_idle(&self) -> bool {
         self.calls.is_empty() && self.strands.is_empty()
+    }
+
+    /// Returns the route of the main queue's first call.
+    pub(crate) fn next_route(&self) -> Option<&Arc<RouteEntry>> {
+        self.calls.front().map(|call| &call.entry)
     }
 
     pub(crate) fn push(&mut self, call: QueuedCall<C>) {

@@ -9,6 +9,7 @@ use dunlin_wire::sync::ACK_METHOD;
 use serde::Serialize;
 
 use super::call::{Call, CallFuture};
+use super::call_order::stream::Flow;
 use super::meter::{MeterCell, RouteMeter, label};
 use super::pace::Pace;
 use super::parts::AppParts;
@@ -56,6 +57,9 @@ pub struct RouteInfo {
     /// Whether a call can make its session enter a room.
     #[serde(skip)]
     pub(crate) may_seat: bool,
+    /// Whether a notification goes to the session's room, which may post it to another process.
+    #[serde(skip)]
+    pub(crate) may_post: bool,
     /// Whether the service's rooms can move to other nodes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub may_move: bool,
@@ -69,7 +73,7 @@ pub struct RouteInfo {
 
 impl RouteInfo {
     /// Default metadata for a route that is known only by name.
-    pub(super) fn unknown(name: &str) -> Self {
+    pub(crate) fn unknown(name: &str) -> Self {
         Self {
             name: name.into(),
             kind: RouteKind::Request,
@@ -80,6 +84,7 @@ impl RouteInfo {
             is_internal: false,
             names_room: false,
             may_seat: false,
+            may_post: false,
             may_move: false,
             payload_type: None,
             reply_type: None,
@@ -132,8 +137,7 @@ pub(crate) struct RouteEntry {
     pub(super) parts: Arc<AppParts>,
     /// Whether another node handles the call.
     pub(super) is_forwarded: bool,
-    /// Whether the session's next call waits for the other node's response.
-    pub(super) is_awaited: bool,
+    pub(crate) flow: Flow,
     pub(super) is_catch_all: bool,
     /// Whether the route acknowledges synchronized state. Such calls bypass layers, which could delay, count
     /// or reject them.
@@ -161,7 +165,7 @@ impl RouteEntry {
             payload_check: self.payload_check,
             parts: self.parts.clone(),
             is_forwarded: self.is_forwarded,
-            is_awaited: self.is_awaited,
+            flow: self.flow,
             is_catch_all: self.is_catch_all,
             is_ack: self.is_ack,
             is_protocol: self.is_protocol,
@@ -214,10 +218,10 @@ impl RouteEntry {
         self.info.is_internal
     }
 
-    /// Whether the session's next ordered call waits for a call to this route. A forwarded call blocks it
-    /// only if it is a room call that determines the next call's node, or that may have to be resent.
-    pub(crate) fn blocks_next_call(&self) -> bool {
-        !self.info.is_concurrent && (!self.is_forwarded || self.is_awaited)
+    /// Whether a call may overlap with its session's move to another gate. A node that runs a forwarded call
+    /// has to follow that move, so only an acknowledgment may.
+    pub(crate) fn may_overlap_move(&self) -> bool {
+        self.info.is_concurrent && (!self.is_forwarded || self.is_ack)
     }
 
     pub(crate) fn serializer(&self) -> &SerializerKind {

@@ -52,7 +52,11 @@ use crate::error::Error;
 /// }
 /// ```
 #[derive(Clone)]
-pub struct CallService(Option<Arc<dyn Layered>>);
+pub struct CallService {
+    outermost: Option<Arc<dyn Layered>>,
+    /// Whether one of the layers isn't dunlin's.
+    pub(super) has_application_layer: bool,
+}
 
 /// A type-erased layer, including everything that it wraps.
 pub(super) trait Layered: Send + Sync {
@@ -125,7 +129,7 @@ fn is_built_in(service: TypeId) -> bool {
 impl CallService {
     /// An empty stack, which passes calls directly to the handler.
     pub(super) const fn handler() -> Self {
-        Self(None)
+        Self { outermost: None, has_application_layer: false }
     }
 
     /// Adds `layer` as the outermost layer.
@@ -140,19 +144,20 @@ impl CallService {
         let inner = if is_built_in(TypeId::of::<L::Service>()) {
             self.clone()
         } else {
-            Self(Some(Arc::new(AbortBoundary(self.clone()))))
+            Self { outermost: Some(Arc::new(AbortBoundary(self.clone()))), ..self }
         };
 
         let service = layer.layer(inner);
         if let Some(layered) = built_in(&service) {
-            return Self(Some(layered));
+            return Self { outermost: Some(layered), ..self };
         }
-        Self(Some(Arc::new(ApplicationLayer { layer: Box::new(Service(service)), inner: self })))
+        let layered = ApplicationLayer { layer: Box::new(Service(service)), inner: self };
+        Self { outermost: Some(Arc::new(layered)), has_application_layer: true }
     }
 
     #[inline]
     pub(super) fn start(&self, call: Call, handler: &mut dyn Start) -> Started<Result<Reply, Error>> {
-        match &self.0 {
+        match &self.outermost {
             None => handler.start(call),
             Some(layered) => layered.start(call, handler),
         }
@@ -160,7 +165,7 @@ impl CallService {
 
     #[inline]
     pub(super) fn dispatch(&self, call: Call) -> CallFuture {
-        match &self.0 {
+        match &self.outermost {
             None => RouteEntry::handle(call),
             Some(layered) => layered.call(call),
         }
@@ -184,6 +189,6 @@ impl tower_service::Service<Call> for CallService {
 
 impl fmt::Debug for CallService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("CallService").field("is_layered", &self.0.is_some()).finish()
+        f.debug_struct("CallService").field("is_layered", &self.outermost.is_some()).finish_non_exhaustive()
     }
 }

@@ -69,6 +69,9 @@ pub(crate) use any_value::AnyValue;
 pub(crate) use blocking::{Code, Run, SeenRun, ThreadNote};
 pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
+#[cfg(feature = "cluster")]
+pub(crate) use call_order::stream::note_forwarded;
+pub(crate) use call_order::stream::{Flow, Stream, watch_forwarding};
 pub(crate) use call_order::{CallOrder, CallQueue, Load, Patience, QueuedCall};
 pub(crate) use channel_names::implied_order;
 pub(crate) use clearance::Clearance;

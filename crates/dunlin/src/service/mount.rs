@@ -56,6 +56,8 @@ pub struct RouteSpec {
     pub never_enters: bool,
     /// Whether the service's rooms can move to other nodes.
     pub may_move: bool,
+    /// Whether a notification goes to the session's room, which may post it to another process.
+    pub(crate) may_post: bool,
     /// The handler's doc comment.
     pub docs: &'static str,
     /// Declares the requirements of the handler's arguments and response.
@@ -82,6 +84,7 @@ impl RouteSpec {
             names_room: false,
             never_enters: false,
             may_move: false,
+            may_post: false,
             docs: "",
             needs,
             function,
@@ -101,6 +104,7 @@ pub struct PendingRoute {
     pub(super) is_internal: bool,
     pub(super) names_room: bool,
     pub(super) may_seat: bool,
+    pub(super) may_post: bool,
     pub(super) may_move: bool,
     pub(super) docs: &'static str,
     pub(super) needs: Needs,
@@ -121,6 +125,7 @@ impl PendingRoute {
             is_internal: self.is_internal,
             names_room: self.names_room,
             may_seat: self.may_seat,
+            may_post: self.may_post,
             may_move: self.may_move,
             payload_type: self.needs.payload.map(|value| value.name),
             reply_type: self.needs.reply.map(|value| value.name),
@@ -182,6 +187,7 @@ impl<'a> Mount<'a> {
             is_internal: spec.is_internal,
             names_room: spec.names_room,
             may_seat: spec.names_room && !spec.never_enters,
+            may_post: spec.may_post,
             may_move: spec.may_move,
             docs: spec.docs,
             needs,

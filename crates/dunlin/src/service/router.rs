@@ -9,6 +9,7 @@ use dunlin_wire::RouteDictionary;
 use hashbrown::HashMap;
 
 use super::call::{Call, CallFuture, Handler, Reply};
+use super::call_order::stream::Flow;
 use super::catch_all::CatchAll;
 use super::entry::{RouteEntry, RouteInfo};
 use super::layer::CallService;
@@ -111,34 +112,20 @@ impl Router {
         Some(self.entry_of(name, route_fn(call_fallback), Arc::new(fallback)))
     }
 
-    /// Creates an entry whose `function` forwards calls to another node. With `is_awaited`, the session's
-    /// next call waits for the response.
+    /// Creates an entry whose `function` forwards calls to another node.
     pub(crate) fn forwarded(
         &self,
-        name: &str,
+        info: RouteInfo,
         function: Arc<dyn RouteFn>,
-        is_awaited: bool,
+        flow: Flow,
         room_order: Option<Arc<super::RoomOrder>>,
     ) -> Arc<RouteEntry> {
-        let mut entry = self.entry_of(name, function, Arc::new(()));
+        let mut entry = self.entry_of(&info.name, function, Arc::new(()));
         if let Some(entry) = Arc::get_mut(&mut entry) {
             entry.is_forwarded = true;
-            entry.is_awaited = is_awaited;
+            entry.flow = flow;
             entry.room_order = room_order;
-        }
-        entry
-    }
-
-    /// Creates an entry that forwards calls which may enter a room.
-    pub(crate) fn forwarded_entering(
-        &self,
-        name: &str,
-        function: Arc<dyn RouteFn>,
-        room_order: Option<Arc<super::RoomOrder>>,
-    ) -> Arc<RouteEntry> {
-        let mut entry = self.forwarded(name, function, true, room_order);
-        if let Some(entry) = Arc::get_mut(&mut entry) {
-            Arc::make_mut(&mut entry.info).may_seat = true;
+            entry.info = Arc::new(info);
         }
         entry
     }
@@ -196,7 +183,7 @@ impl Router {
             parts: self.parts.clone(),
             payload_check: None,
             is_forwarded: false,
-            is_awaited: false,
+            flow: Flow::Awaited,
             is_catch_all: false,
             is_ack: false,
             is_protocol: false,
@@ -243,10 +230,14 @@ impl Router {
 
         // If the handler blocks this thread, the guard lets the log name its route (`blocking.rs`).
         let _run = entry.begin_run();
+        let session = call.session().id();
         let started =
             if entry.skips_layers() { handler.start(call) } else { self.layers.start(call, handler) };
         match started {
-            Started::Pending(future) => Started::Pending(entry.clone().watched(future)),
+            Started::Pending(future) => Started::Pending(entry.clone().watched(session, future)),
+            Started::Done(result) if entry.awaits_groups(session) => {
+                Started::Pending(entry.parts.groups().pending().delay(&[session], result))
+            }
             started => started,
         }
     }
@@ -255,15 +246,25 @@ impl Router {
     pub(crate) fn run(&self, call: Call) -> CallFuture {
         let entry = call.entry().clone();
         let _run = entry.begin_run();
+        let session = call.session().id();
         let future = if entry.skips_layers() { RouteEntry::handle(call) } else { self.layers.dispatch(call) };
-        entry.watched(future)
+        entry.watched(session, future)
     }
 
-    /// Returns the concurrent routes of a service's catch-all handler, or `None` if that doesn't list them.
-    pub(crate) fn concurrent_catch_all_routes(&self, service: &str) -> Option<Vec<String>> {
-        let Some(handler) = self.catch_all.handler(service) else { return Some(Vec::new()) };
-        let methods = handler.concurrent_methods()?;
-        Some(methods.iter().map(|method| format!("{service}.{method}")).collect())
+    /// Returns the concurrent routes that the catch-all handlers list.
+    pub(crate) fn concurrent_catch_all_routes(&self) -> Vec<String> {
+        let mut routes = Vec::new();
+        for service in self.catch_all.services() {
+            let methods = self.catch_all.handler(service).and_then(|handler| handler.concurrent_methods());
+            routes.extend(methods.iter().flatten().map(|method| format!("{service}.{method}")));
+        }
+        routes.sort_unstable();
+        routes
+    }
+
+    /// Whether calls pass a layer that isn't one of dunlin's.
+    pub(crate) const fn has_application_layer(&self) -> bool {
+        self.layers.has_application_layer
     }
 
     /// Returns the metadata of the services' routes, sorted by name.

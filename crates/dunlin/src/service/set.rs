@@ -426,7 +426,7 @@ fn entry_of(
         parts: parts.clone(),
         payload_check: pending.needs.payload_check,
         is_forwarded: false,
-        is_awaited: false,
+        flow: super::Flow::Awaited,
         is_catch_all: false,
         is_ack: pending.is_room && is_ack_route(&pending.name),
         is_protocol: false,

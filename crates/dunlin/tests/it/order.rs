@@ -1,5 +1,7 @@
 //! Messages of one session are handled in order, and sessions do not wait for each other.
 
+#[cfg(feature = "cluster")]
+mod destinations;
 mod leaving;
 mod overload;
 mod per_room;

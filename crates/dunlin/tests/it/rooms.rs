@@ -160,13 +160,13 @@ async fn each_key_has_a_room_of_its_own_and_calls_go_to_the_one_that_the_session
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_leaves_its_room_when_another_one_has_let_it_in() {
+async fn a_session_leaves_its_room_before_the_next_ones_handler_decides() {
     let (app, journal) = tables();
     let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
     join(&ann, "pond", "ann").await.unwrap();
     join(&bob, "pond", "bob").await.unwrap();
     assert_eq!(join(&ann, "lake", "nobody").await, Err(because(1002, "")));
-    assert_eq!(ann.request::<(String, usize)>("Table.count", ()).await.unwrap(), ("pond".to_owned(), 2));
+    assert_eq!(refused(&ann, "Table.count", ()).await, because(409, "not_in_room"));
     join(&ann, "lake", "ann").await.unwrap();
     assert_eq!(ann.request::<(String, usize)>("Table.count", ()).await.unwrap(), ("lake".to_owned(), 1));
     assert_eq!(bob.request::<(String, usize)>("Table.count", ()).await.unwrap(), ("pond".to_owned(), 1));
@@ -176,9 +176,9 @@ async fn a_session_leaves_its_room_when_another_one_has_let_it_in() {
     let happened = [
         "pond opens",
         "lake opens",
+        "one of pond is gone: Changed",
         "lake closes",
         "lake opens",
-        "one of pond is gone: Changed",
         "one of pond is gone: Closed",
     ];
     assert_eq!(journal.entries(), happened);

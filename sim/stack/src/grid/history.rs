@@ -62,6 +62,8 @@ pub(crate) enum Event {
         ran_in: u64,
     },
     TripFailed(String),
+    /// The zone of this trip has begun its entering handler.
+    Entering(u64),
     /// The zone of this trip has finished `#[left]`.
     LeaveHookFinished(u64),
     /// The client learned that it has left its zone.

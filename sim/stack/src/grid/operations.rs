@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::Rc;
 
+use dunlin::reach::{Push, Reach, Recipients};
 use dunlin::{CallOptions, Claims, Event as _, Groups, Node, Result, Session};
 use dunlin_channels::Channels;
-use dunlin_reach::{Clients, Push, Recipients};
 use futures_util::future::{LocalBoxFuture, join_all};
 use serde_json::json;
 use tokio::task::spawn_local;
@@ -109,7 +109,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
     }),
     push("group", Joins::Groups("There"), |client, server, number| {
         Box::pin(async move {
-            server.extract::<Groups>()?.group(&client.groups()[0]).broadcast(&Number(number))?;
+            server.extract::<Groups>()?.group(&client.groups()[0]).local().broadcast(&Number(number))?;
             Ok(true)
         })
     }),
@@ -117,7 +117,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
     push("server's group on all nodes", Joins::Groups("There"), broadcast),
     push("two groups on all nodes", Joins::Groups("Here"), |client, server, number| {
         let push = push_to(Recipients::Groups(client.groups().into()), number);
-        Box::pin(async move { server.extract::<Clients>()?.push(&push).await.map(|_| true) })
+        Box::pin(async move { server.extract::<Reach>()?.push(&push).await.map(|_| true) })
     }),
     push("user", Joins::Nothing, |client, server, number| {
         let (users, uid) = (server.users(), uid(client.index, 0));
@@ -141,6 +141,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
     }),
     grants("grants on the server", &[("There", Reveal), ("Here", LogIn), ("There", Grant)]),
     grants("grants on the gate", &[("There", Reveal), ("There", LogIn), ("Here", Grant)]),
+    trip("switch without waiting", Way::Switching),
 ];
 
 impl Operation {
@@ -187,8 +188,7 @@ fn write(client: &GridClient, session: Option<Session>, value: Option<u64>) {
 }
 
 fn push_to(to: Recipients, number: u64) -> Push {
-    let body = serde_json::value::to_raw_value(&number).expect("a number is valid JSON");
-    Push { event: Number::ROUTE.to_owned(), body, body_base64: None, to, except: BTreeSet::new() }
+    Push::raw(Number::ROUTE.to_owned(), number.to_string().into(), to, BTreeSet::new())
 }
 
 /// Logs in or out behind an acknowledgment, the only forwarded call that a move doesn't wait for.
@@ -204,7 +204,7 @@ fn switch_behind_ack(client: &Rc<GridClient>, round: u64) {
 
 fn broadcast<'a>(client: &'a GridClient, server: &'a Node, number: u64) -> Sending<'a> {
     let [group, _] = client.groups();
-    Box::pin(async move { server.extract::<Clients>()?.broadcast(&group, &Number(number)).map(|()| true) })
+    Box::pin(async move { Ok(server.groups().group(&group).broadcast(&Number(number)).map(|()| true)?) })
 }
 
 fn say<'a>(client: &'a GridClient, server: &'a Node, number: u64) -> Sending<'a> {

@@ -20,8 +20,8 @@ use super::cells::{BACKEND, Cell, GATES, Step};
 use super::client::{GridClient, Uplink};
 use super::history::{Event, History};
 use super::invariants::{
-    Verdict, check_copies, check_grants, check_pushes, check_rechecks, check_trips, check_undisturbed,
-    check_users,
+    Verdict, check_copies, check_grants, check_order, check_pushes, check_rechecks, check_trips,
+    check_undisturbed, check_users,
 };
 use super::operations::{Joins, OPERATIONS, Work};
 use super::sabotage::{Sabotage, SabotagedNetwork};
@@ -243,6 +243,9 @@ impl Scene {
     fn check(&self, client: &GridClient, rest_at: usize) -> Verdict {
         let events = client.history.events();
         check_users(&events)?;
+        if self.cell.is_harmless_for(client.servers[0].0) {
+            check_order(&events)?;
+        }
         check_grants(&events)?;
         check_pushes(&events)?;
         check_trips(&events)?;

@@ -141,7 +141,7 @@ async fn run(
         Action::Grant => {
             secrets::grant_value(&session)?;
             secrets::grant_group(&session);
-            // The next login may overtake this call.
+            // After a fault, the next login may overtake this call.
             session.call::<String>("Pond.join", &room).await.ok();
         }
         Action::Reveal => {
@@ -258,7 +258,7 @@ pub(super) fn app(observer: Observer, is_backend: bool) -> App {
     let histories = observer.histories.clone();
     let validate = move |session, handshake| validate(session, handshake, histories.clone());
     let (moved, is_gate) = (observer.clone(), observer.node != BACKEND);
-    let app = dunlin_reach::reachable(App::new())
+    let app = App::new()
         .configure(|gate| {
             // The clients must leave a stopping gate while even the shortest stall lasts.
             gate.stop_delay = Some(Duration::from_millis(5));

@@ -29,6 +29,8 @@ pub(super) enum Way {
     Seated,
     /// It waits until it has left the previous zone, and then enters by itself.
     LeavingFirst,
+    /// It enters the next zone and calls it, without waiting for anything.
+    Switching,
 }
 
 #[derive(Serialize, Deserialize, dunlin::Event)]
@@ -43,12 +45,20 @@ struct Zone {}
 #[service(room)]
 impl Zone {
     #[request(enter)]
-    async fn enter(&mut self, session: Session, Msg(key): Msg<String>) -> Result<()> {
+    async fn enter(
+        &mut self,
+        session: Session,
+        State(observer): State<Observer>,
+        Msg(key): Msg<String>,
+    ) -> Result<()> {
+        let (client, trip) = parse_key(&key);
+        observer.histories[client].record(Event::Entering(trip));
+
         // The client may change gates before the push as well as after it.
         if fastrand::bool() {
             sleep(LOADING_TIME).await;
         }
-        session.push(&Welcome { trip: parse_key(&key).1 })?;
+        session.push(&Welcome { trip })?;
         sleep(LOADING_TIME).await;
         Ok(())
     }
@@ -130,6 +140,11 @@ async fn make_trip(client: &GridClient, way: Way, trip: u64) -> std::result::Res
                 Request { server: client.server().0.to_owned(), room, call: 0, action: Action::Seat };
             let seating = connection.request::<_, ()>("There.seat", &request);
             tokio::try_join!(biased; seating, answering).map(|((), ran_in)| ran_in)
+        }
+        Way::Switching => {
+            let entering = connection.request::<_, ()>("Zone.enter", &room);
+            let answering = connection.request("Zone.answer", &());
+            tokio::try_join!(biased; entering, answering).map(|((), ran_in)| ran_in)
         }
         Way::LeavingFirst => {
             if client.sabotage != Some(Sabotage::LeaveNotAwaited) {

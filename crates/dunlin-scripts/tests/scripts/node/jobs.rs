@@ -150,18 +150,29 @@ async fn a_move_waits_for_a_chain_of_calls_and_keeps_what_their_callbacks_change
 
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
-async fn with_strict_call_order_no_call_overtakes_a_notification() {
+async fn no_call_to_another_service_overtakes_a_notification_on_any_node() {
     let (log, _guard) = Log::capture();
-    let app =
-        app(&format!("{STALL} messages = {{ note: () => {{ this.stall(200); console.log('noted') }} }}"));
-    let app = app.configure(|gate| gate.strict_call_order = true).route("Log.has", move || {
-        let has_run = log.has("noted");
+    let members =
+        format!("{STALL} messages = {{ note: (_, text) => {{ this.stall(100); console.log(text) }} }}");
+    let has_run = move |Msg(text): Msg<String>| {
+        let has_run = log.has(&text);
         async move { Ok::<_, Error>(has_run) }
-    });
-    let ann = join(&app, "ann", "a").await;
+    };
+    let mut cluster = TestCluster::new();
+    cluster.start("host", app(&members).route("Log.has", has_run)).await.unwrap();
+    cluster.start("gate", gate()).await.unwrap();
 
-    ann.notify("Game.note", ()).await.unwrap();
-    assert!(ann.request::<bool>("Log.has", ()).await.unwrap());
+    for node in ["host", "gate"] {
+        let client = cluster.node(node).connect_with(user(node)).await.unwrap();
+        ask(&client, "join", "a").await;
+
+        for round in 0..2 {
+            let text = format!("noted {round} through {node}");
+            client.notify("Game.note", "first").await.unwrap();
+            client.notify("Game.note", &text).await.unwrap();
+            assert!(client.request::<bool>("Log.has", &text).await.unwrap(), "{text}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,8 +1,11 @@
-//! Preserves the order of a session's calls while one's node is unsettled: its key is being looked up, or it
-//! is queued on an interrupted link, and would be rerouted if that link is lost. A stopping node receives no
-//! new calls, so those also wait until it has run the earlier ones.
+//! Preserves the order of the calls that a session streams to one service (`service/call_order/stream.rs`).
 //!
-//! Invariant: a call waits only for earlier ones, so there is no deadlock.
+//! They follow each other while they have one [`Destination`], and a call to another waits until they have
+//! finished. Calls also wait while an earlier one's node is unsettled: its key is being looked up, or it is
+//! queued on an interrupted link, and would be rerouted if that link is lost.
+//!
+//! Invariants: a call waits only for earlier ones and for responses, so there is no deadlock; a call that is
+//! routed again keeps its position.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,28 +26,49 @@ struct Unsettled {
     last_id: u64,
     entries: Vec<Entry>,
     backlogs: Vec<Backlog>,
-    /// A stopping node has rejected the next user's login. Until then, the calls behind it must not run.
+    /// A node has rejected the next user's login. Until then, the calls behind it must not run.
     displaced_until: Option<Instant>,
+}
+
+/// Where a call goes, and why.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Destination {
+    pub(super) node: NodeId,
+    /// Set if the user may have decided the node.
+    pub(super) login: Option<Login>,
+}
+
+/// Differs after each login or logout.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Login {
+    pub(super) logouts: u32,
+    pub(super) is_guest: bool,
+}
+
+impl Login {
+    pub(super) fn of(session: &Session) -> Self {
+        Self { logouts: session.logouts(), is_guest: session.uid().is_none() }
+    }
 }
 
 /// A session's ordered calls to one service that a node has yet to respond to.
 struct Backlog {
     service: Arc<str>,
-    peer: Arc<Peer>,
+    /// `None` once the node has returned one of the calls, which no later one may overtake.
+    destination: Option<Destination>,
     count: usize,
-    /// Calls to other nodes wait for this to be dropped.
+    /// Calls to other destinations wait for this to be dropped.
     end: Option<watch::Sender<()>>,
 }
 
-impl Backlog {
-    fn is_of(&self, service: &str, node: NodeId) -> bool {
-        self.peer.node_id() == node && *self.service == *service
+impl Unsettled {
+    fn backlog_of(&mut self, service: &str) -> Option<&mut Backlog> {
+        self.backlogs.iter_mut().find(|backlog| *backlog.service == *service)
     }
 
-    /// Whether a later call goes to `node` only because this backlog's node is stopping.
-    fn blocks(&self, service: &str, node: NodeId) -> bool {
-        let is_elsewhere = self.peer.node_id() != node && *self.service == *service;
-        is_elsewhere && !self.peer.takes_calls() && self.peer.has_link()
+    fn next_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
     }
 }
 
@@ -52,13 +76,21 @@ impl Backlog {
 pub(super) struct Running<'a> {
     queue: Queue,
     service: &'a str,
-    node: NodeId,
+}
+
+impl Running<'_> {
+    /// Records that the call didn't run, and will be routed again.
+    pub(super) fn handle_returned(&self) {
+        if let Some(backlog) = self.queue.lock().backlog_of(self.service) {
+            backlog.destination = None;
+        }
+    }
 }
 
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.queue.lock().backlogs.retain_mut(|backlog| {
-            backlog.count -= usize::from(backlog.is_of(self.service, self.node));
+            backlog.count -= usize::from(*backlog.service == *self.service);
             backlog.count > 0
         });
     }
@@ -77,7 +109,7 @@ pub(super) enum Stage {
     Lookup,
     /// Waits for earlier calls to its service.
     Waiting,
-    /// Waits for a stopping node's [`Backlog`], or for an earlier call that does. Only ordered calls wait
+    /// Waits for another destination's [`Backlog`], or for an earlier call that does. Only ordered calls wait
     /// behind it.
     Draining,
     /// Is queued on this generation of a link.
@@ -106,14 +138,16 @@ pub(super) struct Position<'a> {
     service: &'a str,
     /// Keeps the queue alive after the session has ended and dropped its scratch values.
     queue: Option<Queue>,
+    /// Taken when the call first waits or is sent. Until then, all other calls are earlier.
     id: Option<u64>,
+    has_entry: bool,
     /// When the call began to wait in [`Stage::Draining`].
     held_since: Option<Instant>,
 }
 
 impl<'a> Position<'a> {
     pub(super) const fn new(session: &'a Session, service: &'a str) -> Self {
-        Self { session, service, queue: None, id: None, held_since: None }
+        Self { session, service, queue: None, id: None, has_entry: false, held_since: None }
     }
 
     /// Waits until the calls that have looked up their keys, for any service, are on their way.
@@ -127,8 +161,8 @@ impl<'a> Position<'a> {
         self.wait(Stage::Waiting, |entry| entry.service == service && entry.stage.borrow().blocks(node)).await
     }
 
-    /// Like [`wait_if_overtaking`](Self::wait_if_overtaking), for the ordered calls on a stopping node.
-    pub(super) async fn wait_for_draining_node(&mut self, node: NodeId) -> bool {
+    /// Like [`wait_if_overtaking`](Self::wait_if_overtaking), for the ordered calls to another destination.
+    pub(super) async fn wait_for_other_destination(&mut self, destination: Destination) -> bool {
         let service = self.service;
         let is_waiting =
             |entry: &Entry| entry.service == service && matches!(*entry.stage.borrow(), Stage::Draining);
@@ -138,14 +172,21 @@ impl<'a> Position<'a> {
 
         let find = |queue: &Queue| {
             let mut unsettled = queue.lock();
-            let backlog = unsettled.backlogs.iter_mut().find(|backlog| backlog.blocks(service, node))?;
-            Some(backlog.end.get_or_insert_default().subscribe())
+            let backlog = unsettled.backlog_of(service)?;
+            let is_elsewhere = backlog.destination != Some(destination);
+            is_elsewhere.then(|| backlog.end.get_or_insert_default().subscribe())
         };
         let Some(mut end) = self.queue.as_ref().and_then(find) else { return false };
         self.set(Stage::Draining);
+        self.session.hurry_calls();
         // Boxed, because it is rare.
         Box::pin(end.changed()).await.ok();
         true
+    }
+
+    /// Whether a node has yet to respond to an ordered call to the service.
+    pub(super) fn follows_calls(&self) -> bool {
+        self.queue.as_ref().is_some_and(|queue| queue.lock().backlog_of(self.service).is_some())
     }
 
     /// Waits in `stage` for the last earlier call that `blocks` to advance. Returns whether there was one.
@@ -182,32 +223,28 @@ impl<'a> Position<'a> {
         }
     }
 
-    /// Records an ordered call that `peer` has been sent. Returns `None` if the session has ended.
+    /// Records an ordered call that has been sent. Returns `None` if the session has ended.
     pub(super) fn begin_running<'s>(
         &mut self,
         service: &'s Arc<str>,
-        peer: &Arc<Peer>,
+        destination: Destination,
     ) -> Option<Running<'s>> {
         self.create_queue();
         let queue = self.queue.clone()?;
-        let node = peer.node_id();
 
         let mut unsettled = queue.lock();
-        if let Some(backlog) = unsettled.backlogs.iter_mut().find(|backlog| backlog.is_of(service, node)) {
+        self.id.get_or_insert_with(|| unsettled.next_id());
+        if let Some(backlog) = unsettled.backlog_of(service) {
             backlog.count += 1;
         } else {
             // Most sessions never need space for a second one.
             unsettled.backlogs.reserve_exact(1);
-            unsettled.backlogs.push(Backlog {
-                service: service.clone(),
-                peer: peer.clone(),
-                count: 1,
-                end: None,
-            });
+            let destination = Some(destination);
+            unsettled.backlogs.push(Backlog { service: service.clone(), destination, count: 1, end: None });
         }
         drop(unsettled);
 
-        Some(Running { queue, service, node })
+        Some(Running { queue, service })
     }
 
     fn create_queue(&mut self) {
@@ -216,12 +253,12 @@ impl<'a> Position<'a> {
         }
     }
 
-    /// Returns how long the call has waited for a stopping node, if it has since the last time.
+    /// Returns how long the call has waited for another destination, if it has since the last time.
     pub(super) fn take_held_time(&mut self) -> Option<Duration> {
         self.held_since.take().map(|since| since.elapsed())
     }
 
-    /// Records that a stopping node has rejected this call as the next user's login. The gate is about to end
+    /// Records that a node has rejected this call as the next user's login. The gate is about to end
     /// the session, and the other nodes don't know that.
     pub(super) fn handle_next_users_login(&self) {
         if let Some(queue) = &self.queue {
@@ -243,21 +280,24 @@ impl<'a> Position<'a> {
         self.create_queue();
         let Some(queue) = &self.queue else { return };
         let mut unsettled = queue.lock();
-        if let Some(entry) = unsettled.entries.iter().find(|entry| Some(entry.id) == self.id) {
-            entry.stage.send_replace(stage);
-            return;
+        let id = *self.id.get_or_insert_with(|| unsettled.next_id());
+        self.has_entry = true;
+
+        match unsettled.entries.binary_search_by_key(&id, |entry| entry.id) {
+            Ok(index) => drop(unsettled.entries[index].stage.send_replace(stage)),
+            Err(index) => {
+                let service = self.service.to_owned();
+                unsettled.entries.insert(index, Entry { id, service, stage: watch::Sender::new(stage) });
+            }
         }
-        unsettled.last_id += 1;
-        let id = unsettled.last_id;
-        let service = self.service.to_owned();
-        unsettled.entries.push(Entry { id, service, stage: watch::Sender::new(stage) });
-        self.id = Some(id);
     }
 
     /// Unblocks later calls.
     fn release(&mut self) {
-        if let (Some(id), Some(queue)) = (self.id.take(), &self.queue) {
-            queue.lock().entries.retain(|entry| entry.id != id);
+        if std::mem::take(&mut self.has_entry)
+            && let Some(queue) = &self.queue
+        {
+            queue.lock().entries.retain(|entry| Some(entry.id) != self.id);
         }
     }
 }

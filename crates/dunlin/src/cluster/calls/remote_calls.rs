@@ -49,6 +49,7 @@ impl Label {
         call.wait = wait;
         call.announcement = announcement;
         call.calling_room = context.calling_room;
+        call.is_unseated = context.is_unseated;
         let deadline = context.arrival + context.timeout;
         let JobContext { origin, is_patient, yields_to_next_user, queue_id, .. } = context;
         (
@@ -108,7 +109,7 @@ impl Runner {
         if session.has_next_user_since(logouts) {
             return self.gate.answer(call.id, Err(user_changed()));
         }
-        if !self.keys.keeps(call.key, session.id()) {
+        if is_misrouted(&session, logouts, call.is_for_guest) || !self.keys.keeps(call.key, session.id()) {
             return self.gate.answer(call.id, Ok(Reply::address(NodeId::default())));
         }
 
@@ -126,6 +127,8 @@ impl Runner {
             trace,
             is_patient,
             logouts,
+            is_for_guest: call.is_for_guest,
+            is_unseated: call.is_unseated,
             yields_to_next_user: call.yields_to_next_user,
             is_displaced: false,
             calling_room,
@@ -245,8 +248,9 @@ impl Runner {
     async fn run_waiting(self: &Arc<Self>, session: &Session, mut next: Option<Job>) {
         while let Some(job) = next {
             let waited = job.context.arrival.elapsed();
-            // The gate doesn't wait for this call before it runs a later logout and login.
+            // The gate may have given up on this call, and run a later logout and login.
             let has_next_user = job.context.is_displaced || session.has_next_user_since(job.context.logouts);
+            let is_misrouted = is_misrouted(session, job.context.logouts, job.context.is_for_guest);
             let (mut label, mut call, trace) = Label::of(session, job);
             if label.reply_to.kind == CallKind::Notify {
                 // No client is waiting, so the handler gets the full timeout.
@@ -257,6 +261,8 @@ impl Runner {
                 self.gate.answer(label.reply_to.id, Err(error));
             } else if has_next_user {
                 self.gate.answer(label.reply_to.id, Err(user_changed()));
+            } else if is_misrouted {
+                self.gate.answer(label.reply_to.id, Ok(Reply::address(NodeId::default())));
             } else {
                 if let Some(per_room) = label.per_room {
                     session.begin_room_call(per_room, &label.entry);
@@ -410,6 +416,12 @@ fn origin_of(call: &frame::Call) -> CallOrigin {
     } else {
         CallOrigin::Forwarded
     }
+}
+
+/// Whether the user has changed since the gate chose this node for a call, in a way that may affect that.
+fn is_misrouted(session: &Session, logouts: u32, is_for_guest: Option<bool>) -> bool {
+    is_for_guest
+        .is_some_and(|is_for_guest| session.logouts() > logouts || (is_for_guest && session.uid().is_some()))
 }
 
 /// Whether a call waits for its session's previous ones. A handler's call would wait for that handler.

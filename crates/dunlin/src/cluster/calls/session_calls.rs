@@ -20,7 +20,7 @@ use crate::cluster::mesh::gate_link::copy_lost;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::error::{Error, Result};
-use crate::room::{VACATE_ROUTE, serve_vacate};
+use crate::room::{RoomCluster as _, VACATE_ROUTE, serve_vacate};
 use crate::service::{Reply, Router, carried_span, traceparent};
 use crate::session::{Caller, RemoteGate as _, Session, SessionClosed, SessionId};
 
@@ -72,7 +72,13 @@ impl SessionCalls {
     async fn route(&self, session: &Session, call: SessionCall) -> Result<Reply> {
         let rooms = &self.handovers.rooms;
         let pin = rooms.pin_rooms(session);
-        if let Some(gate) = session.gate().filter(|_| !rooms.routes_calls_of(session)) {
+        // A Go gate knows no rooms, so the node that it calls keeps track of them.
+        let is_here = if call.route == VACATE_ROUTE {
+            rooms.tracks_rooms_of(session)
+        } else {
+            rooms.routes_calls_of(session)
+        };
+        if let Some(gate) = session.gate().filter(|_| !is_here) {
             drop(pin);
             return self.ask(gate, call).await;
         }

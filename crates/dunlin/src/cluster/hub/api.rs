@@ -1,4 +1,4 @@
-//! The cluster's side of [`NodeCluster`], and the methods of [`Cluster`] that exist only with a cluster.
+//! The cluster's side of [`NodeCluster`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,27 +8,22 @@ use bytes::Bytes;
 use dunlin_cluster::Peer;
 use dunlin_cluster::frame::Altered;
 use dunlin_ids::NodeId;
-use dunlin_registry::nodes::features;
 use dunlin_wire::gather::Invitation;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::ClusterHub;
-use crate::cluster::calls::ordered_routes::is_ordered_on;
-use crate::cluster::handover::{Audience, ClusterPush};
 use crate::cluster::health::unreached_services;
 use crate::cluster::mesh::convert::{ended, ended_by_logout};
 use crate::cluster::mesh::forward;
 use crate::cluster::mesh::own::call_peer;
-use crate::context::{
-    AppContext, CallOptions, Cluster, GateStats, NodeAnswer, NodeCluster, NotReady, OwnCall,
-};
+use crate::context::{AppContext, GateStats, NodeAnswer, NodeCluster, NotReady, OwnCall};
 use crate::error::Result;
-use crate::event::Event;
-use crate::group::{Delivery, Group};
-use crate::service::{BoxFuture, Reply, RouteEntry, is_ack_route, service_name};
+use crate::group::{BroadcastError, Delivery, LocalGroup};
+use crate::reach::{Kick, Push, Reached, Scope};
+use crate::service::{BoxFuture, Reply, RouteEntry, service_name};
 use crate::session::revocations::Revocation;
-use crate::session::{Caller, CloseReason, Outgoing, PushContent, Rechecked, Session, SessionId};
+use crate::session::{Caller, CloseReason, Rechecked, Session};
 
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
 const ROUTES_MAX: usize = 4_096;
@@ -67,35 +62,13 @@ impl NodeCluster for ClusterHub {
             return Some(route.clone());
         }
 
-        let order = self.rooms.orders.get(&self.mesh, service);
-        let mut routes = self.routes.write();
-        if routes.len() >= ROUTES_MAX {
-            routes.clear();
-        }
-
-        let record = peers.first().map(|peer| peer.record());
-        // The name alone must not let a client bypass the layers.
-        let is_ack = is_ack_route(name) && peers.iter().any(|peer| forward::is_idempotent(peer, name));
-        let route = match record.as_ref().and_then(|record| record.room_service(service)) {
-            Some(_) if is_ack => self.mesh.router.forwarded_ack(name, self.rooms.forward_fn(false)),
-            Some(service) => {
-                let names_room = service.naming_routes.iter().any(|route| route == name);
-                let function = self.rooms.forward_fn(names_room);
-                let no_entry = [features::NO_ENTRY_PREFIX, name].concat();
-                if names_room && !peers.iter().any(|peer| peer.record().can(&no_entry)) {
-                    self.mesh.router.forwarded_entering(name, function, order)
-                } else {
-                    self.mesh.router.forwarded(name, function, names_room || service.may_move, order)
-                }
+        let route = self.calls.forwarded_route(name, &peers);
+        // Without a peer, it's unknown whether the service has rooms, so don't cache the route.
+        if !peers.is_empty() {
+            let mut routes = self.routes.write();
+            if routes.len() >= ROUTES_MAX {
+                routes.clear();
             }
-            None => {
-                let is_ordered = peers.iter().all(|peer| is_ordered_on(&peer.record(), name));
-                self.mesh.router.forwarded(name, self.calls.forwarder(name, is_ordered), false, order)
-            }
-        };
-
-        // Without a record, it's unknown whether the service has rooms, so don't cache the route.
-        if record.is_some() {
             routes.insert(route.name().clone(), route.clone());
         }
         Some(route)
@@ -167,12 +140,36 @@ impl NodeCluster for ClusterHub {
         self.mesh.is_in_keyed_call(session)
     }
 
-    fn handle_absent_member(&self, session: &Session, group: &Group) {
-        self.handovers.transits.note_left(session.id(), group.name());
+    fn handle_absent_member(&self, session: &Session, group: &str) {
+        self.reach.note_left(session.id(), group);
     }
 
-    fn handle_broadcast(&self, group: &Group) {
-        self.handovers.handle_broadcast(group);
+    fn handle_group_changed(&self, group: &str) {
+        self.reach.handle_group_changed(group);
+    }
+
+    fn handle_join(
+        &self,
+        group: &LocalGroup,
+        new_member: Option<&Session>,
+    ) -> Option<BoxFuture<'static, ()>> {
+        self.reach.handle_join(group, new_member)
+    }
+
+    fn broadcast(&self, push: &Push) -> Result<(), BroadcastError> {
+        self.reach.broadcast(push)
+    }
+
+    fn push(&self, push: &Push) -> BoxFuture<'static, Reached<Delivery>> {
+        self.reach.push(push)
+    }
+
+    fn ask(&self, scope: Scope<'_>, kind: &str, body: Bytes) -> BoxFuture<'static, Reached<Vec<Bytes>>> {
+        self.reach.ask(scope, kind, body)
+    }
+
+    fn complete_kick<'a>(&'a self, kick: &'a Kick) -> BoxFuture<'a, Vec<String>> {
+        Box::pin(self.kicks.complete_kick(&kick.client, &kick.reason))
     }
 
     fn learn_hint(&self, hint: &str) {
@@ -204,75 +201,5 @@ impl NodeCluster for ClusterHub {
 
     fn voter_failure(&self) -> Option<String> {
         self.mesh.voter_failure()
-    }
-}
-
-impl Cluster {
-    /// Closes any of a user's sessions that a kick on all gates missed. Returns the names of the gates that
-    /// haven't confirmed the kick. For use by `dunlin-reach` only.
-    ///
-    /// # Cancel safety
-    ///
-    /// After the first poll, the kick is retried even if the future is dropped.
-    #[doc(hidden)] // Hidden because it is one step of a kick that `dunlin-reach` coordinates.
-    pub async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
-        let Ok(app) = self.app() else { return Vec::new() };
-        app.wait_until_joined().await;
-        let Some(hub) = ClusterHub::of(&app) else { return Vec::new() };
-        hub.kicks.complete_kick(uid, reason).await
-    }
-
-    /// Same as [`call_others_raw`](Self::call_others_raw), for a route that pushes to clients. If the call to
-    /// a node fails, the route is called with the payload from `notice` as soon as that node is reachable,
-    /// and before any later push. Identical notices are sent once. Most applications use `Clients` from
-    /// `dunlin-reach`, which does this for you. Requires the `cluster` feature.
-    ///
-    /// # Errors
-    ///
-    /// Code 503 if the node has stopped.
-    ///
-    /// # Cancel safety
-    ///
-    /// If you drop the future early, a node that misses the call receives no notice.
-    pub async fn push_others(
-        &self,
-        route: &str,
-        body: Bytes,
-        options: &CallOptions,
-        notice: impl Fn() -> Option<Bytes> + Send + Sync,
-    ) -> Result<Vec<NodeAnswer<Bytes>>> {
-        let app = self.app()?;
-        let Some(hub) = ClusterHub::joined(&app) else { return Ok(Vec::new()) };
-        Ok(hub.notices.push_others(&app.own_call(route, body, options), &notice).await)
-    }
-
-    /// Encodes an event as a cluster-wide push, using the application's serializer. Requires the `cluster`
-    /// feature.
-    ///
-    /// # Errors
-    ///
-    /// Code 500 if the event can't be encoded, and 503 if the node has stopped.
-    pub fn encode_push<E: Event>(&self, event: &E, to: Audience) -> Result<ClusterPush> {
-        let app = self.app()?;
-        let PushContent { body, is_text, coalesce_key, .. } = Outgoing::event(&app, event)?.content().clone();
-        Ok(ClusterPush { is_text, coalesce_key, ..ClusterPush::raw(&*event.push_route(), body, to) })
-    }
-
-    /// Delivers a cluster-wide push to its recipients on this node: the local members of its group, or the
-    /// addressed sessions that this gate serves. A session that is moving between gates receives the push
-    /// once. `find` looks up a local session by ID. Requires the `cluster` feature.
-    #[must_use]
-    pub fn push_here(&self, push: ClusterPush, find: impl FnOnce(SessionId) -> Option<Session>) -> Delivery {
-        let named = if let Audience::Session(id) = push.to { find(id) } else { None };
-        self.push_among(push, named.as_slice())
-    }
-
-    /// Same as [`push_here`](Self::push_here), but `known` lists the candidates for [`Audience::Session`] and
-    /// [`Audience::All`]. Include sessions that have just left this gate. Requires the `cluster` feature.
-    #[must_use]
-    pub fn push_among(&self, push: ClusterPush, known: &[Session]) -> Delivery {
-        let Ok(app) = self.app() else { return Delivery::default() };
-        let hub = ClusterHub::of(&app).filter(|_| app.gate.resume.is_some());
-        push.deliver(&app, hub.map(|hub| &hub.handovers.transits), known)
     }
 }

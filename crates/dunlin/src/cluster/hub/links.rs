@@ -105,9 +105,10 @@ impl Host for LinkEvents {
         // This is the only way in which a bridge reports a loss.
         if peer.record().is_bridged() {
             hub.handle_loss(peer, Loss::Sessions);
+            // Only dunlin nodes may be left for its services, and those keep a stricter order.
+            hub.routes.write().clear();
         }
         hub.mesh.copied.forget_node(peer.node_id());
-        hub.notices.handle_leave(peer);
     }
 
     fn lost(&self, peer: &Peer, loss: Loss) {
@@ -122,7 +123,6 @@ impl Host for LinkEvents {
     fn linked(&self, peer: &Peer) {
         let Some(hub) = self.hub() else { return };
         hub.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), true));
-        hub.notices.handle_link(peer);
         // A node of another version may differ in which routes name rooms.
         hub.rooms.orders.learn(&peer.record());
         hub.routes.write().clear();

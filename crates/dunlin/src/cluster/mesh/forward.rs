@@ -10,11 +10,15 @@ use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};
 use super::{Mesh, convert};
 use crate::error::{Error, Result};
-use crate::service::{Call, CallKind, CallOrigin, service_name, traceparent};
+use crate::service::{Call, CallKind, CallOrigin, note_forwarded, service_name, traceparent};
 use crate::session::CopyState;
 
 pub(in crate::cluster) fn count_forwarded(call: &Call) {
     call.session().app().stats.forwarded_out.add(1);
+    // A layer may make a call of its own while it delays the client's.
+    if call.origin() != CallOrigin::Handler {
+        note_forwarded();
+    }
 }
 
 /// Constraints on which nodes may handle a call.
@@ -70,7 +74,7 @@ impl Mesh {
     ) -> Result<Result<PendingAnswer, SendError>> {
         let session = call.session();
         let timeout = session.app().gate.request_timeout;
-        let logouts = Some(session.logouts());
+        let logouts = fields.logouts.or_else(|| Some(session.logouts()));
         let yields_to_next_user = call.origin() != CallOrigin::Handler && session.yields_to_next_user();
         // A login may have overtaken the call in a layer, or while it was looking for its room.
         if call.origin() == CallOrigin::Handler {

@@ -38,6 +38,10 @@ pub(in crate::cluster) struct JobContext {
     pub(in crate::cluster) is_patient: bool,
     /// The session's number of logouts when the gate sent the call.
     pub(in crate::cluster) logouts: u32,
+    /// Set if the gate routes the call again after a change of user: whether it has routed it for a guest.
+    pub(in crate::cluster) is_for_guest: Option<bool>,
+    /// Whether the gate knew of no room that the session has to leave for this call.
+    pub(in crate::cluster) is_unseated: bool,
     /// Whether the gate ends the session if this call fails because it logs another user in.
     pub(in crate::cluster) yields_to_next_user: bool,
     /// Whether the call follows such a login.

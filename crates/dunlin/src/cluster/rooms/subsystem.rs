@@ -23,6 +23,7 @@ use super::lists::{self, handle_list_frame};
 use super::memberships::state_of;
 use super::node::RoomNode;
 use super::pauses::watch_for_pauses;
+use super::posted::settle;
 use super::readability::{SAMPLES, serve_samples};
 use super::strikes::share_strikes;
 use crate::cluster::lease;
@@ -32,7 +33,7 @@ use crate::cluster::owners::{self, HasOwners as _};
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::context::Directory as _;
 use crate::error::Result;
-use crate::room::{Left, RemoteRoom, Room, RoomCluster, refusal as room_refusal};
+use crate::room::{Left, RemoteRoom, Room, RoomCluster, SETTLE_ROUTE, refusal as room_refusal};
 use crate::service::{
     BoxFuture, CallOrigin, Reply, RoomOrder, RouteEntry, Router, codegen::route_fn, is_application_name,
 };
@@ -78,6 +79,7 @@ impl Subsystem for Arc<DistributedRooms> {
         match route {
             // The gate makes this call, not the client. A layer that rejects it would leave a member behind.
             LEAVE => Some(router.built_in_without_layers(LEAVE, route_fn(leave))),
+            SETTLE_ROUTE => Some(router.built_in_without_layers(SETTLE_ROUTE, route_fn(settle))),
             SAMPLES => {
                 let rooms = Self::downgrade(self);
                 let serve = route_fn(move |call| serve_samples(rooms.clone(), call));
@@ -269,6 +271,14 @@ impl RoomCluster for DistributedRooms {
         origin: CallOrigin,
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(self.request_leave(session, room, why, origin))
+    }
+
+    fn may_post(&self, room: &RemoteRoom) -> bool {
+        self.host_may_post(room)
+    }
+
+    fn await_posted<'a>(&'a self, session: &'a Session, room: &'a RemoteRoom) -> BoxFuture<'a, ()> {
+        Box::pin(self.request_settling(session, room))
     }
 
     fn tracks_rooms_of(&self, session: &Session) -> bool {

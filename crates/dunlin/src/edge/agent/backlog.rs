@@ -1,5 +1,7 @@
 //! A busy connection's backlog: unprocessed input and queued calls. Idle connections don't allocate one.
 
+use std::sync::Arc;
+
 use dunlin_wire::Millis;
 
 use super::capacity::Unread;
@@ -74,9 +76,15 @@ impl Agent {
         headers
     }
 
-    /// Whether an ordered call that arrives now has to wait.
-    pub(super) fn must_wait(&self) -> bool {
+    /// Whether an ordered call to `entry` that arrives now has to wait.
+    #[inline]
+    pub(super) fn must_wait(&self, entry: &Arc<RouteEntry>) -> bool {
         self.order.must_wait(self.backlog.as_ref().map(|backlog| &backlog.calls))
+            || self.is_behind_stream(entry)
+    }
+
+    pub(super) fn next_route(&self) -> Option<&Arc<RouteEntry>> {
+        self.backlog.as_ref()?.calls.next_route()
     }
 
     pub(super) fn load(&self) -> Load {
@@ -85,8 +93,8 @@ impl Agent {
 
     /// Whether a queued call is ready to start.
     pub(super) fn has_ready_call(&self, app: &AppContext) -> bool {
-        let backlog = self.backlog.as_ref();
-        backlog.is_some_and(|backlog| self.order.has_next(&backlog.calls, self.may_run_more(app)))
+        let Some(backlog) = &self.backlog else { return false };
+        self.order_of_next_call().has_next(&backlog.calls, self.may_run_more(app)) || self.must_await_posted()
     }
 
     #[inline(never)]
@@ -126,7 +134,7 @@ impl Agent {
         let session = self.session.as_ref();
         let take_announcement = |entry: &RouteEntry| session?.take_announcement(entry);
 
-        let call = self.order.next_call(
+        let call = self.order_of_next_call().next_call(
             &mut self.backlog.as_mut()?.calls,
             may_start,
             patience,

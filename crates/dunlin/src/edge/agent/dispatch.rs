@@ -19,8 +19,8 @@ use super::{Agent, AgentContext, CallLabel, Sequence};
 use crate::context::{AppContext, who};
 use crate::error::{Error, Result};
 use crate::service::{
-    Call, CallKind, CallOrder, CallOrigin, PerRoomCall, QueuedCall, Reply, ReplyTo, RouteEntry, Started,
-    expired,
+    Call, CallKind, CallOrder, CallOrigin, Flow, PerRoomCall, QueuedCall, Reply, ReplyTo, RouteEntry,
+    Started, expired,
 };
 use crate::session::{CloseReason, PendingSeat, Session, SessionClosed};
 
@@ -129,18 +129,20 @@ impl Agent {
 
         self.enqueue(call, ctx);
         // Only the queue knows whether a room is free. A barrier may be overdue, or need a timer.
-        if per_room.is_some() || self.barrier_deadline().is_some() {
+        if per_room.is_some() || self.barrier_deadline().is_some() || self.must_await_posted() {
             self.start_queued(ctx);
         }
     }
 
     /// Whether an application call that arrives now can skip the queue.
-    fn may_start(&mut self, entry: &RouteEntry, app: &AppContext) -> bool {
-        // Acknowledgements go to rooms, and the rooms' addresses are still on the previous gate.
-        if entry.is_ack() && self.awaits_previous_gate() {
-            return false;
-        }
-        (entry.is_concurrent() || !self.must_wait()) && self.may_run_more(app)
+    fn may_start(&mut self, entry: &Arc<RouteEntry>, app: &AppContext) -> bool {
+        let must_wait = if entry.is_concurrent() {
+            // Acknowledgements go to rooms, and the rooms' addresses are still on the previous gate.
+            (entry.is_ack() || !entry.may_overlap_move()) && self.awaits_previous_gate()
+        } else {
+            self.must_wait(entry)
+        };
+        !must_wait && self.may_run_more(app)
     }
 
     #[cold]
@@ -171,6 +173,10 @@ impl Agent {
             return;
         };
 
+        if entry.info().may_post && reply_to.kind == CallKind::Notify && per_room.is_none() {
+            self.stream.get_or_insert_default().post(entry);
+        }
+
         // A per-room call names its room, so it doesn't depend on the seat.
         if call.session().is_being_seated()
             && per_room.is_none()
@@ -185,8 +191,9 @@ impl Agent {
                 call.session().begin_room_call(per_room, entry);
                 Sequence::Room(per_room)
             }
-            None if entry.blocks_next_call() || is_login(&call) => Sequence::Application,
-            None => Sequence::Unordered,
+            None if entry.is_concurrent() => Sequence::Unordered,
+            None if entry.flow == Flow::Awaited => Sequence::Application,
+            None => return self.start_streamed(entry, call, reply_to, ctx),
         };
 
         match ctx.shard.router.start(entry, call, &mut ctx.user.starters) {
@@ -231,7 +238,12 @@ impl Agent {
 
     /// Ends a started call if it has an outcome, and otherwise counts it as running.
     #[inline(never)]
-    fn track_call(&mut self, label: &CallLabel, started: Started<Result<Reply>>, ctx: &mut AgentContext<'_>) {
+    pub(super) fn track_call(
+        &mut self,
+        label: &CallLabel,
+        started: Started<Result<Reply>>,
+        ctx: &mut AgentContext<'_>,
+    ) {
         if let Poll::Ready(outcome) = ctx.user.calls.submit(ctx.key, || label.clone(), started) {
             return self.end_call(label, outcome, ctx);
         }
@@ -241,11 +253,15 @@ impl Agent {
         self.running_notifies += u16::from(label.reply_to.kind == CallKind::Notify);
         self.hurry_notifies();
         if let Some(running) = self.running_calls() {
-            running.begin(label.reply_to, label.entry.is_concurrent());
+            running.begin(label.reply_to, label.entry.may_overlap_move());
         }
-        if matches!(label.sequence, Sequence::Application) {
-            debug_assert_eq!(self.order, CallOrder::Idle, "two ordered calls run at a time");
-            self.order.begin();
+        match label.sequence {
+            Sequence::Application => {
+                debug_assert_eq!(self.order, CallOrder::Idle, "two ordered calls run at a time");
+                self.order.begin();
+            }
+            Sequence::Stream => self.extend_stream(label, ctx),
+            Sequence::Unordered | Sequence::Room(_) => {}
         }
     }
 
@@ -269,10 +285,12 @@ impl Agent {
 
         self.unanswered = self.unanswered.saturating_sub(1);
         if let Some(running) = self.running_calls() {
-            running.end(label.reply_to, label.entry.is_concurrent());
+            running.end(label.reply_to, label.entry.may_overlap_move());
         }
-        if matches!(label.sequence, Sequence::Application) {
-            self.order.finish();
+        match (label.sequence, &mut self.stream) {
+            (Sequence::Application, _) => self.order.finish(),
+            (Sequence::Stream, Some(stream)) => stream.finish(),
+            _ => {}
         }
 
         self.end_call(&label, outcome, ctx);
@@ -395,6 +413,10 @@ impl Agent {
         self.lift_overdue_barriers(ctx.now);
 
         while !self.is_closing() && !self.is_start_blocked(ctx) {
+            if self.must_await_posted() {
+                self.begin_awaiting_posted(ctx);
+            }
+
             let Some(call) = self.next_call(ctx) else { break };
             *ctx.budget = ctx.budget.saturating_sub(1);
             self.start(&call.entry.clone(), call, ctx);
@@ -417,14 +439,6 @@ impl Agent {
         let who = || self.session.as_ref().map_or((0, None), who);
         outcome.into_result(entry.name(), reply_to.kind, ctx.app(), who)
     }
-}
-
-/// Whether a forwarded call is likely to log the next user in. The calls behind it must then wait on the
-/// gate, or another node would run them as the previous user.
-fn is_login(call: &Call) -> bool {
-    call.kind() == CallKind::Request
-        && !call.entry().is_concurrent()
-        && call.session().is_login_route(call.route())
 }
 
 /// Rejects a per-room response that would fill more than half of the send queue. Calls to many rooms tend to

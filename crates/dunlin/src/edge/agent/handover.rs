@@ -227,6 +227,7 @@ impl Agent {
         self.is_opened = true;
         // Block ordered calls until the calls on the previous gate have finished.
         self.order.begin();
+        self.stream.get_or_insert_default().handle_arrival();
 
         let len = session.begin_absence() + resumable.absent_len();
         ctx.shard.detached_bytes.change(0, len);

@@ -413,7 +413,7 @@ fn an_idle_agent_is_small_and_has_no_buffer() {
     let mut harness = Harness::open(App::for_tests());
     harness.feed(&request(1, "Echo.now", &"x".repeat(16_000)));
     assert!(harness.agent.backlog.is_none());
-    assert!(size_of::<Agent>() <= 120, "{}", size_of::<Agent>());
+    assert!(size_of::<Agent>() <= 128, "{}", size_of::<Agent>());
 }
 
 #[tokio::test(start_paused = true)]

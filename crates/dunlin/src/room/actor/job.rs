@@ -14,6 +14,7 @@ use super::entry::Entry;
 use super::idle::{BorrowedActor, Borrower};
 use super::mounted::MountedService;
 use crate::error::{Error, Result};
+use crate::room::handle::places::HeldSeat;
 use crate::room::handle::{DueCall, Instance, Room};
 use crate::room::state::{Role, refusal};
 use crate::service::{
@@ -64,6 +65,8 @@ pub(in crate::room) struct RoomCall {
     pub(in crate::room) needs_room: bool,
     /// Whether the call's route is a `create` route. With a ticket, it returns to the room that it created.
     pub(in crate::room) is_creator: bool,
+    /// Whether the room only holds a seat for the call, and then returns it.
+    pub(in crate::room) needs_held_seat: bool,
     /// `None` once the handler has started.
     work: Option<Work>,
     /// Whether the call has passed its access check, and so has reached its handler.
@@ -85,6 +88,8 @@ pub(in crate::room) enum CallOutcome {
     Done(Result<Reply>),
     /// The room ended or moved before the call started.
     NotRun(Box<RoomCall>),
+    /// The call hasn't started, and the room holds a seat for it.
+    Held(Box<RoomCall>, HeldSeat),
 }
 
 /// What the room's task sends to a caller that waits for it.
@@ -115,6 +120,7 @@ impl RoomCall {
             access,
             needs_room: true,
             is_creator: false,
+            needs_held_seat: false,
             work: Some(work),
             was_admitted: false,
             borrowing,
@@ -194,7 +200,9 @@ impl RoomCall {
         }
     }
 
-    fn check_access(&self, room: &Room) -> Result<()> {
+    /// Checks everything but the room's capacity.
+    #[inline]
+    fn check_caller(&self, room: &Room) -> Result<()> {
         let session = self.call.session();
         // The client has entered since it made this call, which would run out of order and undo that entry.
         if room.newer_copy(session).is_some() {
@@ -204,15 +212,19 @@ impl RoomCall {
         match self.entering_role() {
             Some(_) if room.is_wrong_for(&self.call, self.is_creator) => Err(refusal::no_room()),
             Some(_) if room.rejects_outdated(session) => Err(refusal::logged_out()),
-            Some(role) => room.admit(session, role),
             // After a logout, the seat would be the next user's.
             None if self.access == Access::Members
                 && (!room.contains(session) || room.rejects_outdated(session)) =>
             {
                 Err(refusal::not_in_room())
             }
-            None => Ok(()),
+            _ => Ok(()),
         }
+    }
+
+    fn check_access(&self, room: &Room) -> Result<()> {
+        self.check_caller(room)?;
+        self.entering_role().map_or(Ok(()), |role| room.admit(self.call.session(), role))
     }
 }
 
@@ -239,6 +251,22 @@ impl QueuedRoomCall {
         let result = self.room_call.handle(instance, parts).await;
         // The caller may have canceled, so a failed send is not an error.
         drop(self.caller.send(Response::done(result)));
+    }
+
+    /// Holds a seat for an entering call and returns the call, or rejects it as the entry itself would.
+    fn hold_seat(self, role: Role, room: &Room) {
+        let Self { room_call, caller, .. } = self;
+        let held = room_call.check_caller(room).and_then(|()| room.hold_seat(room_call.call.session(), role));
+
+        let outcome = match held {
+            Ok(seat) => CallOutcome::Held(Box::new(room_call), seat),
+            Err(error) => {
+                room.finish_call(false, Instant::now());
+                CallOutcome::Done(Err(error))
+            }
+        };
+        // The caller may have canceled, which frees the seat.
+        drop(caller.send(Response::Outcome(outcome)));
     }
 
     /// Runs an entering call, and seats its session if the handler succeeds.
@@ -337,6 +365,10 @@ impl Job<Instance> for QueuedRoomCall {
         }
 
         match self.room_call.entering_role() {
+            Some(role) if self.room_call.needs_held_seat => {
+                self.hold_seat(role, room);
+                Box::pin(std::future::ready(()))
+            }
             Some(role) => Box::pin(self.run_entering(role, instance, parts)),
             None => Box::pin(self.run_plain(instance, parts)),
         }

@@ -1,5 +1,5 @@
-//! Leaves a service's rooms, and waits for their `#[left]` hooks: for a client, for a handler, or before an
-//! entering call with `leaves_first`.
+//! Leaves a service's rooms, and waits for their `#[left]` hooks: for a client, for a handler, or in a
+//! *switch*. That holds a seat in the next room, leaves the previous one, and only then enters.
 //!
 //! The session's gate does the work, because only it knows all of the session's rooms.
 //!
@@ -12,8 +12,10 @@ use tokio::time::timeout;
 
 use super::client_handles::built_in_route;
 use crate::error::{Error, Result};
+use crate::room::actor::job::{CallOutcome, RoomCall};
 use crate::room::handle::Room;
 use crate::room::handle::membership::{Membership, with_session_rooms};
+use crate::room::handle::places::HeldSeat;
 use crate::room::state::session_rooms::SessionRooms;
 use crate::room::state::{Left, refusal};
 use crate::service::{Call, CallOrigin, CallingRoom, Reply};
@@ -95,24 +97,51 @@ impl Session {
     }
 }
 
-/// Leaves the service's other room before `call` enters `next`, if the service has `leaves_first`.
-pub(super) async fn leave_before_entry(call: &Call, next: &Room) -> Result<()> {
+/// Whether the session may have another room of the service, which it must leave before `call` enters `next`.
+pub(super) fn is_switch(call: &Call, next: &Room) -> bool {
     let session = call.session();
-    if !next.table().options.leaves_first || next.keeps_others() || next.is_in_audience(session) {
-        return Ok(());
+    if next.keeps_others() || next.is_built_in() || next.is_in_audience(session) {
+        return false;
     }
 
-    let requester = match next.cluster() {
-        Some(cluster) if call.origin() != CallOrigin::Handler => Requester::EntryOn(cluster.node().0),
-        _ => Requester::Handler,
+    // While a session arrives, its previous gate still has its rooms.
+    let knows_rooms =
+        next.cluster().is_none_or(|cluster| cluster.tracks_rooms_of(session) && session.detour().is_none());
+    let is_other = |membership: &Membership| membership.key() != next.key();
+    has_room(session, next.service(), is_other) || !(knows_rooms || call.is_unseated)
+}
+
+/// Whether this node knows of no room of the service that the session is in, or is still leaving.
+#[cfg(feature = "cluster")]
+pub(crate) fn is_unseated(session: &Session, service: &str) -> bool {
+    !has_room(session, service, |_| true)
+}
+
+fn has_room(session: &Session, service: &str, test: impl Fn(&Membership) -> bool) -> bool {
+    let find = |rooms: &SessionRooms<Membership>| {
+        rooms.room_of(service).into_iter().chain(rooms.departure_of(service)).any(test)
     };
-    let keys = Keys::Except(next.key().to_owned());
-    let vacate = Vacate::new(next.service(), keys, requester)?;
+    session.read_scratch(find) == Some(true)
+}
+
+/// Leaves the service's other room while `next` holds `seat`, and then runs the entering call.
+pub(super) async fn switch(mut room_call: Box<RoomCall>, next: &Room, seat: HeldSeat) -> Result<CallOutcome> {
+    let call = &room_call.call;
+    let session = call.session().clone();
+    let requester = if call.origin() == CallOrigin::Handler {
+        Requester::Handler
+    } else {
+        Requester::EntryOn(next.cluster().map_or(0, |cluster| cluster.node().0))
+    };
+    let vacate = Vacate::new(next.service(), Keys::Except(next.key().to_owned()), requester)?;
     let caller =
         Caller { uid: session.uid_of_call()?, room: call.calling_room.clone(), serves_client: false };
+    vacate.send(&session, caller).await?;
 
-    // Boxed to keep the enclosing future small, since every entering call allocates it.
-    Box::pin(vacate.send(session, caller)).await
+    room_call.needs_held_seat = false;
+    let outcome = room_call.send(next).outcome(next).await;
+    drop(seat);
+    Ok(outcome)
 }
 
 /// Handles [`VACATE_ROUTE`] on the session's gate.
@@ -164,12 +193,7 @@ impl Vacate {
             None => serve_vacate(session, caller, &body).await,
         };
 
-        match result {
-            Err(error) if error.code() == Error::NOT_FOUND => {
-                Err(Error::unavailable("cannot leave the room: the client's gate runs nano"))
-            }
-            result => result.map(drop),
-        }
+        result.map(drop)
     }
 
     /// Runs the request on the session's gate. `calling_room` is blocked until this returns.
@@ -187,7 +211,8 @@ impl Vacate {
             }
 
             let is_due = !has_left && self.requester != Requester::Client;
-            let mut notice = LeftNotice { session, membership: &membership, is_due };
+            let is_own_switch = matches!(self.requester, Requester::EntryOn(_));
+            let mut notice = LeftNotice { session, membership: &membership, is_due, is_own_switch };
             match self.leave(session, &membership).await {
                 // A crashed host must not keep its former members out of all other rooms.
                 Err(error) if has_left && error.code() == Error::UNAVAILABLE => {}
@@ -236,6 +261,8 @@ struct LeftNotice<'a> {
     session: &'a Session,
     membership: &'a Membership,
     is_due: bool,
+    /// Whether the client is entering another room itself. It then needs the notice only if that fails.
+    is_own_switch: bool,
 }
 
 impl Drop for LeftNotice<'_> {
@@ -244,9 +271,17 @@ impl Drop for LeftNotice<'_> {
         let is_same = |other: &Membership| {
             other.service() == self.membership.service() && other.key() == self.membership.key()
         };
-        if self.is_due && !self.session.has_membership(is_same) {
-            // A client that cannot be notified is disconnected.
-            self.session.push(&self.membership.left_notice()).ok();
+        if !self.is_due || self.session.has_membership(is_same) {
+            return;
+        }
+
+        let notice = self.membership.left_notice();
+        // A client that cannot be notified is disconnected.
+        let notify = move |session: &Session| drop(session.push(&notice));
+        if self.is_own_switch {
+            self.session.if_entry_fails(self.membership.service(), Box::new(notify));
+        } else {
+            notify(self.session);
         }
     }
 }

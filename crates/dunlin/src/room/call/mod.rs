@@ -11,6 +11,7 @@ pub(super) mod key_field;
 pub(super) mod leaving;
 mod locate;
 pub(super) mod outside;
+pub(super) mod posted;
 mod reply;
 pub(super) mod sync_routes;
 pub(super) mod waking;
@@ -121,7 +122,9 @@ fn deliver(mut room_call: RoomCall, mut target: RoomTarget) -> RoomReply {
         sent @ Sent::Waits(_) => RoomReply::waits(async move {
             match sent.outcome(&room).await {
                 CallOutcome::Done(result) => result,
-                CallOutcome::NotRun(again) => find_and_send(*again, target).await,
+                CallOutcome::NotRun(again) | CallOutcome::Held(again, _) => {
+                    find_and_send(*again, target).await
+                }
             }
         }),
     }
@@ -145,6 +148,7 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
         let session = room_call.call.session().clone();
         let mounted = mounted_of(&entry)?;
         let attempt = EntryAttempt::begin(&room_call.call);
+        let mut has_left = false;
 
         loop {
             let room = match mounted.find(&target, &session).await? {
@@ -162,11 +166,19 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
                 room.wait_until_over().await;
                 continue;
             }
-            if room_call.entering_role().is_some() {
-                leaving::leave_before_entry(&room_call.call, &room).await?;
+
+            room_call.needs_held_seat = !has_left
+                && room_call.entering_role().is_some()
+                && !mounted.left.is_empty()
+                && leaving::is_switch(&room_call.call, &room);
+            let mut outcome = room_call.send(&room).outcome(&room).await;
+            if let CallOutcome::Held(held_call, seat) = outcome {
+                // Boxed to keep the enclosing future small, since every entering call allocates it.
+                outcome = Box::pin(leaving::switch(held_call, &room, seat)).await?;
+                has_left = true;
             }
 
-            match room_call.send(&room).outcome(&room).await {
+            match outcome {
                 CallOutcome::Done(result) => {
                     if let Some(attempt) = attempt {
                         attempt.finish(&result);
@@ -174,7 +186,7 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
                     return result;
                 }
                 // The room ended or moved before the call started, so look it up again.
-                CallOutcome::NotRun(again) => room_call = *again,
+                CallOutcome::NotRun(again) | CallOutcome::Held(again, _) => room_call = *again,
             }
         }
     })
@@ -195,7 +207,7 @@ fn send_scheduled(mut room_call: RoomCall, target: RoomTarget, due: DueCall) -> 
         match room_call.send(&room).outcome(&room).await {
             CallOutcome::Done(result) => result,
             // The call is still in the room's schedule, wherever the room is now.
-            CallOutcome::NotRun(_) => Err(refusal::no_room()),
+            CallOutcome::NotRun(_) | CallOutcome::Held(..) => Err(refusal::no_room()),
         }
     })
 }

@@ -14,7 +14,7 @@ pub(super) mod membership;
 mod moving;
 pub(super) mod node;
 pub(super) mod parking;
-mod places;
+pub(super) mod places;
 mod rejoin;
 mod saving;
 mod scheduled;
@@ -61,7 +61,7 @@ use super::state::{EndReason, Parting, RoomState, refusal};
 use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
-use crate::group::{BroadcastError, Delivery, Group};
+use crate::group::{BroadcastError, Delivery, LocalGroup};
 use crate::service::{AnyValue, Mailbox};
 use crate::session::{Session, SessionId};
 
@@ -117,7 +117,7 @@ struct Inner {
     key: Arc<str>,
     token: RoomToken,
     /// The recipients of broadcasts.
-    group: Group,
+    group: LocalGroup,
     /// Notifies waiters that the room has ended.
     over: Notify,
 }
@@ -179,7 +179,7 @@ impl Room {
         let opening = (!rules.is_built_in).then(|| Opening::at(Duration::ZERO));
         let identity = Identity { number: opening.map_or(0, |opening| opening.id), creator: None };
         Ok(Self(Arc::new(Inner {
-            group: Group::new(key.clone(), app),
+            group: LocalGroup::new(key.clone(), app),
             key,
             token,
             table,

@@ -1,4 +1,5 @@
-//! Users' seats in a room: reservations, and a session taking over the seat of its user's older session.
+//! Users' seats in a room: reservations, the seat that is held during a switch, and a session taking over the
+//! seat of its user's older session.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +10,22 @@ use super::Room;
 use crate::error::Result;
 use crate::room::limits::SEAT_TIME_MAX;
 use crate::room::state::succession::{Outdated, Predecessor, replaced};
-use crate::room::state::{Full, Left, refusal};
-use crate::session::Session;
+use crate::room::state::{Full, Left, Role, refusal};
+use crate::session::{Session, SessionId};
+
+/// A place that a room keeps free while a session leaves its previous room. Dropping it frees the place,
+/// unless the session has taken it.
+pub(in crate::room) struct HeldSeat {
+    room: Room,
+    session: SessionId,
+}
+
+impl Drop for HeldSeat {
+    fn drop(&mut self) {
+        self.room.lock().state.release(self.session.get());
+        self.room.wake();
+    }
+}
 
 impl Room {
     /// Reserves a seat for each of `users`, like [`Rooms::reserve`](crate::Rooms::reserve) but from inside
@@ -41,6 +56,18 @@ impl Room {
     pub(in crate::room) fn free_seats(&self) -> usize {
         let locked = self.lock();
         locked.state.members_max.saturating_sub(locked.state.taken())
+    }
+
+    /// Keeps a place free for a session. Only the room's task may call this, so that no entry is under way.
+    pub(in crate::room) fn hold_seat(&self, session: &Session, role: Role) -> Result<HeldSeat> {
+        let spectators_max = self.table().options.spectators_max;
+        let held = match role {
+            Role::Member => self.lock().state.hold(session, Instant::now()),
+            Role::Spectator => self.lock().state.hold_for_spectator(session.id().get(), spectators_max),
+        };
+
+        held.map_err(|Full| refusal::full())?;
+        Ok(HeldSeat { room: self.clone(), session: session.id() })
     }
 
     /// Removes the members that an entering session replaces. Their `#[left]` must run before its call.

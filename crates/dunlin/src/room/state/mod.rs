@@ -9,6 +9,7 @@
 //! - A member keeps its seat until `#[left]` is called, so the application never sees more than
 //!   `members_max`.
 //! - A reserved seat stays available to its user until it is used or expires.
+//! - So does a seat that is held for a session while it leaves its previous room.
 //! - No session is both a member and a spectator.
 
 pub(super) mod blackout;
@@ -176,6 +177,8 @@ pub(super) struct RoomState<M> {
     reentrant: Option<u64>,
     pub(super) members_max: usize,
     seats: Reservations,
+    /// The IDs of the sessions that will enter once they have left their previous rooms.
+    held: Vec<(u64, Role)>,
     /// The session that has replaced a member, and will be admitted next.
     successor: Option<u64>,
     /// Whether a spectator has left or a reservation has expired since the last `occupancy`.
@@ -194,6 +197,7 @@ impl<M: Member> RoomState<M> {
             reentrant: None,
             members_max,
             seats: Reservations::default(),
+            held: Vec::new(),
             successor: None,
             entering: None,
         }
@@ -201,7 +205,7 @@ impl<M: Member> RoomState<M> {
 
     /// Whether no session is in the room, entering it, or holding a reservation.
     pub(super) fn is_empty(&self) -> bool {
-        self.taken() == 0 && self.spectators.is_empty() && self.entrant.is_none()
+        self.taken() == 0 && self.spectators.is_empty() && self.entrant.is_none() && self.held.is_empty()
     }
 
     pub(super) fn count(&self) -> usize {
@@ -251,15 +255,57 @@ impl<M: Member> RoomState<M> {
 
     /// The number of occupied or reserved seats.
     pub(super) fn taken(&self) -> usize {
-        self.members.len() + self.left.len() + self.seats.vacant()
+        self.members.len() + self.left.len() + self.seats.vacant() + self.count_held(Role::Member)
+    }
+
+    fn count_held(&self, role: Role) -> usize {
+        self.held.iter().filter(|(_, held_as)| *held_as == role).count()
     }
 
     /// Whether a seat is available to the session. That is always true for members and users with a
     /// reservation.
     pub(super) fn has_place(&mut self, member: &M, now: Instant) -> bool {
         self.was_vacated |= self.seats.expire(now);
-        let has_seat = || member.user().is_some_and(|user| self.seats.is_vacant(&user));
-        self.taken() < self.members_max || self.contains(member.id()) || has_seat()
+        self.taken() < self.members_max || self.has_own_place(member)
+    }
+
+    /// Whether [`taken`](Self::taken) already counts a seat for the session.
+    fn has_own_place(&self, member: &M) -> bool {
+        self.contains(member.id())
+            || self.held.contains(&(member.id(), Role::Member))
+            || member.user().is_some_and(|user| self.seats.is_vacant(&user))
+    }
+
+    fn has_spectator_place(&self, id: u64, spectators_max: usize) -> bool {
+        self.includes(id)
+            || self.held.contains(&(id, Role::Spectator))
+            || self.spectators.len() + self.count_held(Role::Spectator) < spectators_max
+    }
+
+    /// Holds a seat for a session until it is admitted, or until [`release`](Self::release).
+    pub(super) fn hold(&mut self, member: &M, now: Instant) -> Result<(), Full> {
+        if self.successor.take() != Some(member.id()) && !self.has_place(member, now) {
+            return Err(Full);
+        }
+        if !self.has_own_place(member) {
+            self.held.push((member.id(), Role::Member));
+        }
+        Ok(())
+    }
+
+    /// Same as [`hold`](Self::hold), for a spectator.
+    pub(super) fn hold_for_spectator(&mut self, id: u64, spectators_max: usize) -> Result<(), Full> {
+        if !self.has_spectator_place(id, spectators_max) {
+            return Err(Full);
+        }
+        self.held.push((id, Role::Spectator));
+        Ok(())
+    }
+
+    /// Frees whatever is held for a session.
+    pub(super) fn release(&mut self, id: u64) {
+        self.held.retain(|(session, _)| *session != id);
+        self.held.shrink_to_fit();
     }
 
     /// Guarantees the next admission to a session that replaced a member, even if the limit has been lowered.
@@ -272,6 +318,7 @@ impl<M: Member> RoomState<M> {
         if self.successor.take() != Some(member.id()) && !self.has_place(member, now) {
             return Err(Full);
         }
+        self.release(member.id());
 
         if !self.contains(member.id()) {
             if let Some(user) = member.user() {
@@ -294,9 +341,11 @@ impl<M: Member> RoomState<M> {
 
     /// Lets a session's `watch` call run, unless the room has too many spectators.
     pub(super) fn admit_spectator(&mut self, session: &M, spectators_max: usize) -> Result<(), Full> {
-        if !self.includes(session.id()) && self.spectators.len() >= spectators_max {
+        if !self.has_spectator_place(session.id(), spectators_max) {
             return Err(Full);
         }
+        self.release(session.id());
+
         self.entrant =
             (!self.contains(session.id())).then(|| Entrant { session: session.clone(), removal: None });
         Ok(())
@@ -475,7 +524,7 @@ impl<M: Member> RoomState<M> {
         let reserved_until = self.seats.iter().map(|(_, until)| until).min();
         let is_empty = self.members.is_empty() && self.left.is_empty() && self.spectators.is_empty();
         Occupancy {
-            is_occupied: !is_empty || reserved_until.is_some(),
+            is_occupied: !is_empty || reserved_until.is_some() || !self.held.is_empty(),
             has_leavers: self.has_leavers(),
             was_vacated,
             reserved_until,

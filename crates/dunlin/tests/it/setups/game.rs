@@ -108,7 +108,7 @@ impl Lobby {
         relay(session, note).await
     }
 
-    #[request]
+    #[request(concurrent)]
     async fn switch_user(&self, session: Session, name: Proto<Note>) -> Result<Proto<Note>> {
         log_in(session.clone(), name).await?;
         relay_late(session, Note::of("Lobby.who")).await

@@ -109,7 +109,7 @@ async fn a_call_that_stalls_on_its_way_to_the_gate_does_not_run_as_the_next_user
             sleep(Duration::from_millis(200)).await;
             site.cluster.heal();
         };
-        let (who, ()) = tokio::join!(player.request("Lobby.relay_late", "Lobby.who"), switch);
+        let (who, ()) = tokio::join!(player.request("Lobby.relay_concurrently", "Lobby.who"), switch);
         assert_eq!(who, Err(409));
     }
 }
@@ -120,14 +120,12 @@ async fn a_handler_that_outlasts_its_user_does_not_call_as_the_next_one() {
         let site = setup.start(&|app| app.route("Gate.log_in", log_in)).await;
         let player = Player::connect(&site).await;
 
-        let mut calls = vec![
+        let calls = [
             ("Lobby.relay_concurrently", "Lobby.who"),
             ("Lobby.relay_in_task", "Lobby.who"),
             ("Lobby.relay_in_task", "Desk.say"),
+            ("Lobby.switch_user", "cat"),
         ];
-        if setup.topology == Topology::SeparateGates {
-            calls.extend([("Lobby.relay_late", "Lobby.who"), ("Lobby.switch_user", "cat")]);
-        }
         for (route, text) in calls {
             assert_eq!(request_across_login(&player, route, text, 100).await, Err(409), "{route} {text}");
         }

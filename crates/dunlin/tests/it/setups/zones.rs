@@ -89,13 +89,18 @@ impl Zone {
 
     #[request]
     async fn portal(&mut self, session: Session, Msg(to): Msg<Value>) -> Result<()> {
-        tokio::spawn(async move { session.call::<u32>("Strict.enter", &to).await.unwrap() });
+        tokio::spawn(async move { session.call::<u32>("Zone.enter", &to).await.unwrap() });
         Ok(())
     }
 
     #[request]
-    async fn blocking_portal(&mut self, session: Session, Msg(to): Msg<Value>) -> Result<u32> {
-        session.call("Strict.enter", &to).await
+    async fn blocking_portal(&mut self, room: Room, session: Session, Msg(to): Msg<Value>) -> Result<u32> {
+        session.call(&format!("{}.enter", room.service()), &to).await
+    }
+
+    #[request]
+    async fn drop_all(&mut self) -> Result<u32> {
+        Ok(std::mem::take(&mut self.gold))
     }
 
     #[notify]
@@ -140,9 +145,9 @@ async fn travel(session: Session, Msg(to): Msg<Value>) -> Result<u32> {
 }
 
 async fn travel_or_go_home(session: Session, Msg(to): Msg<Value>) -> Result<u32> {
-    match session.call("Strict.enter", &to).await {
+    match session.call("Zone.enter", &to).await {
         Ok(gold) => Ok(gold),
-        Err(_) => session.call("Strict.enter", &zone(0)).await,
+        Err(_) => session.call("Zone.enter", &zone(0)).await,
     }
 }
 
@@ -151,7 +156,6 @@ fn with_world(app: App, bank: &Bank) -> App {
         .route("World.travel", travel)
         .route("World.travel_or_go_home", travel_or_go_home)
         .rooms::<Zone>()
-        .rooms_as("Strict", Zone::default, |rooms| rooms.leaves_first())
         .rooms_as("Many", Zone::default, |rooms| rooms.many())
         .rooms_as("Solo", Zone::default, |rooms| rooms.members_max(1))
 }
@@ -191,9 +195,8 @@ async fn a_leave_resolves_after_earlier_calls_and_the_hook() {
     for setup in Setup::all() {
         let (_site, ann, bank) = start(setup).await;
         for id in 0..ZONES {
-            let service = if id % 2 == 0 { "Zone" } else { "Strict" };
-            assert_eq!(enter_and_loot(&ann, service, id).await, 2 * id);
-            ann.leave_room(service, None).await.unwrap();
+            assert_eq!(enter_and_loot(&ann, "Zone", id).await, 2 * id);
+            ann.leave_room("Zone", None).await.unwrap();
             assert_eq!(bank.journal.entries().pop().unwrap(), format!("Released {id}"));
         }
 
@@ -218,33 +221,78 @@ async fn a_leave_with_a_key_keeps_the_other_rooms() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_plain_switch_enters_first_so_that_a_failed_one_keeps_the_seat() {
+async fn a_full_zone_does_not_cost_the_previous_seat() {
     for setup in Setup::all() {
-        let (_site, ann, bank) = start(setup).await;
-        enter_and_loot(&ann, "Zone", 1).await;
-        ann.request::<u32>("Zone.enter", zone(-1)).await.unwrap_err();
-        enter_and_loot(&ann, "Zone", 2).await;
+        let (site, ann, bank) = start(setup).await;
+        let bob = site.gate.connect_with(ClientConfig::default()).await.unwrap();
+        ann.request::<u32>("Solo.enter", zone(1)).await.unwrap();
+        bob.request::<u32>("Solo.enter", zone(2)).await.unwrap();
 
-        sleep(2 * SAVE_TIME).await;
-        assert_eq!(bank.journal.entries(), ["enter 1", "enter 2", "Changed 1"]);
+        assert_eq!(refused(&ann, "Solo.enter", zone(2)).await, because(409, "full"));
+        ann.request::<()>("Solo.loot", ()).await.unwrap();
+        assert_eq!(bank.journal.entries(), ["enter 1", "enter 2"]);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn with_leaves_first_each_zone_loads_what_the_previous_one_has_saved() {
+async fn no_one_takes_the_next_seat_while_the_previous_zone_saves() {
+    for setup in Setup::all() {
+        let (site, ann, bank) = start(setup).await;
+        let bob = site.gate.connect_with(ClientConfig::default()).await.unwrap();
+        ann.request::<u32>("Solo.enter", zone(1)).await.unwrap();
+
+        ann.notify("Solo.enter", zone(2)).await.unwrap();
+        sleep(SAVE_TIME / 2).await;
+        assert_eq!(refused(&bob, "Solo.enter", zone(2)).await, because(409, "full"));
+        ann.request::<()>("Solo.loot", ()).await.unwrap();
+        assert_eq!(bank.journal.entries(), ["enter 1", "Changed 1", "enter 2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_switch_that_cannot_leave_frees_the_next_seat() {
+    for setup in Setup::all() {
+        let (site, ann, _bank) = start(setup).await;
+        let bob = site.gate.connect_with(ClientConfig::default()).await.unwrap();
+        ann.request::<u32>("Solo.enter", zone(1)).await.unwrap();
+
+        assert_eq!(refused(&ann, "Solo.blocking_portal", zone(2)).await, because(500, "own_room"));
+        bob.request::<u32>("Solo.enter", zone(2)).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sword_is_dropped_only_once_by_a_client_that_never_waits() {
+    for setup in Setup::all() {
+        let (_site, ann, bank) = start(setup).await;
+        bank.gold.store(1, Ordering::Relaxed);
+
+        let mut dropped = Vec::new();
+        for id in 0..ZONES {
+            ann.notify("Zone.enter", zone(id)).await.unwrap();
+            dropped.push(ann.request::<u32>("Zone.drop_all", ()).await.unwrap());
+        }
+        assert_eq!(dropped, [1, 0, 0, 0, 0, 0, 0, 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_zone_loads_what_the_previous_one_has_saved() {
     for setup in Setup::all() {
         let (_site, ann, bank) = start(setup).await;
         for id in 0..ZONES {
-            assert_eq!(enter_and_loot(&ann, "Strict", id).await, 2 * id);
+            assert_eq!(enter_and_loot(&ann, "Zone", id).await, 2 * id);
         }
-        let notice = ann.expect::<RoomLeft>().await.unwrap();
-        assert_eq!((&*notice.room, &*notice.reason), ("0", "changed"));
 
         // Entering the same zone is no switch, and a failed switch ends in no zone.
-        ann.request::<u32>("Strict.enter", zone(7)).await.unwrap();
-        ann.request::<u32>("Strict.enter", zone(-1)).await.unwrap_err();
+        ann.request::<u32>("Zone.enter", zone(7)).await.unwrap();
+        ann.request::<u32>("Zone.enter", zone(-1)).await.unwrap_err();
         assert_eq!(bank.journal.entries()[14..], ["enter 7", "enter 7", "Changed 7"]);
-        assert_eq!(refused(&ann, "Strict.loot", ()).await, because(409, "not_in_room"));
+        assert_eq!(refused(&ann, "Zone.loot", ()).await, because(409, "not_in_room"));
+
+        // The client learns of that, whereas the responses have told it of its other switches.
+        let notice = ann.expect::<RoomLeft>().await.unwrap();
+        assert_eq!((&*notice.room, &*notice.reason), ("7", "changed"));
     }
 }
 
@@ -252,10 +300,10 @@ async fn with_leaves_first_each_zone_loads_what_the_previous_one_has_saved() {
 async fn an_entry_also_waits_for_the_hook_of_a_room_that_was_left_in_another_way() {
     for setup in Setup::all() {
         let (_site, ann, _bank) = start(setup).await;
-        let exits = ["$member.release", "Strict.expel", "Strict.collapse"];
+        let exits = ["$member.release", "Zone.expel", "Zone.collapse"];
         for (id, exit) in (0..ZONES).zip(exits.into_iter().cycle()) {
-            assert_eq!(enter_and_loot(&ann, "Strict", id).await, 2 * id);
-            ann.notify(exit, json!({ "service": "Strict" })).await.unwrap();
+            assert_eq!(enter_and_loot(&ann, "Zone", id).await, 2 * id);
+            ann.notify(exit, json!({ "service": "Zone" })).await.unwrap();
             sleep(SAVE_TIME / 2).await;
         }
     }
@@ -276,10 +324,10 @@ async fn a_handler_leaves_for_its_client_and_then_seats_it() {
 async fn a_zone_sends_its_player_on_from_a_task_but_cannot_wait_for_itself() {
     for setup in Setup::all() {
         let (_site, ann, bank) = start(setup).await;
-        enter_and_loot(&ann, "Strict", 1).await;
-        assert_eq!(refused(&ann, "Strict.blocking_portal", zone(2)).await, because(500, "own_room"));
+        enter_and_loot(&ann, "Zone", 1).await;
+        assert_eq!(refused(&ann, "Zone.blocking_portal", zone(2)).await, because(500, "own_room"));
 
-        ann.request::<()>("Strict.portal", zone(2)).await.unwrap();
+        ann.request::<()>("Zone.portal", zone(2)).await.unwrap();
         sleep(2 * SAVE_TIME).await;
         assert_eq!(bank.journal.entries(), ["enter 1", "Changed 1", "enter 2"]);
     }
@@ -305,16 +353,16 @@ async fn a_leave_follows_a_room_that_moves_first() {
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_during_the_hook_fails_the_leave_but_not_the_next_entry() {
-    let (mut cluster, ann, bank) = start_on_old_host("Strict").await;
+    let (mut cluster, ann, bank) = start_on_old_host("Zone").await;
     let crash = async {
         sleep(SAVE_TIME / 2).await;
         cluster.kill("old");
     };
-    let (left, ()) = tokio::join!(ann.leave_room("Strict", None), crash);
+    let (left, ()) = tokio::join!(ann.leave_room("Zone", None), crash);
     assert_eq!(refusal(&left.unwrap_err()), because(503, "lost"));
 
     sleep(Duration::from_secs(10)).await;
-    assert_eq!(enter_and_loot(&ann, "Strict", 2).await, bank.gold());
+    assert_eq!(enter_and_loot(&ann, "Zone", 2).await, bank.gold());
 }
 
 #[tokio::test(start_paused = true)]

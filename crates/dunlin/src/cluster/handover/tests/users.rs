@@ -7,7 +7,7 @@ use futures_util::future::{BoxFuture, join_all};
 use tokio::time::{sleep, timeout};
 
 use super::{Player, gate};
-use crate::app::{App, CallError, TestCluster};
+use crate::app::{App, TestCluster};
 use crate::login::Logins;
 use crate::service::{Call, CallService, Msg, Reply};
 use crate::session::Session;
@@ -94,21 +94,23 @@ async fn the_layers_of_an_owner_do_not_apply_to_pushes() {
 async fn a_rerouted_call_does_not_run_as_the_next_user() {
     let mut cluster = TestCluster::new();
     for name in ["two", "three"] {
-        cluster
-            .start(name, App::for_tests().route("Node.name", move || async move { Ok(name) }))
-            .await
-            .unwrap();
+        let app = App::for_tests()
+            .route("Node.name", move || async move { Ok(name) })
+            .route("Node.user", async |session: Session| Ok(session.uid().as_deref().map(str::to_owned)));
+        cluster.start(name, app).await.unwrap();
     }
     cluster.start("one", gate().route("Desk.log_in", log_in)).await.unwrap();
     let client = cluster.connect("one").await.unwrap();
     client.request::<()>("Desk.log_in", 1).await.unwrap();
     let backend: String = client.request("Node.name", ()).await.unwrap();
+
     cluster.cut("one", &backend);
     cluster.reset("one", &backend);
     sleep(MOMENT).await;
     let (delayed, login) =
-        tokio::join!(client.request::<String>("Node.name", ()), client.request::<()>("Desk.log_in", 2));
-    assert!(matches!((&delayed, login), (Err(CallError::Server { code: 409, .. }), Ok(()))), "{delayed:?}");
+        tokio::join!(client.request::<String>("Node.user", ()), client.request::<()>("Desk.log_in", 2));
+    login.unwrap();
+    assert_eq!(delayed.unwrap(), "1");
 }
 
 #[tokio::test(start_paused = true)]

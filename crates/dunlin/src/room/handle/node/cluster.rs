@@ -107,6 +107,12 @@ pub(crate) trait RoomCluster: Send + Sync {
         origin: CallOrigin,
     ) -> BoxFuture<'a, Result<()>>;
 
+    /// Whether a remote room may post its members' notifications to another process.
+    fn may_post(&self, room: &RemoteRoom) -> bool;
+
+    /// Waits until a remote room's posted work has run, or the room is lost.
+    fn await_posted<'a>(&'a self, session: &'a Session, room: &'a RemoteRoom) -> BoxFuture<'a, ()>;
+
     /// Whether this node routes the session's calls to its rooms, usually because it is its gate.
     fn tracks_rooms_of(&self, session: &Session) -> bool;
 

@@ -65,8 +65,6 @@ pub(crate) struct Options {
     pub(in crate::room) moves_late: bool,
     /// Whether a room invites its members to its node.
     pub(crate) gathers: bool,
-    /// Whether an entering call waits for the previous room's `#[left]`.
-    pub(crate) leaves_first: bool,
     pub(in crate::room) is_durable: bool,
     /// How long a member keeps its seat after a crash.
     pub(in crate::room) rejoin: Option<Duration>,
@@ -104,7 +102,6 @@ impl Options {
         survival: Survival::Ephemeral,
         moves_late: false,
         gathers: false,
-        leaves_first: false,
         is_durable: false,
         rejoin: None,
         lingers: None,

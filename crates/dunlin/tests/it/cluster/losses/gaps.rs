@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::{App, CallOptions, CloseReason, Error, Groups, Msg, Session, TestCluster, Timing};
+use dunlin::{App, CloseReason, Error, Groups, Msg, Session, TestCluster, Timing};
 use serde::de::IgnoredAny;
 
 use super::listener::{Listener, Number, Pond, gate, host, wait, with_logins};
@@ -61,7 +61,7 @@ async fn pushes_to_groups_and_users_and_kicks_arrive_after_a_reset() {
     let users = backend.users();
     // The push returns only when the gate has confirmed it.
     let (pushed, ()) = tokio::join!(biased; users.push("ann", &Number { number: 2 }), async {
-        users.kick("ann", "enough").await.unwrap();
+        assert_eq!(users.kick("ann", "enough").await.unwrap_err().code(), Error::UNAVAILABLE);
         wait(100).await;
         cluster.reset("backend", "gate");
         cluster.heal();
@@ -331,48 +331,17 @@ async fn a_session_leaves_its_previous_room_although_the_link_to_that_host_is_re
         }
     }
     cluster.cut(pond.host, gate);
-    member.join(&local.unwrap()).await;
-    cluster.reset(pond.host, gate);
-    cluster.heal();
+    let reset = async {
+        wait(100).await;
+        cluster.reset(pond.host, gate);
+        cluster.heal();
+    };
+    let lake = local.unwrap();
+    tokio::join!(member.join(&lake), reset);
     wait(1_000).await;
     let guest = Listener::connect(cluster.node(gate)).await;
     guest.join("pond").await;
     assert_eq!(guest.request("Clock.count", ()).await, Some(1));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_node_that_misses_pushes_for_all_nodes_gets_one_notice_before_the_next_one() {
-    let (mut cluster, journal) = (TestCluster::new(), Journal::default());
-    let received = journal.clone();
-    let gate = App::for_tests().route("All.push", move |Msg(number): Msg<u32>| {
-        received.note(number.to_string());
-        async { Ok(()) }
-    });
-    cluster.start("gate", gate).await.unwrap();
-    cluster.start("sender", App::for_tests()).await.unwrap();
-    let (sender, options) = (cluster.node("sender").cluster(), CallOptions::default());
-    let push =
-        |number: &'static str| sender.push_others("All.push", number.into(), &options, || Some("0".into()));
-    push("1").await.unwrap();
-    cluster.cut("sender", "gate");
-    let resetting = async {
-        wait(100).await;
-        cluster.reset("sender", "gate");
-    };
-    let (lost, ()) = tokio::join!(push("2"), resetting);
-    assert!(lost.unwrap()[0].answer.is_err());
-    push("3").await.unwrap();
-    cluster.heal();
-    wait(1_000).await;
-    assert_eq!(journal.entries(), ["1", "0"], "the notice does not wait for another push");
-    push("4").await.unwrap();
-    assert_eq!(journal.entries(), ["1", "0", "4"]);
-    cluster.cut_registry("gate");
-    wait(15_000).await;
-    assert!(push("5").await.unwrap().is_empty(), "the node is not in the registry");
-    cluster.heal();
-    wait(10_000).await;
-    assert_eq!(journal.entries(), ["1", "0", "4", "0"]);
 }
 
 #[tokio::test(start_paused = true)]

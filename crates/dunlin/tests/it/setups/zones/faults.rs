@@ -25,7 +25,7 @@ async fn a_failed_switch_disconnects_a_plain_client_unless_it_finds_another_seat
 
         // First it has no seat to lose, then it falls back by itself, and then a handler does that.
         let steps: [(&str, &[i64]); 3] =
-            [("Strict.enter", &[-1]), ("Strict.enter", &[1, -1, 2]), ("World.travel_or_go_home", &[-1])];
+            [("Zone.enter", &[-1]), ("Zone.enter", &[1, -1, 2]), ("World.travel_or_go_home", &[-1])];
         for (route, zones) in steps {
             for id in zones {
                 bob.request::<Value>(route, zone(*id)).await.ok();
@@ -33,7 +33,7 @@ async fn a_failed_switch_disconnects_a_plain_client_unless_it_finds_another_seat
             assert_eq!(end_of(&bob).await, None, "{route} {zones:?}");
         }
 
-        bob.notify("Strict.enter", zone(-1)).await.unwrap();
+        bob.notify("Zone.enter", zone(-1)).await.unwrap();
         assert_eq!(end_of(&bob).await, Some(LocalEnd::Closed));
     }
 }
@@ -43,7 +43,7 @@ async fn the_loss_hook_can_return_a_plain_client_to_its_previous_zone() {
     let with_hook = |app: App| {
         app.on_client_loss(|session, loss| async move {
             let previous: i64 = loss.seats[0].room.parse().unwrap();
-            session.call::<u32>("Strict.enter", &zone(previous)).await?;
+            session.call::<u32>("Zone.enter", &zone(previous)).await?;
             Ok(Recovery::Handled)
         })
     };
@@ -52,9 +52,9 @@ async fn the_loss_hook_can_return_a_plain_client_to_its_previous_zone() {
         let bank = Bank::default();
         let site = setup.start_with(&with_hook, &|app| with_world(app, &bank)).await;
         let bob = connect_plain(&site.gate).await;
-        bob.request::<u32>("Strict.enter", zone(1)).await.unwrap();
+        bob.request::<u32>("Zone.enter", zone(1)).await.unwrap();
 
-        bob.notify("Strict.enter", zone(-1)).await.unwrap();
+        bob.notify("Zone.enter", zone(-1)).await.unwrap();
         assert_eq!(end_of(&bob).await, None);
         assert_eq!(bank.journal.entries(), ["enter 1", "Changed 1", "enter 1"]);
     }
@@ -68,14 +68,14 @@ async fn every_client_learns_that_it_has_left_if_the_switch_times_out_in_the_hoo
 
         for (id, client) in [(1, &ann), (2, &bob)] {
             let sleeper = connect_plain(&site.gate).await;
-            sleeper.request::<u32>("Strict.enter", zone(id)).await.unwrap();
-            client.request::<u32>("Strict.enter", zone(id)).await.unwrap();
-            client.request::<()>("Strict.jam", ()).await.unwrap();
+            sleeper.request::<u32>("Zone.enter", zone(id)).await.unwrap();
+            client.request::<u32>("Zone.enter", zone(id)).await.unwrap();
+            client.request::<()>("Zone.jam", ()).await.unwrap();
 
             // The hook starts late, so the switch times out before the hook does.
-            sleeper.notify("Strict.nap", ()).await.unwrap();
+            sleeper.notify("Zone.nap", ()).await.unwrap();
             sleep(SAVE_TIME).await;
-            client.notify("Strict.enter", zone(3)).await.unwrap();
+            client.notify("Zone.enter", zone(3)).await.unwrap();
             sleep(Duration::from_secs(20)).await;
         }
 
@@ -105,23 +105,16 @@ async fn a_plain_client_whose_seat_a_newer_session_takes_is_kicked() {
 /// Loots zones, and switches in each of the ordered ways. Every zone must load all the gold.
 async fn tour(player: &Player) {
     let client = &player.client;
-    let ways = [
-        ("Strict.enter", "Strict"),
-        ("World.travel_or_go_home", "Strict"),
-        ("World.travel", "Zone"),
-        ("Zone.enter", "Zone"),
-    ];
-
     let mut gold = 0;
-    for (route, service) in ways {
+    for route in ["Zone.enter", "World.travel_or_go_home", "World.travel"] {
         for id in 1..=ZONES {
             let loaded = client.request_raw(route, zone(id).to_string()).await.expect(route);
             assert_eq!(loaded, gold.to_string(), "{route} {id}");
-            client.request_raw(&format!("{service}.loot"), "null").await.expect(route);
+            client.request_raw("Zone.loot", "null").await.expect(route);
             gold += 1;
 
-            if route == "Zone.enter" || id == ZONES {
-                client.leave_room(service, None).await.expect(route);
+            if id % 3 == 0 {
+                client.leave_room("Zone", None).await.expect(route);
             }
         }
     }
