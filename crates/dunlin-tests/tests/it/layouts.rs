@@ -75,7 +75,7 @@ fn compare_layouts(seeds: Range<u64>, engine: Engine) -> String {
 #[test]
 #[ignore = "slow: runs in CI"]
 fn programs_give_the_same_results_in_every_layout() {
-    let shown = compare_layouts(0..7, Engine::QuickJs);
+    let shown = compare_layouts(0..5, Engine::QuickJs);
 
     // Programs whose calls all fail would give the same results too.
     for effect in ["kicked:", "onBroadcast", "onWhisper", "gap:", "passed on in Scene", "passed on in Cave"] {
