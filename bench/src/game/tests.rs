@@ -69,7 +69,7 @@ fn match_with_ticks(ticks: &'static [(usize, u64)]) -> App {
         "Match.input",
         move |session: Session, groups: Groups| async move {
             let group = groups.group("played");
-            if group.count() == 0 {
+            if group.local().count() == 0 {
                 group.add(&session)?;
                 for (key, number) in ticks {
                     group.broadcast_raw("onMove", Stamp::new(*key, *number).json())?;

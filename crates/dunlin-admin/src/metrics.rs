@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use dunlin::{FaultKind, Group, Node, SessionGap};
+use dunlin::{FaultKind, LocalGroup, Node, SessionGap};
 use dunlin_lock::Mutex;
 use dunlin_registry::Health;
 use metrics::{counter, gauge};
@@ -93,7 +93,7 @@ impl Meters {
         let places = measured.entry(name.to_owned()).or_default();
         *places = largest.len().max(*places);
         for place in 0..*places {
-            let members = largest.get(place).map_or(0, Group::count);
+            let members = largest.get(place).map_or(0, LocalGroup::count);
             let labels = [("node", name.to_owned()), ("place", (place + 1).to_string())];
             gauge!("dunlin_group_members", &labels).set(members as f64);
         }
@@ -152,7 +152,7 @@ fn measure_counts(name: &str, node: &Node) {
         ("dunlin_connections", stats.connections() as f64),
         ("dunlin_sessions", stats.sessions() as f64),
         ("dunlin_uids", node.sessions().uid_count() as f64),
-        ("dunlin_groups", node.groups().count() as f64),
+        ("dunlin_groups", node.groups().local_count() as f64),
         ("dunlin_ready", f64::from(u8::from(node.check_state().is_ok()))),
     ];
     for (metric, value) in now {

@@ -1,10 +1,10 @@
 //! Response types. Their doc comments become the descriptions in `docs/openapi.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use dunlin::Error;
 use dunlin_channels::{Position, Published};
-use dunlin_reach::ListedSession;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -168,5 +168,27 @@ impl From<Position> for ChannelPosition {
 impl From<&Error> for Failure {
     fn from(error: &Error) -> Self {
         Self { code: error.code(), message: error.message().to_owned(), details: error.details().cloned() }
+    }
+}
+
+/// A session in a list.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct ListedSession {
+    /// The session ID, as a string.
+    session: String,
+    /// The user ID, or `null` before login.
+    uid: Option<String>,
+    /// The ID of the node that the client is connected to.
+    node: String,
+    /// The client's IP address.
+    address: Option<IpAddr>,
+    /// Seconds since the client connected.
+    age_s: u64,
+}
+
+impl From<dunlin::reach::ListedSession> for ListedSession {
+    fn from(listed: dunlin::reach::ListedSession) -> Self {
+        let dunlin::reach::ListedSession { session, uid, node, address, age_s } = listed;
+        Self { session, uid, node, address, age_s }
     }
 }

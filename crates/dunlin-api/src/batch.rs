@@ -8,7 +8,7 @@
 
 use std::collections::HashSet;
 
-use dunlin_reach::Recipients;
+use dunlin::reach::Recipients;
 
 use crate::command::Command;
 

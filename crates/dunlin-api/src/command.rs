@@ -3,7 +3,7 @@
 use std::slice;
 
 use dunlin::{Error, Result};
-use dunlin_reach::lenient;
+use dunlin_bridge::lenient;
 use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};

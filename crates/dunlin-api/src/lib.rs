@@ -119,10 +119,9 @@ impl ApiConfig {
     }
 }
 
-/// The part of the API that each node needs.
+/// The part of the API that runs inside the application.
 pub trait ServerApi {
-    /// Lets any node's server API reach this node's clients. Every gate in a cluster needs this, even if it
-    /// runs no [`Api`].
+    /// Prepares the application for an [`Api`]. The API reaches the clients of nodes without this too.
     #[must_use]
     fn server_api(self) -> Self;
 }
@@ -130,11 +129,7 @@ pub trait ServerApi {
 impl ServerApi for App {
     fn server_api(self) -> Self {
         let run = |runner: Runner, Raw(body): Raw| async move { runner.answer_node(&body).await.map(Raw) };
-        dunlin_reach::reachable(self).state(Repetitions::default()).route_with(
-            run::ROUTE,
-            RouteOptions::default().internal(),
-            run,
-        )
+        self.state(Repetitions::default()).route_with(run::ROUTE, RouteOptions::default().internal(), run)
     }
 }
 

@@ -9,8 +9,9 @@ mod push;
 
 use std::collections::BTreeSet;
 
+use dunlin::reach::{self, Client, SessionFilter};
 use dunlin::{Error, Result};
-use dunlin_reach::{Client, SessionFilter, lenient};
+use dunlin_bridge::lenient;
 use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -172,8 +173,8 @@ impl Kick {
         }
     }
 
-    pub(crate) fn prepare(self) -> Result<dunlin_reach::Kick> {
-        Ok(dunlin_reach::Kick { client: client(self.user, self.session)?, reason: self.reason })
+    pub(crate) fn prepare(self) -> Result<reach::Kick> {
+        Ok(reach::Kick { client: client(self.user, self.session)?, reason: self.reason })
     }
 }
 
@@ -185,37 +186,37 @@ impl Membership {
         }
     }
 
-    pub(crate) fn prepare(self, is_member: bool) -> Result<dunlin_reach::Membership> {
+    pub(crate) fn prepare(self, is_member: bool) -> Result<reach::Membership> {
         let client = client(self.user, self.session)?;
-        Ok(dunlin_reach::Membership { group: self.group, client, is_member })
+        Ok(reach::Membership { group: self.group, client, is_member })
     }
 }
 
 impl Attributes {
-    pub(crate) fn prepare(self) -> Result<dunlin_reach::Attributes> {
-        Ok(dunlin_reach::Attributes { client: client(self.user, self.session)?, values: self.attributes })
+    pub(crate) fn prepare(self) -> Result<reach::Attributes> {
+        Ok(reach::Attributes { client: client(self.user, self.session)?, values: self.attributes })
     }
 }
 
 impl Online {
-    pub(crate) fn prepare(self) -> Result<dunlin_reach::Online> {
-        limited("users", self.users).map(dunlin_reach::Online)
+    pub(crate) fn prepare(self) -> Result<reach::Online> {
+        limited("users", self.users).map(reach::Online)
     }
 }
 
 impl Members {
-    pub(crate) fn prepare(self) -> Result<dunlin_reach::GroupMembers> {
+    pub(crate) fn prepare(self) -> Result<reach::GroupMembers> {
         let after = self.after.unwrap_or_default();
         let limit = page_len(self.limit)?;
-        Ok(dunlin_reach::GroupMembers { group: self.group, after, limit })
+        Ok(reach::GroupMembers { group: self.group, after, limit })
     }
 }
 
 impl Groups {
-    pub(crate) fn prepare(self) -> Result<dunlin_reach::GroupList> {
+    pub(crate) fn prepare(self) -> Result<reach::GroupList> {
         let prefix = self.prefix.unwrap_or_default();
         let after = self.after.unwrap_or_default();
-        Ok(dunlin_reach::GroupList::new(prefix, after, page_len(self.limit)?))
+        Ok(reach::GroupList::new(prefix, after, page_len(self.limit)?))
     }
 }
 
@@ -228,7 +229,7 @@ impl Sessions {
         }
     }
 
-    pub(crate) fn prepare(self) -> Result<dunlin_reach::SessionList> {
+    pub(crate) fn prepare(self) -> Result<reach::SessionList> {
         let filter = match (self.user, self.group) {
             (None, None) => SessionFilter::All,
             (Some(user), None) => SessionFilter::User(user),
@@ -236,7 +237,7 @@ impl Sessions {
             (Some(_), Some(_)) => return Err(Error::bad_request("expected `user` or `group`, not both")),
         };
         let after = self.after.map_or(Ok(0), |after| session_id("after", &after))?;
-        Ok(dunlin_reach::SessionList { filter, after, limit: page_len(self.limit)? })
+        Ok(reach::SessionList { filter, after, limit: page_len(self.limit)? })
     }
 }
 

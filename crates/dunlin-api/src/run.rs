@@ -6,11 +6,11 @@ mod partial;
 
 use std::sync::Arc;
 
+use dunlin::reach::{Reach, Reached};
 use dunlin::service::{AppParts, BoxFuture, Call, Extract, FromApp, Needs};
 use dunlin::{CallOptions, Cluster, Error, Result, State, Users};
 use dunlin_channels::Channels;
 use dunlin_files::chain;
-use dunlin_reach::{Clients, Reached};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -46,7 +46,7 @@ struct Done {
 /// Executes commands.
 #[derive(Debug, Clone)]
 pub(crate) struct Runner {
-    clients: Clients,
+    reach: Reach,
     users: Users,
     channels: Channels,
     cluster: Cluster,
@@ -105,27 +105,25 @@ impl Runner {
     async fn execute(&self, command: Command) -> Result<Done> {
         match command {
             Command::Push(push) => {
-                let Reached { answer, missing } = self.clients.push(&push.prepare()?).await?;
+                let Reached { answer, missing } = self.reach.push(&push.prepare()?).await?;
                 let queued = answer.queued;
                 let refused = answer.refused;
                 let delivered = Delivered { queued, refused, missing };
                 Ok(Done::new(&delivered, queued).with_missing(delivered.missing))
             }
-            Command::Kick(kick) => Ok(changed(self.clients.kick(&kick.prepare()?).await?)),
+            Command::Kick(kick) => Ok(changed(self.reach.kick(&kick.prepare()?).await?)),
             Command::Recheck(recheck) => {
                 let result = self.users.recheck(&recheck.user.unwrap_or_default()).await?;
                 Ok(revoked(Reached { answer: result.count, missing: result.missing }, result.is_durable))
             }
-            Command::Join(change) => {
-                Ok(changed(self.clients.change_membership(&change.prepare(true)?).await?))
-            }
+            Command::Join(change) => Ok(changed(self.reach.change_membership(&change.prepare(true)?).await?)),
             Command::Leave(change) => match &change.channel {
                 Some(channel) => self.leave_channel(channel, &change).await,
-                None => Ok(changed(self.clients.change_membership(&change.prepare(false)?).await?)),
+                None => Ok(changed(self.reach.change_membership(&change.prepare(false)?).await?)),
             },
             Command::Set(set) => self.set(set).await,
             Command::Online(online) => {
-                let Reached { answer: users, missing } = self.clients.online(&online.prepare()?).await?;
+                let Reached { answer: users, missing } = self.reach.online(&online.prepare()?).await?;
                 let presence = Presence { users, missing };
                 Ok(Done::new(&presence, 0).with_missing(presence.missing))
             }
@@ -134,24 +132,25 @@ impl Runner {
             }
             Command::Members(members) => {
                 let list = members.prepare()?;
-                let Reached { answer: users, missing } = self.clients.members(&list).await?;
+                let Reached { answer: users, missing } = self.reach.members(&list).await?;
                 let next = users.last().filter(|_| users.len() == list.limit).cloned();
                 let page = UserPage { users, next, missing, ..UserPage::default() };
                 Ok(Done::new(&page, 0).with_missing(page.missing))
             }
             Command::Groups(groups) => {
                 let list = groups.prepare()?;
-                let Reached { answer: groups, missing } = self.clients.groups(&list).await?;
+                let Reached { answer: groups, missing } = self.reach.groups(&list).await?;
                 let next = groups.keys().next_back().filter(|_| groups.len() == list.limit).cloned();
                 let page = GroupPage { groups, next, missing };
                 Ok(Done::new(&page, 0).with_missing(page.missing))
             }
             Command::Sessions(sessions) => {
                 let list = sessions.prepare()?;
-                let Reached { answer, missing } = self.clients.sessions(&list).await?;
+                let Reached { answer, missing } = self.reach.sessions(&list).await?;
                 let last = answer.last_key_value().filter(|_| answer.len() == list.limit);
                 let next = last.map(|(id, _)| id.to_string());
-                let page = SessionPage { sessions: answer.into_values().collect(), next, missing };
+                let page =
+                    SessionPage { sessions: answer.into_values().map(Into::into).collect(), next, missing };
                 Ok(Done::new(&page, 0).with_missing(page.missing))
             }
             Command::Call(call) => self.call(call).await,
@@ -164,7 +163,7 @@ impl Runner {
     }
 
     async fn set(&self, set: parameters::Attributes) -> Result<Done> {
-        let Reached { answer, missing } = self.clients.set_attributes(&set.prepare()?).await?;
+        let Reached { answer, missing } = self.reach.set_attributes(&set.prepare()?).await?;
         let count = answer.changed;
         let too_long = answer.too_long;
         if too_long > 0 {
@@ -246,7 +245,7 @@ fn raw(answer: &impl Serialize) -> Box<RawValue> {
 impl FromApp for Runner {
     fn from_app(app: &AppParts) -> Result<Self> {
         Ok(Self {
-            clients: Clients::from_app(app)?,
+            reach: Reach::from_app(app)?,
             users: Users::from_app(app)?,
             channels: Channels::from_app(app)?,
             cluster: Cluster::from_app(app)?,
@@ -255,7 +254,6 @@ impl FromApp for Runner {
     }
 
     fn app_needs(needs: &mut Needs) {
-        Clients::app_needs(needs);
         State::<Repetitions>::app_needs(needs);
     }
 }

@@ -5,10 +5,9 @@
 
 use std::time::SystemTime;
 
-use dunlin::{Claims, Error, Result, Session, ShareError};
+use dunlin::{Claims, Error, Groups, Result, Session, ShareError};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
-use dunlin_reach::Clients;
 use serde_json::{Map, Value};
 
 use crate::event::{Event, EventError};
@@ -64,7 +63,7 @@ impl Effects {
                 session.expires_at(SystemTime::now() + time)?;
             }
             self.change_attributes(route, session, &set)?;
-            change_groups(session, &leave, &join).await?;
+            change_groups(session, &leave, &join)?;
         }
         Event::send_all(push, session, |index, error| self.warn_of_event(route, index, error)).await?;
         if let Some(reason) = kick {
@@ -116,16 +115,16 @@ fn log_out(route: &str, session: &Session) {
     report_logout(session, uid);
 }
 
-async fn change_groups(session: &Session, leave: &[String], join: &[String]) -> Result<()> {
+fn change_groups(session: &Session, leave: &[String], join: &[String]) -> Result<()> {
     if leave.is_empty() && join.is_empty() {
         return Ok(());
     }
-    let clients: Clients = session.extract()?;
+    let groups: Groups = session.extract()?;
     for name in leave {
-        clients.leave(session, name).await?;
+        groups.group(name).remove(session)?;
     }
     for name in join {
-        clients.join(session, name).await?;
+        groups.group(name).add(session)?;
     }
     Ok(())
 }

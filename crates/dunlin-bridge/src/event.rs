@@ -6,14 +6,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dunlin::reach::{Push, Reach, Recipients, SessionFilter, SessionList};
 use dunlin::{Error, PushError, Session};
 use dunlin_channels::{Body, Channels, Item};
-use dunlin_reach::{Base64, Clients, Push, Recipients, SessionFilter, SessionList, lenient, payload};
 use dunlin_wire::ROUTE_LEN_MAX;
 use futures_util::future::try_join_all;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::sleep;
+
+use crate::{Base64, lenient, payload};
 
 /// How many of a reply's events are queued at once. Even a small send queue holds that many.
 const BURST: usize = 128;
@@ -205,13 +207,11 @@ impl Event {
                 _ => Ok(()),
             };
         }
-        let clients: Clients = caller.extract()?;
-        let of_users = if group.is_some() { sessions_of(&clients, &users).await? } else { Vec::new() };
+        let reach: Reach = caller.extract()?;
+        let of_users = if group.is_some() { sessions_of(&reach, &users).await? } else { Vec::new() };
+        let body = payload(&body, body_base64.as_ref());
         let push = |to, except: &BTreeSet<u64>| {
-            let event = name.clone();
-            let body = body.clone();
-            let body_base64 = body_base64.clone();
-            clients.push_without_waiting(Push { event, body, body_base64, to, except: except.clone() });
+            reach.push_without_waiting(Push::raw(name.clone(), body.clone(), to, except.clone()));
         };
         // Each push excludes the sessions that previous ones covered.
         let mut except: BTreeSet<u64> = except_caller.then_some(caller.id().get()).into_iter().collect();
@@ -247,10 +247,10 @@ async fn publish(
 }
 
 /// These users' session IDs on all gates that respond.
-async fn sessions_of(clients: &Clients, uids: &[String]) -> Result<Vec<u64>, Error> {
+async fn sessions_of(reach: &Reach, uids: &[String]) -> Result<Vec<u64>, Error> {
     let listing = uids.iter().map(|uid| async move {
         let list = SessionList { filter: SessionFilter::User(uid.clone()), after: 0, limit: usize::MAX };
-        clients.sessions(&list).await
+        reach.sessions(&list).await
     });
     Ok(try_join_all(listing).await?.into_iter().flat_map(|listed| listed.answer.into_keys()).collect())
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use dunlin::service::{Call, CallFuture, CallKind, Handler, Reply, RouteOptions};
 use dunlin::{Error, Result};
-use dunlin_reach::Base64;
 
+use crate::Base64;
 use crate::application::{Application, Request};
 use crate::request::{Envelope, Kind, Payload, json_of};
 use crate::settings::{HttpService, SetupError};

@@ -17,6 +17,7 @@
 //!   the state machine in `breaker.rs`.
 //! - `endpoint.rs`, `transport.rs`: signed requests, and connections.
 //! - `webhooks.rs` and its folder: events about sessions, groups, channels and nodes.
+//! - `lenient.rs`: JSON as web frameworks write it. `base64.rs`: other payloads.
 //! - `meter.rs`: metrics. `exchanges.rs`: requests and responses for the playground.
 //!
 //! Invariants: a call reaches the application at most once, unless its method is idempotent; an application's
@@ -24,6 +25,7 @@
 //! `Debug` output.
 
 mod application;
+mod base64;
 mod breaker;
 mod circuits;
 mod diagnosis;
@@ -33,6 +35,8 @@ mod event;
 mod exchanges;
 mod handler;
 mod headers;
+#[doc(hidden)] // Hidden because only `dunlin-api` parses a web application's JSON the same way.
+pub mod lenient;
 mod login;
 mod meter;
 mod refusal;
@@ -48,6 +52,8 @@ mod webhooks;
 
 use dunlin::App;
 
+#[doc(hidden)] // Hidden because only `dunlin-api` encodes payloads the same way.
+pub use self::base64::{Base64, payload};
 pub use exchanges::{Exchange, observe_exchanges};
 #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
 pub use request::EventFormat;
@@ -98,14 +104,13 @@ pub trait HttpServices: Sized {
 impl HttpServices for App {
     fn http_service(self, service: &str, settings: HttpService) -> Result<Self, SetupError> {
         let handler = HttpHandler::new(service, settings)?;
-        Ok(dunlin_reach::reachable(self).catch_all(service, handler))
+        Ok(self.catch_all(service, handler))
     }
 
     fn http_login(self, settings: HttpService) -> Result<Self, SetupError> {
         let headers = settings.login_headers.to_vec();
         let login = HttpLogin::new(settings)?;
         let app = self.configure(|gate| gate.upgrade_headers.extend(headers));
-        Ok(dunlin_reach::reachable(app)
-            .validate_first(move |session, handshake| login.clone().admit(session, handshake)))
+        Ok(app.validate_first(move |session, handshake| login.clone().admit(session, handshake)))
     }
 }

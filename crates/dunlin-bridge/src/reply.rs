@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use dunlin_reach::Base64;
-use dunlin_reach::lenient::{self, Id, ParseError};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
+use crate::Base64;
 use crate::event::Event;
+use crate::lenient::{self, Id, ParseError};
 use crate::request::Kind;
 
 /// Maximum `expires_in`, about 31 years. Anything larger is a Unix timestamp.

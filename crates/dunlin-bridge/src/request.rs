@@ -11,12 +11,12 @@ use bytes::Bytes;
 use dunlin::service::traceparent;
 use dunlin::{Claims, Error, Result, Session, UpgradeHeaders};
 use dunlin_http::RequestBody;
-use dunlin_reach::Base64;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
+use crate::Base64;
 use crate::secret::Secrets;
 use crate::url::Url;
 

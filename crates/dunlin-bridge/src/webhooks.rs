@@ -26,11 +26,11 @@ mod watch;
 
 use std::sync::Arc;
 
+use dunlin::reach::Reach;
 use dunlin::service::{FromApp as _, Mount, RouteOptions, Service, Stage};
 use dunlin::{App, Cluster, Node, Raw, Session, State};
 use dunlin_channels::WithChannels as _;
 use dunlin_lock::Mutex;
-use dunlin_reach::Clients;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
@@ -170,7 +170,7 @@ impl Webhooks for App {
         let of_channels = events.clone();
         let node_name = node.to_owned();
         let running = Arc::downgrade(&tasks.0);
-        let app = dunlin_reach::reachable(self)
+        let app = self
             .state(events.clone())
             .on_started(move |node| {
                 let Some(running) = running.upgrade() else { return };
@@ -180,7 +180,7 @@ impl Webhooks for App {
             .on_opened(move |session| opened.session("session.opened", session, None))
             .on_bound(move |session| {
                 // A login during the handshake is reported as part of `session.opened`.
-                if session.extract::<Clients>().is_ok_and(|clients| clients.is_open_here(session)) {
+                if session.extract::<Reach>().is_ok_and(|reach| reach.is_open_here(session)) {
                     bound.session("session.login", session, None);
                 }
             })
@@ -207,13 +207,13 @@ fn answering(app: App, route: &'static str, watch: &Arc<Watch>, handle: fn(&Watc
 
 /// Starts sending events and observing groups and nodes.
 fn start(node: &Node, name: &str, watch: &Arc<Watch>, running: &mut JoinSet<()>) {
-    let Ok(clients) = node.extract::<Clients>() else { return };
+    let Ok(reach) = node.extract::<Reach>() else { return };
     let name = node.record().map_or_else(|| name.to_owned(), |record| record.name.clone());
-    watch.events.emit("node.started", &NodeData { node: clients.node_id().to_string(), name });
+    watch.events.emit("node.started", &NodeData { node: reach.node_id().to_string(), name });
     for delivery in &watch.events.deliveries {
         running.spawn(delivery.clone().run());
     }
-    running.spawn(watch.clone().run(clients, node.cluster()));
+    running.spawn(watch.clone().run(reach, node.cluster()));
 }
 
 /// Tasks that end with the node.

@@ -255,7 +255,12 @@ impl Cluster {
         peer.linked().await.then_some(peer)
     }
 
-    /// The peers that offer services.
+    /// Dials a node until it leaves the registry, even if it offers no services.
+    pub fn keep_dialing(&self, id: NodeId) {
+        self.peers.keep_dialing(id);
+    }
+
+    /// The peers that offer services, or for which a link was requested.
     #[must_use]
     pub fn peers(&self) -> Vec<Arc<Peer>> {
         self.peers.all()

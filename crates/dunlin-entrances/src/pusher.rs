@@ -266,7 +266,7 @@ impl Pusher {
         let [plain, presence] = account.namespaces();
         let [plain_rules, presence_rules] = rules;
         let app = app.channels(&presence, presence_rules.presence()).channels(&plain, plain_rules);
-        let app = dunlin_reach::reachable(app).service_as(&account.service(), service::Operations(account));
+        let app = app.service_as(&account.service(), service::Operations(account));
         // `App::routes` needs the state before `Applications` replaces it at startup.
         let app = app.state(name::UserPrefixes(Vec::new()));
         Ok(app.extend(|applications: &mut Applications| applications.0.push(self)))

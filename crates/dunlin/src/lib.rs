@@ -166,6 +166,8 @@ mod growth;
 mod login;
 mod opaque_cell;
 mod ordered_set;
+#[doc(hidden)] // Hidden because it changes together with `dunlin-api` and `dunlin-bridge`.
+pub mod reach;
 /// The log of rechecks, channel removals and erasures.
 #[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
 pub mod revocations {
@@ -196,7 +198,7 @@ pub use app::{
 #[cfg(feature = "cluster")]
 pub use app::{LinkState, TestCluster};
 #[cfg(feature = "cluster")]
-pub use cluster::{Audience, ClusterPush, LoadShare, MovedRooms, Operator, RunningRoom};
+pub use cluster::{LoadShare, MovedRooms, Operator, RunningRoom};
 pub use context::{
     Admission, Admitted, CallOptions, Cluster, ContentEncoding, GateConfig, GateStats, NodeAnswer, NotReady,
     Refusal, Resume, Resumed, UpgradeHeaders,
@@ -227,7 +229,7 @@ pub use dunlin_wire::{ClientConfig, ClientSys, HandshakeRequest};
 pub use edge::{Listen, ServerTls, TlsError, TlsFiles};
 pub use error::{ApiError, Error, Result, ResultExt};
 pub use event::{Event, SessionGap};
-pub use group::{BroadcastError, Delivery, Group, GroupError, Groups};
+pub use group::{BroadcastError, Delivery, Group, GroupError, Groups, LocalGroup};
 pub use login::{LoginStats, Logins};
 pub use room::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use room::{
@@ -240,7 +242,7 @@ pub use serializer::{Id64, Json, Protobuf, Serializer};
 pub use service::Proto;
 pub use service::{Msg, Raw, Route, RouteOptions, State, Uid};
 pub use session::{
-    BindError, Claims, ClientLoss, CloseReason, Kicked, LostSeat, PushError, Pushed, Rechecked, Recovery,
-    SendQueue, Session, SessionClosed, SessionId, Sessions, ShareError, Transport, Users, WhenFull,
+    BindError, Claims, ClientLoss, CloseReason, LostSeat, PushError, Pushed, Rechecked, Recovery, SendQueue,
+    Session, SessionClosed, SessionId, Sessions, ShareError, Transport, Users, WhenFull,
 };
 pub use timer::{Timer, TimerError, Timers};

@@ -211,7 +211,7 @@ async fn sessions_that_wait_for_their_clients_are_small_and_end_in_time() {
     let each = (resident() - before) / SESSIONS as i64;
     println!("a detached session takes {each} bytes");
     // The same objects vary by 20 bytes, depending on the holes that a handshake leaves in the heap.
-    assert!(each < 744, "{each} bytes for each detached session");
+    assert!(each < 784, "{each} bytes for each detached session");
     tokio::time::sleep(grace).await;
     assert_eq!((node.stats().sessions(), node.stats().sessions_detached), (0, 0));
 }

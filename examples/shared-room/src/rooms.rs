@@ -53,10 +53,7 @@ impl Rooms {
         session.bind(enter.name).await?;
         // Share the room's name with other nodes, so the gate can route later calls to this backend.
         session.share("room", &enter.room)?;
-        let members = groups.group(&enter.room);
-        if !members.contains(&session) {
-            members.add(&session)?;
-        }
+        groups.group(&enter.room).add(&session)?;
         Ok(self.by_name.entry(enter.room).or_default().lines.iter().cloned().collect())
     }
 
@@ -70,7 +67,8 @@ impl Rooms {
         Msg(text): Msg<String>,
     ) -> Result<u64> {
         let room: String = session.shared("room").unwrap_or_default();
-        let members = groups.get(&room).filter(|members| members.contains(&session));
+        // All of a room's calls come to this node, so it holds all members.
+        let members = Some(groups.group(&room)).filter(|members| members.local().contains(&session));
         let (Some(members), Some(room)) = (members, self.by_name.get_mut(&room)) else {
             return Err(Error::new(ENTER_FIRST, "enter the room first"));
         };
@@ -89,7 +87,7 @@ impl Rooms {
     /// Removes rooms without members.
     #[every("1m")]
     async fn remove_empty(&mut self, groups: Groups) {
-        self.by_name.retain(|room, _| groups.get(room).is_some_and(|members| members.count() > 0));
+        self.by_name.retain(|room, _| groups.group(room).local().count() > 0);
     }
 }
 

@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 49] = [
+const ARROWS: [Arrows; 48] = [
     Arrows::of(LOCK, &[], &[]),
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
@@ -96,29 +96,20 @@ const ARROWS: [Arrows; 49] = [
     ),
     Arrows::of("dunlin-store-suite", &["dunlin", "dunlin-channels"], &[]),
     Arrows::of("dunlin-port", &["dunlin", "dunlin-files", "dunlin-net"], &[]),
-    Arrows::of("dunlin-reach", &["dunlin", "dunlin-net", "dunlin-wire"], &[]),
     Arrows::of(
         "dunlin-api",
-        &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-port", "dunlin-reach"],
+        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-port"],
         &["dunlin-http"],
     ),
     Arrows::of(
         "dunlin-bridge",
-        &[
-            "dunlin",
-            "dunlin-channels",
-            "dunlin-files",
-            "dunlin-http",
-            "dunlin-net",
-            "dunlin-reach",
-            "dunlin-wire",
-        ],
+        &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-http", "dunlin-net", "dunlin-wire"],
         &["dunlin-client"],
     ),
     // Its tests have both features.
     Arrows::of(
         "dunlin-entrances",
-        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-files", "dunlin-reach", "dunlin-wire"],
+        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-files", "dunlin-wire"],
         &["dunlin-cluster", "dunlin-entrances", "dunlin-registry"],
     ),
     Arrows::of(
@@ -242,7 +233,6 @@ const ARROWS: [Arrows; 49] = [
             "dunlin-entrances",
             "dunlin-jwt",
             "dunlin-matchmaking",
-            "dunlin-reach",
             "dunlin-registry",
         ],
         &[],
@@ -281,7 +271,6 @@ const ARROWS: [Arrows; 49] = [
             "dunlin-raft",
             "dunlin-rafthost",
             "dunlin-rafthttp",
-            "dunlin-reach",
             "dunlin-registry",
             "dunlin-replicated",
             "dunlin-scripts",

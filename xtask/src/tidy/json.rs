@@ -5,13 +5,14 @@ use super::{Finding, Source};
 
 /// The crates that clients' JSON reaches, each with the paths under `src` that may call serde_json. Those
 /// read what a node wrote, keep the text raw, or only look for an error's place or a routing field.
-const CRATES: [(&str, &[&str]); 8] = [
+const CRATES: [(&str, &[&str]); 7] = [
     (
         "dunlin",
         &[
             "cluster/",
             "edge/agent/entrance.rs",
             "edge/agent/redirect.rs",
+            "reach/request.rs",
             "room/rooms/seats.rs",
             "room/state/",
             "room/store/",
@@ -25,7 +26,7 @@ const CRATES: [(&str, &[&str]); 8] = [
         ],
     ),
     ("dunlin-api", &["run/once.rs"]),
-    ("dunlin-bridge", &["reply.rs", "webhooks/watch.rs"]),
+    ("dunlin-bridge", &["lenient.rs", "reply.rs", "webhooks/watch.rs"]),
     (
         "dunlin-channels",
         &[
@@ -42,7 +43,6 @@ const CRATES: [(&str, &[&str]); 8] = [
     ),
     ("dunlin-entrances", &["pusher/service.rs", "pusher/socket.rs", "pushes.rs"]),
     ("dunlin-matchmaking", &[]),
-    ("dunlin-reach", &["clients.rs", "lenient.rs", "lib.rs"]),
     ("dunlin-scripts", &["node/cells.rs"]),
 ];
 

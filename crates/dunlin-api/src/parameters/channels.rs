@@ -1,8 +1,8 @@
 //! Parameters of the channel-only methods.
 
 use dunlin::{Error, Result};
+use dunlin_bridge::{Base64, lenient};
 use dunlin_channels::{Body, Item};
-use dunlin_reach::{Base64, lenient};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;

@@ -1,7 +1,8 @@
 //! The parameters of `push`.
 
+use dunlin::reach::{self, Recipients};
 use dunlin::{Error, Result};
-use dunlin_reach::{Base64, Recipients, lenient};
+use dunlin_bridge::{Base64, lenient, payload};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -86,12 +87,12 @@ impl Push {
         }
     }
 
-    pub(crate) fn prepare(self) -> Result<dunlin_reach::Push> {
+    pub(crate) fn prepare(self) -> Result<reach::Push> {
         let to = self.selection()?;
         let Self { event, body, body_base64, except, .. } = self;
         let except =
             limited("except", except)?.iter().map(|id| session_id("except", id)).collect::<Result<_>>()?;
         let body_base64 = lenient::body_base64(Some(&body), body_base64);
-        Ok(dunlin_reach::Push { event, body, body_base64, to, except })
+        Ok(reach::Push::raw(event, payload(&body, body_base64.as_ref()), to, except))
     }
 }

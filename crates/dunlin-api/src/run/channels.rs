@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use dunlin::reach::Reached;
 use dunlin::{Error, Result};
 use dunlin_channels::{HistoryPage, Item, MembersPage};
-use dunlin_reach::Reached;
 use futures_util::future::join_all;
 
 use super::{Answer, Done, Runner, changed, revoked};

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
+use dunlin::reach::Reach;
 use dunlin::{CloseReason, NodeId, Session};
 use dunlin_channels::ChannelEvent;
 use dunlin_lock::Mutex;
-use dunlin_reach::Clients;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
@@ -173,8 +173,7 @@ impl Events {
 
 impl SessionData {
     fn of(session: &Session) -> Self {
-        let this_node =
-            || session.extract::<Clients>().map_or(NodeId::default(), |clients| clients.node_id());
+        let this_node = || session.extract::<Reach>().map_or(NodeId::default(), |reach| reach.node_id());
         let node = session.gate().unwrap_or_else(this_node);
         Self {
             session: session.id().to_string(),

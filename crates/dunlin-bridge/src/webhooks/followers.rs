@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dunlin::reach::ANSWER_TIMEOUT;
 use dunlin::{CallOptions, Cluster, NodeId};
-use dunlin_reach::ANSWER_TIMEOUT;
 use tokio::time::Instant;
 
 use super::SERVICE;

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin::reach::{ANSWER_TIMEOUT, GroupCounts, Reach};
 use dunlin::{CallOptions, Cluster, Result};
 use dunlin_lock::Mutex;
-use dunlin_reach::{ANSWER_TIMEOUT, Clients, GroupCounts};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
 use futures_util::stream::iter;
@@ -136,7 +136,7 @@ impl Watch {
         self.has_changed.notify_one();
     }
 
-    pub(super) async fn run(self: Arc<Self>, clients: Clients, cluster: Cluster) {
+    pub(super) async fn run(self: Arc<Self>, reach: Reach, cluster: Cluster) {
         let mut ticks = interval(LOOK_INTERVAL);
         let mut nodes = KnownNodes::default();
         let mut followers = Followers::default();
@@ -148,7 +148,7 @@ impl Watch {
             }
             self.look_at_nodes(&mut nodes, &cluster);
             self.report_groups(&cluster).await;
-            self.count_groups(&clients).await;
+            self.count_groups(&reach).await;
             self.publish(&mut followers, &cluster).await;
             self.events.measure();
         }
@@ -193,14 +193,14 @@ impl Watch {
         }
     }
 
-    async fn count_groups(&self, clients: &Clients) {
+    async fn count_groups(&self, reach: &Reach) {
         loop {
             let checks = self.occupancy.lock().poll_checks(Instant::now(), COUNTS_MAX);
             if checks.is_empty() {
                 return;
             }
             let names = checks.iter().map(|check| check.group.to_string()).collect();
-            let counted = clients.group_counts(&GroupCounts(names)).await;
+            let counted = reach.group_counts(&GroupCounts(names)).await;
             let counts =
                 counted.ok().filter(|counted| counted.missing.is_empty()).map(|counted| counted.answer);
             for (index, check) in checks.iter().enumerate() {

@@ -281,41 +281,15 @@ pub struct Late {
     /// receiver.
     #[prost(string, repeated, tag = "6")]
     pub groups: Vec<String>,
-    /// With `ends_ordered_call`: IDs of the latest broadcasts to all nodes that the sender has delivered to
-    /// the session.
-    #[prost(fixed64, repeated, tag = "7")]
-    pub delivered: Vec<u64>,
     /// With `passed_by`: the move that is confirmed.
     #[prost(uint64, tag = "8")]
     pub epoch: u64,
-    /// With `ends_ordered_call`: the numbered pushes to all nodes that the sender has seen.
-    #[prost(message, optional, boxed, tag = "9")]
-    pub seen: Option<Box<SeenPushes>>,
     /// With `ends_ordered_call`: the session's generation that `groups` belong to.
     #[prost(uint32, tag = "10")]
     pub generation: u32,
-}
-
-/// The pushes to all nodes that a gate had seen when it stopped delivering them to a session.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct SeenPushes {
-    /// One entry per recent sender.
-    #[prost(message, repeated, tag = "1")]
-    pub senders: Vec<SeenNumbers>,
-    /// How long the gate had held the session when it was claimed.
-    #[prost(uint64, tag = "2")]
-    pub stay_ms: u64,
-}
-
-/// The numbers of one sender's pushes.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct SeenNumbers {
-    /// The sender's random ID.
-    #[prost(fixed64, tag = "1")]
-    pub sender: u64,
-    /// The first and last number of each range.
-    #[prost(uint64, repeated, tag = "2")]
-    pub bounds: Vec<u64>,
+    /// With `ends_ordered_call`: how far the session has received each node's broadcasts.
+    #[prost(message, repeated, tag = "11")]
+    pub positions: Vec<super::SenderPosition>,
 }
 
 /// A session has moved to the sender from another gate.

@@ -9,9 +9,9 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use dunlin::reach::ANSWER_TIMEOUT;
 use dunlin::{CallOptions, Cluster, Error, Result, Session, SessionId};
 use dunlin_channels::{ChannelRules, Channels, Grant};
-use dunlin_reach::ANSWER_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 

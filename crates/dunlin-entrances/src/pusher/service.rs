@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::{CallOptions, Cluster, Error, Json, Msg, Result, Session, SessionId, State, service};
+use dunlin::reach::{ANSWER_TIMEOUT, Client, Kick, Reach, SessionFilter, SessionList};
+use dunlin::{CallOptions, Cluster, Error, Groups, Json, Msg, Result, Session, SessionId, State, service};
 use dunlin_channels::{Channels, Item};
-use dunlin_reach::{ANSWER_TIMEOUT, Client, Clients, Kick, SessionFilter, SessionList};
 use futures_util::future::{join_all, try_join, try_join_all};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -146,18 +146,18 @@ impl Operations {
     #[request(internal)]
     async fn terminate(
         &self,
-        clients: Clients,
+        reach: Reach,
         State(taken): State<UserPrefixes>,
         Msg(user): Msg<String>,
     ) -> Result<()> {
         let uid = self.0.uid_of(user, &taken);
         let filter = SessionFilter::Group(group_of(&uid));
         let kick_group = async {
-            let listed = clients.sessions(&SessionList { filter, after: 0, limit: LISTED_MAX }).await?;
-            try_join_all(listed.answer.into_keys().map(|id| kick(&clients, Client::Session(id)))).await
+            let listed = reach.sessions(&SessionList { filter, after: 0, limit: LISTED_MAX }).await?;
+            try_join_all(listed.answer.into_keys().map(|id| kick(&reach, Client::Session(id)))).await
         };
         // An unresponsive gate receives the user's kick when it recovers.
-        try_join(kick(&clients, Client::User(uid)), kick_group).await.map(drop)
+        try_join(kick(&reach, Client::User(uid)), kick_group).await.map(drop)
     }
 
     /// Lets `terminate` find a presence user's connection, even if that is bound to another user.
@@ -165,13 +165,13 @@ impl Operations {
     async fn name_member(
         &self,
         session: Session,
-        clients: Clients,
+        groups: Groups,
         State(taken): State<UserPrefixes>,
         Msg(user): Msg<String>,
     ) -> Result<()> {
         let uid = self.0.uid_of(user, &taken);
         let group = group_of(&uid);
-        if session.bind(uid).await.is_ok() { Ok(()) } else { clients.join(&session, &group).await }
+        if session.bind(uid).await.is_ok() { Ok(()) } else { Ok(groups.group(&group).add(&session)?) }
     }
 
     #[request(internal)]
@@ -199,9 +199,9 @@ fn group_of(uid: &str) -> String {
     format!("$pusher:{uid}")
 }
 
-async fn kick(clients: &Clients, client: Client) -> Result<()> {
+async fn kick(reach: &Reach, client: Client) -> Result<()> {
     let reason = "the application has ended the connections of the user".to_owned();
-    clients.kick(&Kick { client, reason }).await.map(drop)
+    reach.kick(&Kick { client, reason }).await.map(drop)
 }
 
 /// The responses of all other nodes that have the application.

@@ -18,7 +18,7 @@ use crate::context::{Admission, Cluster, ContentEncoding, GateConfig, Resumed};
 use crate::edge::Listen;
 use crate::entrance::{Entrance, EntrancePath};
 use crate::error::Error;
-use crate::group::Group;
+use crate::group::LocalGroup;
 use crate::login::Logins;
 use crate::room::{RoomMount, RoomService, RoomStore};
 use crate::serializer::SerializerKind;
@@ -452,9 +452,9 @@ impl App {
 
     /// Runs `hook` when a named group gains its first member on this node or loses its last one. The hook
     /// must not block. Concurrent changes can be reported out of order, so check the group's
-    /// [`count`](crate::Group::count).
+    /// [`count`](crate::LocalGroup::count).
     #[must_use]
-    pub fn on_group_changed(self, hook: impl Fn(&Group) + Send + Sync + 'static) -> Self {
+    pub fn on_group_changed(self, hook: impl Fn(&LocalGroup) + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.hooks.on_group_changed.push(Box::new(hook)))
     }
 

@@ -33,7 +33,7 @@ use crate::login::LoginDirectory;
 use crate::opaque_cell::OpaqueCell;
 use crate::service::{BoxFuture, BuildError, Lifecycle, Router, StartError as ServiceError};
 use crate::session::revocations::RevocationReplica;
-use crate::session::{SessionIds, Sessions};
+use crate::session::{OpenSessions, SessionIds, Sessions};
 
 /// Why an application failed to start.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -349,6 +349,8 @@ fn assemble(
             page_limiter: PageLimiter::new(limiter.clone()),
             entrances: parts.entrances,
             sessions: Arc::new(Sessions::default()),
+            open_sessions: OpenSessions::default(),
+            process_id: dunlin_ids::NodeId(fastrand::u64(1..)),
             rechecks: dunlin_lock::Mutex::default(),
             recheck_count: 0.into(),
             revocations: RevocationReplica::new(logs, parts.revocation_listener),

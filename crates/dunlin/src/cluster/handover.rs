@@ -5,20 +5,16 @@
 //!   sessions, call `handover/shards.rs`. `claims.rs` sends and receives claims.
 //! - `offers.rs` moves the sessions of offline clients off a gate that is shutting down.
 //! - `effects.rs` runs on the session's gates, and `copies.rs` on nodes with a copy.
-//! - `groups.rs` selects the groups that move. `pushes.rs` moves them without losing or duplicating a push.
+//! - `groups.rs` selects the groups that move. `reach/moves.rs` moves them without losing a push.
 //!
 //! Invariant: a session's steps run in the order in which its state machine returned them.
 
 mod claims;
 mod copies;
-mod delivered;
 mod effects;
 mod frames;
 mod groups;
-mod journal;
-mod numbers;
 mod offers;
-mod pushes;
 mod shards;
 mod subsystem;
 #[cfg(test)]
@@ -37,14 +33,12 @@ use dunlin_lock::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::groups::Splits;
-use self::pushes::Transits;
-pub use self::pushes::{Audience, ClusterPush};
 use self::timers::Timers;
 use super::gaps::Gaps;
 use super::mesh::Mesh;
 use super::mesh::convert::reason_text;
 use super::mesh::requests::Requests;
+use super::reach::ClusterReach;
 use super::rooms::DistributedRooms;
 use crate::edge::{Inbox, MoveEvent, SessionGate, ShardHandle, ShardMessage, SlotKey, Token, WaitingCalls};
 use crate::room::Room;
@@ -64,8 +58,7 @@ pub(super) struct Handovers {
     timers: Timers,
     /// Notified after each event, to wake a gate that is waiting to shut down.
     changed: Notify,
-    pub(super) transits: Transits,
-    splits: Splits,
+    reach: Arc<ClusterReach>,
     /// Nodes that recently shut down gracefully. A session that was moving at the time still lists them.
     stopped: Mutex<VecDeque<NodeId>>,
     /// The latest revocations of sessions that ended on their old gate, which sends each only once. One can
@@ -142,7 +135,7 @@ impl AgentPlace {
 }
 
 impl Handovers {
-    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<DistributedRooms>) -> Self {
+    pub(super) fn new(mesh: Arc<Mesh>, rooms: Arc<DistributedRooms>, reach: Arc<ClusterReach>) -> Self {
         Self {
             gaps: Arc::new(Gaps { mesh: mesh.clone(), rooms: rooms.clone() }),
             mesh,
@@ -153,8 +146,7 @@ impl Handovers {
             claims: Requests::default(),
             timers: Timers::default(),
             changed: Notify::new(),
-            transits: Transits::default(),
-            splits: Splits::default(),
+            reach,
             stopped: Mutex::default(),
             ended: Mutex::default(),
         }
@@ -254,7 +246,7 @@ impl Handovers {
         };
         drop(sessions);
 
-        self.transits.end(session.id());
+        self.reach.end(session.id());
         if let Some(revoked) = revoked {
             revoke(&self.mesh, session.id(), revoked, Some(reason));
         }

@@ -23,8 +23,9 @@ use super::mesh::own;
 use super::mesh::{Mesh, is_gate};
 use super::subsystem::Subsystem;
 use crate::error::{Error, Result};
+use crate::reach::Client;
 use crate::service::Reply;
-use crate::session::{CloseReason, Session};
+use crate::session::{CloseReason, Session, SessionId};
 
 /// Time between retries.
 const REPEAT_PAUSE: Duration = Duration::from_millis(500);
@@ -50,10 +51,15 @@ impl Kicks {
         }
     }
 
-    /// Sends a user's kick to all gates, and waits for them so that a later login isn't affected. Returns the
+    /// Sends a kick to all gates, and waits for them so that a later login isn't affected. Returns the
     /// names of the nodes that may have left the kick incomplete.
-    pub(super) async fn complete_kick(&self, uid: &str, reason: &str) -> Vec<String> {
-        let kick = Kick { uid: uid.to_owned(), reason: reason.to_owned(), ..Kick::default() };
+    pub(super) async fn complete_kick(&self, client: &Client, reason: &str) -> Vec<String> {
+        let mut kick = Kick { reason: reason.to_owned(), ..Kick::default() };
+        match client {
+            Client::User(uid) => kick.uid.clone_from(uid),
+            Client::Session(id) => kick.session = Some(SessionId::of(*id)),
+        }
+
         apply_kick(&self.mesh, &kick);
         self.deliver(kick).await
     }
@@ -116,7 +122,8 @@ impl Kicks {
     }
 
     fn receivers(&self) -> Vec<NodeId> {
-        let is_meant = |node: &&NodeRecord| node.node_id() != self.mesh.id() && is_gate(node);
+        let is_meant =
+            |node: &&NodeRecord| node.node_id() != self.mesh.id() && is_gate(node) && !node.is_bridged();
         self.mesh.nodes().iter().filter(is_meant).map(NodeRecord::node_id).collect()
     }
 
@@ -149,7 +156,11 @@ fn apply_kick(mesh: &Mesh, kick: &Kick) {
     let (Some(app), Some(at)) = (mesh.app.upgrade(), Instant::now().checked_sub(kick.age)) else {
         return;
     };
-    for session in app.sessions.of_uid(&kick.uid) {
+    let sessions = match kick.session {
+        Some(id) if kick.uid.is_empty() => app.open_sessions.get(id).into_iter().collect(),
+        _ => app.sessions.of_uid(&kick.uid),
+    };
+    for session in sessions {
         if kick.session.map_or_else(|| session.was_bound_by(at), |id| id == session.id()) {
             // Most of these sessions are already closed.
             session.kick(kick.reason.clone()).ok();

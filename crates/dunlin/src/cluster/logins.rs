@@ -73,6 +73,13 @@ impl UserLogins {
         let logins = self.directory.as_ref().filter(|_| owner.can(features::OWNER));
         let (Some(app), Some(logins)) = (self.mesh.app.upgrade(), logins) else { return 0 };
 
+        // A gate without services owns logins only while no node with services can.
+        let nodes = self.mesh.nodes();
+        let has_services = |node: &NodeId| nodes.get(*node).is_some_and(|node| !node.services.is_empty());
+        if owner.services.is_empty() && nodes.owners().iter().any(has_services) {
+            return 0;
+        }
+
         // Other nodes have taken over its users, and the directory no longer shows which users those were.
         let is_replaced = owner.state() == NodeState::Up && !self.mesh.has_node(owner.node_id());
 

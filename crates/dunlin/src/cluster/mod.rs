@@ -6,7 +6,7 @@
 //! - `calls/` routes calls, `logins/` enforces one login per user, and `balance/` evens out load.
 //! - `handover/` moves sessions between gates, `gaps.rs` reports lost pushes, and `rooms/` distributes rooms.
 //! - `endings.rs` ends session copies, `keys/` ties call keys to nodes, and `gather.rs` invites room members.
-//!   `kicks/` and `notices.rs` retry what a gate has missed.
+//!   `reach/` serves groups and users on all nodes, and `kicks/` retries the kicks that a gate has missed.
 //! - `health.rs` checks the node's health, and `isolation.rs` sends its clients away. `lease.rs` passes on
 //!   the lease, `owners.rs` maintains the owner lists, and `subsystem.rs` defines the shared events.
 //! - `mesh/` has the links and the session copies.
@@ -32,9 +32,9 @@ mod kicks;
 mod lease;
 mod logins;
 mod mesh;
-mod notices;
 mod operators;
 mod owners;
+mod reach;
 mod revocations;
 mod rooms;
 mod stop;
@@ -43,7 +43,6 @@ mod threads;
 
 pub use balance::LoadShare;
 pub(crate) use calls::ordered_routes::ordered_features;
-pub use handover::{Audience, ClusterPush};
 pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use hub::{ClusterHub, HubSettings, LinkEvents};
 pub(crate) use isolation::{isolation_rule, leave_when_isolated};

@@ -12,7 +12,8 @@ use tokio::time::{Instant, timeout};
 
 use super::{AppContext, GateStats, NodeAnswer, NotReady, OwnCall};
 use crate::error::Result;
-use crate::group::Group;
+use crate::group::{BroadcastError, Delivery, LocalGroup};
+use crate::reach::{Kick, Push, Reached, Scope};
 use crate::service::{BoxFuture, Reply, RouteEntry};
 use crate::session::revocations::Revocation;
 use crate::session::{Caller, CloseReason, Rechecked, Session};
@@ -76,10 +77,26 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     fn is_in_keyed_call(&self, session: &Session) -> bool;
 
     /// Called when a non-member is removed from a named group.
-    fn handle_absent_member(&self, session: &Session, group: &Group);
+    fn handle_absent_member(&self, session: &Session, group: &str);
 
-    /// Called when a client's handler broadcasts to a group.
-    fn handle_broadcast(&self, group: &Group);
+    /// Called when a named group may have gained its first member on this node, or lost its last.
+    fn handle_group_changed(&self, group: &str);
+
+    /// Called after each addition to a named group. The future ends when the join can be acknowledged.
+    fn handle_join(&self, group: &LocalGroup, new_member: Option<&Session>)
+    -> Option<BoxFuture<'static, ()>>;
+
+    /// Sends a push to its recipients on all nodes, without waiting for them.
+    fn broadcast(&self, push: &Push) -> Result<(), BroadcastError>;
+
+    /// Same as [`broadcast`](Self::broadcast). The future counts the recipients.
+    fn push(&self, push: &Push) -> BoxFuture<'static, Reached<Delivery>>;
+
+    /// Sends a request to other nodes, in order with the pushes. The future collects their responses.
+    fn ask(&self, scope: Scope<'_>, kind: &str, body: Bytes) -> BoxFuture<'static, Reached<Vec<Bytes>>>;
+
+    /// Repeats a kick until all gates have it. Returns the names of those that haven't confirmed it yet.
+    fn complete_kick<'a>(&'a self, kick: &'a Kick) -> BoxFuture<'a, Vec<String>>;
 
     /// Stores a routing hint that named this gate and reached it.
     fn learn_hint(&self, hint: &str);

@@ -4,7 +4,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use super::{Resumed, Stats};
 use crate::error::Result;
-use crate::group::Group;
+use crate::group::LocalGroup;
 use crate::service::{BoxFuture, Run};
 use crate::session::{ClientLoss, CloseReason, Recovery, Session};
 
@@ -14,7 +14,7 @@ type Lost = Box<dyn Fn(&Session, &str) + Send + Sync>;
 type Recover = Box<dyn Fn(Session, ClientLoss) -> BoxFuture<'static, Result<Recovery>> + Send + Sync>;
 type Closed = Box<dyn Fn(&Session, &CloseReason) + Send + Sync>;
 type Moved = Box<dyn Fn(&Session, dunlin_ids::NodeId) + Send + Sync>;
-type GroupChanged = Box<dyn Fn(&Group) + Send + Sync>;
+type GroupChanged = Box<dyn Fn(&LocalGroup) + Send + Sync>;
 
 /// Hooks run on the session's shard, in the order in which they were added.
 #[derive(Default)]
@@ -34,6 +34,7 @@ pub(crate) struct Hooks {
 impl Hooks {
     pub(crate) fn opened(&self, session: &Session, stats: &Stats) {
         stats.sessions_opened.add(1);
+        session.app().open_sessions.insert(session);
         for hook in &self.on_opened {
             contain("on_opened hook", || hook(session));
         }
@@ -58,12 +59,13 @@ impl Hooks {
     }
 
     pub(crate) fn moved(&self, session: &Session, from: dunlin_ids::NodeId) {
+        session.app().open_sessions.insert(session);
         for hook in &self.on_moved {
             contain("on_moved hook", || hook(session, from));
         }
     }
 
-    pub(crate) fn group_changed(&self, group: &Group) {
+    pub(crate) fn group_changed(&self, group: &LocalGroup) {
         for hook in &self.on_group_changed {
             contain("on_group_changed hook", || hook(group));
         }

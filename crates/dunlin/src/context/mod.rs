@@ -32,7 +32,7 @@ pub(crate) use admission::in_order;
 pub use admission::{Admission, Admitted, Refusal, UpgradeHeaders};
 pub(crate) use admission::{Validate, Verdict};
 pub(crate) use api_versions::{ApiLabel, ApiVersions};
-pub(crate) use call_log::{CallLog, Waited, Who, printable, who};
+pub(crate) use call_log::{CallLog, Waited, Who, who};
 pub use calls::{CallOptions, Cluster, NodeAnswer};
 pub(crate) use calls::{OwnCall, decode_reply};
 pub(crate) use client_log::ClientLog;

@@ -6,9 +6,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin_ids::NodeId;
 use dunlin_lock::Mutex;
 use dunlin_wire::ws::{OriginPolicy, RequestHead};
 use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
+use tokio::runtime::Handle;
 use tokio::sync::{SetOnce, watch};
 
 use super::{
@@ -26,7 +28,7 @@ use crate::serializer::SerializerKind;
 use crate::service::{Pipeline, PushFilters, Router};
 use crate::session::proof::Rechecks;
 use crate::session::revocations::RevocationReplica;
-use crate::session::{Session, SessionIds, Sessions};
+use crate::session::{OpenSessions, Session, SessionIds, Sessions};
 
 pub(crate) struct AppContext {
     pub(crate) gate: EdgeLimits,
@@ -47,6 +49,9 @@ pub(crate) struct AppContext {
     pub(crate) page_limiter: PageLimiter,
     pub(crate) entrances: Vec<EntrancePath>,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) open_sessions: OpenSessions,
+    /// Stands in for the node's ID outside a cluster.
+    pub(crate) process_id: NodeId,
     pub(crate) rechecks: Mutex<Rechecks>,
     /// [`Rechecks::count`], for every call to read without the lock.
     pub(crate) recheck_count: AtomicU64,
@@ -83,6 +88,15 @@ pub(crate) struct Body<'a> {
 }
 
 impl AppContext {
+    pub(crate) fn node_id(&self) -> NodeId {
+        self.cluster.get().map_or(self.process_id, |cluster| cluster.id())
+    }
+
+    /// Returns the runtime for the application's background work, once its services have started.
+    pub(crate) fn runtime(&self) -> Option<&Handle> {
+        self.own_routes.get()?.parts().tasks.runtime()
+    }
+
     /// Returns how long the node keeps serving new clients in its shutdown.
     pub(crate) fn stop_delay(&self) -> Option<Duration> {
         self.decided_stop_delay.get().copied().unwrap_or(self.gate.stop_delay)

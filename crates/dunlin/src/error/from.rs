@@ -67,7 +67,6 @@ impl From<GroupError> for Error {
     fn from(error: GroupError) -> Self {
         let code = match error {
             GroupError::Closed => Self::NOT_FOUND,
-            GroupError::AlreadyMember | GroupError::NotMember => Self::CONFLICT,
             GroupError::SessionClosed => Self::CLOSED,
             GroupError::NoClient => Self::INTERNAL,
         };

@@ -2,14 +2,15 @@
 
 use std::sync::{Arc, Weak};
 
-use super::{Group, GroupInner, Origin};
+use super::pending::PendingChanges;
+use super::{Group, GroupInner, LocalGroup};
 use crate::context::AppContext;
 use crate::opaque_cell::OpaqueCell;
-use crate::service::CallOrigin;
+use crate::session::SessionId;
 use crate::striped_map::StripedMap;
 
-/// An application's named groups. A group is created when you first request it, and removed once it has no
-/// handles and no members.
+/// An application's named groups. A name means the same group on every node of a cluster. A group is created
+/// when you first request it, and removed once it has no handles and no members.
 ///
 /// # Examples
 ///
@@ -22,22 +23,28 @@ use crate::striped_map::StripedMap;
 /// }
 /// ```
 #[derive(Clone)]
-pub struct Groups(Arc<Registry>, Origin);
+pub struct Groups(Arc<Registry>, Option<SessionId>);
 
 #[derive(Default)]
 pub(crate) struct Registry {
     app: OpaqueCell<Weak<AppContext>>,
     by_name: StripedMap<Weak<GroupInner>>,
+    pending: PendingChanges,
 }
 
 impl Groups {
     pub(crate) fn new() -> Self {
-        Self(Arc::default(), Origin::Other)
+        Self(Arc::default(), None)
     }
 
-    /// Returns a handle for a call's handler.
-    pub(crate) fn for_call_from(&self, origin: CallOrigin) -> Self {
-        Self(self.0.clone(), if origin == CallOrigin::Server { Origin::Other } else { Origin::ClientCall })
+    /// Returns a handle for a handler, whose response waits for the changes that it makes with it.
+    pub(crate) fn for_call_of(&self, session: SessionId) -> Self {
+        Self(self.0.clone(), Some(session).filter(|session| *session != SessionId::NONE))
+    }
+
+    #[inline]
+    pub(crate) fn pending(&self) -> &PendingChanges {
+        &self.0.pending
     }
 
     /// Links the groups to their application. Called once, when the application is built.
@@ -53,46 +60,49 @@ impl Groups {
     /// Returns the group with this name, and creates it if needed. A closed group is replaced with a new one.
     #[must_use]
     pub fn group(&self, name: &str) -> Group {
+        Group::new(self.local(name), self.1)
+    }
+
+    pub(crate) fn local(&self, name: &str) -> LocalGroup {
         // Declared before the guard so that it's dropped after the guard: dropping a closed group's last
         // handle takes this lock.
         let closed;
         let mut by_name = self.0.by_name.lock(name);
         if let Some(group) = by_name.get(name).and_then(Weak::upgrade) {
             if !group.members.lock().is_closed {
-                return Group(group, self.1);
+                return LocalGroup(group);
             }
             closed = group;
             tracing::trace!(group = %closed.name, "a closed group is replaced");
         }
         let name: Arc<str> = name.into();
-        let group = Group::named(name.clone(), self.app(), self.1);
+        let group = LocalGroup::named(name.clone(), self.app());
         by_name.insert(name, Arc::downgrade(&group.0));
         group
     }
 
-    /// Returns the group with this name, if it exists.
-    #[must_use]
-    pub fn get(&self, name: &str) -> Option<Group> {
-        self.0.by_name.lock(name).get(name).and_then(Weak::upgrade).map(|group| Group(group, self.1))
+    /// Returns this node's part of a group, if it has one.
+    pub(crate) fn find(&self, name: &str) -> Option<LocalGroup> {
+        self.0.by_name.lock(name).get(name).and_then(Weak::upgrade).map(LocalGroup)
     }
 
-    /// Returns the number of named groups.
+    /// Returns the number of groups that have members or handles on this node.
     #[must_use]
-    pub fn count(&self) -> usize {
+    pub fn local_count(&self) -> usize {
         self.0.by_name.len()
     }
 
-    /// Returns up to `limit` named groups, largest first. This is meant for tools: it visits every group, a
-    /// few thousand at a time so that other threads can use groups in between.
+    /// Returns up to `limit` of this node's groups, largest first. This is meant for tools: it visits every
+    /// group, a few thousand at a time so that other threads can use groups in between.
     #[must_use]
-    pub fn largest(&self, limit: usize) -> Vec<Group> {
-        let order = |(one, a): &(usize, Group), (other, b): &(usize, Group)| {
+    pub fn largest(&self, limit: usize) -> Vec<LocalGroup> {
+        let order = |(one, a): &(usize, LocalGroup), (other, b): &(usize, LocalGroup)| {
             other.cmp(one).then_with(|| a.name().cmp(b.name()))
         };
-        let mut largest: Vec<(usize, Group)> = Vec::new();
+        let mut largest: Vec<(usize, LocalGroup)> = Vec::new();
         for by_name in self.0.by_name.stripes() {
-            let groups: Vec<Group> =
-                by_name.values().filter_map(Weak::upgrade).map(|group| Group(group, self.1)).collect();
+            let groups: Vec<LocalGroup> =
+                by_name.values().filter_map(Weak::upgrade).map(LocalGroup).collect();
             // Unlock first, because dropping a group's last handle takes this lock.
             drop(by_name);
             largest.extend(groups.into_iter().map(|group| (group.count(), group)));
@@ -116,7 +126,7 @@ impl Groups {
 
 impl std::fmt::Debug for Groups {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Groups({})", self.count())
+        write!(f, "Groups({})", self.local_count())
     }
 }
 

@@ -1,15 +1,17 @@
-//! Cluster support for groups: tracks whether a membership moves to another gate with its session, and
-//! detects groups that are accidentally split across nodes.
+//! Cluster support for a node's part of a group: tracks whether a membership moves to another gate with its
+//! session, and whether this node wants the group's broadcasts.
 
 use std::sync::Arc;
 
-use super::{Group, GroupInner, Origin};
-use crate::context::AppContext;
+use super::{GroupInner, LocalGroup};
 use crate::session::Session;
 
-impl Group {
+/// Keeps this node subscribed to a group for a member that is about to be added.
+pub(crate) struct ExpectedMember(LocalGroup);
+
+impl LocalGroup {
     pub(crate) const fn of(inner: Arc<GroupInner>) -> Self {
-        Self(inner, Origin::Other)
+        Self(inner)
     }
 
     /// Returns the current members, or none if the group is closed.
@@ -17,9 +19,27 @@ impl Group {
         self.0.snapshot().unwrap_or_default()
     }
 
-    /// Runs the callbacks for the first member joining or the last one leaving.
-    pub(crate) fn run_hooks(&self) {
-        self.0.run_hooks();
+    /// Reports that the first member has joined or the last one has left.
+    pub(crate) fn report_change(&self) {
+        self.0.report_change();
+    }
+
+    /// Whether this node needs the broadcasts that other nodes send to the group.
+    pub(crate) fn wants_broadcasts(&self) -> bool {
+        let members = self.0.members.lock();
+        !members.by_id.is_empty() || members.expected > 0
+    }
+
+    /// Waits until the other nodes send the group's broadcasts here, so that adding a member needs no wait.
+    pub(crate) async fn expect_member(&self) -> ExpectedMember {
+        self.0.members.lock().expected += 1;
+        let expected = ExpectedMember(self.clone());
+
+        let joining = self.app().and_then(|app| app.cluster.get()?.handle_join(self, None));
+        if let Some(joining) = joining {
+            joining.await;
+        }
+        expected
     }
 
     /// Whether the calls that use this group are routed to this node by a key or a function. If so,
@@ -39,14 +59,20 @@ impl Group {
         if let Some(cluster) =
             session.app().cluster.get().filter(|_| self.0.is_named && !self.contains(session))
         {
-            cluster.handle_absent_member(session, self);
+            cluster.handle_absent_member(session, self.name());
         }
     }
+}
 
-    pub(super) fn note_broadcast(&self, app: &AppContext) {
-        if let Some(cluster) = app.cluster.get().filter(|_| self.1 == Origin::ClientCall && !self.is_keyed())
+impl Drop for ExpectedMember {
+    fn drop(&mut self) {
+        let group = &self.0;
+        group.0.members.lock().expected -= 1;
+
+        if let Some(app) = group.app()
+            && let Some(cluster) = app.cluster.get()
         {
-            cluster.handle_broadcast(self);
+            cluster.handle_group_changed(group.name());
         }
     }
 }

@@ -57,7 +57,7 @@ mod tests {
             let app = app();
             let session = Session::unconnected(app.clone());
             let groups: Vec<_> =
-                (0..count).map(|number| app.groups.group(&format!("room-{number}"))).collect();
+                (0..count).map(|number| app.groups.local(&format!("room-{number}"))).collect();
             for group in &groups {
                 group.admit(&session).unwrap();
             }
@@ -75,7 +75,7 @@ mod tests {
         let app = app();
         let session = Session::unconnected(app.clone());
         let groups: Vec<_> =
-            (0..3 * BATCH).map(|number| app.groups.group(&format!("room-{number}"))).collect();
+            (0..3 * BATCH).map(|number| app.groups.local(&format!("room-{number}"))).collect();
         for group in &groups {
             group.admit(&session).unwrap();
         }

@@ -1,7 +1,10 @@
 //! Groups of sessions for broadcasting. A broadcast is encoded once and never waits for a client.
 //!
-//! A named group exists while it has members or handles, and a membership ends with its session. Each node
-//! has its own groups; `cluster.rs` adds what a cluster needs.
+//! A named group exists while it has members or handles, and a membership ends with its session.
+//!
+//! - This file has [`LocalGroup`], the members that one node holds. A room has one too.
+//! - `named.rs` has [`Group`], which spans all nodes, and `by_name.rs` the registry of names.
+//! - `pending.rs` delays responses until other nodes know of a change, and `cluster.rs` serves the cluster.
 //!
 //! Lock order: the session's lock, then the group's. This ensures that a session that ends while it's being
 //! added doesn't stay in the group.
@@ -9,6 +12,8 @@
 mod by_name;
 mod cluster;
 mod leave;
+mod named;
+mod pending;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -19,6 +24,7 @@ use hashbrown::HashMap;
 
 pub use by_name::Groups;
 pub(crate) use leave::leave_all;
+pub use named::Group;
 
 use crate::context::AppContext;
 use crate::edge::SlotKey;
@@ -35,12 +41,6 @@ pub enum GroupError {
     /// The group was closed.
     #[error("the group is closed")]
     Closed,
-    /// The session is already a member.
-    #[error("the session is already a member of the group")]
-    AlreadyMember,
-    /// The session is not a member.
-    #[error("the session is not a member of the group")]
-    NotMember,
     /// The session is closed, or the user of the handle's call has logged out.
     #[error("the session is closed")]
     SessionClosed,
@@ -56,7 +56,7 @@ pub enum BroadcastError {
     /// The group was closed.
     #[error("the group is closed")]
     Closed,
-    /// The event couldn't be encoded as a packet.
+    /// The event couldn't be encoded as a packet, or this node has left its cluster.
     #[error("the event cannot be sent")]
     Push(#[from] PushError),
 }
@@ -71,37 +71,47 @@ pub struct Delivery {
     pub refused: usize,
 }
 
-/// A set of sessions that you can broadcast to. Cloning is cheap, and all clones refer to the same group.
-///
-/// Groups are local to a node. To reach the groups with this name on all nodes of a cluster, use
-/// `Clients::broadcast` from `dunlin-reach`.
+impl Delivery {
+    pub(crate) const fn add(&mut self, other: Self) {
+        self.queued = self.queued.saturating_add(other.queued);
+        self.refused = self.refused.saturating_add(other.refused);
+    }
+}
+
+/// The members of a [`Group`] that this node has added, wherever their clients are connected. Get it from
+/// [`Group::local`].
 ///
 /// # Examples
 ///
 /// ```
-/// use dunlin::{Event, Group, Result, Session};
+/// use dunlin::{Event, Group, Result};
 ///
 /// #[derive(serde::Serialize, Event)]
-/// #[event("onLine")]
-/// struct Line {
-///     text: String,
-/// }
+/// #[event("onHint")]
+/// struct Hint(String);
 ///
-/// fn send_to_others(group: &Group, sender: &Session, text: String) -> Result<()> {
-///     group.multicast(&Line { text }, |member| member != sender)?;
+/// /// Runs on every node, for example in a tick.
+/// fn invite_guests(group: &Group) -> Result<()> {
+///     group.local().multicast(&Hint("Sign up!".to_owned()), |member| member.uid().is_none())?;
 ///     Ok(())
 /// }
 /// ```
 #[derive(Clone)]
-pub struct Group(Arc<GroupInner>, Origin);
+pub struct LocalGroup(Arc<GroupInner>);
 
-/// The kind of code that obtained a group handle.
+/// What adding or removing a session has done to a [`LocalGroup`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Origin {
-    /// The handler of a client call, which runs on a single node.
-    ClientCall,
-    /// A tick, a callback, a node's call, or the framework.
-    Other,
+pub(crate) enum Effect {
+    Unchanged,
+    Changed,
+    /// The session is the first member, or was the last one.
+    FirstOrLast,
+}
+
+impl Effect {
+    const fn of_change(is_first_or_last: bool) -> Self {
+        if is_first_or_last { Self::FirstOrLast } else { Self::Changed }
+    }
 }
 
 pub(crate) struct GroupInner {
@@ -121,16 +131,18 @@ struct Members {
     is_closed: bool,
     /// Whether the calls that use this group are routed to this node by a key or a function.
     is_keyed: bool,
+    /// How many sessions are about to be added, once their validators have admitted them.
+    expected: usize,
 }
 
-impl Group {
+impl LocalGroup {
     /// Creates a group that isn't registered under its name.
     pub(crate) fn new(name: Arc<str>, app: Weak<AppContext>) -> Self {
-        Self(Arc::new(GroupInner { name, is_named: false, app, members: Mutex::default() }), Origin::Other)
+        Self(Arc::new(GroupInner { name, is_named: false, app, members: Mutex::default() }))
     }
 
-    fn named(name: Arc<str>, app: Weak<AppContext>, origin: Origin) -> Self {
-        Self(Arc::new(GroupInner { name, is_named: true, app, members: Mutex::default() }), origin)
+    fn named(name: Arc<str>, app: Weak<AppContext>) -> Self {
+        Self(Arc::new(GroupInner { name, is_named: true, app, members: Mutex::default() }))
     }
 
     /// Returns the group's name.
@@ -139,72 +151,71 @@ impl Group {
         &self.0.name
     }
 
-    /// Adds a session to the group. The session leaves automatically when it ends, or a few milliseconds
-    /// later if it's in thousands of groups. It also leaves at a logout or, if a validator adds it, once the
-    /// validators run again without doing so.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`GroupError::Closed`] if the group is closed, [`GroupError::SessionClosed`] if the session
-    /// is, [`GroupError::AlreadyMember`] or [`GroupError::NoClient`].
-    pub fn add(&self, session: &Session) -> Result<(), GroupError> {
+    fn app(&self) -> Option<Arc<AppContext>> {
+        self.0.app.upgrade()
+    }
+
+    /// Adds a session, or stages that for its validators. Returns whether it has become a member.
+    pub(crate) fn add(&self, session: &Session) -> Result<bool, GroupError> {
         if session.is_placeholder() {
             return Err(GroupError::NoClient);
         }
         if self.0.is_named {
-            session.confirm_group(self.name());
+            session.note_grant(|grants| _ = grants.groups.insert(self.name().to_owned()));
         }
         if let Some(trial) = session.trial() {
             trial.set_member(self, true);
-            return Ok(());
+            return Ok(false);
         }
+
         self.note_keyed_call(session);
-        if self.admit(session)? {
-            self.0.run_hooks();
-        }
-        Ok(())
+        Ok(self.report(self.admit(session)?))
     }
 
-    /// Adds a session without running callbacks. Returns whether it's the first member.
-    pub(crate) fn admit(&self, session: &Session) -> Result<bool, GroupError> {
+    /// Adds a session without running callbacks.
+    pub(crate) fn admit(&self, session: &Session) -> Result<Effect, GroupError> {
         if self.0.members.lock().is_closed {
             return Err(GroupError::Closed);
         }
-        let mut outcome = Err(GroupError::AlreadyMember);
+
+        let mut outcome = Ok(Effect::Unchanged);
         session
             .join(&self.0, || {
                 outcome = self.0.insert(session);
-                outcome.ok()
+                outcome.ok().filter(|effect| *effect != Effect::Unchanged)
             })
             .map_err(|_| GroupError::SessionClosed)?;
         outcome
     }
 
-    /// Removes a session from the group.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`GroupError::Closed`] if the group is closed, or [`GroupError::NotMember`].
-    pub fn remove(&self, session: &Session) -> Result<(), GroupError> {
+    /// Removes a session, or stages that for its validators. Returns whether it was a member.
+    pub(crate) fn remove(&self, session: &Session) -> Result<bool, GroupError> {
         if let Some(trial) = session.trial() {
             trial.set_member(self, false);
-            return Ok(());
+            return Ok(false);
         }
+
         self.note_removal(session);
-        if self.release(session)? {
-            self.0.run_hooks();
-        }
-        Ok(())
+        Ok(self.report(self.release(session)?))
     }
 
-    /// Removes a session without running callbacks. Returns whether it was the last member.
-    pub(crate) fn release(&self, session: &Session) -> Result<bool, GroupError> {
+    /// Removes a session without running callbacks.
+    pub(crate) fn release(&self, session: &Session) -> Result<Effect, GroupError> {
         if self.0.members.lock().is_closed {
             return Err(GroupError::Closed);
         }
-        let was_last = self.0.take_out(session.id()).ok_or(GroupError::NotMember)?;
+
+        let Some(was_last) = self.0.take_out(session.id()) else { return Ok(Effect::Unchanged) };
         session.leave(&self.0);
-        Ok(was_last)
+        Ok(Effect::of_change(was_last))
+    }
+
+    /// Runs the callbacks for an effect. Returns whether the members have changed.
+    fn report(&self, effect: Effect) -> bool {
+        if effect == Effect::FirstOrLast {
+            self.0.report_change();
+        }
+        effect != Effect::Unchanged
     }
 
     /// Returns the member with this ID, if there is one.
@@ -253,7 +264,7 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// Same as [`Group::broadcast`].
+    /// Same as [`LocalGroup::broadcast`].
     pub fn multicast<E: Event>(
         &self,
         event: &E,
@@ -268,7 +279,7 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// Same as [`Group::broadcast`].
+    /// Same as [`LocalGroup::broadcast`].
     pub fn broadcast_raw(&self, route: &str, body: impl Into<Bytes>) -> Result<Delivery, BroadcastError> {
         self.multicast_raw(route, body, |_| true)
     }
@@ -277,7 +288,7 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// Same as [`Group::broadcast`].
+    /// Same as [`LocalGroup::broadcast`].
     pub fn multicast_raw(
         &self,
         route: &str,
@@ -294,16 +305,11 @@ impl Group {
         outgoing: &mut Outgoing<'_>,
         filter: &mut dyn FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
-        self.note_broadcast(app);
         deliver(app, &self.0.snapshot()?, outgoing, filter)
     }
 
     /// Closes the group and removes all members. Adding, removing and broadcasting fail from then on.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`GroupError::Closed`] if the group is already closed.
-    pub fn close(&self) -> Result<(), GroupError> {
+    pub(crate) fn close(&self) -> Result<(), GroupError> {
         let members = {
             let mut members = self.0.members.lock();
             if std::mem::replace(&mut members.is_closed, true) {
@@ -316,7 +322,7 @@ impl Group {
             session.leave(&self.0);
         }
         if !members.is_empty() {
-            self.0.run_hooks();
+            self.0.report_change();
         }
         Ok(())
     }
@@ -337,18 +343,17 @@ impl GroupInner {
         self.is_named.then_some(&self.name)
     }
 
-    /// Adds a session. Returns whether it is the first member.
-    fn insert(&self, session: &Session) -> Result<bool, GroupError> {
+    fn insert(&self, session: &Session) -> Result<Effect, GroupError> {
         let mut members = self.members.lock();
         if members.is_closed {
             return Err(GroupError::Closed);
         }
         if members.by_id.contains_key(&session.id()) {
-            return Err(GroupError::AlreadyMember);
+            return Ok(Effect::Unchanged);
         }
         members.by_id.insert(session.id(), session.without_call());
         members.snapshot = None;
-        Ok(members.by_id.len() == 1)
+        Ok(Effect::of_change(members.by_id.len() == 1))
     }
 
     /// Removes a session. Returns whether it was the last member; `None` if it was not a member.
@@ -362,17 +367,21 @@ impl GroupInner {
     /// Removes a session that has ended.
     fn forget(self: &Arc<Self>, id: SessionId) {
         if self.take_out(id) == Some(true) {
-            self.run_hooks();
+            self.report_change();
         }
     }
 
-    /// Runs the [`App::on_group_changed`](crate::App::on_group_changed) callbacks, except for room groups.
-    fn run_hooks(self: &Arc<Self>) {
-        let Some(app) = self.app.upgrade().filter(|app| !app.hooks.on_group_changed.is_empty()) else {
-            return;
-        };
-        if let Some(group) =
-            self.name().and_then(|name| app.groups.get(name)).filter(|group| Arc::ptr_eq(&group.0, self))
+    /// Tells the other nodes and the [`App::on_group_changed`](crate::App::on_group_changed) callbacks that
+    /// the first member has joined or the last one has left. Does nothing for a room's group.
+    fn report_change(self: &Arc<Self>) {
+        let Some(name) = self.name() else { return };
+        let Some(app) = self.app.upgrade() else { return };
+        if let Some(cluster) = app.cluster.get() {
+            cluster.handle_group_changed(name);
+        }
+
+        if !app.hooks.on_group_changed.is_empty()
+            && let Some(group) = app.groups.find(name).filter(|group| Arc::ptr_eq(&group.0, self))
         {
             app.hooks.group_changed(&group);
         }
@@ -531,9 +540,9 @@ impl Drop for GroupInner {
     }
 }
 
-impl fmt::Debug for Group {
+impl fmt::Debug for LocalGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Group")
+        f.debug_struct("LocalGroup")
             .field("name", &self.name())
             .field("count", &self.count())
             .finish_non_exhaustive()

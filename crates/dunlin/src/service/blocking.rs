@@ -8,10 +8,12 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::{Poll, ready};
 
 use dunlin_lock::Mutex;
 
 use super::{BoxFuture, CallFuture, RouteEntry};
+use crate::session::SessionId;
 
 thread_local! {
     static OWN: Own = Own::default();
@@ -149,9 +151,30 @@ impl RouteEntry {
         self.parts.threads.begin(Code::Call, self.name())
     }
 
-    /// Records each poll of a call, unless the call is forwarded and so runs no handler here.
-    pub(super) fn watched(self: Arc<Self>, call: CallFuture) -> CallFuture {
-        if self.is_forwarded { call } else { self.watched_work(call) }
+    /// Whether a session's response must wait until other nodes know of a change to its groups.
+    #[inline]
+    pub(super) fn awaits_groups(&self, session: SessionId) -> bool {
+        self.parts.groups().pending().delays(session) && !self.is_forwarded
+    }
+
+    /// Records each poll of a call, and delays its response for the session's groups. A forwarded call runs
+    /// no handler here, and so needs neither.
+    pub(super) fn watched(self: Arc<Self>, session: SessionId, mut call: CallFuture) -> CallFuture {
+        if self.is_forwarded {
+            return call;
+        }
+
+        let mut has_returned = false;
+        Box::pin(poll_fn(move |context| {
+            let _run = self.begin_run();
+            loop {
+                let result = ready!(call.as_mut().poll(context));
+                if std::mem::replace(&mut has_returned, true) || !self.awaits_groups(session) {
+                    return Poll::Ready(result);
+                }
+                call = self.parts.groups().pending().delay(&[session], result);
+            }
+        }))
     }
 
     /// Attributes each poll of `work` to this route.

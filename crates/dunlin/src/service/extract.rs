@@ -195,7 +195,7 @@ impl Extract for CallOrigin {
 
 impl Extract for Groups {
     fn extract(call: &mut Call) -> Result<Self> {
-        Ok(call.groups().for_call_from(call.origin()))
+        Ok(call.groups().for_call_of(call.session().id()))
     }
 }
 

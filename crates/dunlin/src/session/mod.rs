@@ -10,10 +10,11 @@
 //! - `calls.rs` calls routes as the session, and `losses.rs` acts for a client that can't read notices.
 //!   `switches.rs` detects that a failed entry has left such a client in no room.
 //! - `proof.rs` decides whether a client may continue its session.
-//! - Lookup by uid: `by_uid.rs` for this node, and `users.rs` for the whole cluster.
+//! - Lookup: `by_uid.rs` and `by_id.rs` for this node, and `users.rs` for the whole cluster.
 
 mod attributes;
 mod budget;
+mod by_id;
 mod by_uid;
 mod calls;
 mod claims;
@@ -42,6 +43,7 @@ pub(crate) use self::{
     frames::{token_bytes, token_of},
     replication::{Replica, Source},
 };
+pub(crate) use by_id::OpenSessions;
 pub use by_uid::Sessions;
 pub(crate) use calls::Caller;
 pub use claims::Claims;
@@ -58,5 +60,5 @@ pub use outgoing::PushError;
 pub(crate) use outgoing::{Outgoing, PushContent};
 pub use shared_values::ShareError;
 pub(crate) use switches::EntryAttempt;
-pub use users::{Kicked, Rechecked, Users};
-pub(crate) use users::{ReachedUser, UserAction};
+pub(crate) use users::{ReachedUser, UserAction, ask_directory, has_directory};
+pub use users::{Rechecked, Users};

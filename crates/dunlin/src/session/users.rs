@@ -1,7 +1,7 @@
 //! [`Users`]: pushes to, finds, kicks or rechecks all of a user's sessions.
 //!
 //! In a cluster with [`App::logins`](crate::App::logins), it asks the node that owns the user's logins.
-//! Otherwise it uses this node's [`Sessions`](super::Sessions) index.
+//! Otherwise it asks all gates (`reach/`).
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -15,6 +15,7 @@ use crate::context::{AppContext, runtime_unix_ms};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::group::{Delivery, deliver};
+use crate::reach::{self, Client, Kick, KickOthers, Online, Push, Reach, Recipients, Scope};
 use crate::service::BoxFuture;
 
 /// A recheck is stored on every node, so its user ID needs a limit. HTTP services have the same one.
@@ -33,22 +34,11 @@ pub struct Rechecked {
     pub is_durable: bool,
 }
 
-/// The result of [`Users::kick`].
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Kicked {
-    /// The number of sessions that were closed.
-    pub count: usize,
-    /// Names of the gates that haven't confirmed the kick.
-    pub missing: Vec<String>,
-}
-
 /// Reaches users by uid. Take it as an argument in a handler, hook or tick, or get it from a
 /// [`Node`](crate::Node).
 ///
-/// If the cluster's nodes enable [`App::logins`](crate::App::logins), it reaches users on every gate.
-/// Otherwise it reaches only this node's sessions: its own clients and, on a backend node, those whose calls
-/// it has handled.
+/// A uid means the same user on every node of a cluster. A lookup or a kick that can't reach some node fails,
+/// instead of returning a smaller number.
 ///
 /// ```
 /// use dunlin::{Event, Msg, Result, Session, Uid, Users, service};
@@ -78,7 +68,7 @@ pub struct Kicked {
 ///     }
 /// }
 /// # let app = dunlin::App::new();
-/// # drop(app.logins(dunlin::Logins::newest_wins()).service(Chat));
+/// # drop(app.service(Chat));
 /// ```
 #[derive(Clone)]
 pub struct Users(Weak<AppContext>);
@@ -98,21 +88,15 @@ impl Users {
         self.0.upgrade().map(|app| app.sessions.of_uid(uid)).unwrap_or_default()
     }
 
-    /// Whether pushes, lookups and kicks reach users on every gate, rather than only on this node.
-    #[must_use]
-    pub fn reaches_all_gates(&self) -> bool {
-        let logins = self.0.upgrade().and_then(|app| app.logins.clone());
-        logins.is_some_and(|logins| logins.cluster().is_some())
-    }
-
-    /// Sends an event to all of a user's sessions. If there are none, both counts in the result are 0. In a
-    /// cluster, a session counts as `refused` if its gate doesn't confirm the push within 2.5 s. The push may
-    /// then still arrive.
+    /// Sends an event to all of a user's sessions. If there are none, both counts in the result are 0.
+    ///
+    /// With [`App::logins`](crate::App::logins), the push goes only to the user's gates, and a session counts
+    /// as `refused` if its gate doesn't confirm it within 2.5 s. The push may then still arrive.
     ///
     /// # Errors
     ///
-    /// Code 500 if the event can't be serialized or is too long for a packet. Code 503 if the node that owns
-    /// the user's logins is unreachable for 3 s.
+    /// Code 500 if the event can't be serialized or is too long for a packet. Code 503 as in
+    /// [`find`](Self::find). The sessions on the other gates may then have received the event.
     ///
     /// # Cancel safety
     ///
@@ -143,13 +127,46 @@ impl Users {
         outgoing: &'a mut Outgoing<'_>,
     ) -> BoxFuture<'a, Result<Delivery>> {
         Box::pin(async move {
-            match reach(app, uid, UserAction::Push(outgoing.content())).await? {
-                Some(ReachedUser { sessions, refused, .. }) => {
-                    Ok(Delivery { queued: sessions.len().saturating_sub(refused), refused })
-                }
-                None => Ok(deliver(app, &app.sessions.of_uid(uid), outgoing, |_| true)?),
+            if let Some(reached) = ask_directory(app, uid, UserAction::Push(outgoing.content())).await? {
+                return Ok(reached.delivery());
             }
+            if app.join.get().is_none() {
+                return Ok(deliver(app, &app.sessions.of_uid(uid), outgoing, |_| true)?);
+            }
+
+            let push = Push::of(app, outgoing, Recipients::Users(vec![uid.to_owned()]))?;
+            reach::push_everywhere(app, &push).await?.complete("push to the user")
         })
+    }
+
+    /// Sends an event to the session with this ID, on any gate. If it has ended, both counts are 0.
+    ///
+    /// # Errors
+    ///
+    /// Code 500 if the event can't be encoded, and code 503 if a gate doesn't respond within a second.
+    ///
+    /// # Cancel safety
+    ///
+    /// After the first poll, the event is sent even if you drop the future.
+    pub async fn push_to_session<E: Event>(&self, session: SessionId, event: &E) -> Result<Delivery> {
+        let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
+        let push = Push::of(&app, &Outgoing::event(&app, event)?, Recipients::Session(session.get()))?;
+        reach::push_everywhere(&app, &push).await?.complete("push to the session")
+    }
+
+    /// Sends an event to all clients on all gates, including those that haven't logged in.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`push_to_session`](Self::push_to_session).
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as [`push_to_session`](Self::push_to_session).
+    pub async fn push_to_all<E: Event>(&self, event: &E) -> Result<Delivery> {
+        let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
+        let push = Push::of(&app, &Outgoing::event(&app, event)?, Recipients::All)?;
+        reach::push_everywhere(&app, &push).await?.complete("push to all clients")
     }
 
     /// Returns whether the user has a session.
@@ -169,25 +186,28 @@ impl Users {
     ///
     /// # Errors
     ///
-    /// Code 503 if the node that owns the user's logins is unreachable for 3 s.
+    /// Code 503 if a gate doesn't respond within a second. With [`App::logins`](crate::App::logins), only
+    /// the node that owns the user's logins is asked, for up to 3 s.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future has no effect on the user.
     pub async fn find(&self, uid: &str) -> Result<Vec<SessionId>> {
         let Some(app) = self.0.upgrade() else { return Ok(Vec::new()) };
-        match reach(&app, uid, UserAction::Find).await? {
-            Some(reached) => Ok(reached.sessions),
-            None => Ok(self.sessions(uid).iter().map(Session::id).collect()),
+        if let Some(reached) = ask_directory(&app, uid, UserAction::Find).await? {
+            return Ok(reached.sessions);
         }
+
+        let reached = reach::ask_all(&app, Scope::Gates, &Online(vec![uid.to_owned()])).await?;
+        let sessions = reached.complete("find the user")?.into_values().flatten();
+        Ok(sessions.map(SessionId::of).collect())
     }
 
     /// Makes the user's clients prove their login again. Call it after a logout, a ban or a change of role.
     ///
     /// Each session stops reading calls and sending pushes until its client has reconnected and passed the
     /// validators, and tokens that were issued before now are rejected. A session that a handler logged in,
-    /// or that can't be resumed, ends instead, and its client logs in again. This reaches all gates, even
-    /// without [`App::logins`](crate::App::logins).
+    /// or that can't be resumed, ends instead, and its client logs in again.
     ///
     /// The recheck is in the cluster's registry, or in a single server's store, before this returns. See
     /// [`Rechecked::is_durable`] for a server that has neither.
@@ -230,44 +250,38 @@ impl Users {
         Ok(Rechecked { count: count + others.count, missing: others.missing, is_durable: is_durable? })
     }
 
-    /// Closes all of a user's sessions, and sends `reason` to their clients.
+    /// Closes all of a user's sessions, and sends `reason` to their clients. Returns their number.
     ///
     /// # Errors
     ///
-    /// Same as [`find`](Self::find).
+    /// Code 503 if a gate hasn't confirmed the kick. The cluster keeps sending it to that gate for 10
+    /// minutes. Also as in [`find`](Self::find), so retry.
     ///
     /// # Cancel safety
     ///
     /// If you drop the future, some sessions may already have been closed.
-    pub async fn kick(&self, uid: &str, reason: &str) -> Result<Kicked> {
-        let Some(app) = self.0.upgrade() else { return Ok(Kicked::default()) };
-        match reach(&app, uid, UserAction::Kick(reason)).await? {
-            Some(reached) => Ok(Kicked { count: reached.sessions.len(), missing: reached.missing }),
-            None => Ok(Kicked { count: self.end(uid, reason, |_| true), missing: Vec::new() }),
-        }
+    pub async fn kick(&self, uid: &str, reason: &str) -> Result<usize> {
+        let kick = Kick { client: Client::User(uid.to_owned()), reason: reason.to_owned() };
+        Box::pin(Reach::new(self.0.clone()).kick(&kick)).await?.complete("kick the user")
     }
 
-    /// Kicks the other sessions on this node that belong to `session`'s user. Does nothing if `session` has
-    /// no uid. With [`App::logins`](crate::App::logins), each new login does this automatically, across the
-    /// cluster.
+    /// Kicks the other sessions of `session`'s user, and returns their number. Does nothing if `session` has
+    /// no uid. With [`App::logins`](crate::App::logins), each new login does this automatically.
     ///
     /// # Errors
     ///
-    /// Never fails.
+    /// Code 503 if a gate doesn't respond within a second.
     ///
     /// # Cancel safety
     ///
     /// Same as [`kick`](Self::kick).
     pub async fn kick_others(&self, session: &Session, reason: &str) -> Result<usize> {
-        match session.uid() {
-            Some(uid) => Ok(self.end(&uid, reason, |other| other.id() != session.id())),
-            None => Ok(0),
-        }
-    }
+        let Some(uid) = session.uid() else { return Ok(0) };
+        let kick = Kick { client: Client::User(uid.to_string()), reason: reason.to_owned() };
+        let request = KickOthers { kick, spared: session.id().get() };
 
-    fn end(&self, uid: &str, reason: &str, is_selected: impl Fn(&Session) -> bool) -> usize {
-        let sessions = self.sessions(uid).into_iter().filter(|session| is_selected(session));
-        sessions.filter(|session| session.kick(reason).is_ok()).count()
+        let kicked = reach::ask_all(session.app(), Scope::Gates, &request).await?;
+        Ok(kicked.complete("kick the user's other sessions")?.len())
     }
 }
 
@@ -289,8 +303,23 @@ pub(crate) struct ReachedUser {
     pub(crate) missing: Vec<String>,
 }
 
-/// Applies `action` on all gates. Returns `None` if the nodes don't share a login directory.
-async fn reach(app: &Arc<AppContext>, uid: &str, action: UserAction<'_>) -> Result<Option<ReachedUser>> {
+impl ReachedUser {
+    pub(crate) const fn delivery(&self) -> Delivery {
+        Delivery { queued: self.sessions.len().saturating_sub(self.refused), refused: self.refused }
+    }
+}
+
+/// Whether the nodes share a login directory, which knows each user's gates.
+pub(crate) fn has_directory(app: &AppContext) -> bool {
+    app.logins.as_ref().is_some_and(|logins| logins.cluster().is_some())
+}
+
+/// Applies `action` on the user's gates. Returns `None` if the nodes don't share a login directory.
+pub(crate) async fn ask_directory(
+    app: &AppContext,
+    uid: &str,
+    action: UserAction<'_>,
+) -> Result<Option<ReachedUser>> {
     let Some(cluster) = app.logins.as_ref().and_then(|logins| logins.cluster()) else { return Ok(None) };
     cluster.reach_user(uid, action).await.map(Some)
 }

@@ -23,6 +23,7 @@ mod logins;
 mod logs;
 mod losses;
 mod matches;
+mod names;
 mod pauses;
 mod rollback;
 mod room_hosts;
@@ -111,7 +112,7 @@ pub(crate) fn room(name: &'static str, seen: &Arc<Seen>) -> App {
             }
         })
         .route("Room.shout", |groups: Groups, Msg(text): Msg<String>| async move {
-            let delivery = groups.group("room").broadcast(&Line { text })?;
+            let delivery = groups.group("room").push(&Line { text }).await?;
             Ok((delivery.queued, delivery.refused))
         })
         .route("Room.push", |session: Session, Msg(text): Msg<String>| async move {

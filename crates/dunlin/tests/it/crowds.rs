@@ -168,7 +168,7 @@ async fn a_broadcast_to_a_thousand_reaches_all_but_the_one_that_does_not_read() 
     fill(&session).await;
     let room = node.groups().group("room");
     for round in 0..5_u8 {
-        let delivery = room.broadcast_raw("onRound", vec![round; 100]).unwrap();
+        let delivery = room.local().broadcast_raw("onRound", vec![round; 100]).unwrap();
         assert_eq!((delivery.queued, delivery.refused), (999, 1));
     }
     for member in &mut members {

@@ -4,7 +4,6 @@ use std::sync::{Arc, Mutex};
 
 use dunlin::{App, BroadcastError, Event, Group, GroupError, Groups, Msg, Result, Session, service};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 #[derive(Serialize, Deserialize, Event, Debug, PartialEq)]
 #[event("onLine")]
@@ -20,16 +19,12 @@ impl Room {
     async fn join(&self, session: Session, groups: Groups) -> Result<usize> {
         let room = groups.group("room");
         room.add(&session)?;
-        Ok(room.count())
+        room.count().await
     }
 
     #[request]
     async fn say(&self, groups: Groups, Msg(text): Msg<String>) -> Result<usize> {
-        Ok(groups
-            .group("room")
-            .broadcast(&Line { text })
-            .map_err(|_| dunlin::Error::not_found("closed"))?
-            .queued)
+        Ok(groups.group("room").push(&Line { text }).await?.queued)
     }
 }
 
@@ -64,32 +59,31 @@ async fn membership_ends_with_the_session_and_an_empty_group_is_forgotten() {
     let mut clients = members(&app, 2).await;
     let node = app.local().await.unwrap();
     clients.pop();
-    while room(&app).await.count() == 2 {
+    while room(&app).await.local().count() == 2 {
         tokio::task::yield_now().await;
     }
     assert_eq!(clients[0].request::<usize>("Room.say", "x").await.unwrap(), 1);
     clients.clear();
-    while node.groups().count() > 0 {
+    while node.groups().local_count() > 0 {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     assert_eq!(node.stats().sessions(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_membership_and_a_closed_group_are_typed_errors() {
+async fn a_second_join_changes_nothing_and_a_closed_group_is_a_typed_error() {
     let app = App::for_tests().service(Room);
     let clients = members(&app, 1).await;
-    let error = clients[0].request::<Value>("Room.join", ()).await.unwrap_err();
-    assert!(matches!(error, dunlin::CallError::Server { code: 409, .. }), "{error:?}");
+    assert_eq!(clients[0].request::<usize>("Room.join", ()).await.unwrap(), 1);
 
     let room = room(&app).await;
-    let session = room.members().pop().unwrap();
+    let session = room.local().members().pop().unwrap();
     room.close().unwrap();
     assert_eq!(room.close(), Err(GroupError::Closed));
     assert_eq!(room.add(&session), Err(GroupError::Closed));
     assert_eq!(room.remove(&session), Err(GroupError::Closed));
     assert_eq!(room.broadcast(&Line { text: String::new() }), Err(BroadcastError::Closed));
-    assert_eq!(room.count(), 0);
+    assert_eq!(room.local().count(), 0);
     assert_eq!(clients[0].request::<usize>("Room.join", ()).await.unwrap(), 1, "a new group of that name");
 }
 
@@ -98,9 +92,9 @@ async fn a_multicast_reaches_only_members_that_pass_the_filter() {
     let app = App::for_tests().service(Room);
     let clients = members(&app, 3).await;
     let room = room(&app).await;
-    let chosen = room.members().iter().map(Session::id).min().unwrap();
+    let chosen = room.local().members().iter().map(Session::id).min().unwrap();
     let delivery =
-        room.multicast(&Line { text: "you".to_owned() }, |session| session.id() == chosen).unwrap();
+        room.local().multicast(&Line { text: "you".to_owned() }, |session| session.id() == chosen).unwrap();
     assert_eq!((delivery.queued, delivery.refused), (1, 0));
     assert_eq!(clients[0].expect::<Line>().await.unwrap().text, "you");
     assert!(clients[1].try_push().is_none() && clients[2].try_push().is_none());
@@ -111,12 +105,12 @@ async fn a_session_that_ended_is_counted_as_refused_or_gone_and_cannot_join() {
     let app = App::for_tests().service(Room);
     let clients = members(&app, 2).await;
     let room = room(&app).await;
-    let session = room.members().pop().unwrap();
+    let session = room.local().members().pop().unwrap();
     session.close().unwrap();
-    let delivery = room.broadcast(&Line { text: "x".to_owned() }).unwrap();
+    let delivery = room.local().broadcast(&Line { text: "x".to_owned() }).unwrap();
     assert_eq!((delivery.queued, delivery.refused), (1, 1));
     drop(clients);
-    while room.count() > 0 {
+    while room.local().count() > 0 {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     assert_eq!(room.add(&session), Err(GroupError::SessionClosed));
@@ -129,7 +123,7 @@ async fn pushes_queued_before_a_filter_panics_are_still_sent() {
     let room = room(&app).await;
     let mut seen = 0;
     let broadcast = std::panic::AssertUnwindSafe(|| {
-        room.multicast(&Line { text: "first".to_owned() }, |_| {
+        room.local().multicast(&Line { text: "first".to_owned() }, |_| {
             seen += 1;
             assert!(seen < 3, "on purpose");
             true
@@ -166,9 +160,9 @@ async fn a_packet_too_long_for_some_reaches_the_others_and_is_counted() {
         .configure(|gate| gate.packet_body_out_max = 1000);
     let clients = members(&app, 4).await;
     let room = room(&app).await;
-    let members = room.members();
+    let members = room.local().members();
     members[1].bind("ann").await.unwrap();
-    let delivery = room.broadcast(&Line { text: "short".to_owned() }).unwrap();
+    let delivery = room.local().broadcast(&Line { text: "short".to_owned() }).unwrap();
     assert_eq!((delivery.queued, delivery.refused), (3, 1));
     let mut reached = 0;
     for client in &clients {
@@ -195,7 +189,7 @@ async fn hook_runs_for_the_first_and_the_last_member_of_a_named_group() {
     for client in clients {
         client.close().await;
     }
-    while room.count() > 0 {
+    while room.local().count() > 0 {
         tokio::task::yield_now().await;
     }
     assert_eq!(*changes.lock().unwrap(), ["room 1", "room 0"]);

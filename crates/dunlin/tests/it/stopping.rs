@@ -117,7 +117,7 @@ async fn pushes_of_before_shutdown_hooks_are_still_delivered() {
     client.request::<Value>("Herald.hear", ()).await.unwrap();
     let node = app.local().await.unwrap();
     let delivery =
-        node.groups().group("all").broadcast(&News { text: "back in a minute".to_owned() }).unwrap();
+        node.groups().group("all").local().broadcast(&News { text: "back in a minute".to_owned() }).unwrap();
     assert_eq!(delivery.queued, 1);
     // In the same turn of the shard: there is no await in between.
     let (stopped, news) = tokio::join!(node.stop(), client.expect::<News>());

@@ -52,7 +52,7 @@ async fn a_login_ends_the_other_sessions_of_its_user() {
     old.closed().await;
     assert_eq!(new.request::<usize>("Chat.whisper", &("ann", "still here")).await.unwrap(), 1);
     let users = app.local().await.unwrap().users();
-    assert_eq!((users.sessions("ann").len(), users.kick("bob", "enough").await.unwrap().count), (1, 1));
+    assert_eq!((users.sessions("ann").len(), users.kick("bob", "enough").await.unwrap()), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]

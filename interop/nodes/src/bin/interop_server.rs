@@ -50,7 +50,7 @@ impl Room {
         }
         let room = groups.group("room");
         room.add(&session)?;
-        Ok(Joined { members: room.count() })
+        Ok(Joined { members: room.count().await? })
     }
 
     /// Sends a message to all members of the room.

@@ -88,7 +88,7 @@ impl Sequence {
     #[every("500ms")]
     async fn tick(&self, groups: Groups) -> Result<()> {
         let number = self.ticks.load(Ordering::Acquire) + 1;
-        groups.group(ALL).broadcast(&Tick { backend: process::id(), number })?;
+        groups.group(ALL).local().broadcast(&Tick { backend: process::id(), number })?;
         // Stored afterward, so that a response with this number follows the push.
         self.ticks.store(number, Ordering::Release);
         Ok(())

@@ -1,7 +1,6 @@
 //! The commuter's service, which logs users in and out, shares a value and sends numbered pushes.
 
 use dunlin::{App, Groups, Msg, Result, Session, Users};
-use dunlin_reach::Clients;
 use serde::{Deserialize, Serialize};
 
 use crate::commuter::record;
@@ -34,7 +33,7 @@ pub(crate) fn uid(call: u64) -> String {
 /// Returns the session's ID.
 async fn run(
     session: Session,
-    clients: Clients,
+    groups: Groups,
     users: Users,
     Msg((call, action)): Msg<(u64, Action)>,
 ) -> Result<u64> {
@@ -62,7 +61,7 @@ async fn run(
         }
         (Action::Broadcast, _) => {
             record(Event::Sent(call));
-            clients.broadcast(COMMUTER, &Number(call))?;
+            groups.group(COMMUTER).broadcast(&Number(call))?;
         }
         (Action::PushToUser, Some(uid)) => {
             record(Event::Sent(call));
@@ -84,7 +83,6 @@ pub(super) fn join(session: &Session) {
 }
 
 pub(super) fn add_to(app: App, is_backend: bool) -> App {
-    let app = dunlin_reach::reachable(app);
     if !is_backend {
         return app;
     }

@@ -25,8 +25,8 @@ pub enum Sabotage {
     EpochNotAnnounced,
     /// A gate that doesn't hold a session confirms pushes to its user.
     PushAcceptedAnywhere,
-    /// A gate doesn't tell the next one which numbers it has seen.
-    NumbersNotSent,
+    /// A gate tells the next one that a session has received all broadcasts.
+    PositionsOverstated,
     /// A push doesn't name the login that it is meant for.
     GenerationNotSent,
     /// A new release joins without trying to read the cluster's rooms.
@@ -70,7 +70,7 @@ impl Sabotage {
             Self::LateCallAccepted => ("gates/split/one-to-back/1500ms", "ran as the later user"),
             Self::EpochNotAnnounced => ("gates/twice/back-to-one/110ms", "was disturbed"),
             Self::PushAcceptedAnywhere => ("equal/move/", "lost without a notice"),
-            Self::NumbersNotSent => ("gates/late/back-to-one/1500ms", "lost without a notice"),
+            Self::PositionsOverstated => ("gates/late/back-to-one/1500ms", "lost without a notice"),
             Self::GenerationNotSent => ("gates/stay/", "after that user's logout"),
             Self::RoomsNotChecked => ("rollout/route/stopfirst/closed", "became ready"),
             Self::AlwaysReady => ("outage/log/node/silence/plain/8000ms", "is still ready"),
@@ -115,7 +115,11 @@ impl Sabotage {
             (Self::PushAcceptedAnywhere, Said::UserPushed(response)) => {
                 (response.status, response.queued) = (UserPushStatus::Accepted.into(), vec![true]);
             }
-            (Self::NumbersNotSent, Said::Late(done)) => done.seen = None,
+            (Self::PositionsOverstated, Said::Late(done)) => {
+                for position in &mut done.positions {
+                    position.number = u64::MAX;
+                }
+            }
             (Self::GenerationNotSent, Said::Push(push)) => push.generations.clear(),
             _ => {}
         }

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use dunlin::{Event, Groups, Result, Session};
-use dunlin_reach::Clients;
 use serde::{Deserialize, Serialize};
 
 use super::history;
@@ -54,7 +53,7 @@ pub(crate) fn grant_value(session: &Session) -> Result<()> {
 /// Adds the session to this node's group for the owner of that value. A validator can do this too.
 pub(crate) fn grant_group(session: &Session) {
     if let (Some(login), Ok(groups)) = (session.shared::<Login>(OWNER), session.extract::<Groups>()) {
-        // The session may already be a member.
+        // The session may have closed.
         groups.group(&login.group()).add(session).ok();
     }
 }
@@ -62,12 +61,12 @@ pub(crate) fn grant_group(session: &Session) {
 /// Sends secrets to the user's group on all nodes, now and for a while.
 pub(crate) fn reveal(session: &Session) -> Result<()> {
     let Some(login) = Login::of(session) else { return Ok(()) };
-    let clients: Clients = session.extract()?;
+    let groups: Groups = session.extract()?;
     tokio::spawn(async move {
         for pause in PAUSES {
             tokio::time::sleep(Duration::from_millis(pause)).await;
             // The node may be stopping.
-            clients.broadcast(&login.group(), &Secret(login)).ok();
+            groups.group(&login.group()).broadcast(&Secret(login)).ok();
         }
     });
     Ok(())

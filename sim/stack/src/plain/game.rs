@@ -137,7 +137,7 @@ macro_rules! services {
 
                 #[request(internal)]
                 async fn call_roll(&self, groups: Groups, $payload(note): $payload<Note>) -> Result<()> {
-                    groups.group(GROUP).broadcast(&$event(note.about(Topic::GroupRollCall)))?;
+                    groups.group(GROUP).local().broadcast(&$event(note.about(Topic::GroupRollCall)))?;
                     Ok(())
                 }
             }

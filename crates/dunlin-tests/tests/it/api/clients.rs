@@ -89,7 +89,7 @@ async fn routes_are_called_without_a_client_and_a_batch_has_a_result_for_each_co
     assert_eq!(rig.post(0, "call", json!({ "route": "Shop.twice", "body": 4 })).await, (200, json!(8)));
     let secret = rig.post(0, "call", json!({ "route": "Shop.secret" })).await;
     assert_eq!(secret, (200, json!("secret")), "only clients cannot call an internal route");
-    for route in ["Shop.none", "$http.push", "$api.run"] {
+    for route in ["Shop.none", "$api.run"] {
         assert_eq!(rig.post(0, "call", json!({ "route": route })).await.0, 404, "{route}");
     }
     let (ann, _) = rig.client("one", "ann").await;
@@ -122,10 +122,11 @@ async fn same_id_at_two_nodes_acts_once() {
 }
 
 #[tokio::test]
-async fn gate_without_the_api_is_named_as_missing() {
+async fn a_gate_that_does_not_respond_is_named_as_missing() {
     let mut rig = Rig::start(&["one"], gate).await;
     rig.cluster.start("old", gate()).await.unwrap();
-    let (_, body) = rig.post(0, "push", json!({ "event": "e", "group": "pond" })).await;
+    rig.cluster.cut("one", "old");
+    let (_, body) = rig.post(0, "push", json!({ "event": "e", "user": "ann" })).await;
     let details = json!({ "queued": 0, "refused": 0, "missing": ["old"] });
     assert_eq!(
         body,
@@ -201,22 +202,24 @@ async fn session_gets_all_attributes_of_a_command_or_none() {
 }
 
 #[tokio::test]
-async fn gate_without_the_server_api_is_named_as_missing() {
+async fn the_api_reaches_the_clients_of_a_gate_without_it() {
     let mut rig = Rig::start(&["one"], gate).await;
     rig.cluster.start("plain", gate()).await.unwrap();
-    for (method, body) in [
-        ("push", json!({ "event": "e", "groups": ["pond"] })),
-        ("push", json!({ "event": "e", "all": true })),
-        ("set", json!({ "user": "ann", "attributes": {} })),
-        ("online", json!({ "users": ["ann"] })),
-        ("members", json!({ "group": "pond" })),
-        ("groups", json!({})),
-        ("sessions", json!({})),
+    let ann = rig.cluster.connect("plain").await.unwrap();
+    ann.request::<String>("Me.login", "ann").await.unwrap();
+
+    for (method, body, field, expected) in [
+        ("push", json!({ "event": "e", "groups": ["pond"] }), "queued", json!(1)),
+        ("push", json!({ "event": "e", "user": "ann" }), "queued", json!(1)),
+        ("push", json!({ "event": "e", "all": true }), "queued", json!(1)),
+        ("set", json!({ "user": "ann", "attributes": {} }), "count", json!(1)),
+        ("online", json!({ "users": ["ann"] }), "users", json!({ "ann": 1 })),
+        ("members", json!({ "group": "pond" }), "users", json!(["ann"])),
+        ("groups", json!({}), "groups", json!({ "pond": 1 })),
+        ("kick", json!({ "user": "ann" }), "count", json!(1)),
     ] {
-        let (status, answer) = rig.post(0, method, body.clone()).await;
-        assert_eq!((status, &answer["details"]["missing"]), (424, &json!(["plain"])), "{method}");
-        let (status, batch) = rig.post(0, "batch", json!({ "commands": [{ method: body }] })).await;
-        assert_eq!((status, &batch["details"]["results"][0]["error"]), (424, &answer), "{method}");
+        let (status, answer) = rig.post(0, method, body).await;
+        assert_eq!((status, &answer[field]), (200, &expected), "{method}");
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use dunlin::reach::{Client, Kick, Reach};
 use dunlin::{Logins, TestCluster};
 use dunlin_api::ServerApi as _;
-use dunlin_reach::{Client, Clients, Kick};
 use tokio::time::sleep;
 
 use crate::api::rig::gate;
@@ -28,9 +28,9 @@ async fn the_kick_of_a_user_or_session_reaches_a_gate_when_it_is_back() {
             cluster.cut_registry("far");
         }
         sleep(Duration::from_secs(12)).await;
-        let clients: Clients = cluster.node("near").extract().unwrap();
+        let reach: Reach = cluster.node("near").extract().unwrap();
         for client in [Client::User("ann".to_owned()), Client::Session(users.sessions("bob")[0].id().get())] {
-            assert_eq!(clients.kick(&Kick { client, reason: "out".to_owned() }).await.unwrap().answer, 0);
+            assert_eq!(reach.kick(&Kick { client, reason: "out".to_owned() }).await.unwrap().answer, 0);
         }
         cluster.heal();
         cluster.heal_registry("far");
@@ -48,9 +48,9 @@ async fn a_kick_names_a_gate_that_has_missed_it_or_outlasts_its_sender() {
     cluster.settle().await;
     let ann = cluster.connect("far").await.unwrap();
     ann.request::<String>("Me.login", "ann").await.unwrap();
-    let clients: Clients = cluster.node("near").extract().unwrap();
+    let reach: Reach = cluster.node("near").extract().unwrap();
     let kick =
-        async |uid: String| clients.kick(&Kick { client: Client::User(uid), reason: "out".into() }).await;
+        async |uid: String| reach.kick(&Kick { client: Client::User(uid), reason: "out".into() }).await;
     cluster.cut("near", "far");
     let mut missing = Vec::new();
     for number in 0..20 {
@@ -80,9 +80,9 @@ async fn another_gate_repeats_a_kick_that_a_listed_gate_has_missed() {
     ann.request::<String>("Me.login", "ann").await.unwrap();
     cluster.cut("near", "far");
     cluster.cut("other", "far");
-    let clients: Clients = cluster.node("near").extract().unwrap();
+    let reach: Reach = cluster.node("near").extract().unwrap();
     let kick = Kick { client: Client::User("ann".to_owned()), reason: "out".to_owned() };
-    assert_eq!(clients.kick(&kick).await.unwrap().missing, ["far"]);
+    assert_eq!(reach.kick(&kick).await.unwrap().missing, ["far"]);
     cluster.kill("near");
     assert_eq!(cluster.node("far").users().sessions("ann").len(), 1);
     cluster.heal_between("other", "far");

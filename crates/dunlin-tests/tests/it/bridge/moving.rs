@@ -6,12 +6,11 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use dunlin::reach::{self, Membership, Push, Reach, Recipients};
 use dunlin::{App, Event, Node, Resume, TestCluster};
 use dunlin_bridge::{SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks as _};
 use dunlin_client::{Client, Pushes, Reconnect};
-use dunlin_reach::{Clients, Membership, Push, Recipients, reachable};
 use serde::Serialize;
-use serde_json::value::to_raw_value;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
@@ -55,8 +54,8 @@ async fn next(lines: &mut Pushes) -> u32 {
 }
 
 fn line(number: u32) -> Push {
-    let (body, to) = (to_raw_value(&number).unwrap(), Recipients::Group("pond".to_owned()));
-    Push { event: "onLine".to_owned(), body, body_base64: None, to, except: BTreeSet::new() }
+    let to = Recipients::Group("pond".to_owned());
+    Push::raw("onLine".to_owned(), number.to_string().into(), to, BTreeSet::new())
 }
 
 /// The received events, without duplicates.
@@ -127,7 +126,7 @@ async fn session_keeps_user_attributes_and_groups_when_its_gate_stops_and_webhoo
     bob.request::<_, Value>("Chat.do", &json!({ "uid": "bob" })).await.unwrap();
     let me: Value = bob.request("Chat.me", &()).await.unwrap();
     assert_eq!((&me["uid"], &me["attributes"]), (&json!("bob"), &json!({ "x": 1 })));
-    cluster.node("two").extract::<Clients>().unwrap().push(&line(1)).await.unwrap();
+    cluster.node("two").extract::<Reach>().unwrap().push(&line(1)).await.unwrap();
     assert_eq!(next(&mut lines).await, 1);
     wait_for(&aware, "node.lost", 1).await;
     wait_for(&aware, "session.login", 1).await;
@@ -145,21 +144,18 @@ async fn session_is_a_member_once_whether_its_backend_or_the_api_adds_and_remove
     let app = WebApp::obedient().await;
     let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
     cluster.start("backend", app.gate()).await.unwrap();
-    cluster.start("gate", reachable(App::for_tests())).await.unwrap();
-    let clients: Clients = cluster.node("gate").extract().unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    let reach: Reach = cluster.node("gate").extract().unwrap();
     let bob = cluster.connect("gate").await.unwrap();
     let by_reply = async |field: &str| {
         drop(bob.request::<Value>("Chat.do", json!({ "uid": "bob", field: ["pond"] })).await.unwrap());
     };
     let by_api = async |is_member: bool| {
-        let change = Membership {
-            group: "pond".to_owned(),
-            client: dunlin_reach::Client::User("bob".to_owned()),
-            is_member,
-        };
-        clients.change_membership(&change).await.unwrap().answer
+        let change =
+            Membership { group: "pond".to_owned(), client: reach::Client::User("bob".to_owned()), is_member };
+        reach.change_membership(&change).await.unwrap().answer
     };
-    let deliveries = async || clients.push(&line(0)).await.unwrap().answer.queued;
+    let deliveries = async || reach.push(&line(0)).await.unwrap().answer.queued;
 
     by_reply("join").await;
     assert_eq!((by_api(true).await, deliveries().await), (1, 1));
@@ -181,7 +177,7 @@ async fn members_get_each_broadcast_once_and_in_order_while_equal_nodes_are_rest
         let follow = |session: dunlin::Session, groups: dunlin::Groups| async move {
             Ok(groups.group("pond").add(&session)?)
         };
-        resuming(reachable(App::for_tests())).route("News.follow", follow)
+        resuming(App::for_tests()).route("News.follow", follow)
     };
     let mut cluster = TestCluster::new();
     for name in ["one", "two", "sender"] {
@@ -194,10 +190,10 @@ async fn members_get_each_broadcast_once_and_in_order_while_equal_nodes_are_rest
         client.request::<_, Value>("News.follow", &()).await.unwrap();
         members.push((client, lines));
     }
-    let clients: Clients = cluster.node("sender").extract().unwrap();
+    let pond = cluster.node("sender").groups().group("pond");
     let sending = async {
         for number in 0..500 {
-            clients.broadcast("pond", &Line(number)).unwrap();
+            pond.broadcast(&Line(number)).unwrap();
             sleep(Duration::from_millis(5)).await;
         }
     };

@@ -298,7 +298,7 @@ async fn a_kick_reaches_a_gate_that_was_cut_off_and_spares_later_logins() {
     isolate(&cluster, 0);
     pause(12.0).await;
     for uid in ["eve", "ann"] {
-        assert_eq!(nodes[1].users().kick(uid, "out").await.unwrap().count, 0);
+        assert_eq!(nodes[1].users().kick(uid, "out").await.unwrap(), 0);
     }
     pause(1.0).await;
     let _ann = Member::connect(&nodes[0], "ann", false).await;
@@ -313,7 +313,7 @@ async fn the_kick_of_a_copy_outlasts_the_link_to_its_gate() {
     let (host, gate) = open(&nodes).await;
     let _eve = Member::subscribed(&nodes[gate], "eve").await;
     isolate(&cluster, gate);
-    assert_eq!(nodes[host].users().kick("eve", "out").await.unwrap().count, 1);
+    assert_eq!(nodes[host].users().kick("eve", "out").await.unwrap_err().code(), 503);
     pause(12.0).await;
     assert_eq!(nodes[gate].users().sessions("eve").len(), 1);
     heal(&cluster);

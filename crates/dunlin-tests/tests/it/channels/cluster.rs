@@ -115,7 +115,7 @@ async fn a_user_of_any_gate_leaves_at_once_after_a_goodbye_a_kick_or_the_grace_p
         for ((member, node), name) in members.iter().zip(&nodes).zip(NAMES) {
             match way {
                 "goodbye" => member.client.close().await,
-                "kick" => assert_eq!(node.users().kick(name, "out").await.unwrap().count, 1),
+                "kick" => assert_eq!(node.users().kick(name, "out").await.unwrap(), 1),
                 _ => member.cut(),
             }
         }

@@ -47,9 +47,10 @@ impl World {
     /// A gate that runs no room.
     pub(super) fn gate(&self) -> App {
         let world = self.clone();
-        let app =
-            App::for_tests().state(self.clone()).route("Gate.change", change).route("Gate.me", describe);
-        dunlin_reach::reachable(app)
+        App::for_tests()
+            .state(self.clone())
+            .route("Gate.change", change)
+            .route("Gate.me", describe)
             .validate(move |session, handshake| world.clone().validate(session, handshake))
     }
 
@@ -95,7 +96,10 @@ impl World {
 
         // The validator must not see what it granted last time, or it would skip these.
         let staff = session.extract::<Groups>().unwrap().group("staff");
-        if role == "admin" && !staff.contains(&session) && session.shared::<bool>("is_admin").is_none() {
+        if role == "admin"
+            && !staff.local().contains(&session)
+            && session.shared::<bool>("is_admin").is_none()
+        {
             staff.add(&session).unwrap();
             session.share("is_admin", &true).unwrap();
         }

@@ -77,7 +77,7 @@ impl GateCluster for Handovers {
             Decision::Busy => ClaimDecision::Busy,
             Decision::Moved { to } => ClaimDecision::Moved(to),
             Decision::Granted { epoch, revoked } => {
-                self.transits.set_leaving(session.id(), true);
+                self.reach.set_leaving(session.id(), true);
                 if let Some(revoked) = revoked {
                     self.take_back(session.id(), revoked, waiting);
                 }
@@ -151,7 +151,7 @@ impl GateCluster for Handovers {
         drop(sessions);
 
         let Reclaim::Here { revoked } = reclaim else { return None };
-        self.transits.set_leaving(id, false);
+        self.reach.set_leaving(id, false);
         if let Some(revoked) = revoked {
             session.begin_epoch(revoked.epoch);
             self.take_back(id, revoked, waiting);
@@ -180,7 +180,7 @@ impl GateCluster for Handovers {
         let id = SessionId::of(state.session);
 
         // Do this first: the previous gate still delivers cluster-wide pushes, so this one must not yet.
-        self.transits.expect(state, from);
+        self.reach.expect(state, from.node_id());
 
         let is_bound_here = state.bound.iter().any(|(_, node)| *node == self.mesh.id().0);
         let has_used_this_node =

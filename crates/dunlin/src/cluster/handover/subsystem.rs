@@ -8,10 +8,9 @@ use dunlin_handover::Residence;
 use dunlin_handover::event::{Damage, Event};
 use dunlin_ids::NodeId;
 
-use super::{Handovers, groups};
+use super::Handovers;
 use crate::cluster::rooms::MovingSessions;
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
-use crate::service::{RouteEntry, Router};
 use crate::session::{RemoteGate as _, Session, SessionId};
 
 /// How many gracefully stopped nodes a gate tracks. That is more than can stop during one session's move.
@@ -57,10 +56,6 @@ impl Subsystem for Arc<Handovers> {
             (_, said) => return Some(said),
         }
         None
-    }
-
-    fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
-        groups::built_in_route(router, route)
     }
 }
 
@@ -152,7 +147,7 @@ impl Handovers {
         }
 
         if late.ends_ordered_call {
-            self.transits.arrive(&session, from, Some(late));
+            self.reach.arrive(&session, from, Some(late));
             self.handle(id, Event::Done(from, late.known_to.iter().copied().map(NodeId).collect()));
         }
     }

@@ -21,7 +21,7 @@ const BATCH_LEN_MAX: usize = 256 << 10;
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Kick {
     pub(super) uid: String,
-    /// If set, only this session of the user is closed.
+    /// If set, only this session is closed: of that user, or of any if `uid` is empty.
     pub(super) session: Option<SessionId>,
     pub(super) reason: String,
     /// Time since the kick. Later logins are unaffected. Unlike a timestamp, an age needs no shared clock.

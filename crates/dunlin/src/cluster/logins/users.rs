@@ -15,6 +15,7 @@ use crate::cluster::mesh::own::{self, Sent};
 use crate::cluster::mesh::{Mesh, convert, forward};
 use crate::error::{Error, Result};
 use crate::login::LoginDirectory;
+use crate::reach::Client;
 use crate::service::{Call, CallOrigin, Reply};
 use crate::session::{CloseReason, ReachedUser, RemoteGate as _, SessionId, UserAction};
 
@@ -41,7 +42,7 @@ impl UserLogins {
 
         let result = self.reach(logins, &request).await?;
         let missing = match &request.kick {
-            Some(reason) => Box::pin(self.kicks.complete_kick(uid, reason)).await,
+            Some(reason) => Box::pin(self.kicks.complete_kick(&Client::User(uid.to_owned()), reason)).await,
             None => Vec::new(),
         };
 

@@ -22,7 +22,7 @@ async fn refused_renewal_changes_nothing() {
     let refused = tab.renew(json!({ "name": "ann", "role": "banned", "secs": 3600, "group": "staff" })).await;
     assert_eq!((&refused["code"], &tab.me().await["role"]), (&json!(403), &json!("user")));
     assert_eq!(session_of(&node, "ann").shared::<String>("role").unwrap(), "user");
-    assert_eq!((node.groups().group("staff").count(), tab.expiries().await), (0, vec![Some(3)]));
+    assert_eq!((node.groups().group("staff").local().count(), tab.expiries().await), (0, vec![Some(3)]));
     assert_eq!(tab.kick().await.unwrap(), json!({ "code": "expired", "reason": "the login has expired" }));
     assert!(begin.elapsed() < Duration::from_secs(4));
 }
@@ -35,7 +35,7 @@ async fn refused_renewal_does_not_log_a_guest_in_and_an_admitted_one_does() {
     assert_eq!(tab.renew(json!({ "name": "ann", "role": "banned" })).await["code"], 403);
     assert!(tab.me().await["uid"].is_null());
     assert_eq!(tab.renew(json!({ "name": "ann", "group": "staff" })).await, "ann");
-    assert!(node.groups().group("staff").contains(&session_of(&node, "ann")));
+    assert!(node.groups().group("staff").local().contains(&session_of(&node, "ann")));
 }
 
 #[tokio::test(start_paused = true)]

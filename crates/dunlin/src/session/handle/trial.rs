@@ -15,11 +15,12 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use dunlin_lock::Mutex;
 use dunlin_wire::HandshakeRequest;
+use futures_util::future::join_all;
 
 use super::detached::Endpoint;
 use super::{BindError, Grants, Identity, Session, SessionChange};
 use crate::context::{Refusal, UpgradeHeaders, Validate, Verdict};
-use crate::group::Group;
+use crate::group::{Group, LocalGroup};
 use crate::session::attributes::Attributes;
 use crate::session::proof::{Attempt, Fingerprint, Holder, Proof};
 use crate::session::{Claims, CloseReason};
@@ -77,9 +78,19 @@ pub(in crate::session) struct Staged {
     groups: Vec<GroupChange>,
 }
 
+impl Staged {
+    fn joined_groups(&self) -> Vec<LocalGroup> {
+        let joined = |change: &GroupChange| match change {
+            GroupChange::Join(group) => Some(group.clone()),
+            GroupChange::Leave(_) => None,
+        };
+        self.groups.iter().filter_map(joined).collect()
+    }
+}
+
 enum GroupChange {
-    Join(Group),
-    Leave(Group),
+    Join(LocalGroup),
+    Leave(LocalGroup),
 }
 
 impl Session {
@@ -111,7 +122,7 @@ impl Session {
             _ if staged.is_other_user => Verdict::OtherUser,
             Err(refusal) => Verdict::Refused(refusal),
             Ok(_) if trial.has_lost_user(&staged) => Verdict::OtherUser,
-            Ok(admitted) => trial.apply(staged).await.map(|()| admitted).into(),
+            Ok(admitted) => trial.apply_everywhere(staged).await.map(|()| admitted).into(),
         };
 
         if verdict.disproves_login() && trial.may_end_session(is_logout) {
@@ -255,7 +266,7 @@ impl Trial {
     }
 
     /// Stages joining or leaving a group.
-    pub(crate) fn set_member(&self, group: &Group, is_member: bool) {
+    pub(crate) fn set_member(&self, group: &LocalGroup, is_member: bool) {
         let group = group.clone();
         let change = if is_member { GroupChange::Join(group) } else { GroupChange::Leave(group) };
         self.staged.lock().groups.push(change);
@@ -277,6 +288,14 @@ impl Trial {
             None => self.session.proof_after(self.identity.proof, attempt, None, None),
             uid => self.session.proof_after(before, attempt, uid, staged.values.get()),
         }
+    }
+
+    /// Applies the changes. A reconnect first waits until all nodes know of its groups, because a newer
+    /// connection could overtake an applied verdict. A renewal is a call, whose response waits instead.
+    async fn apply_everywhere(&self, staged: Staged) -> Result<(), Refusal> {
+        let groups = if self.endpoint().is_some() { staged.joined_groups() } else { Vec::new() };
+        let _expected = join_all(groups.iter().map(LocalGroup::expect_member)).await;
+        self.apply(staged).await
     }
 
     async fn apply(&self, staged: Staged) -> Result<(), Refusal> {
@@ -358,10 +377,10 @@ impl Trial {
         self.session.leave_revoked_groups(&self.granted, grants);
         for change in changes {
             let result = match change {
-                GroupChange::Join(group) => group.add(&self.session),
-                GroupChange::Leave(group) => group.remove(&self.session),
+                GroupChange::Join(group) => Group::new(group, None).add(&self.session),
+                GroupChange::Leave(group) => Group::new(group, None).remove(&self.session),
             };
-            // This fails harmlessly if the session is already a member or the group is closed.
+            // This fails harmlessly if the group is closed.
             result.ok();
         }
     }

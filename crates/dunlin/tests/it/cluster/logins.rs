@@ -198,7 +198,7 @@ async fn users_are_reached_on_any_gate_from_any_node() {
         assert_eq!(users.push("carl", &Gift { coins }).await.unwrap().queued, 0);
         assert!(!users.online("carl").await.unwrap());
     }
-    assert_eq!(cluster.node("new").users().kick("ann", "enough").await.unwrap().count, 1);
+    assert_eq!(cluster.node("new").users().kick("ann", "enough").await.unwrap(), 1);
     assert_eq!(ann.closed().await, LocalEnd::Kicked { reason: "enough".into() });
     sleep(Duration::from_secs(1)).await;
     assert!(!cluster.node("new").users().online("ann").await.unwrap());

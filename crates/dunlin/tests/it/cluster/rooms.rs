@@ -21,7 +21,7 @@ fn chat() -> App {
         })
         .route("Chat.say", |session: Session, groups: Groups, Msg(text): Msg<String>| async move {
             let room: String = session.shared("room").unwrap_or_default();
-            Ok(groups.group(&room).broadcast(&Line { text })?.queued)
+            Ok(groups.group(&room).local().broadcast(&Line { text })?.queued)
         })
 }
 

@@ -188,5 +188,5 @@ async fn nothing_stays_behind_after_ten_thousand_sessions() {
     assert_eq!(seen.ended.lock().unwrap().len(), 10_000);
     let (one, gate) = (cluster.node("one").stats(), cluster.node("gate").stats());
     assert_eq!((one.visitors, gate.travellers, gate.sessions()), (0, 0, 0));
-    assert_eq!(cluster.node("one").groups().group("room").count(), 0);
+    assert_eq!(cluster.node("one").groups().group("room").local().count(), 0);
 }

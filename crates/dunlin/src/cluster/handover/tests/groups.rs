@@ -1,14 +1,14 @@
 //! Named groups and shared values of sessions that move.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::{Player, gate};
 use crate::app::{App, Node, TestCluster};
-use crate::cluster::{Audience, ClusterPush};
-use crate::context::lines_of;
 use crate::group::Groups;
+use crate::reach::{Push, Reach, Recipients};
 use crate::service::{Msg, Raw};
 use crate::session::Session;
 
@@ -23,7 +23,9 @@ fn chat() -> App {
         Ok(session.bind("ann").await?)
     };
     let say = |groups: Groups, Raw(line): Raw| async move {
-        Ok(groups.group("pond").broadcast_raw("onLine", line)?.queued)
+        let pond = groups.group("pond");
+        pond.broadcast_raw("onLine", line)?;
+        Ok(pond.local().count())
     };
     let think = |Msg(ms): Msg<u64>| async move {
         sleep(Duration::from_millis(ms)).await;
@@ -41,7 +43,7 @@ async fn two_nodes(app: fn() -> App) -> TestCluster {
 }
 
 fn members(node: &Node) -> usize {
-    node.shared().groups.get("pond").map_or(0, |group| group.count())
+    node.shared().groups.find("pond").map_or(0, |group| group.count())
 }
 
 async fn member_at(node: &Node) -> Player {
@@ -119,53 +121,62 @@ async fn a_member_stays_in_the_group_of_a_service_that_its_new_gate_lacks() {
     assert_eq!([player.push().await, player.answer().await], ["hi", "1"]);
 }
 
+fn send(node: &Node, to: &Recipients, line: &'static str) {
+    let push = Push::raw("onLine".to_owned(), line.into(), to.clone(), BTreeSet::new());
+    node.extract::<Reach>().unwrap().push_without_waiting(push);
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_push_to_all_nodes_arrives_once_whichever_gate_gets_it_before_the_move() {
-    let cluster = two_nodes(chat).await;
-    let (one, two) = (cluster.node("one"), cluster.node("two"));
-    let mut player = member_at(one).await;
-    for (from, to) in [(one, two), (two, one)] {
-        let audiences = [Audience::Group("pond".to_owned()), Audience::Users(vec!["ann".to_owned()])];
-        let pushes = |text: &'static str| audiences.clone().map(|to| ClusterPush::raw("onLine", text, to));
-        let (old_first, new_first) = (pushes("old gate first"), pushes("new gate first"));
-        let arrive = |node: &Node, pushes: &[ClusterPush]| {
-            for push in pushes {
-                let _delivery = node.cluster().push_here(push.clone(), |_| None);
+async fn pushes_by_name_arrive_once_and_in_order_whichever_link_stalls_during_a_move() {
+    let recipients =
+        [Recipients::Group("pond".to_owned()), Recipients::Users(vec!["ann".to_owned()]), Recipients::All];
+    for to in &recipients {
+        for (from, stalled) in [("sender", "one"), ("sender", "two"), ("two", "sender")] {
+            let mut cluster = two_nodes(chat).await;
+            cluster.start("sender", App::for_tests()).await.unwrap();
+            sleep(MOMENT).await;
+            let sender = cluster.node("sender");
+            send(sender, &recipients[0], "before the join");
+            let mut player = member_at(cluster.node("one")).await;
+
+            cluster.cut_one_way(from, stalled);
+            send(sender, to, "before");
+            sleep(MOMENT).await;
+            player.resume_at(cluster.node("two")).await;
+            send(sender, to, "during");
+            sleep(7 * MOMENT).await;
+            cluster.heal();
+            send(sender, to, "after");
+            sleep(MOMENT).await;
+            send(sender, to, "end");
+
+            for line in ["before", "during", "after", "end"] {
+                assert_eq!(player.push().await, line, "{to:?}, stalled from {from} to {stalled}");
             }
-        };
-        arrive(from, &old_first);
-        arrive(to, &new_first);
-        player.resume_at(to).await;
-        sleep(MOMENT).await;
-        arrive(to, &old_first);
-        arrive(from, &new_first);
-        player.ask("Chat.say", "end");
-        for line in ["old gate first", "old gate first", "new gate first", "new gate first", "end"] {
-            assert_eq!(player.push().await, line);
         }
-        player.answer().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_push_to_all_arrives_once_whichever_gate_gets_it_before_the_move() {
-    let cluster = two_nodes(chat).await;
-    let (one, two) = (cluster.node("one"), cluster.node("two"));
-    let mut player = member_at(one).await;
-    let [old_first, new_first] = ["old", "new"].map(|line| ClusterPush::raw("onLine", line, Audience::All));
-    let arrive = |node: &Node, push: &ClusterPush| {
-        let _delivery = node.cluster().push_among(push.clone(), &node.sessions().of_uid("ann"));
-    };
-    arrive(one, &old_first);
-    arrive(two, &new_first);
-    player.resume_at(two).await;
+async fn a_member_that_moves_on_before_it_has_caught_up_misses_nothing() {
+    let mut cluster = two_nodes(chat).await;
+    cluster.start("three", chat()).await.unwrap();
+    cluster.start("sender", App::for_tests()).await.unwrap();
     sleep(MOMENT).await;
-    arrive(two, &old_first);
-    arrive(one, &new_first);
-    player.ask("Chat.say", "end");
-    for line in ["old", "new", "end"] {
-        assert_eq!(player.push().await, line);
-    }
+    let pond = Recipients::Group("pond".to_owned());
+    let mut player = member_at(cluster.node("one")).await;
+
+    cluster.cut("sender", "two");
+    player.resume_at(cluster.node("two")).await;
+    sleep(MOMENT).await;
+    send(cluster.node("sender"), &pond, "missed");
+    player.resume_at(cluster.node("three")).await;
+    sleep(MOMENT).await;
+    cluster.heal();
+    sleep(MOMENT).await;
+    send(cluster.node("sender"), &pond, "end");
+
+    assert_eq!([player.push().await, player.push().await], ["missed", "end"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,46 +188,8 @@ async fn a_session_that_is_removed_from_a_group_while_it_moves_does_not_bring_th
     player.flush().await;
     sleep(MOMENT).await;
     player.resume_at(two).await;
-    two.shared().groups.group("pond").remove(&two.sessions().of_uid("ann")[0]).unwrap_err();
+    two.shared().groups.group("pond").remove(&two.sessions().of_uid("ann")[0]).unwrap();
     player.answer().await;
     assert_eq!(player.request("Chat.say", "hi").await, "0");
     assert_eq!((members(one), members(two)), (0, 0));
-}
-
-/// The warnings about split groups, when a client of each of two nodes joins and one of them calls a route.
-fn warnings(app: fn() -> App, route: &str) -> Vec<String> {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
-    let chatting = async {
-        let cluster = two_nodes(app).await;
-        let clients = [cluster.connect("one").await.unwrap(), cluster.connect("two").await.unwrap()];
-        for client in &clients {
-            client.request_raw("Chat.join", "0").await.unwrap();
-        }
-        for _ in 0..5 {
-            clients[0].request_raw(route, "1").await.unwrap();
-            sleep(Duration::from_secs(1)).await;
-        }
-    };
-    let mut lines = lines_of(|| runtime.block_on(chatting));
-    lines.retain(|line| line.contains("group members on other nodes"));
-    lines
-}
-
-#[test]
-fn a_group_that_is_split_by_accident_is_logged_once() {
-    let lines = warnings(chat, "Chat.say");
-    assert!(matches!(&lines[..], [line] if line.contains("group=pond") && line.contains("two")), "{lines:?}");
-}
-
-#[test]
-fn groups_that_keys_keep_together_or_that_each_node_serves_are_not_logged() {
-    assert_eq!(warnings(|| chat().dispatch_by("Chat", |_| b"pond".to_vec()), "Chat.say"), [""; 0]);
-    let everywhere = || {
-        let tell_all = |cluster: crate::Cluster| async move {
-            Ok(cluster.call_all::<usize>("Chat.say", &1).await?.len())
-        };
-        chat().route("Chat.tell_all", tell_all)
-    };
-    assert_eq!(warnings(everywhere, "Chat.tell_all"), [""; 0]);
 }

@@ -453,7 +453,10 @@ async fn page_that_was_loaded_again_keeps_its_login_and_groups_and_gets_no_answe
     assert_eq!(rig.desk.begun(), 4);
     let received = received(&rig.script.take_output(second));
     assert_eq!(received, [super::rig::Received::Answer(1, "new".into())]);
-    assert_eq!((session.uid().as_deref(), group.count(), session.is_closed()), (Some("ann"), 1, false));
+    assert_eq!(
+        (session.uid().as_deref(), group.local().count(), session.is_closed()),
+        (Some("ann"), 1, false)
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,28 +3,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use dunlin::Session;
-use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Request;
-use crate::local::LocalClients;
+use super::change::Client;
+use super::request::Request;
+use crate::context::AppContext;
+use crate::session::Session;
 
-/// Counts each user's sessions.
+/// Finds each user's open sessions.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Online(pub Vec<String>);
 
 impl Request for Online {
-    const ROUTE: &'static str = "$http.online";
-    type Answer = BTreeMap<String, usize>;
+    const KIND: &'static str = "online";
+    type Answer = BTreeMap<String, BTreeSet<u64>>;
 
-    fn run(&self, local: &LocalClients) -> Self::Answer {
-        self.0.iter().map(|uid| (uid.clone(), local.of_user(uid).count())).collect()
+    fn run(&self, app: &AppContext) -> Self::Answer {
+        let open_sessions = |uid: &String| {
+            let sessions = Client::User(uid.clone()).sessions(app);
+            sessions.iter().filter(|session| !session.is_closed()).map(|session| session.id().get()).collect()
+        };
+        self.0.iter().map(|uid| (uid.clone(), open_sessions(uid))).collect()
     }
 
-    fn add(&self, sum: &mut Self::Answer, other: Self::Answer) {
-        for (uid, count) in other {
-            *sum.entry(uid).or_default() += count;
+    fn merge(&self, sum: &mut Self::Answer, other: Self::Answer) {
+        for (uid, sessions) in other {
+            sum.entry(uid).or_default().extend(sessions);
         }
     }
 }
@@ -34,14 +38,14 @@ impl Request for Online {
 pub struct GroupCounts(pub Vec<String>);
 
 impl Request for GroupCounts {
-    const ROUTE: &'static str = "$http.counts";
+    const KIND: &'static str = "counts";
     type Answer = Vec<usize>;
 
-    fn run(&self, local: &LocalClients) -> Vec<usize> {
-        self.0.iter().map(|name| local.groups.get(name).map_or(0, |group| group.count())).collect()
+    fn run(&self, app: &AppContext) -> Vec<usize> {
+        self.0.iter().map(|name| app.groups.find(name).map_or(0, |group| group.count())).collect()
     }
 
-    fn add(&self, sum: &mut Vec<usize>, other: Vec<usize>) {
+    fn merge(&self, sum: &mut Vec<usize>, other: Vec<usize>) {
         sum.iter_mut().zip(other).for_each(|(sum, other)| *sum += other);
     }
 }
@@ -67,18 +71,18 @@ impl GroupList {
 }
 
 impl Request for GroupList {
-    const ROUTE: &'static str = "$http.groups";
+    const KIND: &'static str = "groups";
     type Answer = BTreeMap<String, usize>;
 
-    fn run(&self, local: &LocalClients) -> Self::Answer {
-        let mut groups = local.groups.largest(usize::MAX);
+    fn run(&self, app: &AppContext) -> Self::Answer {
+        let mut groups = app.groups.largest(usize::MAX);
         groups.retain(|group| group.name().starts_with(&self.prefix) && *group.name() > *self.after);
         groups.sort_unstable_by(|one, other| one.name().cmp(other.name()));
         let counts = groups.iter().map(|group| (group.name().to_owned(), group.count()));
         counts.filter(|(_, count)| *count > 0).take(self.limit).collect()
     }
 
-    fn add(&self, sum: &mut Self::Answer, other: Self::Answer) {
+    fn merge(&self, sum: &mut Self::Answer, other: Self::Answer) {
         for (name, count) in other {
             *sum.entry(name).or_default() += count;
         }
@@ -100,16 +104,16 @@ pub struct GroupMembers {
 }
 
 impl Request for GroupMembers {
-    const ROUTE: &'static str = "$http.members";
+    const KIND: &'static str = "members";
     type Answer = BTreeSet<String>;
 
-    fn run(&self, local: &LocalClients) -> BTreeSet<String> {
-        let members = local.groups.get(&self.group).map(|group| group.uids()).unwrap_or_default();
+    fn run(&self, app: &AppContext) -> BTreeSet<String> {
+        let members = app.groups.find(&self.group).map(|group| group.uids()).unwrap_or_default();
         let members = members.iter().filter(|uid| ***uid > *self.after).map(ToString::to_string);
         first(members.collect(), self.limit)
     }
 
-    fn add(&self, sum: &mut BTreeSet<String>, other: BTreeSet<String>) {
+    fn merge(&self, sum: &mut BTreeSet<String>, other: BTreeSet<String>) {
         sum.extend(other);
         *sum = first(std::mem::take(sum), self.limit);
     }
@@ -146,7 +150,7 @@ pub enum SessionFilter {
 }
 
 /// A session in a list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedSession {
     /// The session ID, as a string.
     pub session: String,
@@ -161,24 +165,24 @@ pub struct ListedSession {
 }
 
 impl Request for SessionList {
-    const ROUTE: &'static str = "$http.sessions";
+    const KIND: &'static str = "sessions";
     type Answer = BTreeMap<u64, ListedSession>;
 
-    fn run(&self, local: &LocalClients) -> Self::Answer {
+    fn run(&self, app: &AppContext) -> Self::Answer {
         let mut sessions = match &self.filter {
-            SessionFilter::All => local.sessions.after(self.after, self.limit),
-            SessionFilter::User(uid) => local.of_user(uid).collect(),
+            SessionFilter::All => app.open_sessions.after(self.after, self.limit),
+            SessionFilter::User(uid) => Client::User(uid.clone()).sessions(app),
             SessionFilter::Group(name) => {
-                local.groups.get(name).map(|group| group.members()).unwrap_or_default()
+                app.groups.find(name).map(|group| group.members()).unwrap_or_default()
             }
         };
         sessions.retain(|session| session.id().get() > self.after);
         sessions.sort_unstable_by_key(Session::id);
         sessions.truncate(self.limit);
-        sessions.iter().map(|session| (session.id().get(), listed(session, local))).collect()
+        sessions.iter().map(|session| (session.id().get(), listed(session, app))).collect()
     }
 
-    fn add(&self, sum: &mut Self::Answer, other: Self::Answer) {
+    fn merge(&self, sum: &mut Self::Answer, other: Self::Answer) {
         sum.extend(other);
         while sum.len() > self.limit {
             sum.pop_last();
@@ -186,11 +190,11 @@ impl Request for SessionList {
     }
 }
 
-fn listed(session: &Session, local: &LocalClients) -> ListedSession {
+fn listed(session: &Session, app: &AppContext) -> ListedSession {
     ListedSession {
         session: session.id().to_string(),
         uid: session.uid().map(|uid| uid.to_string()),
-        node: local.node_of(session).to_string(),
+        node: session.gate().unwrap_or_else(|| app.node_id()).to_string(),
         address: session.remote_addr().map(|addr| addr.ip()),
         age_s: session.age().as_secs(),
     }

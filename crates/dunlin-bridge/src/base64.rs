@@ -11,6 +11,7 @@ use bytes::Bytes;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde_json::value::RawValue;
 
 /// Padding is optional, because some encoders omit it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -21,6 +22,15 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
 /// Bytes that are serialized as a base64 string in JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Base64(pub Bytes);
+
+/// The payload of an event: `body_base64` if there is one, otherwise the text of `body`.
+#[must_use]
+pub fn payload(body: &RawValue, body_base64: Option<&Base64>) -> Bytes {
+    match body_base64 {
+        Some(Base64(bytes)) => bytes.clone(),
+        None => Bytes::copy_from_slice(body.get().as_bytes()),
+    }
+}
 
 impl Serialize for Base64 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -6,7 +6,7 @@
 //! error that names the field.
 //!
 //! ```
-//! use dunlin_reach::lenient;
+//! use dunlin_bridge::lenient;
 //!
 //! #[derive(serde::Deserialize, Default)]
 //! #[serde(default)]

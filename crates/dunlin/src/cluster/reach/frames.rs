@@ -1,0 +1,54 @@
+//! Converts pushes and their results to and from frames.
+
+use bytes::Bytes;
+use dunlin_cluster::frame::Broadcast;
+
+use crate::group::Delivery;
+use crate::reach::{Push, Recipients};
+use crate::session::PushContent;
+
+/// Returns the frame without its number.
+pub(super) fn frame_of(push: &Push) -> Broadcast {
+    let PushContent { route, body, is_text, coalesce_key } = &push.content;
+    let mut frame = Broadcast {
+        route: route.to_string(),
+        body: body.clone(),
+        is_text: *is_text,
+        coalesce_key: *coalesce_key,
+        except: push.except.iter().copied().collect(),
+        ..Broadcast::default()
+    };
+
+    match &push.to {
+        Recipients::All => frame.is_for_all = true,
+        Recipients::Group(_) | Recipients::Groups(_) => frame.groups = push.to.groups().to_vec(),
+        Recipients::Users(uids) => frame.users.clone_from(uids),
+        Recipients::Session(id) => frame.session = Some(*id),
+    }
+    frame
+}
+
+pub(super) fn push_of(frame: Broadcast) -> Push {
+    let Broadcast { route, body, is_text, coalesce_key, groups, users, session, is_for_all, except, .. } =
+        frame;
+    let to = match (<[String; 1]>::try_from(groups), session) {
+        (Ok([name]), _) => Recipients::Group(name),
+        (Err(names), _) if !names.is_empty() => Recipients::Groups(names),
+        (_, Some(id)) => Recipients::Session(id),
+        _ if is_for_all => Recipients::All,
+        _ => Recipients::Users(users),
+    };
+
+    let content = PushContent { route: route.into(), body, is_text, coalesce_key };
+    Push { content, to, except: except.into_iter().collect() }
+}
+
+pub(super) fn answer_of(Delivery { queued, refused }: Delivery) -> Bytes {
+    format!("[{queued},{refused}]").into()
+}
+
+/// An empty answer stands for a node without recipients.
+pub(super) fn delivery_of(answer: &[u8]) -> Delivery {
+    let (queued, refused) = serde_json::from_slice(answer).unwrap_or_default();
+    Delivery { queued, refused }
+}

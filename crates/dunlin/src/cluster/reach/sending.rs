@@ -1,0 +1,157 @@
+//! Sends this node's pushes and requests, and collects the other nodes' responses.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use dunlin_cluster::frame::Subscribed;
+use dunlin_ids::NodeId;
+use dunlin_registry::nodes::NodeRecord;
+use tokio::time::{Instant, timeout_at};
+
+use super::frames::{delivery_of, frame_of};
+use super::receiving::FLUSH;
+use super::source::Source;
+use super::subscribers::Response;
+use super::{ClusterReach, is_same_place, keys};
+use crate::context::AppContext;
+use crate::group::{BroadcastError, Delivery};
+use crate::reach::{ANSWER_TIMEOUT, Push, Reached, Scope};
+use crate::service::BoxFuture;
+use crate::session::{PushError, Session, SessionId};
+
+/// A push that is on its way to the other nodes, and has yet to be queued on this one.
+struct Dispatched {
+    sessions: Arc<[Session]>,
+    skipped: HashSet<SessionId>,
+    responses: Vec<Response>,
+}
+
+impl ClusterReach {
+    pub(in crate::cluster) fn broadcast(&self, push: &Push) -> Result<(), BroadcastError> {
+        let app = self.mesh.app.upgrade().ok_or(BroadcastError::Closed)?;
+        let Dispatched { sessions, skipped, .. } = self.dispatch(&app, push, false);
+        push.send(&app, &sessions, &skipped)?;
+
+        // The other nodes take a graceful shutdown to mean that they have received everything.
+        if self.mesh.is_parting() && self.state.lock().subscribers.has_nodes() {
+            return Err(PushError::Unreachable.into());
+        }
+        Ok(())
+    }
+
+    /// Sends a push before it returns. The future counts its recipients.
+    pub(in crate::cluster) fn push(&self, push: &Push) -> BoxFuture<'static, Reached<Delivery>> {
+        let mut sum = Delivery::default();
+        let mut responses = Vec::new();
+        if let Some(app) = self.mesh.app.upgrade() {
+            let dispatched = self.dispatch(&app, push, true);
+            sum = push.send_counted(&app, &dispatched.sessions, &dispatched.skipped);
+            responses = dispatched.responses;
+        }
+
+        let collecting = self.collect(responses);
+        Box::pin(async move {
+            let Reached { answer: others, missing } = collecting.await;
+            for other in &others {
+                sum.add(delivery_of(other));
+            }
+            Reached { answer: sum, missing }
+        })
+    }
+
+    fn dispatch(&self, app: &AppContext, push: &Push, is_counted: bool) -> Dispatched {
+        let keys = keys::of_recipients(&push.to);
+        let mut frame = frame_of(push);
+        let nodes = self.mesh.nodes();
+        let now = Instant::now();
+
+        let mut state = self.state.lock();
+        let (sessions, skipped) = state.transits.recipients(app, push);
+
+        // Another node may deliver to these sessions too: as their second holder, or for the same Go gate.
+        if frame.groups.is_empty() {
+            let foreign = sessions.iter().filter(|session| session.is_remote() && session.is_served_here());
+            frame.except.extend(foreign.map(|session| session.id().get()));
+        }
+        for (name, key) in push.to.groups().iter().zip(&keys) {
+            frame.except.extend(state.takeovers.members(app, name, *key));
+        }
+
+        state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
+        let responses = state.subscribers.push(now, frame, keys, is_counted);
+        Dispatched { sessions, skipped, responses }
+    }
+
+    /// Sends a request before it returns. The future collects the responses.
+    pub(in crate::cluster) fn ask(
+        &self,
+        scope: Scope<'_>,
+        kind: &str,
+        body: Bytes,
+    ) -> BoxFuture<'static, Reached<Vec<Bytes>>> {
+        let nodes = self.mesh.nodes();
+        let now = Instant::now();
+
+        let mut state = self.state.lock();
+        state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
+        let responses = state.subscribers.ask(now, scope, kind, body);
+        drop(state);
+
+        self.collect(responses)
+    }
+
+    fn collect(&self, responses: Vec<Response>) -> BoxFuture<'static, Reached<Vec<Bytes>>> {
+        let deadline = Instant::now() + ANSWER_TIMEOUT * self.mesh.waits.slowness;
+        let reach = self.weak.clone();
+        Box::pin(async move {
+            let mut answers = Vec::with_capacity(responses.len());
+            let mut silent = Vec::new();
+            for (node, response) in responses {
+                match timeout_at(deadline, response).await {
+                    Ok(Ok(answer)) => answers.push(answer),
+                    Ok(Err(_)) | Err(_) => silent.push(node),
+                }
+            }
+
+            let missing = match reach.upgrade() {
+                Some(reach) => silent.into_iter().filter_map(|node| reach.name_if_running(node)).collect(),
+                None => silent.iter().map(NodeId::to_string).collect(),
+            };
+            Reached { answer: answers, missing }
+        })
+    }
+
+    /// Returns a silent node's name, unless it is known to have no clients anymore.
+    fn name_if_running(&self, node: NodeId) -> Option<String> {
+        let nodes = self.mesh.nodes();
+        let record = nodes.get(node)?;
+
+        let state = self.state.lock();
+        let is_successor = |other: &NodeRecord| {
+            other.id != record.id
+                && is_same_place(other, record)
+                && state.subscribers.is_linked(other.node_id())
+        };
+        let has_ended =
+            state.sources.get(node).is_some_and(Source::has_stopped) || nodes.iter().any(is_successor);
+        (!has_ended).then(|| record.name.clone())
+    }
+
+    /// Lets the sessions that have just changed gates fetch this node's last pushes before it stops.
+    pub(in crate::cluster) async fn part(&self, deadline: Instant) {
+        let is_idle = {
+            let mut state = self.state.lock();
+            let is_idle = state.subscribers.journal().is_empty();
+            if !is_idle {
+                state.subscribers.report_to_all(&Subscribed { is_stopping: true, ..Subscribed::default() });
+            }
+            is_idle
+        };
+
+        // A gate's response follows its requests for the sessions that this node has handed to it.
+        if !is_idle {
+            timeout_at(deadline, self.ask(Scope::Gates, FLUSH, Bytes::new())).await.ok();
+        }
+    }
+}

@@ -1,0 +1,277 @@
+//! [`Group`]: the members of a name on all nodes. A membership is stored on the node that added it, which is
+//! its *holder*. Read next: `reach/`, which finds the other holders.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::pending::PendingChanges;
+use super::{BroadcastError, Delivery, GroupError, LocalGroup};
+use crate::context::AppContext;
+use crate::error::{Error, Result};
+use crate::event::Event;
+use crate::reach::{
+    self, CloseGroup, GroupCounts, GroupMembers, HasMember, Push, Reached, Recipients, Removal, Scope,
+};
+use crate::service::BoxFuture;
+use crate::session::{Outgoing, Session, SessionId};
+
+/// A named set of sessions that you can broadcast to. The name means the same group on every node of a
+/// cluster. Cloning is cheap, and all clones refer to the same group.
+///
+/// # Examples
+///
+/// ```
+/// use dunlin::{Event, Group, Result, Session};
+///
+/// #[derive(serde::Serialize, Event)]
+/// #[event("onLine")]
+/// struct Line {
+///     text: String,
+/// }
+///
+/// fn send_to_others(group: &Group, sender: &Session, text: String) -> Result<()> {
+///     group.broadcast_except(&Line { text }, sender)?;
+///     Ok(())
+/// }
+/// ```
+#[derive(Clone)]
+pub struct Group {
+    local: LocalGroup,
+    /// The session whose call obtained this handle. Its response waits for the handle's changes.
+    caller: Option<SessionId>,
+}
+
+impl Group {
+    pub(crate) const fn new(local: LocalGroup, caller: Option<SessionId>) -> Self {
+        Self { local, caller }
+    }
+
+    /// Returns the group's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.local.name()
+    }
+
+    /// Returns the members that were added on this node, which on a single server is all of them. Use it
+    /// for a filtered broadcast, or in a tick that runs on every node.
+    #[must_use]
+    pub const fn local(&self) -> &LocalGroup {
+        &self.local
+    }
+
+    /// Adds a session to the group, unless it is already a member. In a cluster, the response of the
+    /// running call waits until all nodes know, so the client receives every later broadcast.
+    ///
+    /// The session leaves automatically when it ends, or a few milliseconds later if it's in thousands of
+    /// groups. It also leaves at a logout or, if a validator adds it, once the validators run again without
+    /// doing so.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`GroupError::Closed`] if the group is closed, [`GroupError::SessionClosed`] if the session
+    /// is, or [`GroupError::NoClient`].
+    pub fn add(&self, session: &Session) -> Result<(), GroupError> {
+        let is_new = self.local.add(session)?;
+
+        let app = session.app();
+        if let Some(cluster) = app.cluster.get().filter(|_| session.trial().is_none())
+            && let Some(joining) = cluster.handle_join(&self.local, is_new.then_some(session))
+        {
+            self.track(app, Some(session), joining);
+        }
+        Ok(())
+    }
+
+    /// Removes a session from the group, whichever node added it. Does nothing if it isn't a member. In a
+    /// cluster, the response of the running call waits for that node.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`GroupError::Closed`] if the group is closed.
+    pub fn remove(&self, session: &Session) -> Result<(), GroupError> {
+        let was_here = self.local.remove(session)?;
+
+        if session.is_on_other_nodes() && session.trial().is_none() {
+            self.track(session.app(), Some(session), self.remove_elsewhere(session, was_here));
+        }
+        Ok(())
+    }
+
+    fn remove_elsewhere(&self, session: &Session, was_here: bool) -> BoxFuture<'static, ()> {
+        let removal = Removal::of(self.name(), session);
+        // Only concurrent joins leave a second membership. A single one may be moving to any gate.
+        let scope = if was_here { Scope::Holders(self.name()) } else { Scope::All };
+        let asking = reach::ask_others(session.app(), scope, &removal);
+
+        let session = session.without_call();
+        let local = self.local.clone();
+        Box::pin(async move {
+            let is_complete = asking.await.missing.is_empty();
+            if is_complete || was_here || local.contains(&session) {
+                return;
+            }
+
+            // The gate has a link to every node that still has a copy of the session.
+            if let Some(gate) = session.gate() {
+                reach::ask_others(session.app(), Scope::Node(gate), &removal.through_gate()).await;
+            }
+        })
+    }
+
+    /// Closes the group, and removes its members on all nodes. Adding, removing and broadcasting through
+    /// this handle fail from then on, and [`Groups::group`](super::Groups::group) creates a new group.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`GroupError::Closed`] if the group is already closed.
+    pub fn close(&self) -> Result<(), GroupError> {
+        self.local.close()?;
+
+        if let Some(app) = self.local.app() {
+            let asking = reach::ask_others(&app, Scope::All, &CloseGroup(self.name().to_owned()));
+            self.track(&app, None, Box::pin(async move { drop(asking.await) }));
+        }
+        Ok(())
+    }
+
+    fn track(&self, app: &AppContext, member: Option<&Session>, change: BoxFuture<'static, ()>) {
+        let mut sessions: Vec<SessionId> = member.map(Session::id).into_iter().chain(self.caller).collect();
+        sessions.dedup();
+        PendingChanges::track(app, sessions, change);
+    }
+
+    /// Sends an event to every member, without waiting for any of them. Members receive one node's
+    /// broadcasts in order, or a [gap notice](crate::SessionGap) if a failure has lost some.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`BroadcastError`] if the group is closed, the event can't be encoded for any member, or
+    /// this node has left its cluster.
+    pub fn broadcast<E: Event>(&self, event: &E) -> Result<(), BroadcastError> {
+        let app = self.local.app().ok_or(BroadcastError::Closed)?;
+        self.send(&app, &mut Outgoing::event(&app, event)?, None)
+    }
+
+    /// Same as [`broadcast`](Self::broadcast), but skips one session, such as the event's author.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`broadcast`](Self::broadcast).
+    pub fn broadcast_except<E: Event>(&self, event: &E, skipped: &Session) -> Result<(), BroadcastError> {
+        let app = self.local.app().ok_or(BroadcastError::Closed)?;
+        self.send(&app, &mut Outgoing::event(&app, event)?, Some(skipped.id()))
+    }
+
+    /// Same as [`broadcast`](Self::broadcast), but sends `body` unchanged on the given route.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`broadcast`](Self::broadcast).
+    pub fn broadcast_raw(&self, route: &str, body: impl Into<Bytes>) -> Result<(), BroadcastError> {
+        let app = self.local.app().ok_or(BroadcastError::Closed)?;
+        self.send(&app, &mut Outgoing::raw(&app, route, body.into()), None)
+    }
+
+    fn send(
+        &self,
+        app: &AppContext,
+        outgoing: &mut Outgoing<'_>,
+        skipped: Option<SessionId>,
+    ) -> Result<(), BroadcastError> {
+        let Some(cluster) = app.cluster.get() else {
+            return self.local.deliver(app, outgoing, &mut |member| Some(member.id()) != skipped).map(drop);
+        };
+
+        let mut push = self.push_of(app, outgoing)?;
+        push.except.extend(skipped.map(SessionId::get));
+        cluster.broadcast(&push)
+    }
+
+    fn push_of(&self, app: &AppContext, outgoing: &Outgoing<'_>) -> Result<Push, BroadcastError> {
+        // This also rebuilds the member list, which would otherwise happen under a node-wide lock.
+        self.local.0.snapshot()?;
+        Ok(Push::of(app, outgoing, Recipients::Group(self.name().to_owned()))?)
+    }
+
+    /// Same as [`broadcast`](Self::broadcast), but waits until every node has queued the event for its
+    /// members, and counts them.
+    ///
+    /// # Errors
+    ///
+    /// Code 404 if the group is closed, and code 500 if the event can't be encoded. Code 503 if a node that
+    /// may have members doesn't respond within a second. The other nodes' members receive the event anyway.
+    ///
+    /// # Cancel safety
+    ///
+    /// After the first poll, the event is sent even if you drop the future.
+    pub async fn push<E: Event>(&self, event: &E) -> Result<Delivery> {
+        let app = self.app()?;
+        let push = self.push_of(&app, &Outgoing::event(&app, event)?)?;
+        reach::push_everywhere(&app, &push).await?.complete("push to the group")
+    }
+
+    /// Returns the number of members. One that is changing gates at that moment can be miscounted.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if a node doesn't respond within a second.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect on the group.
+    pub async fn count(&self) -> Result<usize> {
+        let request = GroupCounts(vec![self.name().to_owned()]);
+        let counts = reach::ask_all(&*self.app()?, Scope::All, &request).await?;
+        Ok(counts.complete("count the group's members")?.into_iter().sum())
+    }
+
+    /// Returns the IDs of the users that have a session in the group, sorted and without duplicates.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`count`](Self::count).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect on the group.
+    pub async fn uids(&self) -> Result<Vec<String>> {
+        let request = GroupMembers { group: self.name().to_owned(), after: String::new(), limit: usize::MAX };
+        let uids = reach::ask_all(&*self.app()?, Scope::All, &request).await?;
+        Ok(uids.complete("list the group's members")?.into_iter().collect())
+    }
+
+    /// Whether the session is a member.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if no node confirms the membership, and one doesn't respond within a second.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect on the group.
+    pub async fn contains(&self, session: &Session) -> Result<bool> {
+        let is_staged = session.trial().is_some_and(|trial| trial.is_member(self.name()).is_some());
+        let is_here = self.local.contains(session);
+        if is_here || is_staged || !session.is_on_other_nodes() {
+            return Ok(is_here);
+        }
+
+        let request = HasMember::of(self.name(), session);
+        match reach::ask_all(session.app(), Scope::All, &request).await? {
+            Reached { answer: true, .. } => Ok(true),
+            reached => reached.complete("look for the group's member"),
+        }
+    }
+
+    fn app(&self) -> Result<Arc<AppContext>> {
+        self.local.app().ok_or_else(|| Error::unavailable("the node has stopped"))
+    }
+}
+
+impl fmt::Debug for Group {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Group").field("name", &self.name()).finish_non_exhaustive()
+    }
+}
