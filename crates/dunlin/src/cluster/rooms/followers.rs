@@ -18,7 +18,7 @@ use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::Directory as _;
 use crate::error::{Error, Result};
-use crate::room::{FollowerCounts, RemoteRoom};
+use crate::room::{FollowerCounts, RemoteRoom, Room};
 use crate::service::Reply;
 use crate::session::SessionId;
 
@@ -87,8 +87,7 @@ pub(super) fn send_end(mesh: &Mesh, next: &RemoteRoom) {
 }
 
 pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
-    let room = named_room(&call.body)?;
-    if let Some(room) = mesh.router.parts().rooms.room(&room.key.service, &room.key.key, room.token) {
+    if let Some(room) = room_of(mesh, call)? {
         let session = SessionId::of(call.session);
         if session == SessionId::NONE {
             room.end();
@@ -100,11 +99,16 @@ pub(super) fn handle_absent(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
 }
 
 pub(super) fn handle_cut_off(mesh: &Mesh, call: &frame::Call) -> Result<Reply> {
-    let room = named_room(&call.body)?;
-    if let Some(room) = mesh.router.parts().rooms.room(&room.key.service, &room.key.key, room.token) {
+    if let Some(room) = room_of(mesh, call)? {
         room.expect_follower(SessionId::of(call.session));
     }
     Ok(Reply::empty())
+}
+
+/// Returns the room that a notice names, if it is on this node.
+fn room_of(mesh: &Mesh, call: &frame::Call) -> Result<Option<Room>> {
+    let room = named_room(&call.body)?;
+    Ok(mesh.router.parts().rooms.room(&room.key.service, &room.key.key, room.token))
 }
 
 /// Polls one host for missing members. If it has stopped, only its own log shows the outcome.

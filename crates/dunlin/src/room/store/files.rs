@@ -5,6 +5,7 @@
 //!
 //! Invariant: calls for one room take effect in the order they were made, even if their callers cancel.
 
+mod batches;
 mod threads;
 mod wake_times;
 
@@ -20,8 +21,9 @@ use dunlin_directory::RoomToken;
 use dunlin_files::chain;
 use serde::{Deserialize, Serialize};
 use sha1_smol::Sha1;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
+use self::batches::{Batches, Save};
 use self::threads::FileThreads;
 use self::wake_times::WakeTimes;
 use super::holds::{ADVICE, RoomHolder};
@@ -48,6 +50,7 @@ const FILE_LOCKS: usize = 64;
 pub struct FileStore {
     dir: Arc<Dir>,
     file_locks: [Arc<Mutex<()>>; FILE_LOCKS],
+    batches: Batches,
     threads: FileThreads,
 }
 
@@ -169,7 +172,8 @@ impl FileStore {
         }
         let threads = FileThreads::new().map_err(cannot("start threads for", &path))?;
         let dir = Arc::new(Dir { path, handle, wake_times: Arc::default() });
-        Ok(Self { dir, file_locks: [(); FILE_LOCKS].map(|()| Arc::default()), threads })
+        let file_locks = [(); FILE_LOCKS].map(|()| Arc::default());
+        Ok(Self { dir, file_locks, batches: Batches::default(), threads })
     }
 
     /// Returns the [wake time](RoomStore::save_with_wake_time) of the room's last save, if it set one.
@@ -235,8 +239,7 @@ impl FileStore {
         work: impl FnOnce(&RoomFile) -> Result<T, RoomStoreError> + Send + 'static,
     ) -> Result<T, RoomStoreError> {
         let file = RoomFile::new(&self.dir, service, key);
-        let file_lock = self.file_locks.get(usize::from(file.hash) % FILE_LOCKS).cloned().unwrap_or_default();
-        let file_lock = file_lock.lock_owned().await;
+        let file_lock = self.lock(&file).await;
         let working = self.threads.spawn(move || {
             let result = work(&file);
             // The blocking task owns the lock, so the order holds even if the caller cancels.
@@ -244,6 +247,25 @@ impl FileStore {
             result
         });
         working.await.unwrap_or_else(|error| Err(RoomStoreError::failed(error)))
+    }
+
+    /// Replaces a room's value and wake time, unless its file has a greater token.
+    async fn replace(
+        &self,
+        file: RoomFile,
+        token: RoomToken,
+        value: Bytes,
+        wake_at: Option<SystemTime>,
+    ) -> Result<(), RoomStoreError> {
+        let file_lock = self.lock(&file).await;
+        let (result, saving) = oneshot::channel();
+        self.batches.add(Save { file, token, value, wake_at, file_lock, result }, &self.threads);
+        saving.await.unwrap_or_else(|error| Err(RoomStoreError::failed(error)))
+    }
+
+    async fn lock(&self, file: &RoomFile) -> OwnedMutexGuard<()> {
+        let file_lock = self.file_locks.get(usize::from(file.hash) % FILE_LOCKS).cloned().unwrap_or_default();
+        file_lock.lock_owned().await
     }
 }
 
@@ -284,7 +306,7 @@ impl RoomStore for FileStore {
         token: RoomToken,
         value: Bytes,
     ) -> Result<(), RoomStoreError> {
-        self.run(service, key, move |file| file.save(token, &value, None)).await
+        self.replace(RoomFile::new(&self.dir, service, key), token, value, None).await
     }
 
     fn can_wake(&self) -> bool {
@@ -297,7 +319,8 @@ impl RoomStore for FileStore {
         key: &str,
         save: TimedSave,
     ) -> Result<(), RoomStoreError> {
-        self.run(service, key, move |file| file.save(save.id.token, &save.value, Some(save.wake_at))).await
+        let file = RoomFile::new(&self.dir, service, key);
+        self.replace(file, save.id.token, save.value, Some(save.wake_at)).await
     }
 
     async fn claim_due_rooms(
@@ -461,14 +484,6 @@ impl RoomFile {
         if opened.token > token { Err(RoomStoreError::Superseded) } else { Ok(Some(opened)) }
     }
 
-    /// Replaces the value and the wake time, unless the file has a greater token.
-    fn save(&self, token: RoomToken, value: &[u8], wake: Option<SystemTime>) -> Result<(), RoomStoreError> {
-        self.open(token)?;
-        self.write(token, value, wake)?;
-        self.dir.wake_times.set(self.name(), wake);
-        Ok(())
-    }
-
     /// Parses the header's token, after checking that the header belongs to this room.
     fn token(&self, Header { service, key, token, .. }: Header) -> Result<RoomToken, FileStoreError> {
         let path = self.path.clone();
@@ -482,6 +497,16 @@ impl RoomFile {
     }
 
     fn write(&self, token: RoomToken, value: &[u8], wake: Option<SystemTime>) -> Result<(), FileStoreError> {
+        self.replace_with(&self.write_temporary(token, value, wake)?)?;
+        self.dir.sync()
+    }
+
+    fn write_temporary(
+        &self,
+        token: RoomToken,
+        value: &[u8],
+        wake: Option<SystemTime>,
+    ) -> Result<File, FileStoreError> {
         // Unlike `dunlin_files::replace_secret`, the store has a single writer. The temporary name can
         // therefore be fixed, and crashes leave at most one such file per room.
         let new = self.path.with_extension(NEW);
@@ -495,12 +520,24 @@ impl RoomFile {
             line.push(b'\n');
             file.write_all(&line)?;
             file.write_all(value)?;
-            file.sync_all()
+            Ok(file)
         };
-        // On a full disk, a partial file would use up space that other rooms need.
-        write().inspect_err(|_| drop(fs::remove_file(&new))).map_err(cannot("write", &new))?;
-        fs::rename(&new, &self.path).map_err(cannot("replace", &self.path))?;
-        self.dir.sync()
+        write().map_err(discard(&new))
+    }
+
+    /// Syncs the temporary file, and renames it. That is durable once the directory is synced too.
+    fn replace_with(&self, temporary: &File) -> Result<(), FileStoreError> {
+        let new = self.path.with_extension(NEW);
+        temporary.sync_all().map_err(discard(&new))?;
+        fs::rename(&new, &self.path).map_err(cannot("replace", &self.path))
+    }
+}
+
+/// Removes a temporary file after a failed write. On a full disk, it would use up space that other rooms need.
+fn discard(path: &Path) -> impl FnOnce(io::Error) -> FileStoreError {
+    move |error| {
+        fs::remove_file(path).ok();
+        cannot("write", path)(error)
     }
 }
 

@@ -82,6 +82,37 @@ async fn a_room_is_loaded_while_no_file_can_be_written_and_a_failed_write_leaves
 }
 
 #[tokio::test]
+async fn saves_at_the_same_time_keep_their_order_and_fail_by_themselves() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = FileStore::open(dir.path()).unwrap();
+    store.save("Table", "3", token(2), Bytes::from_static(b"newer")).await.unwrap();
+    fs::create_dir(file_of(&store, "5").with_extension(NEW)).unwrap();
+
+    // Every tenth room is too large to share a batch.
+    let value = |room: usize, round: usize| {
+        let repeats = if room.is_multiple_of(10) { 50_000 } else { 1 };
+        Bytes::from(format!("{room}.{round} ").repeat(repeats))
+    };
+    let save = async |room: usize, round: usize| {
+        (room, store.save("Table", &room.to_string(), token(1), value(room, round)).await)
+    };
+    let saves = (0..3).flat_map(|round| (0..40).map(move |room| (room, round)));
+    let saves = futures_util::future::join_all(saves.map(|(room, round)| save(room, round)));
+
+    for (room, result) in tokio::task::unconstrained(saves).await {
+        match room {
+            3 => assert!(matches!(result, Err(RoomStoreError::Superseded)), "{result:?}"),
+            5 => assert!(chain(&result.unwrap_err()).contains("cannot write")),
+            _ => result.unwrap(),
+        }
+    }
+    for room in (0..40).filter(|room| ![3, 5].contains(room)) {
+        assert_eq!(store.load("Table", &room.to_string(), token(1)).await.unwrap(), Some(value(room, 2)));
+    }
+    assert_eq!(store.load("Table", "3", token(2)).await.unwrap().unwrap(), "newer");
+}
+
+#[tokio::test]
 async fn errors_name_the_file() {
     let dir = tempfile::tempdir().unwrap();
     let store = FileStore::open(dir.path()).unwrap();
