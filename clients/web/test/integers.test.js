@@ -54,7 +54,7 @@ test("long digits that arrive intact are no error", async (t) => {
   assert.deepEqual(errors, []);
 });
 
-test("an error replaces a push, and goes to the console once if nobody listens", (t) => {
+test("an error replaces a push, and goes to the console once if it has no listener", (t) => {
   const { client, socket, errors, stopListening } = connected(t);
   const log = t.mock.method(console, "error", () => {});
   client.on("onCard", () => assert.fail("the push was delivered"));

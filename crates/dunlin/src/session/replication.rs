@@ -144,7 +144,8 @@ impl Session {
         if let Home::Gate(gate) = &*self.home()
             && Some(gate.node()) != sender
         {
-            gate.update(update);
+            let holding = sender.is_none().then(|| state.begin_write_report().into());
+            gate.update(Altered { holding, ..update });
         }
     }
 

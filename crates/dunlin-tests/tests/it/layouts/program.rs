@@ -204,7 +204,7 @@ impl Generator {
             return call.service != "Scene";
         }
 
-        // Unlike `push`, a broadcast doesn't wait for other nodes, so a change of its members can overtake it.
+        // Unlike `push`, a broadcast doesn't wait for other nodes, so a join or leave can overtake it.
         let mut broadcasts = earlier.iter().filter(|earlier| earlier.method == "broadcast");
         let may_overtake = match call.method {
             "join" | "leave" if call.service != "Cave" => {

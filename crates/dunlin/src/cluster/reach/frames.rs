@@ -47,7 +47,7 @@ pub(super) fn answer_of(Delivery { queued, refused }: Delivery) -> Bytes {
     format!("[{queued},{refused}]").into()
 }
 
-/// An empty answer stands for a node without recipients.
+/// An empty response stands for a node without recipients.
 pub(super) fn delivery_of(answer: &[u8]) -> Delivery {
     let (queued, refused) = serde_json::from_slice(answer).unwrap_or_default();
     Delivery { queued, refused }

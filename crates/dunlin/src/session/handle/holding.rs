@@ -8,7 +8,7 @@ use dunlin_cluster::frame::{Altered, Holding};
 
 use super::{Home, Session, State};
 
-/// What this node has told the session's gate.
+/// What this node has reported to the session's gate.
 #[derive(Default)]
 struct Reports {
     last: Holding,
@@ -16,6 +16,8 @@ struct Reports {
     unconfirmed: u32,
     /// Whether this node pushes to the session outside of its calls.
     has_pushed: bool,
+    /// Whether one of the unconfirmed reports came with a change of the session's user or shared values.
+    has_write: bool,
 }
 
 impl State {
@@ -31,6 +33,22 @@ impl State {
         } else {
             Holding::Nothing
         }
+    }
+
+    /// Returns the next report, which the gate has to confirm.
+    fn begin_report(&mut self) -> Holding {
+        let holding = self.holding();
+        let reports = self.reports();
+        reports.last = holding;
+        reports.unconfirmed = reports.unconfirmed.saturating_add(1);
+        holding
+    }
+
+    /// Returns a report to send with this node's change of the session. Until the gate has confirmed it, that
+    /// change is state that only this node holds.
+    pub(in crate::session) fn begin_write_report(&mut self) -> Holding {
+        self.reports().has_write = true;
+        self.begin_report()
     }
 
     fn reports(&mut self) -> &mut Reports {
@@ -97,26 +115,23 @@ impl Session {
             return;
         }
 
-        let holding = state.holding();
-        let reports = state.reports();
-        reports.last = holding;
-        reports.unconfirmed = reports.unconfirmed.saturating_add(1);
-        gate.update(Altered {
-            session: self.id().get(),
-            holding: Some(holding.into()),
-            ..Altered::default()
-        });
+        let holding = Some(state.begin_report().into());
+        gate.update(Altered { session: self.id().get(), holding, ..Altered::default() });
     }
 
     /// Records that the gate has received a report.
     pub(crate) fn confirm_holding(&self) {
         self.with_scratch(Reports::default, |reports| {
             reports.unconfirmed = reports.unconfirmed.saturating_sub(1);
+            reports.has_write &= reports.unconfirmed > 0;
         });
     }
 
     /// Returns what this node holds, if the gate may not know of it.
     pub(crate) fn unconfirmed_holding(&self) -> Option<Holding> {
-        self.read_scratch(|reports: &Reports| (reports.unconfirmed > 0).then_some(reports.last))?
+        self.read_scratch(|reports: &Reports| {
+            let holding = if reports.has_write { Holding::State } else { reports.last };
+            (reports.unconfirmed > 0).then_some(holding)
+        })?
     }
 }

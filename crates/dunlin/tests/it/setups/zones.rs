@@ -290,7 +290,7 @@ async fn each_zone_loads_what_the_previous_one_has_saved() {
         assert_eq!(bank.journal.entries()[14..], ["enter 7", "enter 7", "Changed 7"]);
         assert_eq!(refused(&ann, "Zone.loot", ()).await, because(409, "not_in_room"));
 
-        // The client learns of that, whereas the responses have told it of its other switches.
+        // The client learns of that, whereas the responses have confirmed its other switches.
         let notice = ann.expect::<RoomLeft>().await.unwrap();
         assert_eq!((&*notice.room, &*notice.reason), ("7", "changed"));
     }
