@@ -29,6 +29,13 @@ impl<T: Send + Sync + 'static> OpaqueCell<T> {
     pub(crate) fn get(&self) -> Option<&T> {
         self.0.get().map(|value| &***value)
     }
+
+    pub(crate) fn get_or_default(&self) -> &T
+    where
+        T: Default,
+    {
+        self.0.get_or_init(|| Box::new(AssertUnwindSafe(T::default())))
+    }
 }
 
 impl<T> Default for OpaqueCell<T> {
