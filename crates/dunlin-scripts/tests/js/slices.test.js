@@ -159,7 +159,7 @@ test("a timer that became due during a save doesn't run once it is cleared", asy
   await room.run(`const { first, start, end } = this.state;
     let timer;
     onSave = (mark) => {
-      if (mark === start) timer = setTimeout(() => first.count++, 1);
+      if (mark === start) timer ??= setTimeout(() => first.count++, 1);
       if (mark === end) clearTimeout(timer);
     };
     void (this.state.filler = ${OBJECTS})`);
