@@ -36,24 +36,45 @@ struct Point {
 }
 
 /// An object of a script: its properties come and go, and change their type.
-#[derive(Default, Serialize)]
+#[derive(Clone, Default, Serialize)]
 struct Dynamic {
     _padding: String,
     #[serde(flatten)]
     properties: BTreeMap<String, Value>,
 }
 
-/// serde writes it as a map, in which this padding replaces that of the fields.
-#[derive(Serialize)]
-struct Flattened<'a, T> {
-    #[serde(flatten)]
-    fields: &'a T,
-    _padding: String,
+trait Padded: Serialize + Default {
+    fn with_padding(&self, padding: String) -> Self;
 }
 
-fn as_maps<T: Serialize>(entities: &BTreeMap<String, T>, padding_len: usize) -> impl Serialize {
-    let flatten = |(key, fields)| (key, Flattened { fields, _padding: "~".repeat(padding_len) });
-    entities.iter().map(flatten).collect::<BTreeMap<_, _>>()
+impl Padded for Entity {
+    fn with_padding(&self, padding: String) -> Self {
+        Self { _padding: padding, ..self.clone() }
+    }
+}
+
+impl Padded for Point {
+    fn with_padding(&self, padding: String) -> Self {
+        Self { _padding: padding, ..self.clone() }
+    }
+}
+
+impl Padded for Dynamic {
+    fn with_padding(&self, padding: String) -> Self {
+        Self { _padding: padding, ..self.clone() }
+    }
+}
+
+/// serde writes it as a map.
+#[derive(Serialize)]
+struct Flattened<T> {
+    #[serde(flatten)]
+    fields: T,
+}
+
+fn as_maps<T: Padded>(entities: &BTreeMap<String, T>, padding_len: usize) -> impl Serialize {
+    let flatten = |fields: &T| Flattened { fields: fields.with_padding("~".repeat(padding_len)) };
+    entities.iter().map(|(key, fields)| (key, flatten(fields))).collect::<BTreeMap<_, _>>()
 }
 
 /// Replaces the padding of inserted entries with an empty string.
@@ -91,7 +112,7 @@ fn change_entity(entity: &mut Entity, dice: &mut Dice) {
     }
 }
 
-fn compare<T: Serialize + Default>(change: impl Fn(&mut T, &mut Dice)) {
+fn compare<T: Padded>(change: impl Fn(&mut T, &mut Dice)) {
     for seed in 0..8 {
         let (mut dice, mut entities) = (Dice(seed), BTreeMap::<String, T>::new());
         let mut of_structs = Pair::new();
