@@ -168,6 +168,7 @@ CREATE TABLE dunlin.watches (
     vacated timestamp with time zone,
     writes bigint
 );
+ALTER TABLE dunlin.watches REPLICA IDENTITY FULL;
 
 CREATE OR REPLACE FUNCTION dunlin."position"(channel text)
  RETURNS text
@@ -935,6 +936,7 @@ BEGIN
         END;
     END IF;
     EXECUTE coalesce(restore_modes, '');
+    PERFORM dunlin.enable_for_replicas(relation, name);
 END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.displaced_watches()
@@ -944,11 +946,12 @@ CREATE OR REPLACE FUNCTION dunlin.displaced_watches()
  SET search_path TO 'pg_catalog', 'pg_temp'
  SET jit TO 'off'
 AS $function$
-    SELECT w.ctid, w, dunlin.trigger_arguments(w.stored_arguments), nullif(c.oid, w.relation) FROM dunlin.watches w
+    SELECT w.ctid, w, dunlin.trigger_arguments(w.stored_arguments), coalesce(t.tgrelid, nullif(c.oid, w.relation))
+    FROM dunlin.watches w
     LEFT JOIN pg_namespace n ON n.nspname = w.schema_name
     LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = w.table_name AND c.relkind IN ('r', 'p')
     LEFT JOIN pg_trigger t ON t.tgrelid = w.relation AND t.tgrelid = c.oid AND t.tgtype = 29 AND t.tgargs = w.stored_arguments
-    WHERE t.oid IS NULL
+    WHERE t.oid IS NULL OR dunlin.misses_replication(w.relation, w.stored_arguments)
 $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.drain(count_max bigint, time_ms integer)
@@ -1158,6 +1161,19 @@ BEGIN
     END IF;
 END $function$;
 
+CREATE OR REPLACE FUNCTION dunlin.enable_for_replicas(relation oid, name text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    entry record;
+BEGIN
+    FOR entry IN SELECT * FROM dunlin.origin_triggers(relation, name) LOOP
+        EXECUTE format('ALTER TABLE ONLY %s ENABLE ALWAYS TRIGGER %I', entry.part, entry.trigger_name);
+    END LOOP;
+END $function$;
+
 CREATE OR REPLACE PROCEDURE dunlin.end_order(IN ended bigint)
  LANGUAGE plpgsql
 AS $procedure$
@@ -1295,7 +1311,7 @@ DECLARE
     bytes bytea;
     ignored text;
 BEGIN
-    IF channel IS NULL AND event IN ('$joined', '$linked', '$prefixed') AND id IS NOT NULL AND octet_length(author) <= 256 THEN
+    IF channel IS NULL AND event IN ('$joined', '$linked', '$prefixed', '$joined_prefix') AND id IS NOT NULL AND octet_length(author) <= 256 THEN
         ignored := dunlin.queue_join(event, body::text[], template => id, source => author);
         RETURN;
     END IF;
@@ -1777,20 +1793,23 @@ CREATE OR REPLACE FUNCTION dunlin.forget(count_max bigint)
  RETURNS bigint
  LANGUAGE sql
 AS $function$
-    WITH channels AS (
+    SELECT dunlin.forget_channels(count_max) + dunlin.forget_rooms(count_max)
+$function$;
+REVOKE EXECUTE ON ROUTINE dunlin.forget(bigint) FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION dunlin.forget_channels(count_max bigint)
+ RETURNS bigint
+ LANGUAGE sql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    WITH gone AS (
         DELETE FROM dunlin.channels WHERE name IN (
             SELECT c.name FROM dunlin.channels c WHERE greatest(c.time_us, c.kept_us) < dunlin.microseconds(now() - interval '30 days')
             AND NOT EXISTS (SELECT FROM dunlin.items i WHERE i.channel = c.name) LIMIT count_max FOR UPDATE SKIP LOCKED
         ) RETURNING 1
-    ), rooms AS (
-        DELETE FROM dunlin.rooms WHERE (service, key) IN (
-            SELECT r.service, r.key FROM dunlin.rooms r WHERE r.value IS NULL AND r.changed < now() - interval '7 days'
-            LIMIT count_max FOR UPDATE SKIP LOCKED
-        ) RETURNING 1
     )
-    SELECT (SELECT count(*) FROM channels) + (SELECT count(*) FROM rooms)
+    SELECT count(*) FROM gone
 $function$;
-REVOKE EXECUTE ON ROUTINE dunlin.forget(bigint) FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION dunlin.forget_relays(count_max bigint)
  RETURNS void
@@ -1810,6 +1829,20 @@ BEGIN
         ORDER BY o.due LIMIT count_max FOR UPDATE SKIP LOCKED
     ));
 END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.forget_rooms(count_max bigint)
+ RETURNS bigint
+ LANGUAGE sql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    WITH gone AS (
+        DELETE FROM dunlin.rooms WHERE (service, key) IN (
+            SELECT r.service, r.key FROM dunlin.rooms r WHERE r.value IS NULL AND r.changed < now() - interval '7 days'
+            LIMIT count_max FOR UPDATE SKIP LOCKED
+        ) RETURNING 1
+    )
+    SELECT count(*) FROM gone
+$function$;
 
 CREATE OR REPLACE FUNCTION dunlin.harmless_wait()
  RETURNS interval
@@ -1842,7 +1875,7 @@ CREATE OR REPLACE FUNCTION dunlin.has_triggers(relation regclass, name text, rou
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
-    SELECT bool_and(EXISTS (
+    SELECT NOT EXISTS (SELECT FROM dunlin.origin_triggers(relation, name)) AND bool_and(EXISTS (
         SELECT FROM pg_trigger t
         WHERE t.tgrelid = p.oid AND t.tgname = name || w.suffix AND t.tgfoid = routine AND t.tgtype = w.type
         AND concat_ws(' ', t.tgoldtable, t.tgnewtable) = w.transition_tables AND cardinality(t.tgattr::smallint[]) = 0
@@ -1892,7 +1925,10 @@ CREATE OR REPLACE FUNCTION dunlin.is_join_function(routine oid)
  STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
-    SELECT EXISTS (SELECT FROM pg_proc p WHERE p.oid = routine AND strpos(p.prosrc, '-- Generated by dunlin.watch_table.') = 2)
+    SELECT EXISTS (
+        SELECT FROM pg_proc p
+        WHERE p.oid = routine AND p.prorettype = 'trigger'::regtype AND strpos(p.prosrc, 'dunlin.for_one_row(') > 0
+    )
 $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.is_settled(watch dunlin.watches, arguments text[], successor oid)
@@ -1908,6 +1944,7 @@ AS $function$
             WHERE CASE WHEN position(template IN w.stored_arguments) = 1
                 THEN dunlin.trigger_arguments(w.stored_arguments) = arguments[:4] || ARRAY['1', arguments[6]] END
         ) THEN true
+        WHEN successor = watch.relation THEN false
         WHEN successor IS NOT NULL THEN EXISTS (
             SELECT FROM pg_trigger t WHERE t.tgrelid = successor AND t.tgtype = 29 AND t.tgargs = watch.stored_arguments
         )
@@ -1916,6 +1953,15 @@ AS $function$
         )
         ELSE coalesce(watch.vacated < now() - interval '1 day', false)
     END
+$function$;
+
+CREATE OR REPLACE FUNCTION dunlin.is_subscribed(relation oid)
+ RETURNS boolean
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    SELECT EXISTS (SELECT FROM pg_subscription_rel r WHERE r.srrelid = ANY (dunlin.table_parts(relation)))
 $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.item_tids(channel text, numbers bigint[])
@@ -2030,6 +2076,7 @@ DECLARE
     changed bigint;
     query text;
     channels text[];
+    keeps_path boolean;
     mark text;
     ignored text;
 BEGIN
@@ -2061,10 +2108,7 @@ BEGIN
             END CASE;
             IF query IS NOT NULL THEN
                 EXECUTE CASE TG_LEVEL WHEN 'ROW' THEN dunlin.for_one_row(query, TG_OP) ELSE query END
-                INTO channels USING OLD, NEW;
-                IF channels IS NULL THEN
-                    RETURN NULL;
-                END IF;
+                INTO channels, keeps_path USING OLD, NEW;
             END IF;
         EXCEPTION WHEN OTHERS THEN
             mark := format('(%%s %%s)', %1$L, %2$L);
@@ -2080,7 +2124,8 @@ BEGIN
     -- Catching this error instead would use up a subtransaction ID for each write.
     IF has_schema_privilege(to_regnamespace('dunlin'), 'USAGE')
     AND has_function_privilege(to_regproc('dunlin.enqueue_as_text'), 'EXECUTE') THEN
-        ignored := dunlin.enqueue_as_text(NULL, (%5$L::text[])[TG_ARGV[4]::integer], channels::text, %2$L, %1$L);
+        ignored := dunlin.enqueue_as_text(NULL,
+            (CASE WHEN keeps_path THEN %6$L ELSE %5$L END::text[])[TG_ARGV[4]::integer], channels::text, %2$L, %1$L);
     ELSE
         RAISE WARNING 'dunlin cannot publish a change of %%: the role %% cannot call dunlin.enqueue_as_text',
             %1$L, current_user;
@@ -2090,26 +2135,22 @@ END $source$, dunlin.source_name(tables[1]), template, ARRAY(SELECT coalesce(pg_
     string_agg(format($branch$
             WHEN '%1$s%2$s' THEN
                 IF TG_LEVEL = 'STATEMENT' THEN
-                    PERFORM FROM %3$s%4$s LIMIT 10;
+                    PERFORM FROM %3$s LIMIT 10;
                     GET DIAGNOSTICS changed = ROW_COUNT;
                 END IF;
                 IF changed = 0 THEN
                     RETURN NULL;
                 ELSIF changed < 10 THEN
-                    %5$s
-                    INTO channels;
+                    %4$s
+                    INTO channels, keeps_path;
                 ELSE
-                    query := %6$L;
+                    query := %4$L;
                 END IF;$branch$, s.step, o.name, CASE o.name WHEN 'DELETE' THEN 'dunlin_old' ELSE 'dunlin_new' END,
-        filter, lookup, concat(lookup, filter)), '' ORDER BY o.place, s.step),
-    ARRAY(
-        SELECT CASE WHEN n = 1 THEN '$joined'
-            WHEN n > (SELECT min(p.step) FROM dunlin.template_parts(tables[1], template) p) THEN '$prefixed' ELSE '$linked' END
-        FROM generate_series(1, cardinality(tables)) n
-    ))
+        lookup || ', ' || dunlin.step_comparison(tables, template, s.step, o.name)), '' ORDER BY o.place, s.step),
+    dunlin.step_events(tables, template, keeps_path => false), dunlin.step_events(tables, template, keeps_path => true))
     FROM generate_series(1, cardinality(tables)) s (step),
         unnest('{UPDATE,INSERT,DELETE}'::text[]) WITH ORDINALITY o (name, place),
-        dunlin.step_lookup(tables, template, s.step, o.name) lookup, dunlin.step_filter(tables, template, s.step, o.name) filter
+        dunlin.step_lookup(tables, template, s.step, o.name) lookup
 $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.json_of(value anyelement)
@@ -2323,7 +2364,7 @@ CREATE OR REPLACE FUNCTION dunlin.may_be_merge()
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    pattern CONSTANT text := E'\\mmerge\\s*(into|--|/[*])';
+    pattern CONSTANT text := E'\\mmerge\\s*(into|-{2}|/[*])';
     stack text;
     frames text[];
     routine name;
@@ -2389,6 +2430,22 @@ AS $function$
 $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.microseconds(timestamp with time zone) FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION dunlin.misses_replication(relation oid, stored_arguments bytea)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_subscription_rel) THEN
+        RETURN false;
+    END IF;
+    RETURN dunlin.is_subscribed(relation) AND NOT dunlin.receives_queue() AND EXISTS (
+        SELECT FROM pg_trigger t WHERE t.tgrelid = ANY (dunlin.table_parts(relation))
+        AND t.tgtype = 29 AND t.tgargs = stored_arguments AND t.tgenabled = 'O'
+    );
+END $function$;
+
 CREATE OR REPLACE FUNCTION dunlin.must_publish(plan jsonb, relation oid, trigger_name name, timing text, operation text)
  RETURNS boolean
  LANGUAGE plpgsql
@@ -2428,6 +2485,19 @@ BEGIN
     END IF;
     RETURN false;
 END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.origin_triggers(relation oid, name text)
+ RETURNS TABLE(part regclass, trigger_name name)
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    SELECT t.tgrelid, t.tgname FROM pg_trigger t
+    WHERE t.tgrelid = ANY (dunlin.table_parts(relation)) AND t.tgenabled = 'O'
+    AND (t.tgname, t.tgtype) IN ((name, 29), (name || '_truncate', 32))
+    AND (t.tgfoid = 'dunlin.publish_row'::regproc OR dunlin.is_join_function(t.tgfoid))
+    AND (SELECT bool_and(pg_has_role(c.relowner, 'USAGE')) FROM pg_class c WHERE c.oid = ANY (dunlin.table_parts(relation)))
+$function$;
 
 CREATE OR REPLACE FUNCTION dunlin.orphaned_functions(source text)
  RETURNS SETOF oid
@@ -2667,7 +2737,9 @@ DECLARE
     channels text[];
     keys text[];
 BEGIN
-    IF plain_flag IS NOT NULL THEN
+    IF current_setting('session_replication_role') = 'replica' AND TG_WHEN = 'AFTER' AND dunlin.receives_queue() THEN
+        RETURN NULL;
+    ELSIF plain_flag IS NOT NULL THEN
         IF TG_WHEN = 'BEFORE' THEN
             ignored := set_config(plain_flag, (pg_trigger_depth() - 1)::text, true);
             RETURN NULL;
@@ -2792,14 +2864,17 @@ DECLARE
     began timestamptz := CASE current_setting('transaction_isolation')
         WHEN 'read committed' THEN greatest(now(), statement_timestamp()) ELSE now() END;
 BEGIN
-    IF channels IS NULL THEN
+    IF current_setting('session_replication_role') = 'replica' AND dunlin.receives_queue() THEN
+        RETURN;
+    ELSIF channels IS NULL THEN
         PERFORM dunlin.reload_matching(source, ARRAY[template], true);
         RETURN;
     END IF;
 
-    IF event = '$prefixed' THEN
+    IF event IN ('$prefixed', '$joined_prefix') THEN
         INSERT INTO dunlin.queue (channel, source, event, body, id, added)
-        SELECT '>', source, '$linked', CASE WHEN dunlin.is_channel_name(p || 'x') THEN convert_to(p || chr(1), 'UTF8') END,
+        SELECT '>', source, CASE event WHEN '$prefixed' THEN '$linked' ELSE '$joined' END,
+            CASE WHEN dunlin.is_channel_name(p || 'x') THEN convert_to(p || chr(1), 'UTF8') END,
             template, began
         FROM unnest(coalesce(nullif(channels, '{}'), '{NULL}')) p;
         RETURN;
@@ -2967,6 +3042,29 @@ AS $function$
     SELECT * FROM dunlin.removals r WHERE (r.channel, r.uid_hash) > (after_channel, sha256(after_uid))
     ORDER BY r.channel, r.uid_hash LIMIT count_max
 $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.receives_queue()
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    is_replaying boolean := current_setting('session_replication_role') = 'replica';
+BEGIN
+    -- A dump's script turns this setting off, and later resets the queue's sequence. A subscription runs no query.
+    IF is_replaying AND NOT current_setting('check_function_bodies')::boolean AND current_query() IS NOT NULL THEN
+        RETURN true;
+    END IF;
+
+    -- A replica that has taken over may keep its disabled subscription.
+    RETURN EXISTS (
+        SELECT FROM pg_subscription_rel r WHERE r.srrelid = 'dunlin.queue'::regclass
+        AND (is_replaying OR (SELECT s.subenabled FROM pg_subscription s WHERE s.subdbid = (
+            SELECT d.oid FROM pg_database d WHERE d.datname = current_database()
+        ) AND s.oid = r.srsubid))
+    );
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.recheck(uid anycompatible)
  RETURNS void
@@ -3215,7 +3313,7 @@ BEGIN
         RAISE insufficient_privilege USING MESSAGE = 'permission denied for function dunlin.publish_row';
     END IF;
     PERFORM dunlin.reload_matching(dunlin.source_name(reloaded), t.arguments, true)
-    FROM dunlin.live_triggers() t WHERE t.relation = reloaded;
+    FROM dunlin.live_triggers() t WHERE t.relation = reloaded AND NOT dunlin.receives_queue();
 
     DELETE FROM dunlin.watches w WHERE w.ctid = ANY (ARRAY(
         SELECT d.tid FROM dunlin.displaced_watches() d WHERE d.arguments[4] = dunlin.source_name(reloaded)
@@ -3433,7 +3531,7 @@ END $procedure$;
 CREATE OR REPLACE FUNCTION dunlin.schema_version()
  RETURNS integer
  LANGUAGE sql
-AS $function$SELECT 15$function$;
+AS $function$SELECT 16$function$;
 REVOKE EXECUTE ON ROUTINE dunlin.schema_version() FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION dunlin.sends_reload(code text, channel text)
@@ -3509,6 +3607,35 @@ AS $function$
         UNION ALL SELECT regexp_replace(p.column_name, '[[]]$', ''), false
         FROM dunlin.template_parts(tables[1], template) p WHERE p.step = step_columns.step AND p.literal IS NULL
     ) c (name, is_link)
+$function$;
+
+CREATE OR REPLACE FUNCTION dunlin.step_comparison(tables regclass[], template text, step integer, operation text)
+ RETURNS text
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    SELECT CASE WHEN step = 1 OR operation <> 'UPDATE' THEN 'false' ELSE format(
+        'ARRAY(SELECT concat(ROW(%1$s)) FROM dunlin_old far) = ARRAY(SELECT concat(ROW(%1$s)) FROM dunlin_new far)',
+        (dunlin.step_columns(tables, template, step)).outputs || string_agg(', far.' || quote_ident(c.name), '')) END
+    FROM dunlin.step_keys(tables[step - 1], (string_to_array(dunlin.template_path(tables[1], template), '.'))[step - 1]) k,
+        unnest(k.far_columns) c (name)
+$function$;
+
+CREATE OR REPLACE FUNCTION dunlin.step_events(tables regclass[], template text, keeps_path boolean)
+ RETURNS text[]
+ LANGUAGE sql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    SELECT ARRAY(
+        SELECT CASE
+            WHEN n > (SELECT min(p.step) FROM dunlin.template_parts(tables[1], template) p)
+                THEN CASE WHEN keeps_path THEN '$joined_prefix' ELSE '$prefixed' END
+            WHEN n = 1 OR keeps_path THEN '$joined'
+            ELSE '$linked'
+        END FROM generate_series(1, cardinality(tables)) n
+    )
 $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.step_filter(tables regclass[], template text, step integer, operation text)

@@ -95,17 +95,18 @@ impl Follower {
     #[every("10s")]
     async fn expire(&self, State(namespaces): State<Namespaces>) {
         for namespace in namespaces.0.values().filter(|namespace| namespace.store.is_some()) {
+            let expired = limited(self.store.expire(&namespace.name, namespace.rules.history_age)).await;
+            let Err(error) = expired else { continue };
+
+            // If polls fail too, they have reported the outage, and each namespace would wait for a timeout.
             if matches!(self.shared.stalls.lock().last_poll(), Some(Err(_))) {
                 return;
             }
-            if let Err(error) = limited(self.store.expire(&namespace.name, namespace.rules.history_age)).await
-            {
-                tracing::warn!(
-                    namespace = namespace.name,
-                    error = chain(&error),
-                    "cannot delete expired channel items"
-                );
-            }
+            tracing::warn!(
+                namespace = namespace.name,
+                error = chain(&error),
+                "cannot delete expired channel items"
+            );
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use dunlin_files::chain;
 use dunlin_lock::Mutex;
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
@@ -14,8 +13,10 @@ use crate::limits::{DELETE_COUNT_MAX, FORGET_EVERY, SCAN_TIME};
 use crate::pool::{Parameters, Pool};
 use crate::removals::FORGET_REMOVALS;
 use crate::rooms::{EXPIRE_ROOMS, FORGET_HOLDERS};
+use crate::upkeep::logged;
 
-const FORGET: &str = "SELECT dunlin.forget($1)";
+const FORGET_CHANNELS: &str = "SELECT dunlin.forget_channels($1)";
+const FORGET_ROOMS: &str = "SELECT dunlin.forget_rooms($1)";
 
 /// Shared by a store's clones.
 pub(crate) struct Cleanup {
@@ -43,30 +44,34 @@ impl Cleanup {
     async fn keep_running(self: Arc<Self>) {
         loop {
             sleep(FORGET_EVERY).await;
-            if let Err(failure) = self.run().await {
-                tracing::warn!(error = chain(&failure), "cannot delete unused channels and closed rooms");
-            }
+            self.run().await;
         }
     }
 
-    /// Deletes dead holders, expired removals, unused channels, and closed and expired rooms.
-    async fn run(&self) -> Result<(), Failure> {
-        self.pool.query(SCAN_TIME, FORGET_HOLDERS, &[]).await?;
-        self.pool.query(SCAN_TIME, FORGET_REMOVALS, &[]).await?;
-        self.delete_in_batches(FORGET, &[(&DELETE_COUNT_MAX, Type::INT8)]).await?;
+    /// Deletes dead holders, expired removals, unused channels, and closed and expired rooms. A task that fails
+    /// doesn't stop the later ones.
+    async fn run(&self) {
+        let limit: &Parameters<'_> = &[(&DELETE_COUNT_MAX, Type::INT8)];
+        logged("delete stopped servers", self.delete(FORGET_HOLDERS)).await;
+        logged("delete expired removals", self.delete(FORGET_REMOVALS)).await;
+        logged("delete unused channels", self.delete_in_batches(FORGET_CHANNELS, limit)).await;
+        logged("delete closed rooms", self.delete_in_batches(FORGET_ROOMS, limit)).await;
 
         // After a failure, each service's timer asks again.
         let deferred = std::mem::take(&mut *self.deferred.lock());
         for (service, before) in deferred {
-            self.expire(&service, before).await?;
+            logged("expire rooms", self.expire(&service, before)).await;
         }
-        Ok(())
     }
 
     pub(crate) async fn expire(&self, service: &str, before: SystemTime) -> Result<(), Failure> {
         let parameters: &Parameters<'_> =
             &[(&service, Type::TEXT), (&before, Type::TIMESTAMPTZ), (&DELETE_COUNT_MAX, Type::INT8)];
         self.delete_in_batches(EXPIRE_ROOMS, parameters).await
+    }
+
+    async fn delete(&self, statement: &str) -> Result<(), Failure> {
+        self.pool.query(SCAN_TIME, statement, &[]).await.map(drop)
     }
 
     async fn delete_in_batches(&self, statement: &str, parameters: &Parameters<'_>) -> Result<(), Failure> {
@@ -121,7 +126,36 @@ mod tests {
         store.expire("Table", SystemTime::now()).await.unwrap();
         assert_eq!(store.pool.statements(), statements);
 
-        store.cleanup.run().await.unwrap();
+        store.cleanup.run().await;
         assert!(!store.contains("Table", "pond").await.unwrap());
+    }
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL: runs alone"]
+    async fn with_postgres_a_failing_sweep_stops_no_other() {
+        const TABLES: [&str; 4] = ["holders", "removals", "channels", "rooms"];
+        const FILL: &str = "DO $$ BEGIN
+            TRUNCATE dunlin.holders, dunlin.removals, dunlin.channels, dunlin.rooms;
+            INSERT INTO dunlin.holders VALUES (1, 'stopped', '-infinity');
+            INSERT INTO dunlin.removals VALUES ('chat:a', '', '', 0, 0);
+            INSERT INTO dunlin.channels VALUES ('chat:a', 0, 0);
+            INSERT INTO dunlin.rooms VALUES ('Table', 'closed', '', 0, NULL, '-infinity');
+        END $$";
+        let (_server, store) = idle_store().await;
+        let run = async |statement: &str| store.pool.query(SCAN_TIME, statement, &[]).await.unwrap();
+        run("CREATE FUNCTION fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE ''broken''; END'").await;
+
+        for broken in TABLES {
+            run(FILL).await;
+            run(&format!("CREATE TRIGGER fail BEFORE DELETE ON dunlin.{broken} EXECUTE FUNCTION fail()"))
+                .await;
+            store.cleanup.run().await;
+
+            for table in TABLES {
+                let rows = run(&format!("SELECT FROM dunlin.{table}")).await;
+                assert_eq!(rows.len(), usize::from(table == broken), "{table}, while {broken} fails");
+            }
+            run(&format!("DROP TRIGGER fail ON dunlin.{broken}")).await;
+        }
     }
 }

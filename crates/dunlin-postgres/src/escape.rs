@@ -1,11 +1,15 @@
 //! Hides the characters of a migration that an application's tools would interpret. Does no I/O.
 //!
 //! Even inside SQL strings, Knex takes `?` for a parameter, SQLAlchemy `:name`, and Python's drivers `%`. A
-//! backslash or backtick breaks the string literal into which a user pastes the SQL. PostgreSQL restores them
-//! before it runs the migration, so the schema is exactly that of the file.
+//! backslash or backtick breaks the string literal into which a user pastes the SQL. Some tools strip
+//! comments, even from a function's body, and Git may check the file out with CRLF line ends. PostgreSQL undoes
+//! all of this before it runs the migration, so the schema is exactly that of the file.
 
 const ESCAPES: [(char, &str); 5] =
     [('%', "<percent>"), ('?', "<question>"), (':', "<colon>"), ('\\', "<backslash>"), ('`', "<tick>")];
+
+/// Stands for the two hyphens that start a comment.
+const DASHES: &str = "<dashes>";
 
 /// Returns a PL/pgSQL statement that runs `statements`.
 pub(crate) fn escaped_block(statements: &str) -> String {
@@ -15,7 +19,10 @@ pub(crate) fn escaped_block(statements: &str) -> String {
         assert!(!statements.contains(name), "a migration must not contain {name}");
         expression = format!("replace({expression},\n    '{name}', chr({}))", u32::from(character));
     }
-    format!("EXECUTE {expression};")
+
+    assert!(!statements.contains(DASHES), "a migration must not contain {DASHES}");
+    expression = format!("replace({expression},\n    '{DASHES}', repeat('-', 2))");
+    format!("EXECUTE replace({expression},\n    chr(13), '');")
 }
 
 fn escape(statements: &str) -> String {
@@ -31,7 +38,7 @@ fn escape(statements: &str) -> String {
             _ => escaped.push(character),
         }
     }
-    escaped
+    escaped.replace("--", DASHES)
 }
 
 #[cfg(test)]
@@ -44,6 +51,7 @@ mod tests {
             for special in ["?", "%", "\\", "`", "${", "#{", "\"\"\""] {
                 assert!(!line.contains(special), "{line}");
             }
+            assert!(line.starts_with("-- ") || !line.contains("--"), "{line}");
             for rest in line.split(':').skip(1) {
                 assert!(!rest.starts_with(|first: char| first.is_alphanumeric() || first == '_'), "{line}");
             }

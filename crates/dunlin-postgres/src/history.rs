@@ -15,10 +15,7 @@ use tokio_postgres::types::Type;
 
 use crate::activity::{Check, Cursor};
 use crate::error::Failure;
-use crate::limits::{
-    AGE_MIN, BACKLOG_COUNT_MAX, CALL_TIME, CHANGES_MAX, DELETE_COUNT_MAX, ERASE_WAIT_MS, EXPIRE_TIME,
-    ORDERS_MAX,
-};
+use crate::limits::{BACKLOG_COUNT_MAX, CALL_TIME, CHANGES_MAX, ERASE_WAIT_MS, ORDERS_MAX};
 use crate::pool::{Parameters, bigint, pause};
 use crate::removals;
 use crate::rows::{Rows, position};
@@ -30,9 +27,6 @@ const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
 const POLL: &str = "CALL dunlin.poll($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL)";
 const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const LIVE_TABLES: &str = "SELECT dunlin.live_tables($1)";
-/// Nodes send this every few seconds, so the other periodic tasks need no statements of their own.
-const EXPIRE: &str = "SELECT dunlin.expire($1, $2, $3), dunlin.follow_partitions(), dunlin.follow_watches(),
-    dunlin.forget_relays($3)";
 const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name = ANY (ARRAY(
     SELECT name FROM dunlin.channels WHERE name = ANY ($1) AND kept_us < dunlin.microseconds(now() - interval '1 day')
     FOR NO KEY UPDATE SKIP LOCKED))";
@@ -168,27 +162,7 @@ impl HistoryStore for Postgres {
     }
 
     fn expire<'a>(&'a self, namespace: &'a str, age: Duration) -> StoreFuture<'a, ()> {
-        Box::pin(async move {
-            let until = Instant::now() + EXPIRE_TIME;
-            let age_us = bigint(age.max(AGE_MIN).as_micros());
-            let parameters: &Parameters<'_> =
-                &[(&namespace, Type::TEXT), (&age_us, Type::INT8), (&DELETE_COUNT_MAX, Type::INT8)];
-            loop {
-                let row = self.pool.query_one(CALL_TIME, EXPIRE, parameters).await?;
-                for table in row.try_get::<_, Vec<&str>>(2)? {
-                    tracing::warn!(
-                        table,
-                        "a watched table was replaced and lost its triggers, so all its pages reload, and late; \
-                         repeat the call of dunlin.watch_table, or call dunlin.unwatch_table"
-                    );
-                }
-
-                let deleted: i64 = row.try_get(0)?;
-                if deleted < DELETE_COUNT_MAX || Instant::now() >= until {
-                    return Ok(());
-                }
-            }
-        })
+        Box::pin(async move { Ok(self.upkeep.run(namespace, age).await?) })
     }
 
     fn keep<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, ()> {

@@ -50,6 +50,7 @@ mod schema;
 mod settings;
 mod store;
 mod tls;
+mod upkeep;
 mod url;
 
 pub use self::config::PostgresConfig;

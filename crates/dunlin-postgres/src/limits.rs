@@ -60,6 +60,12 @@ pub(crate) const AGE_MIN: Duration = Duration::from_secs(60);
 pub(crate) const DELETE_COUNT_MAX: i64 = 5_000;
 /// Time budget for deleting expired items. A call starts no new statement after this.
 pub(crate) const EXPIRE_TIME: Duration = Duration::from_millis(1_500);
+/// Minimum interval between rounds of upkeep. Nodes expire each of their namespaces every 10 s, and one round
+/// serves them all.
+pub(crate) const UPKEEP_EVERY: Duration = Duration::from_secs(5);
+/// How long a task of such a round delays the next one, which then takes another connection. All of them start
+/// well within the caller's timeout.
+pub(crate) const UPKEEP_PATIENCE: Duration = Duration::from_millis(200);
 /// Interval between sweeps for unused channels and closed rooms, which scan both tables.
 pub(crate) const FORGET_EVERY: Duration = Duration::from_secs(30 * 60);
 /// Time without statements after which rooms expire only with those sweeps. Hosted databases suspend after

@@ -4,6 +4,9 @@
 //! previous version keep running, and it never changes once it is released. The crate's `schema.sql` shows the
 //! result of all migrations, with each function's current definition.
 //!
+//! A dump may have lost its comments or gained CRLF line ends. So a migration that edits a function must search
+//! for code within one line.
+//!
 //! Test databases are often copies without rows, so a migration must not insert any that nodes depend on. The
 //! version is therefore the body of `dunlin.schema_version()`.
 //!
@@ -20,7 +23,7 @@ use crate::escape::escaped_block;
 use crate::limits::{CALL_TIME, CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 15] = [
+const MIGRATIONS: [(i32, &str); 16] = [
     (1, include_str!("migrations/1.sql")),
     (2, include_str!("migrations/2.sql")),
     (3, include_str!("migrations/3.sql")),
@@ -36,7 +39,20 @@ const MIGRATIONS: [(i32, &str); 15] = [
     (13, include_str!("migrations/13.sql")),
     (14, include_str!("migrations/14.sql")),
     (15, include_str!("migrations/15.sql")),
+    (16, include_str!("migrations/16.sql")),
 ];
+
+/// Migration 13 searches a function for a comment, which a dump without comments has lost. This puts it back.
+const BEFORE_13: &str = "DECLARE
+    definition text := pg_get_functiondef('dunlin.create_join_function'::regproc);
+    naming CONSTANT text := '-- The name is also the start';
+    statement CONSTANT text := 'WHILE octet_length(stem)';
+BEGIN
+    IF strpos(definition, naming) = 0 THEN
+        EXECUTE replace(definition, statement, naming || chr(10) || statement);
+    END IF;
+END;
+";
 
 /// Reads the version from the catalog, which needs neither rows nor grants. Each schema before 7 is
 /// recognized by a table or index that it added.
@@ -82,10 +98,12 @@ WHERE NOT has_function_privilege(
 #[must_use]
 pub fn migrations_sql() -> String {
     let migrations = MIGRATIONS.map(|(number, statements)| {
-        let block = escaped_block(statements);
+        let preparation = if number == 13 { BEFORE_13 } else { "" };
+        let block = escaped_block(&[preparation, statements].concat());
         format!(
-            "\nIF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = {number}) THEN\n{block}\n\
-             INSERT INTO dunlin.migrations (number) VALUES ({number});\nEND IF;\n"
+            "\nIF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = {number}) AND NOT is_replica\n\
+             OR is_replica AND installed_version < {number} THEN\n{block}\n\
+             INSERT INTO dunlin.migrations (number) SELECT {number} WHERE NOT is_replica;\nEND IF;\n"
         )
     });
     let [.., (needed, _)] = MIGRATIONS;
@@ -96,6 +114,7 @@ pub fn migrations_sql() -> String {
 DO $dunlin$ DECLARE
     callers_lock_timeout text := current_setting('lock_timeout');
     installed_version integer;
+    is_replica boolean;
 BEGIN
 
 PERFORM pg_advisory_xact_lock(hashtext('dunlin.migrations'), 0);
@@ -108,7 +127,10 @@ IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'dunlin') THEN
     CREATE SCHEMA dunlin;
 END IF;
 CREATE TABLE IF NOT EXISTS dunlin.migrations (number integer PRIMARY KEY, applied timestamptz NOT NULL DEFAULT now());
-INSERT INTO dunlin.migrations (number) SELECT generate_series(1, installed_version) ON CONFLICT DO NOTHING;
+-- A logical replica may receive these rows, but never their migrations. A row of its own would stop the subscription.
+is_replica := EXISTS (SELECT FROM pg_subscription_rel WHERE srrelid = to_regclass('dunlin.migrations'));
+INSERT INTO dunlin.migrations (number) SELECT generate_series(1, installed_version) WHERE NOT is_replica
+ON CONFLICT DO NOTHING;
 {migrations}
 CREATE OR REPLACE FUNCTION dunlin.schema_version() RETURNS integer LANGUAGE sql AS 'SELECT {needed}';
 -- An application's own migrations may follow in this transaction.

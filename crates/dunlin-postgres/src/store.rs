@@ -21,6 +21,7 @@ use crate::limits::{CONNECT_TIME, CONNECTIONS_MAX, PREPARE_PAUSE, START_TIME};
 use crate::pool::Pool;
 use crate::saves::Saves;
 use crate::schema;
+use crate::upkeep::Upkeep;
 
 /// A PostgreSQL-backed [`RoomStore`](dunlin::RoomStore) and [`HistoryStore`](dunlin_channels::HistoryStore).
 ///
@@ -35,6 +36,7 @@ pub struct Postgres {
     pub(crate) batches: Batches,
     pub(crate) saves: Saves,
     pub(crate) cleanup: Arc<Cleanup>,
+    pub(crate) upkeep: Arc<Upkeep>,
     /// The poll cursor. Each clone has its own, so every node in a process sees all changes.
     pub(crate) cursor: Mutex<Cursor>,
     pub(crate) activity: Arc<Activity>,
@@ -83,6 +85,7 @@ impl Postgres {
             batches: Batches::start(&pool),
             saves: Saves::start(&pool, connections_max),
             cleanup: Cleanup::start(&pool),
+            upkeep: Arc::new(Upkeep::new(&pool)),
             pool,
             cursor: Mutex::default(),
             activity: Arc::default(),
@@ -180,6 +183,7 @@ impl Clone for Postgres {
             batches: self.batches.clone(),
             saves: self.saves.clone(),
             cleanup: self.cleanup.clone(),
+            upkeep: self.upkeep.clone(),
             cursor: Mutex::default(),
             activity: self.activity.clone(),
             neighbor_id: self.neighbor_id,

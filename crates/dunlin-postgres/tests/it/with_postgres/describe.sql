@@ -17,7 +17,7 @@ WITH columns AS (
     LEFT JOIN pg_attrdef d ON (d.adrelid, d.adnum) = (a.attrelid, a.attnum)
     WHERE a.attnum > 0 AND NOT a.attisdropped GROUP BY a.attrelid
 ), relations AS (
-    SELECT c.oid, c.relname, c.relkind, c.reloptions, columns.list
+    SELECT c.oid, c.relname, c.relkind, c.reloptions, c.relreplident, columns.list
     FROM pg_class c JOIN columns ON columns.relation = c.oid WHERE c.relnamespace = 'dunlin'::regnamespace
 ), definitions (section, name, definition) AS (
     SELECT 0, '', '-- The schema that the migrations in src/migrations produce, for reading. To install it, use `dunlin store sql`.
@@ -31,6 +31,7 @@ WITH columns AS (
         (SELECT string_agg(E',\n    ' || pg_get_constraintdef(k.oid), '' ORDER BY k.conname) FROM pg_constraint k
          WHERE k.conrelid = r.oid AND k.contype <> 'n'),
         E'\n)', ' WITH (' || array_to_string(r.reloptions, ', ') || ')', ';',
+        CASE r.relreplident WHEN 'f' THEN format(E'\nALTER TABLE %s REPLICA IDENTITY FULL;', r.oid::regclass) END,
         (SELECT string_agg(E'\n' || pg_get_indexdef(i.indexrelid) || ';', '' ORDER BY i.indexrelid::regclass::text COLLATE "C")
          FROM pg_index i WHERE i.indrelid = r.oid AND NOT EXISTS (SELECT FROM pg_constraint k WHERE k.conindid = i.indexrelid))
     ) FROM relations r WHERE r.relkind = 'r'

@@ -30,16 +30,25 @@ CALL expect(:'watch' || 'ALTER TABLE projects ENABLE ROW LEVEL SECURITY');
 CALL expect($$SET LOCAL ROLE writer; INSERT INTO comments VALUES (1)$$, reload('o:a', 'comments'));
 DO $$ BEGIN ASSERT dunlin.live_tables('o:new') = '{comments}'; END $$;
 
--- A changed or cleared key tells both channels. Other columns of later steps tell none.
+-- A changed or cleared key tells both channels.
 CALL expect($$UPDATE comments SET issue_id = 2$$, reload('o:a', 'comments'), reload('o:b', 'comments'));
 CALL expect($$UPDATE comments SET issue_id = NULL$$, reload('o:b', 'comments'));
-CALL expect($$UPDATE issues SET title = 'x'; DELETE FROM comments$$);
+CALL expect($$DELETE FROM comments$$);
+
+-- Any other update on the path reloads its own channel. It records no link, which would reach other tenants' writes.
+DELETE FROM dunlin.links;
+CALL expect($$UPDATE issues SET title = 'x' WHERE id = 1$$, reload('o:a', 'comments'));
+CALL expect($$UPDATE projects SET readers = readers WHERE id = 2$$, reload('o:b', 'comments'));
+CALL expect($$UPDATE projects SET readers = NULL WHERE false$$);
+DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM dunlin.links); END $$;
+
+-- A bulk write queues one row, and the row trigger switches the others off.
 CALL expect($$INSERT INTO comments SELECT 1 FROM generate_series(1, 2000); SELECT assert_queued(1)$$, reload('o:a', 'comments'));
 CALL expect($$ALTER TABLE comments DISABLE TRIGGER live; DELETE FROM comments; ALTER TABLE comments ENABLE TRIGGER live$$);
 
 -- A superuser's call leaves the function with the table's owner. Replicated writes use the row trigger.
 \set both 'VARIADIC ARRAY[reload(''o:a'', ''comments''), reload(''o:b'', ''comments'')]'
-CALL expect('RESET ROLE; ALTER TABLE comments ENABLE ALWAYS TRIGGER live;' || :'watch', :both);
+CALL expect('RESET ROLE; ' || :'watch', :both);
 DO $$ BEGIN ASSERT (SELECT proowner = 'web'::regrole FROM pg_proc WHERE proname = 'dunlin_comments_live'); END $$;
 CALL expect($$RESET ROLE; SET LOCAL session_replication_role = replica; INSERT INTO comments VALUES (1)$$,
     reload('o:a', 'comments'));
@@ -80,7 +89,8 @@ CALL expect($$SELECT dunlin.watch_table('users', 'u:{issues.projects.org}/{issue
     RESET ROLE; DELETE FROM dunlin.queue$$);
 CALL expect($$UPDATE users SET name = 'x' WHERE id = 1$$,
     reload('u:a/1', 'users'), reload('u:b/2', 'users'), reload('v:ann', 'users'), reload('v:bob', 'users'));
-CALL expect($$UPDATE issues SET author = 2 WHERE id = 1$$, reload('u:a/1', 'users'));
+CALL expect($$UPDATE issues SET author = 2 WHERE id = 1$$,
+    reload('u:a/1', 'users'), reload('v:ann', 'users'), reload('v:bob', 'users'));
 
 -- A placeholder can come from an earlier step. A change of a later one reloads the channels that have its prefix.
 CALL expect($$SELECT dunlin.unwatch_table('users'); RESET ROLE; DELETE FROM dunlin.queue$$);
@@ -88,6 +98,9 @@ CALL expect($$CREATE TABLE stars (project int REFERENCES projects ON DELETE CASC
     INSERT INTO projects VALUES (3, 's%'), (4, 'st'); SELECT dunlin.watch_table('stars', 's:{projects.org}/{people[]}')$$);
 \set starred 'reload(''s:s%/ann'', ''stars''), reload(''s:s%/bob'', ''stars'')'
 CALL expect($$INSERT INTO stars VALUES (3, '{ann,bob}'), (4, '{cy}')$$, :starred, reload('s:st/cy', 'stars'));
+DELETE FROM dunlin.links;
+CALL expect($$UPDATE projects SET readers = '{}' WHERE id = 3$$, :starred);
+DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM dunlin.links); END $$;
 CALL expect($$DELETE FROM projects WHERE id = 3$$, :starred);
 SELECT count(dunlin.lock_channel('s:st/' || n, 0)) FROM generate_series(1, 1500) n;
 DELETE FROM projects WHERE id = 4;

@@ -1,6 +1,7 @@
 //! Tests with a real PostgreSQL, on real time.
 
 mod clusters;
+mod conditions;
 mod connections;
 mod copy;
 mod erasure;
@@ -19,6 +20,7 @@ mod queue;
 mod registry;
 mod removals;
 mod replaced;
+mod replicas;
 mod saves;
 mod schema;
 mod server;
@@ -26,3 +28,4 @@ mod stored;
 mod stores;
 mod support;
 mod triggers;
+mod upkeep;

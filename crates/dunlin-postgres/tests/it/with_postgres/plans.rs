@@ -8,7 +8,7 @@ use super::server::{Server, Way};
 use super::support::eventually;
 
 /// The files with the statements that nodes repeat. Of two constants with one name, the later one counts.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 8] = [
     include_str!("../../../src/batches.rs"),
     include_str!("../../../src/history.rs"),
     include_str!("../../../src/neighbors.rs"),
@@ -16,6 +16,7 @@ const SOURCES: [&str; 7] = [
     include_str!("../../../src/removals.rs"),
     include_str!("../../../src/rooms.rs"),
     include_str!("../../../src/saves.rs"),
+    include_str!("../../../src/upkeep.rs"),
 ];
 
 /// Parses `NAME: &str = "text"`.

@@ -18,14 +18,22 @@ pub(crate) async fn run_script(script: &str) -> Server {
     server
 }
 
-/// A database with the migrations before this one.
-fn server_before(migration: u32) -> Server {
+/// The statement that applies the migrations before this one.
+pub(crate) fn migrations_before(migration: u32) -> String {
     let all = migrations_sql();
     let start = format!("IF NOT EXISTS (SELECT FROM dunlin.migrations WHERE number = {migration})");
     let (older, _) = all.split_once(&start).unwrap();
+    let version = migration - 1;
+    format!(
+        "{older} CREATE OR REPLACE FUNCTION dunlin.schema_version() RETURNS integer LANGUAGE sql AS 'SELECT {version}';
+        END $dunlin$;"
+    )
+}
 
+/// A database with the migrations before this one.
+pub(crate) fn server_before(migration: u32) -> Server {
     let server = Server::new(Way::Direct);
-    server.sql(&format!("SET ROLE dunlin; {older} END $dunlin$;"));
+    server.sql(&format!("SET ROLE dunlin; {}", migrations_before(migration)));
     server
 }
 
@@ -171,10 +179,12 @@ async fn the_watches_of_schema_12_publish_during_and_after_the_migration_and_are
     let channels = "SELECT dunlin.expand_joins(10); SELECT DISTINCT channel FROM dunlin.queue ORDER BY 1";
     assert_eq!(server.sql(channels), "c:a\nc:b\ni:a\ni:b");
 
-    // The roles' older grants are enough, and a repeated call keeps the triggers.
+    // The roles' older grants are enough, and only the first repeated call changes triggers, which the
+    // migration could neither own nor lock.
     let follow = "SET ROLE node; SELECT dunlin.follow_watches(), count(*) FROM dunlin.watches;";
     assert_eq!(server.sql(&follow.repeat(2)), "{}|0\n{}|3");
     let triggers = "SELECT array_agg(xmin::text ORDER BY oid) FROM pg_trigger";
+    server.sql(&format!("SET ROLE web; {WATCH}"));
     let before = server.sql(triggers);
     server.sql(&format!("SET ROLE web; {WATCH} RESET ROLE; {DRAIN} DELETE FROM comments"));
     assert_eq!((server.sql(triggers), server.sql(channels)), (before, "c:b".to_owned()));

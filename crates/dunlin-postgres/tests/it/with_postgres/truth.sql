@@ -47,7 +47,7 @@ CALL watch_all();
 CREATE TABLE logs_newer PARTITION OF logs DEFAULT;
 \endif
 
--- What a route would return for each channel.
+-- What a route would return for each channel. It shows all columns on a join's path.
 CREATE VIEW truth AS SELECT * FROM (
     SELECT unnest(ARRAY['a:', 'b:']) || org, id, p::text FROM projects p
     UNION SELECT 'c:' || boss, id, u::text FROM users u
@@ -55,15 +55,18 @@ CREATE VIEW truth AS SELECT * FROM (
     UNION SELECT 'e:' || issue, id, c::text FROM comments c
     UNION SELECT 'f:' || org, id, l::text FROM logs l
     UNION SELECT 'g:' || unnest(readers), id, l::text FROM logs l
-    UNION SELECT 'h:' || org, i.id, i::text FROM issues i JOIN projects p ON p.id = project
-    UNION SELECT 'i:' || org, c.id, c::text FROM comments c JOIN issues i ON i.id = issue JOIN projects p ON p.id = project
-    UNION SELECT 'j:' || org, u.id, u::text FROM users u JOIN issues ON u.id IN (assignee, author) JOIN projects p ON p.id = project
-    UNION SELECT 'k:' || assignee, p.id, p::text FROM projects p JOIN issues ON p.id = project
-    UNION SELECT 'l:' || b.boss, u.id, u::text FROM users u JOIN users b ON b.id = u.boss
-    UNION SELECT 'm:' || org || '/' || assignee || '/' || c.note, c.id, c::text
+    UNION SELECT 'h:' || org, i.id, concat(i, p) FROM issues i JOIN projects p ON p.id = project
+    UNION SELECT 'i:' || org, c.id, concat(c, i, p)
     FROM comments c JOIN issues i ON i.id = issue JOIN projects p ON p.id = project
-    UNION SELECT 'n:' || org || '/' || boss || '/all', u.id, u::text
-    FROM users u JOIN issues ON u.id = author JOIN projects p ON p.id = project
+    UNION SELECT 'j:' || org, u.id, concat(u, i, p)
+    FROM users u JOIN issues i ON u.id IN (assignee, author) JOIN projects p ON p.id = project
+    UNION SELECT 'k:' || assignee, p.id, concat(p, i, u)
+    FROM projects p JOIN issues i ON p.id = project JOIN users u ON u.id = assignee
+    UNION SELECT 'l:' || b.boss, u.id, concat(u, b) FROM users u JOIN users b ON b.id = u.boss
+    UNION SELECT 'm:' || org || '/' || assignee || '/' || c.note, c.id, concat(c, i, p)
+    FROM comments c JOIN issues i ON i.id = issue JOIN projects p ON p.id = project
+    UNION SELECT 'n:' || org || '/' || boss || '/all', u.id, concat(u, i, p)
+    FROM users u JOIN issues i ON u.id = author JOIN projects p ON p.id = project
 ) t (channel, id, content) WHERE channel IS NOT NULL;
 GRANT ALL ON ALL TABLES IN SCHEMA public TO writer;
 RESET ROLE;

@@ -62,11 +62,15 @@ CALL expect($$INSERT INTO rest VALUES (repeat('x', 700))$$, reload('l:a', 'logs'
 CALL expect($$TRUNCATE rest$$, reload('l:a', 'logs'), reload('l:ü', 'logs'));
 CALL expect($$SELECT dunlin.watch_table('logs', 'l:a')$$, reload('l:a', 'logs'), reload('l:ü', 'logs'));
 
--- A repeated call keeps publishing replicated writes.
-CALL expect($$ALTER TABLE rest ENABLE ALWAYS TRIGGER live; SELECT dunlin.watch_table('logs', 'l:a')$$,
+-- ENABLE TRIGGER makes a trigger ignore replicated writes, until the call is repeated.
+CALL expect($$ALTER TABLE logs ENABLE TRIGGER USER; ALTER TABLE rest ENABLE TRIGGER USER; SELECT dunlin.watch_table('logs', 'l:a')$$,
     reload('l:a', 'logs'), reload('l:ü', 'logs'));
 CALL expect($$RESET ROLE; SET LOCAL session_replication_role = replica; INSERT INTO logs VALUES ('r')$$,
     reload('l:a', 'logs', '[{"id":"r"}]'));
+
+-- A dump's script brings the queue and its sequence, so its rows publish nothing.
+CALL expect($$RESET ROLE; SET LOCAL session_replication_role = replica; SET LOCAL check_function_bodies = off;
+    INSERT INTO logs VALUES ('restored')$$);
 
 -- A virtual column is never published as null.
 SELECT current_setting('server_version_num')::int >= 180000 AS has_virtual_columns \gset
