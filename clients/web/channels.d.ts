@@ -313,7 +313,7 @@ export class Signal {
 
 /** @internal */
 export class Store<T extends object> {
-  constructor(client: Client<any>, value: T);
+  constructor(client: Client<any>, value: T, handle: object);
   readonly value: T;
   subscribe(fn: (value: T) => void): () => void;
   update(fields: T): void;

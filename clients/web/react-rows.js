@@ -2,6 +2,7 @@
 import { useCallback, useEffect, useRef, useState } from "react";
 import { VERSION } from "./dunlin.js";
 import { watchRows } from "./rows.js";
+import { moduleOriginalOf } from "./sync.js";
 
 // Copied files only work with the dunlin.js of their release. src/build.js writes this check.
 if (VERSION !== "0.2.0") {
@@ -19,6 +20,7 @@ const LOADING = { rows: Object.freeze([]), state: "loading", error: null };
  * @param {import("./rows.js").WatchRowsOptions<any> & import("./react-rows.js").KeyOption} options
  */
 export function useRows(client, name, options) {
+  client = moduleOriginalOf(client);
   const latest = useRef(options);
   const handle = useRef(/** @type {import("./rows.js").Rows<any> | null} */ (null));
   const [shown, show] = useState(/** @type {{ open: unknown, value: RowsValue } | null} */ (null));

@@ -3,6 +3,7 @@ import { connect } from "@dunlin/client";
 import { type Channel, subscribe } from "@dunlin/client/channels";
 import { useChannel, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
 import { type Synced, sync } from "@dunlin/client/sync";
+import { reactive, ref } from "vue";
 
 interface Game {
   requests: { "Table.join": { in: { table: string }; out: { seat: number } } };
@@ -40,6 +41,15 @@ table.each((s) => s.hand, { added: (card, index) => [exactly<string>()(card), ex
 table.each((s) => s.hand, { key: (card) => card.length, removed: (card, key) => [exactly<string>()(card), exactly<number>()(key)] });
 exactly<number | undefined>()(table.now());
 table.watchStatus(({ state, reason, error }) => state === "ended" && reason === "refused" && error?.details.reason);
+
+// Vue maps the types of what it holds.
+const store = reactive({ client, table });
+sync(store.client, "Table.join", { table: "pond" }, { entered: ({ seat }) => exactly<number>()(seat) });
+// @ts-expect-error: the route is unknown.
+sync(ref(client).value, "Table.jion");
+exactly<number | undefined>()(store.table.value?.board.round);
+const held = ref<Synced<View> | null>(null);
+held.value = table;
 
 // Without types for the routes or the value.
 const untyped = connect("/");

@@ -17,16 +17,18 @@ const MODULES = {
     "admission", "receiver", "calls", "heartbeat", "login", "users", "identity",
     "page", "listeners", "ties", "stays",
     "stay", "leave", "full", "search", "gatherer", "session", "store", "inbox", "socket", "deadline", "delays",
-    "errors", "../shared/status", "../shared/removed", "../shared/exact", "bodies", "integers",
-    "bytes", "packet", "inflate", "message", "protobuf",
+    "errors", "../shared/status", "../shared/removed", "../shared/exact", "../shared/proxies",
+    "bodies", "integers", "bytes", "packet", "inflate", "message", "protobuf",
   ],
   sync: [
-    "runtime", "enter", "live", "handle", "recent", "alarm",
-    "format", "replica", "decoder", "branch", "entries", "items", "values", "reader", "../shared/removed",
-    "../shared/exact",
+    "runtime", "enter", "live", "handle", "recent", "alarm", "original", "each", "edits", "items",
+    "format", "replica", "decoder", "branch", "entries", "values", "reader", "../shared/removed",
+    "../shared/exact", "../shared/proxies",
   ],
   channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status"],
-  changes: ["refetch", "follower", "tracker", "query", "mutations", "../shared/status"],
+  changes: [
+    "runtime", "refetch", "follower", "tracker", "query", "calls", "writes", "backoff", "mutations", "../shared/status",
+  ],
 };
 
 /** The handwritten files that have a version check. */
@@ -40,7 +42,7 @@ const HEADER = /^(?:\/\/.*\n)+/;
 const IMPORT = /^import \{([^}]*)\} from "([^"]+)";\n/gm;
 const TYPE_IMPORT = /^\/\*\* @import .*\n/gm;
 const REEXPORT = /^export \{([^}]*)\} from /gm;
-const OUTER_REEXPORT = /^export \{[^}]*\} from "\.\.\/.*\n/gm;
+const OUTER_REEXPORT = /^export \{[^}]*\} from "\.\.\/\.\.\/.*\n/gm;
 const DECLARATION = /^(?:export )?((?:const|let|class|(?:async )?function) (\w+))/gm;
 const VERSION_CHECK = /^\/\/ Copied files .*\nif \(VERSION !== [^]*?^\}\n/m;
 

@@ -10,7 +10,7 @@ const ALL = ["added", "changed", "removed"];
 const settle = () => new Promise((resolve) => setImmediate(resolve));
 
 /** Returns a function that synchronizes the next list, and returns the calls that it causes. */
-async function follow(t, first, { names = ALL, key, inPlace } = {}) {
+async function follow(t, first, { names = ALL, key, inPlace, takesIndex = true } = {}) {
   const WebSocket = fakeWebSocket();
   const client = connect("ws://gate.test/", { WebSocket });
   t.after(() => client.close());
@@ -18,7 +18,8 @@ async function follow(t, first, { names = ALL, key, inPlace } = {}) {
   socket.welcome({});
 
   const calls = [];
-  const callbacks = Object.fromEntries(names.map((name) => [name, (...values) => calls.push([name, ...values])]));
+  const note = (name) => (takesIndex ? (...values) => calls.push([name, ...values]) : (item) => calls.push([name, item]));
+  const callbacks = Object.fromEntries(names.map((name) => [name, note(name)]));
   sync(client, "Table.join", "pond", { inPlace }).each((state) => state.list, { ...callbacks, key });
   await settle();
   for (let messages; (messages = socket.takeMessages()).length > 0; await settle()) {
@@ -46,7 +47,11 @@ for (const [claim, first, second, expected, options] of [
   ["a set that loses its first item", ["ann", "bob"], ["bob"], [["removed", "ann", 0]]],
   ["a set that swaps an item", ["ann"], ["bob"], [["removed", "ann", 0], ["added", "bob", 0]], { names: ["added", "removed"] }],
   ["a list that gains a first item", [1, 2], [0, 1, 2], [["added", 0, 0]]],
-  ["a list that is shuffled", [1, 2, 3], [3, 1, 2], []],
+  ["a list that is shuffled", [1, 2, 3], [3, 1, 2], [["removed", 3, 2], ["added", 3, 0]]],
+  ["a list that is shuffled, without `removed`", [1, 2, 3], [3, 1, 2], [], { names: ["added"] }],
+  ["a list that is shuffled, without indexes", [1, 2, 3], [3, 1, 2], [], { takesIndex: false }],
+  ["a traded card", ["ace", "king"].map(line), ["ace", "ten"].map(line), [["removed", line("king"), 1], ["added", line("ten"), 1]], { names: ["added", "removed"] }],
+  ["a list that becomes `null`", ["a", "b"], null, [["removed", "b", 1], ["removed", "a", 0]]],
   ["an item that changes", [{ x: 1 }, { x: 2 }], [{ x: 1 }, { x: 3 }], [["changed", { x: 3 }, 1, { x: 2 }]]],
   ["an item that changes while another comes", [{ x: 1 }], [{ x: 2 }, { x: 0 }], [["changed", { x: 2 }, 0, { x: 1 }], ["added", { x: 0 }, 1]]],
   ["a board without `removed`", ["K", ""], ["", "K"], [["changed", "", 0, "K"], ["changed", "K", 1, ""]], { names: ["added", "changed"] }],

@@ -10,7 +10,12 @@ export class FakeRoom {
   /** @type {Parts} */
   parts = {};
 
-  constructor({ service = "Table", key = "pond", stream = 1 } = {}) {
+  /**
+   * @param {{ service?: string, key?: string, stream?: number, dice?: Dice }} [options] With `dice`, a list's patch has
+   *   insertions and removals anywhere. Without, it compares each position.
+   */
+  constructor({ service = "Table", key = "pond", stream = 1, dice } = {}) {
+    this.dice = dice;
     this.service = service;
     this.key = key;
     this.stream = stream;
@@ -26,7 +31,7 @@ export class FakeRoom {
   /** @param {Parts} [parts] Without them, the push has no parts. */
   patch(parts = this.parts) {
     const ops = Object.entries(parts).flatMap(([name, part]) => {
-      const op = difference(this.parts[name], part);
+      const op = difference(this.parts[name], part, this.dice);
       return op ? [...text(name), 8 + op[0], ...op.slice(1)] : [];
     });
     this.parts = structuredClone(parts);
@@ -105,24 +110,72 @@ export function frozen(plain) {
  * The code of an operation and its operand, or `null` for equal values.
  * @param {any} before
  * @param {any} now
+ * @param {Dice} [dice]
  * @returns {number[] | null}
  */
-function difference(before, now) {
+function difference(before, now, dice) {
   if (before === now) return null;
   if (Number.isSafeInteger(before) && Number.isSafeInteger(now)) return [6, ...int(now - before)];
   if (typeof before === "string" && typeof now === "string" && now.startsWith(before)) return [7, ...text(now.slice(before.length))];
   const isList = Array.isArray(now);
   if (!isContainer(before) || !isContainer(now) || Array.isArray(before) !== isList) return [0, ...value(now)];
+  return edit(isList && dice ? alignedOps(before, now, dice) : opsByKey(before, now, dice));
+}
+
+/**
+ * The operations for an object, or for each position of a list.
+ * @param {any} before
+ * @param {any} now
+ * @param {Dice} [dice]
+ */
+function opsByKey(before, now, dice) {
+  const isList = Array.isArray(now);
   const names = Array.from(new Set([...Object.keys(before), ...Object.keys(now)]));
   const ops = [];
   let skip = 0;
   for (const name of isList ? names : names.sort()) {
     let op = [2];
     if (!Object.hasOwn(before, name)) op = [3, ...(isList ? [] : key(name)), ...value(now[name])];
-    else if (Object.hasOwn(now, name)) op = difference(before[name], now[name]) ?? [];
+    else if (Object.hasOwn(now, name)) op = difference(before[name], now[name], dice) ?? [];
     if (op.length > 0) ops.push({ skip, op });
     skip = op.length > 0 ? 0 : skip + 1;
   }
+  return ops;
+}
+
+/**
+ * The operations for a list. They usually keep the equal items, as a server's do, but any others are valid too.
+ * @param {any} before
+ * @param {any} now
+ * @param {Dice} dice
+ */
+function alignedOps(before, now, dice) {
+  const [olds, news] = [before, now].map((list) => list.map((/** @type {unknown} */ item) => JSON.stringify(item)));
+  const isCareless = dice.below(8) === 0;
+  const ops = [];
+  for (let [from, to, skip] = [0, 0, 0]; from < olds.length || to < news.length; ) {
+    let kind = "change";
+    if (from === olds.length) kind = "insert";
+    else if (to === news.length) kind = "remove";
+    else if (isCareless && dice.below(6) === 0) kind = dice.pick(["insert", "remove"]);
+    else if (olds[from] === news[to]) kind = "change";
+    else if (olds.slice(from, from + 4).includes(news[to])) kind = "remove";
+    else if (news.slice(to, to + 4).includes(olds[from])) kind = "insert";
+
+    let op = [2];
+    if (kind === "insert") op = [3, ...value(now[to])];
+    if (kind === "change") op = olds[from] === news[to] ? [] : (difference(before[from], now[to], dice) ?? []);
+    if (kind !== "insert") from += 1;
+    if (kind !== "remove") to += 1;
+
+    if (op.length > 0) ops.push({ skip, op });
+    skip = op.length > 0 ? 0 : skip + 1;
+  }
+  return ops;
+}
+
+/** @param {{ skip: number, op: number[] }[]} ops For the children of a list or object. */
+function edit(ops) {
   if (ops.length === 0) return null;
   return [1, ...ops.flatMap(({ skip, op }, index) => [...uint(skip * 16 + (index === ops.length - 1 ? 8 : 0) + op[0]), ...op.slice(1)])];
 }

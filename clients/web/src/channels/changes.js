@@ -54,7 +54,7 @@ class Changes {
   constructor(client, name, refetch, options) {
     this.#client = client;
     this.#refetch = refetch;
-    this.#store = new Store(client, /** @type {LiveStatus} */ ({ state: "loading", error: null }));
+    this.#store = new Store(client, /** @type {LiveStatus} */ ({ state: "loading", error: null }), this);
     this.#watch = {
       isOpen: false,
       isRefresh: false,

@@ -4,7 +4,7 @@
 // ignored until its last page, which includes all items so far; the session is a channel member while the
 // client has a handle for that channel.
 import { DunlinError } from "../../dunlin.js";
-import { moduleFollow } from "../../sync.js";
+import { moduleAllowProxies, moduleFollow, moduleOriginalOf } from "../../sync.js";
 import { runtime } from "./runtime.js";
 
 /** @typedef {import("../../dunlin.js").Client<any>} Client */
@@ -34,7 +34,7 @@ const seatsOf = new WeakMap();
  */
 export function subscribe(client, name, options = {}) {
   if (!/^[\w-]+:./s.test(name)) throw new TypeError(`invalid channel name "${name}": use a namespace, a colon and a key, such as "chat:pond"`);
-  return new Channel(client, name, options);
+  return new Channel(moduleOriginalOf(client), name, options);
 }
 
 /** The handle that `subscribe` returns. */
@@ -42,6 +42,7 @@ class Channel {
   /** @type {SyncStatus} */
   status = { state: "joining", reason: null, error: null };
 
+  #notifyStores;
   #client;
   #seat;
   /** Body of the next `subscribe`. */
@@ -69,6 +70,8 @@ class Channel {
    */
   constructor(client, name, { since, last, data, retryDenied }) {
     this.name = name;
+    this.#notifyStores = moduleAllowProxies(this);
+    this.#proxyPresence();
     this.#client = client;
     this.#seat = Seat.take(client, name);
     this.#ask = { key: this.#seat.key, since: since || undefined, last, data, pages: true };
@@ -156,6 +159,10 @@ class Channel {
     return this.#client.moduleIdentity;
   }
 
+  get modulePresence() {
+    return this.#presence;
+  }
+
   presence() {
     if (this.#presence && (this.#presence.status.state !== "ended" || this.#isEnded)) return this.#presence;
     /** @type {import("../../sync.js").EntranceHooks | undefined} */
@@ -218,6 +225,16 @@ class Channel {
     this.#end("left");
   }
 
+  /** A store wraps fields but not the results of methods, so `presence` returns its handle through a field. */
+  #proxyPresence() {
+    const { presence } = this;
+    this.presence = function () {
+      const handle = presence();
+      const proxy = this?.modulePresence;
+      return proxy && moduleOriginalOf(proxy) === handle ? proxy : handle;
+    };
+  }
+
   get #isEnded() {
     return this.status.state === "ended";
   }
@@ -267,6 +284,7 @@ class Channel {
       // An earlier listener may have removed this one, or closed the handle.
       if (listener.topic === topic && this.#listeners.has(listener)) this.#client.callListener(() => listener.fn(...values));
     }
+    this.#notifyStores();
   }
 
   /** @param {boolean} isResumed */

@@ -1,5 +1,6 @@
 // Tracks who a client is logged in as, and why it isn't.
 import { DunlinError, VERSION } from "../../dunlin.js";
+import { moduleOriginalOf } from "../../sync.js";
 import { httpStatusOf, isDenial } from "../shared/status.js";
 
 /** @import { Client, SyncStatus } from "./channel.js" */
@@ -30,6 +31,7 @@ export class Login {
 
   /** @param {Client} client */
   static of(client) {
+    client = moduleOriginalOf(client);
     const login = logins.get(client) ?? new Login(client);
     logins.set(client, login);
     return login;

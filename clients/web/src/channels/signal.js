@@ -3,6 +3,7 @@
 // Invariants: one load runs at a time, and a change never cancels it, so steady writes can't starve a page.
 // Each change and each gap is followed by a load that starts later. The state is `live` only after a load
 // that started while subscribed, because then each change that its result lacks arrives as an item.
+import { moduleAllowProxies, moduleOriginalOf } from "../../sync.js";
 import { isDenial } from "../shared/status.js";
 import { subscribe } from "./channel.js";
 import { Login, deniedStatusOf } from "./logins.js";
@@ -69,6 +70,7 @@ export class Signal {
    * @param {Consumer} consumer It isn't called before this returns.
    */
   constructor(client, name, options, consumer) {
+    client = moduleOriginalOf(client);
     this.#client = client;
     this.#options = options;
     this.#consumer = consumer;
@@ -316,15 +318,21 @@ export class Signal {
  */
 export class Store {
   #client;
+  #notifyStores;
+  /** A copy of the value, in which no store replaces objects with proxies. */
+  #fields;
   /** @type {Set<{ fn: (value: T) => void }>} */
   #listeners = new Set();
 
   /**
    * @param {Client} client
    * @param {T} value
+   * @param {object} handle The object that exposes the value.
    */
-  constructor(client, value) {
+  constructor(client, value, handle) {
     this.#client = client;
+    this.#notifyStores = moduleAllowProxies(handle);
+    this.#fields = { ...value };
     this.value = value;
   }
 
@@ -339,12 +347,14 @@ export class Store {
   /** @param {T} fields Replaces the value if any of them differs. `undefined` ones are omitted. */
   update(fields) {
     const entries = Object.entries(fields);
-    if (entries.every(([name, field]) => field === Reflect.get(this.value, name))) return;
+    if (entries.every(([name, field]) => field === Reflect.get(this.#fields, name))) return;
 
+    this.#fields = fields;
     this.value = /** @type {T} */ (Object.fromEntries(entries.filter(([, field]) => field !== undefined)));
     for (const listener of Array.from(this.#listeners)) {
       if (this.#listeners.has(listener)) this.#client.callListener(() => listener.fn(this.value));
     }
+    this.#notifyStores();
   }
 
   close() {

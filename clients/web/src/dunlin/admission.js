@@ -82,6 +82,7 @@ export class Admission {
     users.announce(verdict);
     login.handleAdmitted(verdict);
     if (client.isOutdated && !wasOutdated) this.#reportOutdated(current);
+    this.#parts.notifyStores();
   }
 
   /** @param {Uint8Array} body */

@@ -1,4 +1,5 @@
 // The client that applications use. dunlin.d.ts describes its members in full.
+import { moduleAllowProxies } from "../shared/proxies.js";
 import { DunlinError, aborted } from "./errors.js";
 import { inexactError } from "./integers.js";
 import { socketUrl } from "./options.js";
@@ -54,11 +55,14 @@ export class Client {
    * @param {Options} options
    */
   constructor(url, options = {}) {
-    this.#parts = new Parts(this, socketUrl(url), options);
-    this.moduleIdentity = this.#parts.identity;
+    this.#parts = new Parts(this, socketUrl(url), options, moduleAllowProxies(this));
 
     watchPage(this.#parts);
     this.#parts.driver.handle({ type: "open" });
+  }
+
+  get moduleIdentity() {
+    return this.#parts.identity;
   }
 
   /** Resolves when connected. Rejects when closed. */

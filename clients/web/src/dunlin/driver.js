@@ -260,6 +260,7 @@ export class Driver {
     client.state = state;
     client.reason = error;
     if (state !== previous) listeners.emit("state", { state, previous, reason: error, retryIn, ...more });
+    this.#parts.notifyStores();
   }
 
   /** Reports a new connection to the application. @param {Resume | null} resume */

@@ -71,6 +71,7 @@ export class Heartbeat {
       client.rtt = this.receivedAt - this.#askedAt;
       this.#askedAt = null;
       calls.resolvePings(client.rtt);
+      this.#parts.notifyStores();
     } else if (this.receivedAt - link.sentAt > this.#period * 0.75) {
       // Browsers throttle a hidden page's timers but not its sockets, so replying keeps the session alive.
       // The client doesn't reply right after sending a packet, which prevents an endless exchange.

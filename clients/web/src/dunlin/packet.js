@@ -1,4 +1,5 @@
 // The codec for packets, the protocol's outer layer.
+import { bindMethods } from "../shared/proxies.js";
 import { bytesOf, concat, join } from "./bytes.js";
 import { protocolError, tooLong } from "./errors.js";
 import { BODY_LENGTH_MAX, PACKET } from "./protocol.js";
@@ -31,6 +32,7 @@ export class PacketReader {
   constructor(limit = BODY_LENGTH_MAX, typeMax = PACKET.kick) {
     this.#limit = limit;
     this.#typeMax = typeMax;
+    bindMethods(this);
   }
 
   /** Returns the packets that these bytes complete. Throws a `DunlinError`. */

@@ -38,13 +38,15 @@ export class Parts {
    * @param {Client} client
    * @param {string} url
    * @param {Options} given
+   * @param {() => void} notifyStores To be called after the client's fields have changed.
    */
-  constructor(client, url, given) {
+  constructor(client, url, given, notifyStores) {
     const { options, retry } = resolveOptions(given);
     this.client = client;
     this.url = url;
     this.options = options;
     this.retry = retry;
+    this.notifyStores = notifyStores;
 
     this.connection = new Connection(retry, options);
     this.listeners = new Listeners();

@@ -77,6 +77,8 @@ export class Stays {
     };
     end.repeat = () => stay.enter();
     end.moduleId = this.#lastId;
+    // MobX would otherwise replace the function with one that lacks these members.
+    end.isMobxAction = true;
 
     if (client.state === "closed") stay.end();
     else this.#stays.add(stay);

@@ -11,9 +11,10 @@ import { SMALL_OBJECT_MAX, build, childOf } from "./values.js";
 /** Applies one push's parts to branches, and builds their new values. It never mutates an existing value. */
 export class Decoder {
   /**
-   * What has changed in large collections and in those that are updated in place, by their new values. In
-   * the latter, `before` is the same object, and the caller has to write the entries.
-   * @type {Map<any, { before: unknown, entries: Entries }> | null}
+   * What has changed in large collections, in lists with insertions or removals, and in collections that are
+   * updated in place, by their new values. In the latter, `before` is the same object, and the caller has to write
+   * the entries. A list's `edited` and `shifts` are its operations, by the old indexes.
+   * @type {Map<any, { before: unknown, entries: Entries, edited: any[], shifts: Shift[] }> | null}
    */
   changes = null;
   /** Old branches, for `undo`. @type {{ parent: Branch, index: number, branch: Branch | null }[]} */
@@ -204,13 +205,37 @@ export class Decoder {
     if (shifts.length > 0) {
       branch = shifted(branch, shifts);
       this.replace(parent, position, branch);
-      entries = keys ? shiftedEntries(before, entries, shifts) : listEntries(before, branch.values);
-      // The changed items of a list may have moved to where equal ones were.
-      isChanged &&= keys !== null;
     }
+    if (shifts.length > 0 && keys === null) {
+      // `edit` records nothing, but only handles small lists.
+      const edited = isTracked ? entries.keys : listEntries(before, values).keys;
+      return this.shiftList(parent, position, { edited, shifts });
+    }
+
+    if (shifts.length > 0) entries = shiftedEntries(before, entries, shifts);
     if (!isChanged && entries.keys.length === 0) return false;
     const value = this.inPlace.includes(before) ? before : build(branch.keys, branch.values);
-    if (isTracked) (this.changes ??= new Map()).set(value, { before, entries });
+    if (isTracked) (this.changes ??= new Map()).set(value, { before, entries, edited: entries.keys, shifts: [] });
+    parent.values[position] = value;
+    return true;
+  }
+
+  /**
+   * Builds the value of a list whose new branch has insertions or removals, and returns whether it has changed.
+   * @param {Branch} parent
+   * @param {number} position
+   * @param {{ edited: number[], shifts: Shift[] }} operations
+   */
+  shiftList(parent, position, { edited, shifts }) {
+    const before = parent.values[position];
+    const { values } = /** @type {Branch} */ (parent.branches[position]);
+    // The items may have moved to where equal ones were.
+    if (values.length === before.length && values.every((item, index) => Object.is(item, before[index]))) return false;
+
+    const isInPlace = this.inPlace.includes(before);
+    const value = isInPlace ? before : build(null, values);
+    const entries = isInPlace ? listEntries(before, values) : { keys: [], values: [] };
+    (this.changes ??= new Map()).set(value, { before, entries, edited, shifts });
     parent.values[position] = value;
     return true;
   }

@@ -1,6 +1,7 @@
 // The functions that enter a room.
 import { rejectRemovedOptions } from "../shared/removed.js";
 import { Synced } from "./handle.js";
+import { moduleOriginalOf } from "./original.js";
 import { remember, textsOf } from "./recent.js";
 
 /** @import { Client, Entrance, SyncOptions } from "./handle.js" */
@@ -14,6 +15,7 @@ import { remember, textsOf } from "./recent.js";
  */
 export function sync(client, route, body, options = {}) {
   rejectRemovedOptions(options);
+  client = moduleOriginalOf(client);
   const service = route.slice(0, route.lastIndexOf("."));
   // The call enters its room even if the handle is closed before the response.
   if (options.room === undefined) remember(client, service, JSON.stringify(textsOf(body)));
@@ -44,5 +46,5 @@ export function sync(client, route, body, options = {}) {
  * @param {Entrance} entrance
  */
 export function moduleFollow(client, service, room, entrance) {
-  return new Synced(client, service, { room }, entrance);
+  return new Synced(moduleOriginalOf(client), service, { room }, entrance);
 }

@@ -1,14 +1,12 @@
 // Keeps a replica current, and reports its value and status.
 import { DunlinError, VERSION, isTemporary } from "../../dunlin.js";
+import { moduleAllowProxies } from "../shared/proxies.js";
 import { Alarm } from "./alarm.js";
-import { itemChanges, NEEDS_KEY, wantsCells } from "./items.js";
+import { Each } from "./each.js";
 import { readHead } from "./reader.js";
 import { namesKey, recentOf, remember } from "./recent.js";
 import { Replica } from "./replica.js";
 import { runtime } from "./runtime.js";
-import { hasEntry, isEqual, keysOf } from "./values.js";
-
-/** @import { Selected } from "./replica.js" */
 
 /** An acknowledgement is sent at most this often, or after this many bytes. */
 const ACK_INTERVAL_MS = 500;
@@ -53,8 +51,12 @@ export class Synced {
   /** @type {SyncStatus} */
   status = { state: "joining", reason: null, error: null };
 
+  /** A store detects changes by identity, so it receives copies of the collections that are updated in place. */
+  #notifyStores = moduleAllowProxies(this, (field) => this.immutable(field));
   #client;
   #options;
+  /** The options may be a store's, which changes them for the next handle. */
+  #room;
   #service;
   #seat;
   #replica;
@@ -130,6 +132,7 @@ export class Synced {
     this.#replica = new Replica(options);
     this.#client = client;
     this.#options = options;
+    this.#room = options.room;
     this.#service = service;
     this.#seat = this.#takeSeat();
     this.#cleanups.push(
@@ -206,54 +209,11 @@ export class Synced {
    *   callbacks
    */
   each(select, callbacks) {
-    // The callbacks can be an application object whose `key` has another purpose.
-    const isKeyed = "key" in callbacks && typeof callbacks.key === "function";
-    const keyOf = isKeyed ? /** @type {(item: any, index?: unknown) => unknown} */ (callbacks.key) : null;
-    let hasWarned = false;
-    // An item that moves in its list is a new object, or takes the place of another.
-    const isSame = keyOf ? isEqual : Object.is;
-    /** @type {Map<unknown, unknown>} */
-    let last = new Map();
-    /** @type {Selected} */
-    let seen = { value: undefined, collection: NOTHING };
+    const each = new Each(callbacks);
     return this.#observe(() => this.value ?? NOTHING, (value, _, call) => {
-      const collection = value === NOTHING ? [] : select(value);
-      const changed = this.#replica.changedKeys(seen, collection);
-      const isPartial = changed !== null && (!keyOf || changed.length === 0);
-      const isInPlace = this.#replica.isInPlace(collection);
-      const [before, now] = [isPartial ? new Map() : last, new Map()];
-      for (const key of isPartial ? changed : keysOf(collection)) {
-        if (isPartial && last.has(key)) before.set(key, last.get(key));
-        if (isPartial && !hasEntry(collection, key)) {
-          last.delete(key);
-          continue;
-        }
-        const item = isInPlace ? collection[key] : this.immutable(collection[key]);
-        now.set(keyOf ? keyOf(item, key) : key, item);
-        if (isPartial) last.set(key, item);
+      for (const [name, ...values] of each.update(this.#replica, value === NOTHING ? null : select(value))) {
+        call(() => Object(callbacks)[name]?.(...values));
       }
-      const staysList = Array.isArray(collection) && Array.isArray(seen.collection);
-      [seen, last] = [{ value, collection }, isPartial ? last : now];
-
-      // Cocos compiles a spread as if it were of an array.
-      const allItems = () => Array.from(before.values()).concat(Array.from(now.values()));
-      if (staysList && !keyOf && !wantsCells(callbacks, allItems())) {
-        const list = { length: collection.length, hearsChanges: Boolean(callbacks.changed) };
-        const { removed, placed, isGuess } = itemChanges(before, now, list);
-        if (isGuess && !hasWarned) console.warn(NEEDS_KEY);
-        hasWarned ||= isGuess;
-
-        for (const [index, item] of removed) call(() => callbacks.removed?.(item, index));
-        for (const [index, item, old] of placed) {
-          call(() => (old === undefined ? callbacks.added?.(item, index) : callbacks.changed?.(item, index, old)));
-        }
-        return;
-      }
-      before.forEach((item, key) => now.has(key) || call(() => callbacks.removed?.(item, key)));
-      now.forEach((item, key) => {
-        if (!before.has(key)) call(() => callbacks.added?.(item, key));
-        else if (!isSame(item, before.get(key))) call(() => callbacks.changed?.(item, key, before.get(key)));
-      });
     });
   }
 
@@ -270,12 +230,12 @@ export class Synced {
 
   #takeSeat() {
     const seats = seatsOf.get(this.#client) ?? new Map();
-    const id = JSON.stringify([this.#service, this.#options.room]);
+    const id = JSON.stringify([this.#service, this.#room]);
     /** @type {Seat} */
     const seat = seats.get(id) ?? { count: 0, lastEntered: null };
     seatsOf.set(this.#client, seats.set(id, seat));
     seat.count += 1;
-    if (this.#options.tied) seat.release ??= this.#client.tie(this.#service, this.#options.room);
+    if (this.#options.tied) seat.release ??= this.#client.tie(this.#service, this.#room);
     this.#cleanups.push(() => {
       seat.count -= 1;
       if (seat.count > 0) return;
@@ -361,7 +321,7 @@ export class Synced {
     this.#enteredAt = runtime.performance.now();
     this.#lastEntry = JSON.stringify([body, answer]);
     this.#reset(this.#lastEntry);
-    if (this.#options.room === undefined) remember(this.#client, this.#service, this.#lastEntry);
+    if (this.#room === undefined) remember(this.#client, this.#service, this.#lastEntry);
     // The callback runs first, so that it can close the handle.
     this.#client.callListener(() => this.#options.entered?.(answer));
     this.#requestSnapshot();
@@ -457,7 +417,7 @@ export class Synced {
    * @param {string | null} key
    */
   #mayConcern(service, key) {
-    return service === this.#service && (this.#options.room ?? key) === key;
+    return service === this.#service && (this.#room ?? key) === key;
   }
 
   /** @param {Uint8Array} bytes */
@@ -495,7 +455,7 @@ export class Synced {
    */
   #takesSnapshot({ service, key }) {
     if (service !== this.#service) return false;
-    if (this.#options.room !== undefined) return key === this.#options.room;
+    if (this.#room !== undefined) return key === this.#room;
     if (key === this.#key) return true;
     const isLast = this.#seat.lastEntered === this;
     if (isLast && this.#isLate(key)) {
@@ -577,7 +537,7 @@ export class Synced {
   #sendAck() {
     this.#ack.clear();
     [this.#ackedAt, this.#unackedLength] = [runtime.performance.now(), 0];
-    this.#client.notify(`${this.#service}.$ack`, { room: this.#options.room, time: this.time });
+    this.#client.notify(`${this.#service}.$ack`, { room: this.#room, time: this.time });
   }
 
   /**
@@ -601,7 +561,7 @@ export class Synced {
    */
   async #requestSnapshot() {
     if (this.#entry === null) return;
-    const request = this.#client.request(`${this.#service}.$sync`, { room: this.#options.room }, { binary: true });
+    const request = this.#client.request(`${this.#service}.$sync`, { room: this.#room }, { binary: true });
     [this.#request, this.#requestedAt] = [request, runtime.performance.now()];
     const error = await request.then(() => null, (/** @type {DunlinError} */ failure) => failure);
     if (this.#request !== request) return;
@@ -650,7 +610,12 @@ export class Synced {
       this.status = { ...this.status, ...this.#setback };
       this.#setback = null;
     }
+    this.#notify();
+  }
+
+  #notify() {
     for (const observer of Array.from(this.#observers)) observer();
+    this.#notifyStores();
   }
 
   /**
@@ -667,7 +632,7 @@ export class Synced {
     this.#ack.clear();
     for (const cleanup of this.#cleanups.splice(0)) cleanup();
     if (reason === "left" && this.#seat.count === 0) this.#client.callListener(() => this.#leave());
-    for (const observer of Array.from(this.#observers)) observer();
+    this.#notify();
     this.#observers.clear();
   }
 }

@@ -8,7 +8,9 @@
 // after the whole push has been validated.
 //
 // As in dunlin.js, spread only arrays.
+export { moduleAllowProxies } from "../shared/proxies.js";
 export { moduleFollow, sync } from "./enter.js";
 export { whenLive } from "./live.js";
+export { moduleOriginalOf } from "./original.js";
 export { readHead } from "./reader.js";
 export { Replica } from "./replica.js";

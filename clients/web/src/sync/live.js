@@ -1,5 +1,6 @@
 // Holds requests until their room's handle is live, and sends them in the order in which they were made.
 import { DunlinError } from "../../dunlin.js";
+import { moduleOriginalOf } from "./original.js";
 import { runtime } from "./runtime.js";
 
 /** @import { Client, SyncStatus } from "./handle.js" */
@@ -25,6 +26,7 @@ const liveQueues = new WeakMap();
  * @param {() => Promise<T>} request
  */
 export async function whenLive(handle, request) {
+  handle = moduleOriginalOf(handle);
   const deadline = runtime.performance.now() + LIVE_WAIT_MAX_MS;
   const userChanges = handle.moduleUserChanges;
   const holdCount = handle.moduleIdentity?.holdCount;

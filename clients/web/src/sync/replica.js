@@ -1,4 +1,5 @@
 // Applies a room's pushes atomically, without I/O.
+import { bindMethods } from "../shared/proxies.js";
 import { Branch } from "./branch.js";
 import { Decoder } from "./decoder.js";
 import { update } from "./entries.js";
@@ -6,7 +7,17 @@ import { PUSH_LENGTH_MAX, SIZE_MAX, malformed } from "./format.js";
 import { Reader } from "./reader.js";
 import { build, fieldOf, isPlain, keysOf } from "./values.js";
 
+/** @import { Shift } from "./branch.js" */
+
 /** @typedef {{ value: unknown, collection: unknown }} Selected A collection, and the value it was from. */
+/**
+ * @typedef {object} Change A patch's operations on one collection.
+ * @property {(string | number)[]} keys An object's changed, new and removed keys, or a list's changed indexes.
+ * @property {Shift[]} shifts A list's insertions and removals. All indexes refer to the old list.
+ */
+
+/** A hidden method of an in-place collection, which returns that collection. */
+const ORIGINAL = Symbol("original");
 
 /** One room's value, rebuilt from its pushes. sync.d.ts describes its members. */
 export class Replica {
@@ -41,6 +52,7 @@ export class Replica {
     // The entries of such a collection are always immutable, so a path into one has no effect.
     const outermost = inPlace.filter((path) => !inPlace.some((outer) => path.startsWith(`${outer}.`)));
     this.#paths = outermost.map((path) => path.split("."));
+    bindMethods(this);
   }
 
   /** @param {Uint8Array} bytes */
@@ -75,7 +87,7 @@ export class Replica {
     this.#size = decoder.size;
     this.#previous = this.value;
     for (let index = 0; index < this.#paths.length; index += 1) {
-      this.#inPlace[index] = this.#paths[index].reduce(fieldOf, value);
+      this.#inPlace[index] = marked(this.#paths[index].reduce(fieldOf, value));
     }
     this.value = value;
     this.time = time;
@@ -85,11 +97,12 @@ export class Replica {
   }
 
   /**
-   * @param {any} selection
+   * @param {any} given
    * @returns {any}
    */
-  immutable(selection) {
-    if (this.#paths.length === 0 || !isPlain(selection)) return selection;
+  immutable(given) {
+    if (this.#paths.length === 0 || !isPlain(given)) return given;
+    const selection = originalCollection(given);
     const cached = this.#copies.get(selection);
     if (cached) return cached;
     // This ends the search in a selection that contains itself.
@@ -109,20 +122,38 @@ export class Replica {
   }
 
   /**
-   * For the handle: the keys at which a collection of the current value differs from an older one, or `null`
-   * if the last push does not reveal them.
+   * For the handle: how a collection of the current value differs from an older one, or `null` if the last push
+   * does not reveal that.
    * @param {Selected} older
    * @param {unknown} collection
-   * @returns {(string | number)[] | null}
+   * @returns {Change | null}
    */
-  changedKeys(older, collection) {
+  changeSince(older, collection) {
     if (older.value !== this.#previous) return null;
     const change = this.#changes?.get(collection);
-    if (!change) return Object.is(older.collection, collection) ? [] : null;
+    if (!change) return Object.is(older.collection, collection) ? { keys: [], shifts: [] } : null;
     if (change.before !== older.collection) return null;
-    const keys = change.entries.keys;
+
+    const { edited, shifts } = change;
     // A full comparison reports integer keys first, so this does too.
-    const isOrdered = Array.isArray(collection) || !keys.some((key) => /^\d+$/.test(key));
-    return isOrdered ? keys : keysOf(build(keys, keys));
+    const isOrdered = Array.isArray(collection) || !edited.some((key) => /^\d+$/.test(key));
+    return { keys: isOrdered ? edited : keysOf(build(edited, edited)), shifts };
   }
+}
+
+/**
+ * Prepares an in-place collection for `originalCollection`, and returns it.
+ * @param {unknown} found The value at a path of `inPlace`.
+ */
+function marked(found) {
+  const collection = originalCollection(found);
+  if (isPlain(collection) && Object.isExtensible(collection) && !(ORIGINAL in collection)) {
+    Object.defineProperty(collection, ORIGINAL, { value: () => collection, configurable: true });
+  }
+  return collection;
+}
+
+/** Returns the in-place collection behind a proxy, and anything else as it is. @param {any} value */
+export function originalCollection(value) {
+  return value?.[ORIGINAL]?.() ?? value;
 }

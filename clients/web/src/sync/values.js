@@ -26,6 +26,8 @@ export function isEqual(one, other) {
   if (Object.is(one, other)) return true;
   if (typeof one !== "object" || typeof other !== "object" || !one || !other || Array.isArray(one) !== Array.isArray(other)) return false;
   const keys = keysOf(one);
+  // A selector may return a `Date` or a `Map`, whose content is hidden.
+  if (keys.length === 0 && !isPlain(one)) return false;
   return keys.length === keysOf(other).length && keys.every((key) => hasEntry(other, key) && isEqual(one[key], other[key]));
 }
 
