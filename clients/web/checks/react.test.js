@@ -8,6 +8,7 @@ import { QueryClient, QueryObserver } from "@tanstack/query-core";
 import { parseHTML } from "linkedom";
 import { Fragment, StrictMode, act, createElement as h } from "react";
 import { renderToString } from "react-dom/server";
+import { proxy, useSnapshot } from "valtio";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
 
@@ -51,6 +52,22 @@ test("a component that selects a collection of `inPlace` renders its changes", a
   await act(async () => socket.push("$patch", room.patch({ units: { a: 2 } })));
   assert.equal(container.textContent, '[{"a":2},{"units":{"a":2}}]');
   assert.equal(handle.value.units, units);
+});
+
+test("a client from Valtio's snapshot enters once, and the snapshot follows the client", async () => {
+  const store = proxy({ client });
+  function Page() {
+    const snapshot = useSnapshot(store);
+    const table = useSync(snapshot.client, "Table.join", "pond");
+    return `${snapshot.client.state} ${snapshot.client.rtt !== null} ${useSynced(table, (s) => s.board.round)}`;
+  }
+  await act(async () => root.render(h(Page)));
+  await act(async () => socket.answer(socket.takeMessages()[0].id, {}));
+  await act(async () => socket.push("$patch", new FakeRoom().snapshot(PARTS)));
+  await act(async () => Promise.all([client.ping(), socket.heartbeat()]));
+
+  assert.equal(container.textContent, "connected true 1");
+  assert.deepEqual(socket.takeMessages().filter(({ route }) => route === "Table.join"), []);
 });
 
 test("`useChanges` follows the query that a render selects, without waiting for a change", async () => {
