@@ -16,9 +16,12 @@ export interface QueryClientLike<Filters> {
 }
 
 /**
- * A `refetch` function for TanStack Query 5. It refetches the matching queries that are in use, and marks the
- * others as stale. Unlike `invalidateQueries`, it repeats a fetch that was outdated, canceled or replaced,
- * and waits for the mutation behind an optimistic update.
+ * A `refetch` function for TanStack Query 5, with any framework. It throws a `TypeError` for an older version.
+ *
+ * It refetches the matching queries that are in use, and marks the others as stale. Unlike `invalidateQueries`,
+ * it repeats a fetch that was outdated or canceled, and waits for the mutation behind an optimistic update. It
+ * also refetches data that was hydrated, streamed, restored or set, and lets a refetch finish before an infinite
+ * list's next page.
  *
  * Each query has its own pace and retries. But if you wrap the function and await its promise, the next
  * change waits for the slowest query.

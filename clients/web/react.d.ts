@@ -41,8 +41,16 @@ export function useChanges(
   client: Client<any> | null | undefined,
   channel: string | null | undefined,
   refetch: Refetch,
-  options?: ChangesOptions,
+  options?: UseChangesOptions,
 ): LiveStatus;
+
+export interface UseChangesOptions extends ChangesOptions {
+  /**
+   * Any JSON that names the data, such as its URL. For a new key, the state is `loading` until `refetch` has
+   * run again. `refetchQueries` needs none, because it notices new queries by itself.
+   */
+  key?: unknown;
+}
 
 export interface UseChannelOptions<I = Item> extends Omit<SubscribeOptions, "retryDenied"> {
   /**

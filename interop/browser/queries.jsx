@@ -46,11 +46,11 @@ const RECIPES = {
   },
 
   swr(url) {
-    const { data, error } = useSWR(url, fetchJson, { revalidateIfStale: true });
+    const { data, error } = useSWR(url, fetchJson, { revalidateIfStale: true, revalidateOnMount: true });
     const changes = useChanges(client, "org:acme/issues", ({ mustClear }) => {
       const isIssues = (/** @type {unknown} */ key) => String(key).startsWith("/api/issues");
       return mustClear ? mutate(isIssues, null) : mutate(isIssues);
-    });
+    }, { key: url });
     const live = error && changes.state === "live" ? { ...changes, state: "loading", error } : changes;
     return { data, ...live };
   },

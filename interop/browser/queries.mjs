@@ -184,7 +184,7 @@ function checkGuide() {
   assert(blocks.length > 0, "the guide has no code");
   for (const [, code] of blocks) {
     // The tests in clients/web/checks run these straight from the guide.
-    if (/useInfiniteQuery|useMutation|useSWRInfinite/.test(code)) continue;
+    if (/useInfiniteQuery|useMutation|useSWRInfinite|watchPostEffect/.test(code)) continue;
     assert(read("queries.jsx").includes(code), `queries.jsx lacks this code of the guide:\n${code}`);
   }
 }

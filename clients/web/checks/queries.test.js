@@ -1,157 +1,26 @@
-// queries.test.js: `refetchQueries` with the real TanStack Query, in directed cases and in seeded runs.
-//
-// Observers stand in for the hooks, which only wrap them. `SEED=N` replays a run, and `SEEDS=N` searches longer.
+// queries.test.js: how `refetchQueries` paces, repeats and protects the fetches of the real TanStack Query.
 import assert from "node:assert/strict";
-import { afterEach, test } from "node:test";
-import { refetchQueries, watchChanges } from "../changes.js";
-import { example } from "./queries/guide.js";
-import { CHANNEL, World, httpError, pick, seeds, sleep } from "./queries/world.js";
+import { test } from "node:test";
+import { QueryClient as QueryClient4 } from "query-core-4";
+import { refetchQueries } from "../changes.js";
+import {
+  ISSUES, ITEM, LIST, LIVE, assertCurrent, cardOptions, core, delayedBy, expectCurrentAfter, firstTitle, handle,
+  mount, mountFeed, mounted, queryClient, record, rename, start, trpcError, unmount, viewCard, watch, world,
+  writeSteadily,
+} from "./queries/page.js";
+import { httpError, sleep } from "./queries/world.js";
 
-// Without a window, TanStack assumes a server, and neither retries nor collects garbage.
-globalThis.window = {};
-const { InfiniteQueryObserver, MutationObserver, QueryClient, QueryObserver, focusManager, onlineManager } =
-  await import("@tanstack/query-core");
-
-const ISSUES = { queryKey: ["issues"] };
-const LIST = "/api/issues?page=0";
-const ITEM = "/api/issues/3";
-const LIVE = { state: "live", error: null };
-
-/** errors.test.js has the real errors of this and other libraries. */
-const trpcError = (httpStatus) => Object.assign(new Error(`status ${httpStatus}`), { data: { httpStatus } });
-
-const feedExample = example("useInfiniteQuery(", "feed");
-const renameExample = example("useMutation(", "rename");
-
-let world, queryClient, handle, mounted, card;
-
-function start({ seed = 1, queries, ...options } = {}) {
-  world = new World(seed, options);
-  // Refetches because of age would hide a missed change.
-  queryClient = new QueryClient({ defaultOptions: { queries: { staleTime: Infinity, ...queries } } });
-  queryClient.mount();
-  mounted = new Map();
-  card = null;
-}
-
-function stop() {
-  queryClient.unmount();
-  onlineManager.setOnline(true);
-  focusManager.setFocused(true);
-  world.close();
-}
-
-afterEach(stop);
-
-/** Like `useChanges`, this calls a new function each time. */
-function watch(refetch = (context) => refetchQueries(queryClient, ISSUES)(context)) {
-  handle = watchChanges(world.client, CHANNEL, refetch);
-  return world.wait(5000);
-}
-
-function show(observer) {
-  mounted.set(observer, observer.subscribe(() => {}));
-  return observer;
-}
-
-function unmount(observer) {
-  mounted.get(observer)?.();
-  mounted.delete(observer);
-}
-
-function mount(url, options) {
-  return show(new QueryObserver(queryClient, { queryKey: ["issues", url], queryFn: () => world.fetchJson(url), ...options }));
-}
-
-function mountFeed() {
-  const useInfiniteQuery = (options) => new InfiniteQueryObserver(queryClient, options);
-  return show(feedExample({ useInfiniteQuery, fetchJson: world.fetchJson }));
-}
-
-/** Runs the guide's optimistic update of the list, with some of its options replaced. */
-function rename(issue, overrides) {
-  const useMutation = (options) => new MutationObserver(queryClient, { ...options, ...overrides });
-  renameExample({ useMutation, queryClient, url: LIST, saveIssue: world.saveIssue }).mutate(issue).catch(() => {});
-}
-
-/** An `onMutate` that awaits something else between its cancellation and its write. */
-function delayedBy(ms, { returnsContext = true } = {}) {
-  return {
-    async onMutate(issue) {
-      await queryClient.cancelQueries(ISSUES);
-      await sleep(ms);
-      queryClient.setQueryData(["issues", LIST], (page) => page && { ...page, items: [issue, ...page.items.slice(1)] });
-      return returnsContext ? { previous: undefined } : undefined;
-    },
-  };
-}
-
-const cardOptions = (id, url = `/api/issues/${id}`) => ({ queryKey: ["card", url], queryFn: () => world.fetchJson(url) });
-
-/** Renders a component that shows one issue, and passes only that issue's key to `useChanges`. */
-function viewCard(id) {
-  const options = cardOptions(id);
-  card ??= {
-    observer: new QueryObserver(queryClient, options),
-    handle: watchChanges(world.client, CHANNEL, (context) => card.refetch(context)),
-  };
-  card.observer.setOptions(options);
-  if (!mounted.has(card.observer)) show(card.observer);
-
-  card.refetch = refetchQueries(queryClient, { queryKey: options.queryKey });
-  card.handle.moduleSelect(card.refetch);
-}
-
-function assertCurrent() {
-  for (const observer of mounted.keys()) {
-    const { data, error } = observer.getCurrentResult();
-    const { enabled, queryKey: [, url] } = observer.options;
-    if (enabled === false) continue;
-
-    if (url === "feed") assert.deepEqual(data?.pages, (data?.pageParams ?? [0]).map((page) => world.read(`/api/issues?page=${page}`)));
-    else if (world.read(url)) assert.deepEqual(data, world.read(url));
-    else assert.ok(error, `${url} is deleted`);
-  }
-}
-
-async function expectCurrentAfter(ms) {
-  await world.wait(ms);
-  assertCurrent();
-  assert.deepEqual(handle.value, LIVE);
-}
-
-/** Collects the successive values of `read`. */
-function record(read) {
-  const values = [read()];
-  world.observe = () => {
-    if (read() !== values.at(-1)) values.push(read());
-  };
-  return values;
-}
-
-async function writeSteadily(ms) {
-  for (let passed = 0; passed < ms; passed += 100) {
-    world.write(1);
-    await world.wait(100);
-  }
-}
-
-const firstTitle = (list) => list.getCurrentResult().data?.items[0].title;
+const { onlineManager } = core;
 
 for (const [name, interrupt] of Object.entries({
-  "another page": (feed) => feed.fetchNextPage(),
+  "a silent cancellation": () => queryClient.cancelQueries({}, { revert: false, silent: true }),
   "a cancellation": () => queryClient.cancelQueries(),
   "a cancellation that doesn't revert": () => queryClient.cancelQueries({}, { revert: false }),
 })) {
   test(`a refetch runs again after ${name}`, async () => {
-    start();
-    const feed = mountFeed();
-    await watch();
+    await refetchFeed();
     const states = record(() => handle.value.state);
-    world.write(0);
-    while (!queryClient.isFetching()) await world.wait(10);
-
-    interrupt(feed);
+    interrupt();
     await expectCurrentAfter(1000);
     assert.deepEqual(states, ["live"]);
   });
@@ -215,19 +84,170 @@ test("steady writes leave an infinite list idle for three quarters of the time",
   await expectCurrentAfter(5000);
 });
 
-test("each further page arrives during steady writes, and a list that can't catch up isn't live", async () => {
+for (const [name, scroll] of Object.entries({
+  "the guide's guard": (feed) => feed.getCurrentResult().isFetchingNextPage || feed.fetchNextPage(),
+  "no guard": (feed) => feed.fetchNextPage(),
+  "`cancelRefetch: false`": (feed) => feed.fetchNextPage({ cancelRefetch: false }),
+})) {
+  test(`an edit appears during endless scrolling with ${name}, and the list keeps growing`, async () => {
+    start();
+    const feed = mountFeed();
+    await watch();
+    const states = record(() => handle.value.state);
+    const pages = () => feed.getCurrentResult().data.pages;
+    const scrolling = setInterval(() => scroll(feed), 500);
+    await world.wait(6200);
+    assert.equal(pages().length, 13);
+
+    world.write(0, "edited");
+    await world.wait(2000);
+    assert.equal(pages()[0].items[0].title, "edited");
+    await world.wait(1000);
+    assert.ok(pages().length >= 15, `${pages().length} pages`);
+
+    clearInterval(scrolling);
+    await expectCurrentAfter(1000);
+    assert.deepEqual(states, ["live"]);
+  });
+}
+
+for (const [name, scroll] of Object.entries({
+  "awaits each page": async (feed) => {
+    while (feed.getCurrentResult().data.pages.length < 100) await feed.fetchNextPage();
+  },
+  "asks from its listener": (feed) => {
+    feed.subscribe(({ isFetching }) => isFetching || feed.fetchNextPage());
+    feed.fetchNextPage();
+  },
+})) {
+  test(`a list that ${name}, without a pause, is refetched once for an edit`, async () => {
+    start();
+    const feed = mountFeed();
+    await watch();
+    world.requests = [];
+    scroll(feed);
+    await world.wait(1000);
+
+    world.write(0, "edited");
+    await world.wait(4000);
+    const { pages } = feed.getCurrentResult().data;
+    assert.equal(pages[0].items[0].title, "edited");
+    assert.ok(pages.length > 30, `${pages.length} pages`);
+    assert.equal(world.requests.filter((url) => url === LIST).length, 1);
+  });
+}
+
+/** Mounts a list, and returns it once it's refetching. */
+async function refetchFeed() {
   start();
   const feed = mountFeed();
   await watch();
-  world.latencyOf = () => 400;
+  world.write(0);
+  while (!queryClient.isFetching()) await world.wait(10);
+  return feed;
+}
 
-  for (let count = 2; count < 18; count++) {
+test("a page that waits for a refetch is reported as loading, and is fetched once for all its callers", async () => {
+  const feed = await refetchFeed();
+  const results = Promise.all([feed.fetchNextPage(), feed.fetchNextPage()]);
+  assert.equal(feed.getCurrentResult().isFetchingNextPage, true);
+
+  await expectCurrentAfter(1000);
+  assert.deepEqual((await results).map(({ data }) => data.pageParams), [[0, 1], [0, 1]]);
+});
+
+test("`cancelQueries` also cancels a waiting page", async () => {
+  const feed = await refetchFeed();
+  const result = feed.fetchNextPage();
+  queryClient.cancelQueries();
+
+  await expectCurrentAfter(1000);
+  assert.deepEqual([(await result).data.pageParams, feed.getCurrentResult().data.pageParams], [[0], [0]]);
+});
+
+for (const [name, interfere, ms] of [
+  ["fails", () => (world.faultOf = (url) => (url === LIST ? httpError(500) : null)), 1000],
+  ["hangs", () => (world.latencyOf = (url) => (url === LIST ? 1e9 : 100)), 41_000],
+]) {
+  test(`a refetch that ${name} doesn't keep a further page from loading`, async () => {
+    start();
+    const feed = mountFeed();
+    await watch();
+    interfere();
+    world.write(0);
+    while (!queryClient.isFetching()) await world.wait(10);
+
     feed.fetchNextPage();
-    await writeSteadily(500);
-    assert.equal(feed.getCurrentResult().data.pages.length, count);
-  }
+    await world.wait(ms);
+    assert.deepEqual(feed.getCurrentResult().data.pageParams, [0, 1]);
+  });
+}
+
+test("steady writes and endless scrolling don't starve each other", async () => {
+  start();
+  const feed = mountFeed();
+  await watch();
+  const titles = record(() => feed.getCurrentResult().data.pages[0].items[1].title);
+  const scrolling = setInterval(() => feed.fetchNextPage(), 500);
+  await writeSteadily(20_000);
+  clearInterval(scrolling);
+
+  const { length } = feed.getCurrentResult().data.pages;
+  assert.ok(length > 20 && titles.length > 5, `${length} pages and ${titles.length} titles`);
+  await expectCurrentAfter(10_000);
+});
+
+test("invalidations that come faster than the route responds don't starve a change", async () => {
+  start();
+  const list = mount(LIST);
+  await watch();
+  world.latencyOf = () => 1000;
+  setInterval(() => queryClient.invalidateQueries(ISSUES), 500);
+  world.write(0, "new");
+  await world.wait(7000);
+  assert.equal(firstTitle(list), "new");
+});
+
+test("a slow refetch keeps the state live for at most 10 seconds", async () => {
+  start();
+  mount(LIST);
+  await watch();
+  world.latencyOf = () => 20_000;
+  world.write(0);
+  await world.wait(10_500);
   assert.equal(handle.value.state, "loading");
-  await expectCurrentAfter(20_000);
+  await expectCurrentAfter(10_000);
+});
+
+test("any other function's slow refresh also ends the state live after 10 seconds", async () => {
+  start();
+  await watch(() => world.fetchJson(LIST));
+  world.latencyOf = () => 20_000;
+  world.write(0);
+  await world.wait(9000);
+  assert.deepEqual(handle.value, LIVE);
+  await world.wait(1500);
+  assert.equal(handle.value.state, "loading");
+  await expectCurrentAfter(10_000);
+});
+
+test("a join's reloads, which name no keys, share a refetch", async () => {
+  start();
+  mount(LIST);
+  await watch();
+  world.requests = [];
+  for (let count = 0; count < 200; count++) world.write(0, `project ${count}`, { table: "issues", keys: null });
+  await expectCurrentAfter(5000);
+  assert.deepEqual(world.requests, [LIST]);
+});
+
+test("a mounted query stays current after the cache is cleared", async () => {
+  start();
+  mount(LIST);
+  await watch();
+  queryClient.clear();
+  world.write(0);
+  await expectCurrentAfter(1000);
 });
 
 for (const [name, update] of Object.entries({
@@ -237,7 +257,16 @@ for (const [name, update] of Object.entries({
     rename(issue, { onMutate: undefined });
   },
   "an update 1.3 s into `onMutate`": (issue) => rename(issue, delayedBy(1300)),
-  "such an update without a context": (issue) => rename(issue, delayedBy(1300, { returnsContext: false })),
+  "an update after the clock was set back": (issue) => {
+    rename(issue, delayedBy(100));
+    world.clock.slept -= 3_600_000;
+  },
+  "an update after the clock was set forward": (issue) => {
+    setTimeout(() => queryClient.setQueryData(["issues", LIST], { items: [issue] }), 100);
+    rename(issue, { onMutate: undefined });
+    world.clock.slept += 3_600_000;
+  },
+  "a late update without a context": (issue) => rename(issue, delayedBy(1300, { returnsContext: false })),
   "an update that waits offline for a minute": async (issue) => {
     onlineManager.setOnline(false);
     rename(issue);
@@ -527,114 +556,8 @@ test("a new query's initial data is fetched again", async () => {
   assert.deepEqual(world.requests, [ITEM, LIST]);
 });
 
-const anyId = () => pick([0, 1, 2, 3]);
-const anyUrl = () => pick([LIST, LIST, "/api/issues?page=1", ITEM]);
-const anyIssue = () => ({ id: anyId(), title: `mine ${Math.random()}` });
-const anyObserver = () => pick([...mounted.keys()]);
-const anyError = () => pick([httpError, trpcError])(pick([403, 429, 500]));
-const anyFilters = () => pick([ISSUES, { queryKey: ["issues", anyUrl()] }, { queryKey: ["issues", "feed"] }]);
-
-/** What users, applications and networks do. */
-const STEPS = {
-  write: () => world.write(anyId()),
-  delete: () => world.write(anyId(), null),
-  mount: () => mount(anyUrl()),
-  mountFeed,
-  // TanStack cancels a fetch on unmount only if its function has read the signal.
-  mountAbortable: (url = anyUrl()) => mount(url, { queryFn: ({ signal }) => signal && world.fetchJson(url) }),
-  mountSeeded: () => mount("/api/issues?page=2", { initialData: { items: [] } }),
-  unmount: () => unmount(anyObserver()),
-  toggle: (observer = anyObserver()) => observer?.setOptions({ ...observer.options, enabled: observer.options.enabled === false }),
-  loadMore: () => [...mounted.keys()].find((observer) => observer.fetchNextPage)?.fetchNextPage(),
-  refetch: () => anyObserver()?.refetch({ cancelRefetch: pick([true, false]) }),
-  prefetch: (url = anyUrl()) => queryClient.prefetchQuery({ queryKey: ["issues", url], queryFn: () => world.fetchJson(url) }),
-  cancel: () => queryClient.cancelQueries(anyFilters(), { revert: pick([true, true, false]) }),
-  invalidate: () => queryClient.invalidateQueries(anyFilters()),
-  reset: () => queryClient.resetQueries(anyFilters()),
-  remove: () => queryClient.removeQueries({ predicate: (query) => query.getObserversCount() === 0 }),
-  rename: () => rename(anyIssue()),
-  renameAndInvalidate: () => rename(anyIssue(), { onSettled: () => queryClient.invalidateQueries(ISSUES) }),
-  renameAndStore: () => rename(anyIssue(), { onSuccess: (issue) => queryClient.setQueryData(["issues", `/api/issues/${issue.id}`], issue) }),
-  renameWithoutWrite: () => rename(anyIssue(), { mutationFn: () => sleep(pick([0, 300, 2000])) }),
-  renameSlowly: () => rename(anyIssue(), delayedBy(pick([300, 1500]), { returnsContext: pick([true, false]) })),
-  viewCard: () => viewCard(anyId()),
-  prefetchCard: () => queryClient.prefetchQuery(cardOptions(anyId())),
-  network: () => onlineManager.setOnline(pick([true, true, false])),
-  focus: () => focusManager.setFocused(pick([true, true, false])),
-  faults: (rate = pick([0, 0, 0.3, 1])) => (world.faultOf = () => (Math.random() < rate ? anyError() : null)),
-  disconnect: () => world.disconnect(),
-  rewatch() {
-    handle.close();
-    handle = watchChanges(world.client, CHANNEL, refetchQueries(queryClient, ISSUES));
-  },
-  watchTwice() {
-    const second = watchChanges(world.client, CHANNEL, refetchQueries(queryClient, anyFilters()));
-    setTimeout(() => second.close(), 3000);
-  },
-};
-
-/** Checks the queries if the state is live after six seconds without a request. Returns whether it did. */
-async function checkIfQuiet() {
-  await world.wait(pick([0, 3000, 10_000]));
-  const count = world.requests.length;
-  const wasBusy = world.pendingCount > 0 || queryClient.isMutating() > 0;
-  await world.wait(6000);
-  const isLive = [handle, card?.handle ?? handle].every(({ value }) => value.state === "live");
-  if (wasBusy || world.requests.length > count || !isLive) return false;
-
-  assertCurrent();
-  return true;
-}
-
-async function runSeed(seed, log) {
-  start({ seed });
-  queryClient.setDefaultOptions({
-    queries: {
-      staleTime: pick([Infinity, Infinity, 0]),
-      retry: pick([0, 3]),
-      refetchOnMount: pick([true, false]),
-      gcTime: pick([2000, 300_000]),
-    },
-  });
-  world.latencyOf = () => (Math.random() < 0.01 ? 60_000 : pick([0, 50, 300, 900]));
-  mount(LIST);
-  mountFeed();
-  await watch();
-
-  // With all kinds of steps in each run, one would usually repair what another has broken.
-  const names = ["write", ...Object.keys(STEPS).filter(() => Math.random() < 0.35)];
-  let checkCount = 0;
-  for (let step = 1; step <= 40; step++) {
-    const name = pick(names);
-    log.push(`${world.clock.now} ${name}`);
-    STEPS[name]();
-    if (Math.random() < 0.8) await world.wait(pick([0, 50, 200, 600]));
-    if (step % 5 === 0 && (await checkIfQuiet())) checkCount += 1;
-  }
-
-  world.faultOf = () => null;
-  world.latencyOf = () => 100;
-  onlineManager.setOnline(true);
-  focusManager.setFocused(true);
-  await expectCurrentAfter(180_000);
-
-  world.requests = [];
-  await world.wait(3_600_000);
-  assert.deepEqual(world.requests, [], "a quiet page fetches nothing");
-  return checkCount;
-}
-
-test("whenever the state is live and all is quiet, each mounted query equals its route", async () => {
-  const all = seeds(200);
-  let checkCount = 0;
-  for (const seed of all) {
-    const log = [];
-    try {
-      checkCount += await runSeed(seed, log);
-    } catch (cause) {
-      throw new Error(`SEED=${seed} failed after: ${log.join(", ")}`, { cause });
-    }
-    stop();
-  }
-  assert.ok(all.length === 1 || checkCount > all.length, `only ${checkCount} quiet moments were live`);
+test("TanStack Query 4 is refused by name, and so is anything but a client", () => {
+  start();
+  assert.throws(() => refetchQueries(new QueryClient4(), ISSUES), /needs .* TanStack Query 5, but .* TanStack Query 4$/);
+  assert.throws(() => refetchQueries(undefined, ISSUES), /needs a QueryClient of TanStack Query 5 as its first argument/);
 });

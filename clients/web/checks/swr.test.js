@@ -15,10 +15,13 @@ Object.assign(globalThis, { window, document, location: new URL("app://test/") }
 globalThis.navigator ??= window.navigator;
 const { flushSync } = await import("react-dom");
 const { createRoot } = await import("react-dom/client");
-const { default: useSWR, SWRConfig, useSWRConfig } = await import("swr");
+const { default: useSWR, SWRConfig, preload, useSWRConfig } = await import("swr");
 const { default: useSWRInfinite } = await import("swr/infinite");
 
 const URLS = ["/api/issues?page=0", "/api/issues?page=1", "/api/issues/3"];
+/** What a server has rendered, or an earlier visit has stored. */
+const OLD = Object.fromEntries(URLS.map((url) => [url, { items: [] }]));
+const storedProvider = () => new Map(URLS.map((url) => [url, { data: OLD[url], _k: url }]));
 const useList = example("useSWR(", "{ data, error, live }");
 const useFeed = example("useSWRInfinite(", "{ feed, data: feed.data, error: feed.error, live }");
 
@@ -40,18 +43,22 @@ function render(name, url) {
   flushSync(() => root.render(h(SWRConfig, { value: config }, views)));
 }
 
-function start(seed) {
+function start(seed, overrides) {
   world = new World(seed);
   root = createRoot(document.createElement("div"));
   shown = {};
   isOnline = true;
   config = {
-    provider: () => new Map(),
+    provider: pick([() => new Map(), storedProvider]),
     isOnline: () => isOnline,
     initReconnect: (callback) => void (reconnect = callback),
     dedupingInterval: pick([2000, 600_000]),
     revalidateIfStale: pick([true, false]),
     keepPreviousData: pick([true, false]),
+    revalidateOnMount: pick([undefined, false]),
+    // The guide rules out both for one key.
+    ...pick([{}, { fallback: OLD }, { cacheData: { ...OLD } }]),
+    ...overrides,
   };
   render("list", URLS[0]);
   render("feed", "/api/issues");
@@ -89,6 +96,7 @@ const STEPS = {
   panel: () => render("panel", pick([...URLS, null])),
   feed: () => render("feed", pick(["/api/issues", null])),
   loadMore: () => shown.feed?.feed.setSize((size) => Math.min(size + 1, 6)),
+  setClock: () => (world.clock.slept += pick([-86_400_000, 86_400_000])),
   revalidate: () => shown.list?.mutate(pick(URLS)),
   rename: () => rename({ id: anyId(), title: `mine ${Math.random()}` }),
   faults: (rate = pick([0, 0, 0.3, 1])) => (world.faultOf = () => (Math.random() < rate ? httpError(500) : null)),
@@ -157,6 +165,27 @@ test("steady writes neither starve a further page nor revert an optimistic updat
   }
   assert.equal(shown.feed.data.length, 2);
 });
+
+for (const [name, overrides] of Object.entries({
+  "`preload`": { provider: undefined },
+  "a fallback": { fallback: OLD },
+  "`cacheData`": { cacheData: OLD },
+  "a stored provider": { provider: storedProvider },
+})) {
+  test(`the state isn't live while a new URL shows the data of ${name}`, async () => {
+    start(1, { provider: () => new Map(), fallback: {}, cacheData: undefined, keepPreviousData: false, ...overrides });
+    await world.wait(5000);
+    // It works only with the default cache.
+    if (!config.provider) preload(URLS[1], world.fetchJson);
+    world.write(2);
+    await world.wait(5000);
+
+    world.observe = () => shown.list.live.state === "live" && assertCurrent(shown.list);
+    render("list", URLS[1]);
+    await world.wait(5000);
+    assert.equal(shown.list.live.state, "live");
+  });
+}
 
 test("a deleted item doesn't slow the list", async () => {
   start(1);

@@ -94,13 +94,14 @@ export class World {
   /**
    * @param {number} id
    * @param {string | null} title `null` deletes the issue.
+   * @param {object} body That of the change's item.
    */
-  write(id, title = `title ${this.#position}`) {
+  write(id, title = `title ${this.#position}`, body = {}) {
     this.issues = this.issues.filter((issue) => issue.id !== id);
     if (title !== null) this.issues = [...this.issues, { id, title }].sort((a, b) => a.id - b.id);
 
     this.#position += 1;
-    this.push("$channel.item", { position: this.#positionText, event: "reload", body: {} });
+    this.push("$channel.item", { position: this.#positionText, event: "reload", body });
   }
 
   /**
@@ -109,6 +110,18 @@ export class World {
    */
   push(route, fields) {
     if (this.#isSubscribed) this.#socket.push(route, { channel: CHANNEL, ...fields });
+  }
+
+  /**
+   * Calls `fn` later. Until then, it counts as a pending request.
+   * @param {() => unknown} fn
+   * @param {number} ms
+   */
+  async defer(fn, ms) {
+    this.pendingCount += 1;
+    await sleep(ms);
+    await fn();
+    this.pendingCount -= 1;
   }
 
   /** The client reconnects by itself, and then has a gap. */

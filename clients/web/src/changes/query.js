@@ -1,17 +1,46 @@
 // Keeps one TanStack query current, whatever else fetches, cancels or overwrites it.
 //
 // Invariants: a query is current only after a fetch of all its pages that began after its last change has
-// finished. Only the cache's events prove that, because a canceled fetch's promise resolves too. A change
-// never cancels a fetch, unless that hangs. A query that no handle follows has no timers.
+// finished, and only until anything else replaces that result. Only the cache's events prove that, because a
+// canceled fetch's promise resolves too, and a timestamp may come from any clock. A change never cancels a
+// fetch, unless that hangs. A query that no handle follows has no timers.
 import { httpStatusOf, isDenial } from "../shared/status.js";
+import { ECHO_MS, WriteBackoff } from "./backoff.js";
+import { FetchCalls } from "./calls.js";
+import { runtime } from "./runtime.js";
+import { Writes } from "./writes.js";
 
 /** @import { Mutation } from "./mutations.js" */
-/** @typedef {{ type: string, manual?: boolean, error?: any, meta?: { fetchMore?: unknown } }} Action */
+/** @import { FetchOptions } from "./calls.js" */
+/** @import { WriteKind } from "./writes.js" */
+/** @typedef {{ fetchMore?: { direction: string }, isLiveRefetch?: boolean }} FetchMeta */
+/**
+ * @typedef {object} State
+ * @property {any} data
+ * @property {string} status
+ * @property {string} fetchStatus
+ * @property {FetchMeta | null} fetchMeta
+ * @property {number} dataUpdatedAt
+ * @property {number} dataUpdateCount
+ * @property {number} errorUpdateCount
+ */
+/**
+ * @typedef {object} Action
+ * @property {string} type
+ * @property {boolean} [manual]
+ * @property {unknown} [data]
+ * @property {number} [dataUpdatedAt]
+ * @property {any} [error]
+ * @property {FetchMeta} [meta]
+ * @property {Partial<State>} [state]
+ */
 /**
  * The part of TanStack's `Query` that this file uses.
  * @typedef {object} Query
- * @property {{ data: any, fetchStatus: string, dataUpdatedAt: number, dataUpdateCount: number, errorUpdateCount: number }} state
- * @property {(options: undefined, fetchOptions: object) => Promise<unknown>} fetch
+ * @property {State} state
+ * @property {{ queryFn?: unknown, persister?: unknown, retry?: unknown }} options
+ * @property {(options?: object, fetchOptions?: FetchOptions) => Promise<unknown>} fetch
+ * @property {() => number} getObserversCount
  * @property {(options: object) => unknown} cancel
  * @property {(state: object) => void} setState
  * @property {() => void} invalidate
@@ -25,6 +54,9 @@ import { httpStatusOf, isDenial } from "../shared/status.js";
  * @property {number} startedAt
  * @property {number} moment When it began, by `nextMoment`.
  * @property {boolean} isOwn Whether this file has started it.
+ * @property {boolean} isForeign Whether its result may come from a server's stream or from storage.
+ * @property {boolean} hasPromise Whether a promise reports its end.
+ * @property {Fetch | null} replaced The fetch that hadn't reported its end when this one began.
  * @property {"rejected" | "failed"} [attempt] How its last attempt ended, while TanStack retries.
  */
 /** @typedef {"pause" | "late" | "timeout" | "pin" | "echo"} TimerName */
@@ -40,7 +72,10 @@ const PAUSE_MAX_MS = 15_000;
  */
 const LIST_PAUSE_FACTOR = 3;
 const LIST_PAUSE_MAX_MS = 3000;
-/** How long a change can wait for its fetch while the state stays `live`. It exceeds each routine pause. */
+/**
+ * How long a change can wait for its fetch while the state stays `live`. It exceeds each routine pause. A fetch
+ * that is on its way by then has as long again.
+ */
 const LATE_MS = 5000;
 /** How long a fetch that can't bring the change may delay the one that can. */
 export const OUTDATED_TIMEOUT_MS = 10_000;
@@ -48,10 +83,10 @@ export const OUTDATED_TIMEOUT_MS = 10_000;
 const FETCH_TIMEOUT_MS = 40_000;
 /** How long mutations may delay a refetch without any of them starting or settling. */
 const PIN_TIMEOUT_MS = 30_000;
-/** How long a successful mutation's refetch waits for its change, so that one fetch serves both. */
-const ECHO_MS = 1000;
 /** The 4xx statuses that can end without a change of the data. */
 const TRANSIENT_STATUSES = [401, 403, 408, 425, 429];
+/** The actions that precede an attempt of a fetch. */
+const ATTEMPT_ACTIONS = ["fetch", "failed", "continue"];
 
 let lastMoment = 0;
 
@@ -66,18 +101,28 @@ export class TrackedQuery {
   version = 0;
   /** Why the query is still stale. @type {{ error: unknown, version: number } | null} */
   failure = null;
+  /** Whether the cache has dropped the query. */
+  isRemoved = false;
 
   #query;
+  #calls;
+  #writes;
+  #backoff = new WriteBackoff();
   #fetchedVersion = UNKNOWN;
   /** When the fetch of that version began. */
   #fetchedMoment = 0;
-  #changedAt = -Infinity;
+  #changedMoment = 0;
+  #isUsed = false;
+  /** Whether stale data could be older than a routine refetch explains. */
+  #mayBeOld = true;
+  /** The version that replaces such data, once a page has shown it. @type {number | null} */
+  #dueVersion = null;
   /** @type {Fetch | null} */
   #fetch = null;
   #failures = 0;
   #timeoutMs = FETCH_TIMEOUT_MS;
-  /** Whether a fetch has just failed with 401 or 403. */
-  #isDenied = false;
+  /** Whether the query has data that a 401 or 403 has denied. */
+  #hasDeniedData = false;
   /**
    * `late` after `LATE_MS`, and then `stuck` unless a fetch is on its way.
    * @type {"none" | "late" | "stuck"}
@@ -95,11 +140,17 @@ export class TrackedQuery {
   constructor(query, wake) {
     this.#query = query;
     this.wake = wake;
-    if (query.state.fetchStatus !== "idle") this.#beginFetch(UNKNOWN);
+    this.#writes = new Writes(query, (kind) => this.#handleWrite(kind));
+    this.#calls = new FetchCalls(query, {
+      mustHold: (fetchOptions) => this.#mustHold(fetchOptions),
+      handleCall: (promise, fetchOptions) => this.#handleCall(promise, fetchOptions),
+    });
+    if (query.state.fetchStatus !== "idle") this.#beginFetch(UNKNOWN).isForeign = true;
   }
 
   get isBehind() {
-    return this.failure !== null || this.#delay === "stuck";
+    const showsOldData = this.#dueVersion !== null && !this.hasReached(this.#dueVersion);
+    return showsOldData || this.failure !== null || this.#delay === "stuck";
   }
 
   /** @param {number} version */
@@ -111,12 +162,15 @@ export class TrackedQuery {
   /** @param {string} type A `refetchType` of `invalidateQueries`. */
   isOfType(type) {
     if (this.#query.isDisabled() || this.#query.isStatic?.()) return false;
+    // A hydrated query has no function until it's mounted.
+    if (!this.#isMounted && !this.#query.options.queryFn) return false;
     return type === "all" || type === (this.#query.isActive() ? "active" : "inactive");
   }
 
   handleChange() {
     this.version += 1;
-    this.#changedAt = Date.now();
+    this.#changedMoment = nextMoment();
+    this.#backoff.reset();
     this.#stop("echo");
     this.wake();
   }
@@ -130,22 +184,17 @@ export class TrackedQuery {
   }
 
   /** @param {Action} action */
-  handleAction({ type, manual, error, meta }) {
-    const { fetchStatus, dataUpdateCount, errorUpdateCount } = this.#query.state;
-    const wasReset = type === "setState" && dataUpdateCount + errorUpdateCount === 0;
-    if (wasReset) this.#fetchedVersion = UNKNOWN;
+  handleAction(action) {
+    this.#writes.handleAction(action);
+    if (action.type === "fetch") this.#beginFetch(action.meta?.fetchMore ? UNKNOWN : this.version);
+    if (action.type === "success" && !action.manual) this.#handleSuccess(action.data);
+    if (action.type === "error") this.#handleError(action.error);
+    if (action.type === "setState") this.#handleSetState();
 
     const fetch = this.#fetch;
-    if (type === "fetch") return this.#beginFetch(meta?.fetchMore ? UNKNOWN : this.version);
     if (!fetch) return;
-    if (type === "failed") fetch.attempt = this.#isResult(fetch, error) ? "rejected" : "failed";
-    if (fetchStatus !== "idle") return;
-
-    this.#endFetch();
-    if (type === "success" && !manual) this.#handleResult(fetch);
-    else if (type !== "error" || isCancellation(error)) this.#pause(0);
-    else if (this.#isResult(fetch, error)) this.#handleResult(fetch);
-    else this.#handleFailure(fetch, error);
+    if (action.type === "failed") fetch.attempt = this.#isResult(fetch, action.error) ? "rejected" : "failed";
+    if (ATTEMPT_ACTIONS.includes(action.type)) fetch.isForeign ||= this.#mayRestore;
   }
 
   /** @param {Mutation} mutation */
@@ -155,15 +204,19 @@ export class TrackedQuery {
     this.wake();
   }
 
-  /** @param {Mutation} mutation The application has set the query's data while this one was pending. */
-  handleSettled(mutation) {
+  /**
+   * @param {Mutation} mutation The application has set the query's data while this one was pending.
+   * @param {number} moment When it began.
+   */
+  handleSettled(mutation, moment) {
     if (this.#pins.delete(mutation)) this.#stop("pin");
 
     // A rollback or the mutation's response can overwrite newer data, and a route can succeed without a write.
     this.#fetchedVersion = UNKNOWN;
 
-    const { status, submittedAt } = mutation.state;
-    if (status === "success" && this.#changedAt < submittedAt) this.#start("echo", ECHO_MS);
+    this.#backoff.reset();
+    this.#stop("echo");
+    if (mutation.state.status === "success" && this.#changedMoment < moment) this.#start("echo", ECHO_MS);
     this.wake();
   }
 
@@ -172,28 +225,56 @@ export class TrackedQuery {
    * @param {{ isFollowed: boolean, isUsed: boolean, clearsDeniedData: boolean }} demand
    */
   advance({ isFollowed, isUsed, clearsDeniedData }) {
-    if (this.#isDenied && clearsDeniedData) {
-      this.#fetchedVersion = UNKNOWN;
-      this.#query.setState({ data: undefined, dataUpdatedAt: 0 });
-    }
-    this.#isDenied = false;
+    if (isUsed) this.#writes.undoOtherTab();
+    else this.#writes.acceptOtherTab();
+
+    if (this.#hasDeniedData && clearsDeniedData) this.#clearDeniedData();
+    this.#hasDeniedData = false;
     if (this.#pins.size > 0 && this.#fetch?.isOwn) this.#yieldToMutation();
 
     // Even an outdated fetch clears TanStack's own mark, which has to last beyond the handle.
-    const isStale = this.#fetchedVersion < this.version;
+    const isStale = this.#isStale;
     if (isStale && this.version > 0 && this.#pins.size === 0) this.#query.invalidate();
+
+    this.#watchAge(isFollowed, isUsed);
+    this.#isUsed = isUsed || this.#dueVersion !== null;
 
     // A page may unmount a query because of its failure. Forgetting that at once would skip the backoff.
     if (!isFollowed) this.#stop("pause");
     if (!isStale || (!isUsed && !this.#timers.has("pause"))) this.failure = null;
 
-    const isWanted = isStale && isUsed;
+    const isWanted = isStale && this.#isUsed;
     if (!isWanted) this.#stop("echo");
 
-    const mustWait = this.#pins.size > 0 || this.#timers.has("pause") || this.#timers.has("echo");
-    if (isWanted && !this.#fetch && !mustWait) this.#refetch();
+    if (!isWanted || !this.#isOnItsWay) this.#calls.release();
+    if (isWanted && !this.#fetch && !this.#mustWait) this.#refetch();
     this.#watchDelay(isWanted && !this.hasReached(this.version));
     this.#watchHangs(isWanted);
+  }
+
+  get #isStale() {
+    return this.#fetchedVersion < this.version;
+  }
+
+  get #hasData() {
+    return this.#query.state.data !== undefined;
+  }
+
+  get #isMounted() {
+    return this.#query.getObserversCount() > 0;
+  }
+
+  get #isDenied() {
+    return isDenial(httpStatusOf(this.failure?.error));
+  }
+
+  get #mustWait() {
+    return this.#pins.size > 0 || this.#timers.has("pause") || this.#timers.has("echo");
+  }
+
+  /** Whether the query's `persister` would read its storage instead of the route. */
+  get #mayRestore() {
+    return Boolean(this.#query.options.persister) && !this.#hasData;
   }
 
   get #isPaused() {
@@ -205,30 +286,156 @@ export class TrackedQuery {
     return this.#fetch !== null && this.#fetch.version > this.#fetchedVersion;
   }
 
+  get #isOnItsWay() {
+    return this.#isCatchingUp && !this.#isPaused && !this.#fetch?.attempt;
+  }
+
   /** The number of an infinite list's pages; otherwise 0. */
   get #pageCount() {
     return this.#query.state.data?.pageParams?.length ?? 0;
   }
 
   #refetch() {
-    // The outcome arrives as an action. After a silent cancellation, TanStack still reports the old fetch.
-    this.#query.fetch(undefined, { cancelRefetch: true }).catch(() => {});
+    const query = this.#query;
+    // After a silent cancellation, or with another tab's state, TanStack reports a fetch that doesn't exist.
+    if (!this.#fetch && query.state.fetchStatus !== "idle") query.setState({ fetchStatus: "idle" });
+
+    // A persister would restore the denied data, at the first attempt or at a retry.
+    const { options } = query;
+    const skipsStorage = this.#isDenied && this.#mayRestore;
+    if (skipsStorage) query.options = { ...options, persister: undefined, retry: false };
+    // The outcome arrives as an action.
+    this.#calls.run(undefined, { cancelRefetch: true, meta: { isLiveRefetch: true } }).catch(() => {});
+    if (skipsStorage) query.options = options;
+
     if (this.#fetch) this.#fetch.isOwn = true;
     else this.#pause(0);
+  }
+
+  /**
+   * Whether the application's call has to wait for a refetch, which this starts if it's due. Otherwise, endless
+   * scrolling or frequent invalidations would cancel every one.
+   * @param {FetchOptions} fetchOptions
+   */
+  #mustHold({ cancelRefetch, meta }) {
+    if (!this.#isUsed || !this.#isStale || !this.#hasData || this.#pins.size > 0) return false;
+    if (!meta?.fetchMore) return Boolean(cancelRefetch) && this.#delay !== "none" && this.#isOnItsWay;
+
+    const wouldStart = cancelRefetch || !this.#fetch;
+    if (wouldStart && !this.#isCatchingUp && !this.#mustWait) this.#refetch();
+    return this.#isOnItsWay;
+  }
+
+  /**
+   * @param {Promise<unknown>} promise
+   * @param {FetchOptions} fetchOptions
+   */
+  #handleCall(promise, { initialPromise }) {
+    // The call may have joined a running fetch.
+    const fetch = this.#fetch;
+    if (!fetch || fetch.hasPromise) return;
+
+    fetch.hasPromise = true;
+    if (initialPromise) {
+      fetch.version = UNKNOWN;
+      fetch.isForeign = true;
+    }
+
+    // A silent cancellation has no event, and another one looks like a state that a tab has sent.
+    const handleEnd = () => {
+      if (this.#fetch === fetch) this.#handleCancellation();
+    };
+    promise.then(handleEnd, handleEnd);
+  }
+
+  /** @param {unknown} data */
+  #handleSuccess(data) {
+    // Observers are notified first, so one of them may have started the next fetch already.
+    const isIdle = this.#query.state.fetchStatus === "idle";
+    const fetch = isIdle ? this.#fetch : this.#fetch?.replaced;
+    if (isIdle) this.#endFetch();
+    if (!fetch || fetch.isForeign) return this.#writes.handleWrite("foreign");
+
+    this.#handleResult(fetch);
+    this.#writes.handleResponse(data);
+  }
+
+  /** @param {unknown} error */
+  #handleError(error) {
+    const fetch = this.#fetch;
+    if (!fetch || this.#query.state.fetchStatus !== "idle") return;
+    if (isCancellation(error)) return this.#handleCancellation();
+
+    this.#endFetch();
+    if (this.#isResult(fetch, error)) this.#handleResult(fetch);
+    else this.#handleFailure(fetch, error);
+  }
+
+  #handleCancellation() {
+    this.#endFetch();
+    this.#calls.cancel();
+    this.#pause(0);
+    this.wake();
+  }
+
+  #handleSetState() {
+    const { fetchStatus, dataUpdateCount, errorUpdateCount } = this.#query.state;
+    if (fetchStatus !== "idle") return;
+
+    if (this.#fetch && !this.#fetch.hasPromise) this.#handleCancellation();
+    const wasReset = dataUpdateCount + errorUpdateCount === 0;
+    if (wasReset) this.#fetchedVersion = UNKNOWN;
+  }
+
+  /** @param {WriteKind} kind The state stays `live` during an edit's refetch, as for an optimistic update. */
+  #handleWrite(kind) {
+    this.#fetchedVersion = UNKNOWN;
+    if (kind === "foreign") {
+      this.#mayBeOld = true;
+      this.#hasDeniedData = this.#isDenied;
+    }
+
+    const waitMs = Math.max(this.#backoff.handleWrite(runtime.performance.now()), kind === "edit" ? ECHO_MS : 0);
+    this.#stop("echo");
+    if (waitMs > 0 && this.#hasData) this.#start("echo", waitMs);
+  }
+
+  #clearDeniedData() {
+    const error = this.failure?.error;
+    this.#fetchedVersion = UNKNOWN;
+    this.#writes.ignore(() => this.#query.setState({ data: undefined, dataUpdatedAt: 0, status: "error", error }));
   }
 
   /** Cancels a refetch that began before an optimistic update, which its result would revert. */
   #yieldToMutation() {
     const { data, dataUpdatedAt } = this.#query.state;
-    this.#query.cancel({ revert: true });
-    // Older versions of TanStack also revert the update.
-    this.#query.setState({ data, dataUpdatedAt });
+    this.#handleCancellation();
+    this.#writes.ignore(() => {
+      this.#query.cancel({ revert: true });
+      // Older versions of TanStack also revert the update.
+      this.#query.setState({ data, dataUpdatedAt });
+    });
   }
 
   /** @param {number} version */
   #beginFetch(version) {
+    // Without data, a fetch clears the last result, such as a 404.
+    if (this.#query.state.status === "pending") this.#fetchedVersion = UNKNOWN;
+
+    const replaced = this.#fetch;
+    if (replaced) replaced.replaced = null;
     this.#endFetch();
-    this.#fetch = { version, startedAt: Date.now(), moment: nextMoment(), isOwn: false };
+
+    this.#fetch = {
+      version,
+      startedAt: runtime.performance.now(),
+      moment: nextMoment(),
+      isOwn: false,
+      isForeign: false,
+      hasPromise: false,
+      replaced,
+    };
+    return this.#fetch;
   }
 
   #endFetch() {
@@ -255,12 +462,13 @@ export class TrackedQuery {
 
     this.#fetchedVersion = version;
     this.#fetchedMoment = moment;
+    this.#backoff.handleFetch(runtime.performance.now());
     this.failure = null;
     this.#failures = 0;
     this.#watchDelay(false);
     this.#stop("pause");
 
-    const listPauseMs = Math.min((Date.now() - startedAt) * LIST_PAUSE_FACTOR, LIST_PAUSE_MAX_MS);
+    const listPauseMs = Math.min((runtime.performance.now() - startedAt) * LIST_PAUSE_FACTOR, LIST_PAUSE_MAX_MS);
     if (isOwn) this.#pause(this.#pageCount > 0 ? listPauseMs : 0);
   }
 
@@ -273,14 +481,15 @@ export class TrackedQuery {
     if (version === UNKNOWN) return;
 
     this.failure = { error, version };
-    this.#isDenied = isDenial(httpStatusOf(error));
+    this.#hasDeniedData = this.#isDenied;
+    this.#dueVersion = null;
     this.#failures += 1;
     this.#pause(0);
   }
 
   #handleTimeout() {
     const fetch = /** @type {Fetch} */ (this.#fetch);
-    if (this.#isCatchingUp && fetch.attempt !== "rejected") {
+    if (this.#isCatchingUp && !this.#isPaused && fetch.attempt !== "rejected") {
       this.#timeoutMs *= 2;
       this.#handleFailure(fetch, new Error("refetching the query timed out"));
     }
@@ -289,25 +498,41 @@ export class TrackedQuery {
     this.#query.cancel({ revert: true });
   }
 
+  /**
+   * Keeps the state from being `live` while a page shows data that may have missed any number of changes.
+   * @param {boolean} isFollowed
+   * @param {boolean} isUsed
+   */
+  #watchAge(isFollowed, isUsed) {
+    if (isUsed && this.#mayBeOld && this.#isStale && this.#hasData) this.#dueVersion ??= this.version;
+    this.#mayBeOld = !isUsed;
+
+    // A page may unmount the query because of that state. It's still fetched, or the two would alternate forever.
+    const isAbandoned = !isFollowed || (!isUsed && this.#isMounted);
+    if (isAbandoned || this.#fetchedVersion >= (this.#dueVersion ?? Infinity)) this.#dueVersion = null;
+  }
+
   /** @param {boolean} isWaiting */
   #watchDelay(isWaiting) {
-    const isOnItsWay = this.#isCatchingUp && !this.#isPaused && !this.#fetch?.attempt;
     if (!isWaiting) this.#delay = "none";
-    if (this.#delay === "late" && !isOnItsWay) this.#delay = "stuck";
+    if (this.#delay === "late" && !this.#isOnItsWay) this.#delay = "stuck";
 
-    if (isWaiting && this.#delay === "none") this.#start("late", LATE_MS, () => (this.#delay = "late"));
+    const next = this.#delay === "none" ? "late" : "stuck";
+    if (isWaiting && this.#delay !== "stuck") this.#start("late", LATE_MS, () => (this.#delay = next));
     else this.#stop("late");
   }
 
   /**
-   * Work that TanStack has paused doesn't hang: it continues when the page is online.
+   * Work that TanStack has paused doesn't hang: it continues when the page is online, if it's in the cache.
    * @param {boolean} isWanted
    */
   #watchHangs(isWanted) {
-    const delaysChange = isWanted && this.version > 0 && this.#fetch !== null && !this.#isPaused;
-    // A fetch from before the first change also predates the subscription.
-    const isRefetch = this.#isCatchingUp && this.#fetch?.version !== 0;
-    const timeoutMs = isRefetch ? this.#timeoutMs : OUTDATED_TIMEOUT_MS;
+    const mayMissChange = this.version > 0 || this.#hasData;
+    const mayHang = this.#isPaused ? this.isRemoved : mayMissChange;
+    const delaysChange = isWanted && this.#fetch !== null && mayHang;
+    // The application's fetch from before the first change may also predate the subscription.
+    const isRefetch = this.#isCatchingUp && (this.#fetch?.version !== 0 || this.#fetch.isOwn);
+    const timeoutMs = isRefetch && !this.#isPaused ? this.#timeoutMs : OUTDATED_TIMEOUT_MS;
     if (delaysChange) this.#start("timeout", timeoutMs, () => this.#handleTimeout());
     else this.#stop("timeout");
 

@@ -11,6 +11,8 @@ import { Tracker } from "./tracker.js";
  * @param {object} filters
  */
 export function refetchQueries(queryClient, filters) {
+  checkQueryClient(queryClient);
+
   /** @type {ModuleRefetch} */
   const refetch = ({ mustClear, signal, moduleWatch }) => {
     if (mustClear) return queryClient.resetQueries(filters);
@@ -29,6 +31,18 @@ export function refetchQueries(queryClient, filters) {
     if (tracker && watch.isOpen) Follower.of(tracker, watch).select(filters);
   };
   return refetch;
+}
+
+/**
+ * Older versions report mutations differently, so optimistic updates would flicker or stay. A client doesn't
+ * state its version, but each of those has a method that the next one has dropped.
+ * @param {any} queryClient
+ */
+function checkQueryClient(queryClient) {
+  const needs = "refetchQueries needs a QueryClient of TanStack Query 5";
+  if (typeof queryClient?.getQueryCache !== "function") throw new TypeError(`${needs} as its first argument`);
+  if (queryClient.getLogger) throw new TypeError(`${needs}, but this one is from TanStack Query 4`);
+  if (queryClient.executeMutation) throw new TypeError(`${needs}, but this one is from React Query 3`);
 }
 
 /**

@@ -25,6 +25,8 @@ export class Tracker {
   #queries = new WeakMap();
   /** The queries that may have something to do. @type {Set<TrackedQuery>} */
   #due = new Set();
+  /** Removed queries that are still mounted. Their components show them until the next render. @type {Set<Query>} */
+  #removed = new Set();
   #hasNewQueries = false;
 
   /** Returns `null` if the client's cache reports no events. @param {any} queryClient */
@@ -52,7 +54,13 @@ export class Tracker {
 
   /** @param {object} filters */
   find(filters) {
-    return this.#cache.findAll(filters).map((query) => this.#track(query));
+    const queries = this.#cache.findAll(filters);
+    if (this.#removed.size > 0) {
+      // Only a cache can apply filters, so this one lists the removed queries instead of its own.
+      const removed = Object.create(this.#cache, { getAll: { value: () => Array.from(this.#removed) } });
+      queries.push(...removed.findAll(filters));
+    }
+    return queries.map((query) => this.#track(query));
   }
 
   /** @param {Follower} follower */
@@ -89,7 +97,11 @@ export class Tracker {
     if (action?.manual) this.#mutations.handleWrite(tracked);
 
     if (type === "added" || type === "observerAdded") this.#hasNewQueries = true;
-    if (type === "removed") {
+    if (type === "removed") tracked.isRemoved = true;
+    // A component can subscribe to a query that was removed after its render.
+    if (tracked.isRemoved) this.#removed.add(query);
+    if (tracked.isRemoved && query.getObserversCount() === 0) {
+      this.#removed.delete(query);
       for (const follower of this.followers) follower.queries.delete(tracked);
     }
     this.#wake(tracked);

@@ -25,6 +25,8 @@ const PAUSE_MAX_MS = 15_000;
 /** How long the first load waits for the subscription, which usually saves a second load. */
 const SUBSCRIBE_WAIT_MS = 300;
 const LOAD_TIMEOUT_MS = 30_000;
+/** How long a refresh counts as routine. The state is `loading` for the rest of it. */
+const REFRESH_LATE_MS = 10_000;
 /** Keys that are collected for one refresh. With more, the load has to fetch everything. */
 const CHANGED_MAX = 100;
 const CHECK_INTERVAL_MS = 5_000;
@@ -59,7 +61,7 @@ export class Signal {
   #loadError = null;
   /** @type {string | undefined} */
   #warning;
-  /** The running timers. @type {Map<"pause" | "patience" | "trail" | "check", Timer>} */
+  /** The running timers. @type {Map<"pause" | "patience" | "trail" | "check" | "late", Timer>} */
   #timers = new Map();
   #isFlushDue = false;
 
@@ -245,6 +247,7 @@ export class Signal {
     this.#isProvisional = !this.#isSubscribed;
     // A replica may also lack changes from just before the subscription or a gap.
     if (!load.isRefresh) this.#planTrail();
+    if (load.isRefresh) this.#after("late", REFRESH_LATE_MS, () => (load.isRefresh = false));
 
     try {
       await loadInTime(() => this.#consumer.load(context, load.isRefresh), load);
@@ -262,6 +265,8 @@ export class Signal {
     }
 
     this.#load = null;
+    clearTimeout(this.#timers.get("late"));
+    this.#timers.delete("late");
     // The jitter keeps the pages of a failed application from retrying in step.
     const doublings = this.#failures || Number(load.isRefresh);
     this.#after("pause", Math.min(PAUSE_MS * 2 ** doublings, PAUSE_MAX_MS) * (0.5 + Math.random() / 2));
@@ -298,7 +303,7 @@ export class Signal {
   }
 
   /**
-   * @param {"pause" | "patience" | "trail" | "check"} name
+   * @param {"pause" | "patience" | "trail" | "check" | "late"} name
    * @param {number} ms
    * @param {() => void} [fn]
    */
