@@ -1,4 +1,4 @@
-// each-replay.test.js: pages that replay the callbacks of `each` arrive at the collection, and pay only for its changes.
+// each-replay.test.js: pages that replay the callbacks of `each` arrive at the collection, and pay only for changes.
 //
 // `SEED=N` replays one run, and `SEEDS=N` searches longer.
 import assert from "node:assert/strict";

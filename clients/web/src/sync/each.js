@@ -6,10 +6,10 @@ import { NEEDS_KEY, cellReports, itemReports, wantsCells, withoutShifted } from 
 import { originalCollection } from "./replica.js";
 import { hasEntry, isEqual, isPlain, keysOf } from "./values.js";
 
-/** @import { Heard } from "./items.js" */
+/** @import { Callbacks } from "./items.js" */
 /** @import { Change, Replica, Selected } from "./replica.js" */
 
-/** @typedef {[callback: keyof Heard, item: unknown, key: unknown, before?: unknown]} Report */
+/** @typedef {[callback: keyof Callbacks, item: unknown, key: unknown, before?: unknown]} Report */
 /** @typedef {(item: any, index?: unknown) => unknown} KeyOf */
 /**
  * @typedef {object} Source A collection's new state.
@@ -29,7 +29,7 @@ export class Each {
   /** @type {Selected | null} */
   #seen = null;
 
-  /** @param {Heard & { key?: unknown }} callbacks */
+  /** @param {Callbacks & { key?: unknown }} callbacks */
   constructor(callbacks) {
     // The callbacks can be an application object whose `key` has another purpose.
     const keyOf = typeof callbacks.key === "function" ? /** @type {KeyOf} */ (callbacks.key) : null;
@@ -66,14 +66,14 @@ export class Each {
 
 /** The items of a list without `key`. */
 class ListItems {
-  #heard;
+  #callbacks;
   /** An item that stays remains the object that the page has received. @type {unknown[]} */
   #items = [];
   #hasWarned = false;
 
-  /** @param {Heard} heard */
-  constructor(heard) {
-    this.#heard = heard;
+  /** @param {Callbacks} callbacks */
+  constructor(callbacks) {
+    this.#callbacks = callbacks;
   }
 
   get isEmpty() {
@@ -85,14 +85,14 @@ class ListItems {
     const before = this.#items;
     const edits = change ? editsOf(before, change, itemAt) : editsByPosition(before, length, itemAt);
 
-    if (wantsCells(this.#heard, edits)) {
+    if (wantsCells(this.#callbacks, edits)) {
       const cells = isShifting(edits, before.length) ? editsByPosition(before, length, itemAt) : edits;
       this.#items = withEdits(before, cells);
       return cellReports(cells);
     }
 
     const changes = withoutShifted(edits);
-    const { reports, isGuess } = itemReports(changes, length, this.#heard);
+    const { reports, isGuess } = itemReports(changes, length, this.#callbacks);
     this.#items = withEdits(before, changes.edits);
     if (isGuess && !this.#hasWarned) console.warn(NEEDS_KEY);
     this.#hasWarned ||= isGuess;

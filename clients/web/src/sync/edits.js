@@ -63,7 +63,11 @@ export function editsByPosition(before, length, itemAt) {
   return { gone, come };
 }
 
-/** Whether items that stay may have other indexes afterward. @param {Edits} edits @param {number} length The old one. */
+/**
+ * Whether items that stay may have other indexes afterward.
+ * @param {Edits} edits
+ * @param {number} length The old list's.
+ */
 export function isShifting({ gone, come }, length) {
   const isReplaced = gone.every(([index], at) => at >= come.length || come[at][0] === index);
   const isAppended = come.length <= gone.length || come[gone.length][0] === length;

@@ -7,7 +7,7 @@ import { isEqual } from "./values.js";
 /** @import { Report } from "./each.js" */
 /** @import { Edits, Placed } from "./edits.js" */
 
-/** @typedef {{ added?: Function, changed?: Function, removed?: Function }} Heard The callbacks that a page has passed. */
+/** @typedef {{ added?: Function, changed?: Function, removed?: Function }} Callbacks */
 /** @typedef {[gone: Placed, come: Placed]} Twins An item that both sides of the edits have. */
 
 export const NEEDS_KEY =
@@ -18,11 +18,11 @@ const holdsObject = (/** @type {Placed} */ [, item]) => isObject(item);
 
 /**
  * Whether the callbacks treat a list of strings or numbers as fixed cells, like those of a board.
- * @param {Heard} heard
+ * @param {Callbacks} callbacks
  * @param {Edits} edits
  */
-export function wantsCells(heard, { gone, come }) {
-  return Boolean(heard.changed) && !heard.removed && !gone.some(holdsObject) && !come.some(holdsObject);
+export function wantsCells(callbacks, { gone, come }) {
+  return Boolean(callbacks.changed) && !callbacks.removed && !gone.some(holdsObject) && !come.some(holdsObject);
 }
 
 /**
@@ -49,11 +49,11 @@ export function withoutShifted(edits) {
 /**
  * @param {{ edits: Edits, moved: Set<Placed> }} changes
  * @param {number} length The new list's.
- * @param {Heard} heard
+ * @param {Callbacks} callbacks
  * @returns {{ reports: Report[], isGuess: boolean }} Also whether a page could mistake one item for another.
  */
-export function itemReports({ edits, moved }, length, heard) {
-  const isMirror = Boolean(heard.added && heard.removed);
+export function itemReports({ edits, moved }, length, callbacks) {
+  const isMirror = Boolean(callbacks.added && callbacks.removed);
   const goneByGap = byGap(edits.gone, moved);
   /** The old forms of the items that count as changed. @type {Map<Placed, Placed>} */
   const olds = new Map();
@@ -62,15 +62,15 @@ export function itemReports({ edits, moved }, length, heard) {
   // An item that has taken another's place between the same neighbors has probably just changed.
   byGap(edits.come, moved).forEach((arrivals, gap) => {
     const departures = goneByGap.get(gap) ?? [];
-    if (heard.changed) departures.slice(0, arrivals.length).forEach((old, at) => olds.set(arrivals[at], old));
+    if (callbacks.changed) departures.slice(0, arrivals.length).forEach((old, at) => olds.set(arrivals[at], old));
 
     const isInsertion = arrivals.length > departures.length && arrivals[arrivals.length - 1][0] < length - 1;
-    const isAmbiguous = heard.changed ? departures.length > arrivals.length || isInsertion : !isMirror;
+    const isAmbiguous = callbacks.changed ? departures.length > arrivals.length || isInsertion : !isMirror;
     if (isAmbiguous && departures.some(holdsObject)) isGuess = true;
   });
 
   // What looks like a move in a log is a new line that equals the dropped one.
-  const { gone, come } = followsOrder(heard) || isQueue(edits, length) ? edits : without(edits, moved);
+  const { gone, come } = followsOrder(callbacks) || isQueue(edits, length) ? edits : without(edits, moved);
   const replaced = new Set(olds.values());
   /** @type {Report[]} */
   const reports = gone.filter((placed) => !replaced.has(placed)).reverse().map(([index, item]) => ["removed", item, index]);
@@ -83,8 +83,8 @@ export function itemReports({ edits, moved }, length, heard) {
 }
 
 /**
- * Whether a page needs to hear of moves, because its indexes would otherwise be wrong from then on.
- * @param {Heard} heard
+ * Whether a page needs reports of moves, because its indexes would otherwise be wrong from then on.
+ * @param {Callbacks} callbacks
  */
 function followsOrder({ added, removed }) {
   return Boolean(added && removed) && !(added?.length === 1 && removed?.length === 1);
