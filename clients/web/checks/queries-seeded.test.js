@@ -10,10 +10,10 @@ import {
   ISSUES, ITEM, LIST, assertCurrent, card, cardOptions, compare, core, delayedBy, expectCurrentAfter, handle, mount,
   mountFeed, mounted, open, queryClient, rename, start, stop, trpcError, unmount, viewCard, watch, world,
 } from "./queries/page.js";
-import { SOURCES, createPersister } from "./queries/sources.js";
+import { SOURCES, broadcast, createPersister } from "./queries/sources.js";
 import { CHANNEL, httpError, pick, seeds, sleep } from "./queries/world.js";
 
-const { focusManager, onlineManager } = core;
+const { QueryClient, QueryObserver, focusManager, onlineManager } = core;
 
 const anyId = () => pick([0, 1, 2, 3]);
 const anyUrl = () => pick([LIST, LIST, "/api/issues?page=1", ITEM]);
@@ -27,11 +27,23 @@ const anyFeed = () => [...mounted.keys()].find((observer) => observer.fetchNextP
 
 /** What the run's persister has stored. */
 let persister;
+/** The functions that close the run's other tabs. */
+const tabs = [];
 
 /** Repeats a step for a while. */
 function repeat(step, intervalMs) {
   const timer = setInterval(step, intervalMs);
   setTimeout(() => clearInterval(timer), pick([2000, 15_000]));
+}
+
+/** Opens a tab that follows the channel too, and shares its cache with the page. */
+function openTab() {
+  const tab = new QueryClient();
+  const url = anyUrl();
+  const changes = watchChanges(world.client, CHANNEL, refetchQueries(tab, ISSUES));
+  const observer = new QueryObserver(tab, { queryKey: ["issues", url], queryFn: () => world.fetchJson(url) });
+  const cleanups = [broadcast(queryClient), broadcast(tab), observer.subscribe(() => {}), () => changes.close()];
+  tabs.push(() => cleanups.forEach((cleanup) => cleanup()));
 }
 
 /** Each source reads a route, and delivers the result after any number of changes. */
@@ -55,6 +67,7 @@ const STEPS = {
   scroll: (feed = anyFeed(), cancelRefetch = pick([true, false])) => repeat(() => feed?.fetchNextPage({ cancelRefetch }), 500),
   invalidateOften: (filters = anyFilters()) => repeat(() => queryClient.invalidateQueries(filters), 250),
   ...Object.fromEntries(DELIVERIES),
+  openTab: () => tabs.length < 2 && openTab(),
   persist: () => persister.store(anyUrl()),
   mountPersisted: () => mount(anyUrl(), { persister: persister.persisterFn }),
   setClock: () => (world.clock.slept += pick([-86_400_000, -5000, 5000, 86_400_000])),
@@ -169,6 +182,8 @@ test("whenever the state is live and all is quiet, each mounted query equals its
       checkCount += await runSeed(seed, log);
     } catch (cause) {
       throw new Error(`SEED=${seed} failed after: ${log.join(", ")}`, { cause });
+    } finally {
+      for (const close of tabs.splice(0)) close();
     }
     stop();
   }

@@ -57,6 +57,19 @@ for (const [name, fault, latency, state] of [
   });
 }
 
+test("a 404 whose retry hangs doesn't keep the state live", async () => {
+  start();
+  mount(ITEM);
+  await watch();
+  world.write(3, null);
+  await world.wait(500);
+
+  world.latencyOf = () => 1e9;
+  world.write(3, "restored");
+  await world.wait(11_000);
+  assert.equal(handle.value.state, "loading");
+});
+
 test("a later page's 404 doesn't make the old first page live", async () => {
   start();
   const feed = mountFeed();

@@ -59,7 +59,7 @@ import { Writes } from "./writes.js";
  * @property {Fetch | null} replaced The fetch that hadn't reported its end when this one began.
  * @property {"rejected" | "failed"} [attempt] How its last attempt ended, while TanStack retries.
  */
-/** @typedef {"pause" | "late" | "timeout" | "pin" | "echo"} TimerName */
+/** @typedef {"pause" | "late" | "timeout" | "retry" | "pin" | "echo"} TimerName */
 
 /** The version of data that didn't come from a fetch of all pages, or whose age is unknown. */
 const UNKNOWN = -1;
@@ -193,7 +193,10 @@ export class TrackedQuery {
 
     const fetch = this.#fetch;
     if (!fetch) return;
-    if (action.type === "failed") fetch.attempt = this.#isResult(fetch, action.error) ? "rejected" : "failed";
+    if (action.type === "failed") {
+      fetch.attempt = this.#isResult(fetch, action.error) ? "rejected" : "failed";
+      this.#stop("retry");
+    }
     if (ATTEMPT_ACTIONS.includes(action.type)) fetch.isForeign ||= this.#mayRestore;
   }
 
@@ -441,6 +444,7 @@ export class TrackedQuery {
   #endFetch() {
     this.#fetch = null;
     this.#stop("timeout");
+    this.#stop("retry");
   }
 
   /**
@@ -535,6 +539,11 @@ export class TrackedQuery {
     const timeoutMs = isRefetch && !this.#isPaused ? this.#timeoutMs : OUTDATED_TIMEOUT_MS;
     if (delaysChange) this.#start("timeout", timeoutMs, () => this.#handleTimeout());
     else this.#stop("timeout");
+
+    // A 404 counts as current only while further attempts keep confirming it.
+    const fetch = this.#fetch;
+    if (isWanted && fetch?.attempt === "rejected") this.#start("retry", LATE_MS, () => (fetch.attempt = "failed"));
+    else this.#stop("retry");
 
     const isMutating = Array.from(this.#pins).some((mutation) => !mutation.state.isPaused);
     if (isWanted && isMutating) this.#start("pin", PIN_TIMEOUT_MS, () => this.#pins.clear());
