@@ -83,6 +83,8 @@ use proc_macro::TokenStream;
 /// | `(admit = Self::check)` | in rooms: first runs this async function on the room's host, without blocking the room. It takes extractors, and its value becomes the handler's last argument |
 /// | `(deferred)` | requests in rooms only: the handler returns `Result<Deferred<T>>`, whose future then runs without blocking the room |
 /// | `#[left]` | in rooms: runs after a member leaves. It can also take `Session`, `Left`, `Uid` and `Option<Uid>` |
+/// | `#[dropped]` | in rooms: runs once a player has been without a connection for a second, and still has its seat. It can also take `Session`, `Uid` and `Option<Uid>` |
+/// | `#[reconnected]` | the same when that player is back, with the same session or another |
 /// | `#[every("50ms")]` | runs periodically while the application is running. Units: `ms`, `s`, `m`, `h` |
 /// | `#[every("60Hz")]`, `#[every("16.67ms")]` | the same with a frequency or a fraction. `sync_every` accepts both too |
 /// | `#[init]`, `#[after_init]` | run at startup, in the order in which services were registered |

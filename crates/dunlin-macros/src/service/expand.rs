@@ -44,7 +44,9 @@ pub(super) fn service(
                     }
                     route_statement(method, role, &route, options, is_generic)
                 }
-                Role::Tick(_) | Role::Hook(_) | Role::Left => hook_statement(method, options),
+                Role::Tick(_) | Role::Hook(_) | Role::Left | Role::Presence(_) => {
+                    hook_statement(method, options)
+                }
                 Role::Synced(part) => part.statement(method, options),
             };
             let cfgs = &method.cfgs;
@@ -173,7 +175,11 @@ fn route_statement(
 
 /// Generates code for a hook or tick, which clients don't call.
 fn hook_statement(method: &Method, options: &ServiceOptions) -> TokenStream {
-    let setting = if matches!(method.role, Role::Left) { Setting::leaving() } else { Setting::of(options) };
+    let setting = match method.role {
+        Role::Left => Setting::leaving(),
+        Role::Presence(_) => Setting::of_member(),
+        _ => Setting::of(options),
+    };
     let (needs, body) = hook_parts(method, &setting);
     match &method.role {
         Role::Tick(every) => {
@@ -185,6 +191,10 @@ fn hook_statement(method: &Method, options: &ServiceOptions) -> TokenStream {
             quote!(service.hook(__dunlin::service::Stage::#stage, #needs, #body);)
         }
         Role::Left => quote!(service.left(#needs, #body);),
+        Role::Presence(name) => {
+            let name = format_ident!("{name}");
+            quote!(service.#name(#needs, #body);)
+        }
         Role::Call(_) | Role::Synced(_) => TokenStream::new(),
     }
 }
@@ -341,6 +351,16 @@ impl Setting {
             argument: quote!(__dunlin::service::FromLeaver),
             needs: quote!(leaver_needs),
             take: quote!(from_leaver(leaver, room, app)),
+        }
+    }
+
+    /// For methods with `#[dropped]` or `#[reconnected]`.
+    fn of_member() -> Self {
+        Self {
+            given: quote!(member, room, app),
+            argument: quote!(__dunlin::service::FromMember),
+            needs: quote!(member_needs),
+            take: quote!(from_member(member, room, app)),
         }
     }
 }

@@ -40,6 +40,8 @@ pub(super) enum Role {
     Hook(&'static str),
     /// Runs when a member has left its room.
     Left,
+    /// Runs when a player has lost or regained its connection. Has the name of the builder's method.
+    Presence(&'static str),
     /// Returns a part of a room's synchronized state.
     Synced(Box<Part>),
 }
@@ -112,7 +114,7 @@ pub(super) fn take_all(
 
 fn is_ours(attribute: &Attribute) -> bool {
     let path = attribute.path();
-    let names = ["request", "notify", "every", "left", "synced"];
+    let names = ["request", "notify", "every", "left", "dropped", "reconnected", "synced"];
     names.iter().any(|name| path.is_ident(name)) || hook(attribute).is_some()
 }
 
@@ -132,6 +134,10 @@ fn role(mark: &Attribute, is_room: bool) -> Result<Role> {
     if mark.path().is_ident("left") {
         mark.meta.require_path_only()?;
         return Ok(Role::Left);
+    }
+    if let Some(name) = ["dropped", "reconnected"].into_iter().find(|name| mark.path().is_ident(name)) {
+        mark.meta.require_path_only()?;
+        return Ok(Role::Presence(name));
     }
     if mark.path().is_ident("every") {
         let missing = |_| Error::new(mark.span(), "missing period: write `#[every(\"50ms\")]`");
@@ -267,7 +273,10 @@ fn check_role(role: &Role, sig: &Signature, options: &ServiceOptions, mistakes: 
             return mistakes
                 .add(sig.ident.span(), "only rooms have members that leave: write `#[service(room)]`");
         }
-        Role::Left | Role::Tick(_) | Role::Hook(_) | Role::Synced(_) => return,
+        Role::Presence(_) if options.room.is_none() => {
+            return mistakes.add(sig.ident.span(), "only rooms have members: write `#[service(room)]`");
+        }
+        Role::Left | Role::Presence(_) | Role::Tick(_) | Role::Hook(_) | Role::Synced(_) => return,
     };
     call.room.check(call.is_internal, sig, options, mistakes);
     call.outside.check(call, sig, options, mistakes);

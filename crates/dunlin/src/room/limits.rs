@@ -23,6 +23,9 @@ pub(super) const SAVE_PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) const MOVE_CHECK_EVERY: Duration = Duration::from_secs(10);
 /// Default time for which a member keeps its seat after an outage: enough for a restart and a few retries.
 pub(super) const REJOIN_DEFAULT: Duration = Duration::from_secs(30);
+/// How long a player must be without a connection before `#[dropped]` runs. A switch to another gate takes
+/// less, so a deployment doesn't interrupt a match.
+pub(super) const DROP_DELAY: Duration = Duration::from_secs(1);
 /// Default time for which a finished room keeps its final state.
 pub(super) const LINGERS_DEFAULT: Duration = Duration::from_secs(10 * 60);
 /// The store wakes an abandoned room one to two of these after it would have idled out.

@@ -50,7 +50,7 @@ pub(crate) use self::{
 pub use actor::draining::{Drain, ExternalRooms};
 pub use actor::mounted::Leaver;
 pub use actor::room_of_part;
-pub use call::arguments::{FromLeaver, FromRoom, RoomArgument};
+pub use call::arguments::{FromLeaver, FromMember, FromRoom, RoomArgument};
 pub use call::charges::OpeningCharge;
 pub(crate) use call::client_handles::built_in_route;
 pub use call::closures::{RoomRequest, RoomRoute};
@@ -70,7 +70,7 @@ pub(crate) use handle::{RoomAddress, due_call, own_room};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use large::without_stalling;
 pub(crate) use limits::ROOMS_MAX_DEFAULT;
-pub use mount::{LeftHook, RoomHook, RoomMount, RoomService, SerializableRoom};
+pub use mount::{LeftHook, MemberHook, RoomHook, RoomMount, RoomService, SerializableRoom};
 pub use rooms::lobby::{ListedRoom, RoomList};
 pub use rooms::seats::NewRoom;
 pub use rooms::{RoomRef, Rooms};

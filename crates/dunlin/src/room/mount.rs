@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use self::component::RoomComponent;
 use super::actor::draining::{Erased, ExternalRooms};
-use super::actor::mounted::{Hook, Leaver, Make, MountedService, OnLeft, StoreCheck};
+use super::actor::mounted::{Hook, Leaver, Make, MountedService, OnLeft, OnMember, StoreCheck};
 use super::actor::quarantine::Quarantine;
 use super::call::closures::{RoomRequest, RoomRoute};
 use super::call::{sync_routes, waking};
@@ -25,6 +25,7 @@ use super::handle::node::table::{Options, Table};
 use super::rooms::seats;
 use super::state::Parting;
 use super::state::codec::{Codec, Downgrade, EarlierRoom, Migrate, ReadPurpose, Version};
+use super::state::presence::PresenceChange;
 use super::state::survival::Survival;
 use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn};
 use crate::error::Result;
@@ -78,6 +79,10 @@ pub type RoomHook<S> = for<'a> fn(&'a mut S, &'a Room, &'a AppParts) -> BoxFutur
 /// A hook that runs after a member leaves.
 pub type LeftHook<S> = for<'a> fn(&'a mut S, &'a Leaver, &'a Room, &'a AppParts) -> BoxFuture<'a, Result<()>>;
 
+/// A hook that runs when a player has lost or regained its connection.
+pub type MemberHook<S> =
+    for<'a> fn(&'a mut S, &'a Session, &'a Room, &'a AppParts) -> BoxFuture<'a, Result<()>>;
+
 /// A builder that adds a room service to the application.
 #[expect(
     missing_debug_implementations,
@@ -98,6 +103,7 @@ struct RoomSpec {
     make: Make,
     hooks: Hooks<Hook>,
     left: Vec<OnLeft>,
+    presence: Vec<(PresenceChange, OnMember)>,
     synced: SyncSpec,
     codec: Option<Codec>,
     external: Option<Box<dyn ExternalRooms<AnyValue>>>,
@@ -537,6 +543,25 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
             .push(Box::new(move |value, leaver, room, parts| hook(value.get_mut(), leaver, room, parts)));
     }
 
+    /// Adds a hook that runs once a player has been without a connection for a second, and still has its
+    /// seat. A user's sessions count as one player.
+    pub fn dropped(&mut self, needs: fn(&mut Needs), hook: MemberHook<S>) {
+        self.add_presence_hook(PresenceChange::Dropped, needs, hook);
+    }
+
+    /// Adds a hook that runs when a [dropped](Self::dropped) player is back, with the same session or another.
+    pub fn reconnected(&mut self, needs: fn(&mut Needs), hook: MemberHook<S>) {
+        self.add_presence_hook(PresenceChange::Reconnected, needs, hook);
+    }
+
+    fn add_presence_hook(&mut self, change: PresenceChange, needs: fn(&mut Needs), hook: MemberHook<S>) {
+        needs(&mut self.spec.needs);
+        let hook: OnMember =
+            Box::new(move |value, member, room, parts| hook(value.get_mut(), member, room, parts));
+        self.spec.presence.push((change, hook));
+        self.options.has_presence_hooks = true;
+    }
+
     /// Adds a tick that runs once per `period`.
     pub fn every(&mut self, period: Duration, needs: fn(&mut Needs), tick: RoomHook<S>) {
         needs(&mut self.spec.needs);
@@ -565,6 +590,7 @@ impl RoomSpec {
             make,
             hooks: Hooks::default(),
             left: Vec::new(),
+            presence: Vec::new(),
             synced: SyncSpec::new(),
             codec: None,
             external: None,
@@ -598,6 +624,7 @@ impl RoomSpec {
             make,
             hooks,
             left,
+            presence: self.presence,
             synced,
             is_converted: codec.as_ref().is_some_and(Codec::is_converted),
             codec: codec.filter(|_| survival.moves()),

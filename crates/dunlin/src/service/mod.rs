@@ -125,10 +125,10 @@ pub(crate) use wait::{MailboxWait, Wait, expired, millis};
 pub use crate::room::without_stalling;
 pub use crate::room::{
     AdmitFn, Deferred, Drain, EarlierRoom, ExternalRooms, ExternalUsage, FileStore, FileStoreError,
-    FromLeaver, FromRoom, Leaver, Left, LeftHook, ListedRoom, NewRoom, Opener, OpeningCharge, ReadPurpose,
-    Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost, RoomMount, RoomOpened, RoomRef,
-    RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError, RoomTarget, Rooms, SaveId,
-    SerializableRoom, Strike,
+    FromLeaver, FromMember, FromRoom, Leaver, Left, LeftHook, ListedRoom, MemberHook, NewRoom, Opener,
+    OpeningCharge, ReadPurpose, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost,
+    RoomMount, RoomOpened, RoomRef, RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError,
+    RoomTarget, Rooms, SaveId, SerializableRoom, Strike,
 };
 
 /// A boxed future.

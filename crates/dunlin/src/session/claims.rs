@@ -99,6 +99,8 @@ impl Session {
     pub(super) fn announce_value<T: Any>(&self) {
         if TypeId::of::<T>() == TypeId::of::<Claims>() {
             self.announce(SessionChange::Claims);
+        } else {
+            self.refresh_private_parts();
         }
     }
 }

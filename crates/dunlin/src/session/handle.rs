@@ -431,6 +431,12 @@ impl Session {
                 self.review_seats();
             }
             SessionChange::Renewed => self.report_login_change(true),
+            SessionChange::Detached(is_detached) => {
+                if !is_detached {
+                    self.note_resumed();
+                }
+                self.report_connection_change();
+            }
             _ => {}
         }
     }

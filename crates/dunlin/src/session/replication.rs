@@ -217,8 +217,11 @@ impl Session {
         if changes.login || has_user_left {
             self.push_login_state();
         }
-        if changes.presence && !after.is_detached.0 && self.is_remote() {
-            self.report_resume();
+        if changes.presence && self.is_remote() {
+            self.report_connection_change();
+            if !after.is_detached.0 {
+                self.report_resume();
+            }
         }
         if changes.values || changes.claims || changes.renewal {
             self.report_login_change(changes.renewal);

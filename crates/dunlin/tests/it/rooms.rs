@@ -5,6 +5,7 @@ mod blackouts;
 mod ending;
 mod idle;
 mod lobby;
+mod locks;
 pub(crate) mod matches;
 mod openings;
 pub(crate) mod order;

@@ -8,6 +8,7 @@ mod inputs;
 mod lobby;
 mod members;
 mod parts;
+mod presence;
 mod returns;
 mod timers;
 mod viewer;

@@ -131,9 +131,10 @@ impl<'a> BorrowedActor<'a> {
             return None;
         }
 
-        // A borrower must not overtake the first call, a queued call, `#[left]` or the room's end. Ticks,
-        // hooks and moves need no check, because the actor isn't parked while they run.
-        let is_idle = |actor: &Actor| actor.jobs.is_empty() && room.is_settled();
+        // A borrower must not overtake the first call, a queued call, a member's hook or the room's end.
+        // Ticks, other hooks and moves need no check, because the actor isn't parked while they run.
+        let is_idle =
+            |actor: &Actor| actor.jobs.is_empty() && room.is_settled() && !room.is_presence_outdated();
         let actor = room.parking().borrow(|actor| is_idle(actor) && !actor.is_held())?;
         Some(Self { room, actor, runtime: tasks.room_runtime() })
     }

@@ -14,6 +14,7 @@ pub(super) mod job;
 pub(super) mod mounted;
 mod moving;
 mod opening;
+mod presence;
 pub(super) mod quarantine;
 mod reading;
 mod reports;
@@ -142,7 +143,13 @@ fn run(
                         ticket.mark_running();
                     }
 
+                    if let Some(hooks) = room.poll_presence() {
+                        Box::pin(actor.run_presence_hooks(hooks)).await;
+                        continue;
+                    }
+
                     let round = actor.sync().await;
+                    let until = until.into_iter().chain(room.presence_due()).min();
                     actor.set_alarm(&mut alarm, until, round, has_ticks);
 
                     // Other threads can borrow the actor during this wait.

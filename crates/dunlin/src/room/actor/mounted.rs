@@ -19,6 +19,7 @@ use crate::room::large::is_large;
 use crate::room::state::codec::{Codec, CodecError};
 use crate::room::state::followers::Followers;
 use crate::room::state::packed::PackedRoom;
+use crate::room::state::presence::PresenceChange;
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::room::state::{Left, refusal};
 use crate::room::sync::SyncSpec;
@@ -37,6 +38,13 @@ pub(in crate::room) type OnLeft = Box<
         + Sync,
 >;
 
+/// A [`MemberHook`](crate::service::MemberHook) with its type erased.
+pub(in crate::room) type OnMember = Box<
+    dyn for<'a> Fn(&'a mut AnyValue, &'a Session, &'a Room, &'a AppParts) -> BoxFuture<'a, Result<()>>
+        + Send
+        + Sync,
+>;
+
 /// A member that has left its room.
 #[derive(Debug, Clone)]
 pub struct Leaver {
@@ -49,6 +57,7 @@ pub(in crate::room) struct MountedService {
     pub(in crate::room) make: Make,
     pub(in crate::room) hooks: Hooks<Hook>,
     pub(in crate::room) left: Vec<OnLeft>,
+    pub(in crate::room) presence: Vec<(PresenceChange, OnMember)>,
     pub(in crate::room) synced: SyncSpec,
     /// Set if the service's rooms can move or are saved.
     pub(in crate::room) codec: Option<Codec>,

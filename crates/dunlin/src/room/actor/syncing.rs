@@ -45,11 +45,17 @@ impl Actor {
 
         // Decide only once. A round that became due after the check would read outdated parts.
         if self.with_syncer(|syncer, _| syncer.poll_due())? {
+            let changes = self.instance.room.outside_changes();
             self.drain(Drain::Parts(&[])).await;
             if self.instance.room.is_aborted() {
                 return None;
             }
             self.with_syncer(Syncer::flush);
+
+            // The round has taken that change's request, although its parts may be older.
+            if self.instance.room.outside_changes() != changes {
+                self.mark_changed();
+            }
         }
         self.syncer.as_ref()?.due()
     }

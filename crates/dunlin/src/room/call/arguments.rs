@@ -168,3 +168,59 @@ impl FromLeaver for Left {
 
     fn leaver_needs(_: &mut Needs) {}
 }
+
+/// An argument of a `#[dropped]` or `#[reconnected]` hook: the member's [`Session`], its [`Uid`], or any type
+/// that implements [`FromRoom`].
+///
+/// A hook that takes `Uid` fails, without running, for a guest. To handle guests too, take `Option<Uid>`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be an argument of a method with `#[dropped]` or `#[reconnected]`",
+    label = "not known of a member",
+    note = "it can take `Session`, `Uid`, `Room`, `State<T>`, `Groups`, `Timers`, `Users`, `Rooms` and `Cluster`"
+)]
+pub trait FromMember: Sized + Send {
+    /// Extracts the argument from the member, the room or the application.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the application doesn't provide the value.
+    fn from_member(member: &Session, room: &Room, app: &AppParts) -> Result<Self>;
+
+    /// Declares the argument's dependencies when the application is built.
+    fn member_needs(needs: &mut Needs);
+}
+
+impl<T: FromRoom> FromMember for T {
+    fn from_member(_: &Session, room: &Room, app: &AppParts) -> Result<Self> {
+        T::from_room(room, app)
+    }
+
+    fn member_needs(needs: &mut Needs) {
+        T::room_needs(needs);
+    }
+}
+
+impl FromMember for Session {
+    fn from_member(member: &Session, _: &Room, _: &AppParts) -> Result<Self> {
+        Ok(member.clone())
+    }
+
+    fn member_needs(_: &mut Needs) {}
+}
+
+impl FromMember for Uid {
+    fn from_member(member: &Session, _: &Room, _: &AppParts) -> Result<Self> {
+        let uid = member.uid().map(Self);
+        uid.ok_or_else(|| Error::unauthenticated("the member is not logged in; take `Option<Uid>`"))
+    }
+
+    fn member_needs(_: &mut Needs) {}
+}
+
+impl FromMember for Option<Uid> {
+    fn from_member(member: &Session, _: &Room, _: &AppParts) -> Result<Self> {
+        Ok(member.uid().map(Uid))
+    }
+
+    fn member_needs(_: &mut Needs) {}
+}

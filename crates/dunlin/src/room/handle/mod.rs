@@ -15,6 +15,7 @@ mod moving;
 pub(super) mod node;
 pub(super) mod parking;
 pub(super) mod places;
+mod presence;
 mod rejoin;
 mod saving;
 mod scheduled;
@@ -47,6 +48,7 @@ use self::node::OnOpened;
 use self::node::cluster::RoomCluster;
 use self::node::table::Table;
 use self::parking::Parking;
+pub(super) use self::presence::PresenceHook;
 use self::saving::SaveWaiters;
 pub(crate) use self::scheduled::{DueCall, RoomAddress, due_call};
 pub(super) use self::seating::SeatWatch;
@@ -55,6 +57,7 @@ pub(super) use self::syncing::{Farewell, SyncRequest};
 pub(super) use self::ticking::TickTime;
 use super::state::life::{self, Life, Rules};
 use super::state::packed::{Finished, Opening, PastTimeline};
+use super::state::presence::Presence;
 use super::state::schedule::Schedule;
 use super::state::ticket::Identity;
 use super::state::{EndReason, Parting, RoomState, refusal};
@@ -148,6 +151,8 @@ struct Locked {
     watched_seats: BTreeMap<SessionId, Arc<()>>,
     clearances: Clearances,
     founder: Option<Box<Founder>>,
+    /// Set if the service has `#[dropped]` or `#[reconnected]`.
+    presence: Option<Box<Presence>>,
 }
 
 /// The application's room value together with its handle. The room's task owns it.
@@ -200,6 +205,7 @@ impl Room {
                 watched_seats: BTreeMap::new(),
                 clearances: Clearances::default(),
                 founder: None,
+                presence: options.has_presence_hooks.then(Box::default),
                 tick: TickTime::default(),
             }),
             changes: Notify::new(),
@@ -368,11 +374,26 @@ impl Room {
         self.notify(life::Event::ChangedOutside);
     }
 
-    /// Changes this room's member limit. Current members stay, even if they exceed it.
-    #[doc(alias = "max_clients")]
+    /// Changes this room's member limit, and 0 locks the room. Current members stay, even if they exceed it.
+    ///
+    /// Lowering the limit cancels the [reserved seats](Self::reserve) that no longer fit, beginning with those
+    /// that expire first. A reservation for a current member remains.
+    #[doc(alias = "max_clients", alias = "lock")]
     pub fn set_members_max(&self, members_max: usize) {
-        self.lock().state.members_max = members_max;
+        let mut locked = self.lock();
+        if locked.state.members_max == members_max {
+            return;
+        }
+
+        locked.state.set_members_max(members_max, Instant::now());
+        if locked.life.is_active() {
+            locked.life.handle(Instant::now(), life::Event::Changed);
+        }
+        drop(locked);
+
         self.0.table.mark_changed(&self.0.key);
+        self.request_round();
+        self.wake();
     }
 
     /// Changes this room's idle timeout, after which it ends if it has no members or calls. The value is

@@ -136,13 +136,20 @@ impl Room {
         // A loaded room can be saved before its first call has run `#[left]` for its previous members.
         let awaited = locked.moving.iter().flat_map(|moving| moving.following.clone());
         let awaited = awaited.filter_map(|(session, Follower { role, uid })| {
-            (role == Role::Member).then_some(PackedMember { session, uid, wait: None })
+            (role == Role::Member).then_some(PackedMember { session, uid, wait: None, is_dropped: false })
         });
+
+        let mut members: Vec<_> = locked.state.known_members().map(member).chain(awaited).collect();
+        if let Some(presence) = &locked.presence {
+            for member in &mut members {
+                member.is_dropped = presence.is_dropped(&member.player());
+            }
+        }
 
         PackedRoom {
             value: (),
             version: None,
-            members: locked.state.known_members().map(member).chain(awaited).collect(),
+            members,
             spectators: locked.state.spectators().iter().map(Session::id).collect(),
             members_max: locked.state.members_max,
             tick_waits,
@@ -279,6 +286,11 @@ impl Room {
         locked.has_issued_ticket = true;
         locked.clearances.unpack(&room.clearances);
         locked.past_timelines.clone_from(&room.past_timelines);
+        if let Some(presence) = &mut locked.presence {
+            for member in room.members.iter().filter(|member| member.is_dropped) {
+                presence.restore_dropped(member.player());
+            }
+        }
 
         let (missing, present): (Vec<_>, Vec<_>) =
             room.members.iter().cloned().partition(|member| member.wait.is_some());
@@ -294,7 +306,7 @@ impl Room {
             self.set_finished(finished.clone());
         }
         let Ok(app) = self.app() else { return };
-        for PackedMember { session, uid, wait } in missing {
+        for PackedMember { session, uid, wait, .. } in missing {
             self.add_missing(Session::ended(session, uid.map(Arc::from), app.clone()), wait);
         }
     }

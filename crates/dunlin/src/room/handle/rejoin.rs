@@ -82,6 +82,7 @@ impl Room {
         locked.state.expect(&member, deadline_in(wait.unwrap_or(time).min(time)));
         drop(locked);
         self.table().count(|meter| meter.members.increment(1.0));
+        self.handle_connection_change();
     }
 
     /// How long the room would keep this member's seat.
@@ -126,6 +127,7 @@ impl Room {
         if let Some(mut inbox) = self.inbox() {
             inbox.handle_left(member, None);
         }
+        self.handle_connection_change();
         self.wake();
         true
     }

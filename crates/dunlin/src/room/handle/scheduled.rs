@@ -181,6 +181,9 @@ impl Room {
     /// it is a timer whose handler has started.
     pub fn cancel_timer(&self, name: &str) -> bool {
         let was_set = self.lock().schedule.cancel(name);
+        if was_set {
+            self.request_round();
+        }
         self.wake();
         was_set
     }
@@ -229,6 +232,10 @@ impl Room {
             ScheduledCall { name: name.map(str::to_owned), route: route.to_owned(), body, failures, turn };
         if !self.lock().schedule.add(due, call) {
             return Err(Error::overloaded(format!("a room may schedule at most {SCHEDULED_MAX} calls")));
+        }
+        // A part may show the due time.
+        if name.is_some() {
+            self.request_round();
         }
         self.wake();
         Ok(self.time_at(due))
@@ -330,6 +337,10 @@ impl DueCall {
                 Outcome::Removed
             }
         };
+        // A deadline that is retried has a new due time, and a call that has failed early caused no round.
+        if outcome.is_err() {
+            self.room.request_round();
+        }
         self.room.wake();
 
         let retry_in_s = match finished {

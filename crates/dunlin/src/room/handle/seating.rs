@@ -10,6 +10,7 @@ use super::membership::{Membership, with_session_rooms};
 use crate::error::Result;
 use crate::room::state::event::{RoomEnded, RoomLeft, RoomLost};
 use crate::room::state::life;
+use crate::room::state::presence::Player;
 use crate::room::state::{EndReason, Entered, Full, Left, Member, Parting, Role, refusal};
 use crate::session::{Home, Session, SessionId};
 
@@ -107,6 +108,7 @@ impl Room {
         }
 
         self.note_founder(session);
+        self.handle_seated(session);
         self.complete_seating(session, previous);
         !is_back
     }
@@ -240,6 +242,9 @@ impl Room {
 
         if role == Role::Member {
             self.0.table.count(|meter| meter.members.decrement(1.0));
+        } else {
+            // No hook runs for a spectator, so nothing else would update a part that shows them.
+            self.request_round();
         }
         if has_last_round {
             // The gate forgets the seat now, so a crash before that round would go unnoticed.
@@ -296,6 +301,14 @@ impl Room {
         // A room that tracks players by user must keep one who still plays in another tab.
         let why =
             if !self.is_built_in() && locked.state.has_other_seat(&member) { Left::Replaced } else { why };
+
+        if let Some(presence) = &mut locked.presence {
+            presence.handle_seat_change();
+            if why != Left::Replaced {
+                presence.handle_gone(&Player::of(&member));
+                presence.handle_gone(&Player::Guest { session: member.id().get() });
+            }
+        }
 
         locked.watched_seats.remove(&member.id());
         locked.life.handle(Instant::now(), life::Event::Left);

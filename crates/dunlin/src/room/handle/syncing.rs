@@ -7,8 +7,8 @@ use std::sync::Arc;
 use dunlin_lock::MutexGuard;
 use dunlin_wire::sync::SYNC_METHOD;
 
-use super::Room;
 use super::membership::Membership;
+use super::{OWN_ROOM, Room};
 use crate::context::ms;
 use crate::error::Result;
 use crate::event::Event;
@@ -30,6 +30,8 @@ pub(super) struct Inbox {
     receipts: Receipts,
     /// Whether rounds run only after ticks. An acknowledgment then needs no wakeup of its own.
     follows_tick: bool,
+    /// See [`Room::outside_changes`].
+    outside_changes: u64,
 }
 
 /// An event to send after the next round.
@@ -66,7 +68,7 @@ pub(in crate::room) struct SyncCalls {
     pub(in crate::room) acks: BTreeMap<SessionId, u64>,
     /// Sessions that may have missed pushes, because they resumed or reentered.
     pub(in crate::room) returned: BTreeSet<SessionId>,
-    /// Whether events wait for a round, or a member's login has changed.
+    /// Whether events wait for a round, or something that a part may read has changed.
     pub(in crate::room) needs_round: bool,
 }
 
@@ -265,12 +267,26 @@ impl Room {
         }
     }
 
-    /// Requests a round, because private parts may read a member's user, claims or shared values.
-    fn handle_login_change(&self) {
-        if let Some(mut inbox) = self.inbox().filter(|_| !self.is_built_in()) {
+    /// Requests a round, because something besides the room's value has changed that a part may read.
+    pub(super) fn request_round(&self) {
+        // A round follows the room's own code anyway, and a part must not cause the next one.
+        if self.is_built_in() || OWN_ROOM.try_with(|own| own == self) == Ok(true) {
+            return;
+        }
+
+        if let Some(mut inbox) = self.inbox() {
+            inbox.outside_changes += 1;
             inbox.calls.needs_round = true;
             self.wake();
         }
+    }
+
+    /// Counts the changes that parts may read, other than those of the room's own code. A part that was
+    /// computed ahead of its round is outdated once this number has changed.
+    #[doc(hidden)] // Hidden because only `dunlin-scripts` computes parts ahead of their round.
+    #[must_use]
+    pub fn outside_changes(&self) -> u64 {
+        self.inbox().map_or(0, |inbox| inbox.outside_changes)
     }
 
     /// Whether the inbox has ever been used, for example for a snapshot request or a queued event.
@@ -349,7 +365,7 @@ impl Session {
     pub(crate) fn refresh_private_parts(&self) {
         for membership in self.memberships() {
             if let Membership::Here(room) = membership {
-                room.handle_login_change();
+                room.request_round();
             }
         }
     }

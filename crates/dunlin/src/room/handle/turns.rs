@@ -1,7 +1,6 @@
 //! Checks whether a room's members can take their turns. `state/turns.rs` decides what follows from that.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -11,14 +10,9 @@ use super::places::is_unreachable;
 use crate::room::limits::TURN_PROBE_TIME;
 use crate::room::state::blackout::Attendance;
 use crate::room::state::life::Event;
+use crate::room::state::presence::Player;
 use crate::room::state::turns::TurnClock;
 use crate::session::Session;
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Player {
-    User(Arc<str>),
-    Guest { session: u64 },
-}
 
 impl Room {
     /// Reports whether the gates of all connected members are reachable.
@@ -81,9 +75,5 @@ impl Room {
 }
 
 fn count_players<'a>(members: impl Iterator<Item = &'a Session>) -> usize {
-    let player = |member: &Session| match member.uid() {
-        Some(user) => Player::User(user),
-        None => Player::Guest { session: member.id().get() },
-    };
-    members.map(player).collect::<BTreeSet<_>>().len()
+    members.map(Player::of).collect::<BTreeSet<_>>().len()
 }

@@ -83,7 +83,8 @@ impl Reservation {
 impl Rooms {
     /// Reserves a seat for each of `users`, and opens the room if it doesn't exist. A reservation lasts until
     /// one of the user's sessions enters, or until `time` (at most a day) has passed. A session belongs to a
-    /// user once it logs in or you call [`Session::bind`](crate::Session::bind).
+    /// user once it logs in or you call [`Session::bind`](crate::Session::bind). The room can cancel the
+    /// reservation by [lowering its limit](Room::set_members_max).
     ///
     /// A reservation for a current member uses no extra seat, and remains after that member leaves.
     ///

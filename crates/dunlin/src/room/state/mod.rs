@@ -8,7 +8,7 @@
 //! - Each member leaves exactly once.
 //! - A member keeps its seat until `#[left]` is called, so the application never sees more than
 //!   `members_max`.
-//! - A reserved seat stays available to its user until it is used or expires.
+//! - A reserved seat stays available to its user until it is used or expires, or the limit is lowered.
 //! - So does a seat that is held for a session while it leaves its previous room.
 //! - No session is both a member and a spectator.
 
@@ -20,6 +20,7 @@ pub(super) mod followers;
 pub(super) mod life;
 pub(super) mod openings;
 pub(super) mod packed;
+pub(super) mod presence;
 pub(super) mod rank;
 pub(super) mod receipts;
 pub(crate) mod refusal;
@@ -400,6 +401,31 @@ impl<M: Member> RoomState<M> {
         Ok(())
     }
 
+    /// Changes the limit. Lowering it cancels the held and reserved seats that no longer fit, and keeps those
+    /// of members and of the entering session.
+    pub(super) fn set_members_max(&mut self, members_max: usize, now: Instant) {
+        let is_lower = members_max < self.members_max;
+        self.members_max = members_max;
+        if !is_lower {
+            return;
+        }
+
+        let occupied = self.members.len() + self.left.len() + usize::from(self.entering.is_some());
+        let mut free = members_max.saturating_sub(occupied);
+        let taken_before = self.taken();
+
+        // These sessions come first, because they are already leaving their previous rooms.
+        self.held.retain(|(_, role)| {
+            let is_kept = *role == Role::Spectator || free > 0;
+            free = free.saturating_sub(usize::from(*role == Role::Member));
+            is_kept
+        });
+
+        self.seats.expire(now);
+        self.seats.keep_vacant(free, self.entering.as_ref().and_then(M::user).as_deref());
+        self.was_vacated |= self.taken() < taken_before;
+    }
+
     /// Restores the reservations of a moved or loaded room.
     pub(super) fn add_seats(&mut self, seats: impl IntoIterator<Item = (Arc<str>, Instant)>) {
         for (user, until) in seats {
@@ -492,7 +518,12 @@ impl<M: Member> RoomState<M> {
     /// Takes the next member whose `#[left]` is pending, and frees its seat.
     pub(super) fn next_left(&mut self) -> Option<(M, Left)> {
         let leaver = self.left.pop_front()?;
-        self.seats.handle_left(leaver.0.id());
+        let (member, why) = &leaver;
+        // A user that the room has removed must not get past its lock.
+        if *why == Left::Removed && self.taken() >= self.members_max {
+            self.seats.cancel_occupied(member.id());
+        }
+        self.seats.handle_left(member.id());
         Some(leaver)
     }
 

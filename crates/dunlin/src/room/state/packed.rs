@@ -8,6 +8,7 @@ use std::time::Duration;
 use dunlin_ids::SessionId;
 use serde::{Deserialize, Serialize};
 
+use super::presence::Player;
 use super::ticket::Creator;
 use crate::context::ms;
 use crate::room::limits::PAST_TIMELINES_MAX;
@@ -126,11 +127,19 @@ pub(in crate::room) struct PackedMember {
     /// The time that an expected member has left to return. Such a member doesn't follow the room.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) wait: Option<Duration>,
+    /// Whether `#[dropped]` has run for the member's player, and `#[reconnected]` hasn't since.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::room) is_dropped: bool,
 }
 
 impl PackedMember {
     pub(in crate::room) fn of(member: &Session) -> Self {
-        Self { session: member.id(), uid: member.uid().map(|uid| uid.to_string()), wait: None }
+        let uid = member.uid().map(|uid| uid.to_string());
+        Self { session: member.id(), uid, wait: None, is_dropped: false }
+    }
+
+    pub(in crate::room) fn player(&self) -> Player {
+        Player::new(self.session.get(), self.uid.as_deref().map(Into::into))
     }
 }
 
@@ -311,6 +320,14 @@ mod tests {
         let finished = serde_json::from_str::<PackedRoom<()>>(finished).unwrap().finished.unwrap();
         assert_eq!(finished.until_ms, 1_800_000_600_000);
         assert_eq!(finished.state_of(SessionId::NONE, Some("ann")), Some(&[1, 2][..]));
+    }
+
+    #[test]
+    fn a_stored_member_is_dropped_only_if_it_says_so() {
+        let stored = r#"[{"session":"41","uid":"ann"},{"session":"42","uid":null,"is_dropped":true}]"#;
+        let [ann, guest]: [PackedMember; 2] = serde_json::from_str(stored).unwrap();
+        assert_eq!((ann.player(), ann.is_dropped), (Player::User("ann".into()), false));
+        assert_eq!((guest.player(), guest.is_dropped), (Player::Guest { session: 42 }, true));
     }
 
     #[test]

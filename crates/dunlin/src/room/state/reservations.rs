@@ -3,6 +3,7 @@
 //! Invariants: a reservation for a current member doesn't count as a second seat, and remains for the user
 //! after that member leaves. Only a session that was admitted after the reservation was made consumes it.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,6 +48,23 @@ impl Reservations {
         let count = self.0.len();
         self.0.retain(|_, seat| seat.until > now);
         self.0.len() < count
+    }
+
+    /// Cancels all vacant reservations but `count`, and that of the user who is `entering`. Those that last
+    /// longest remain, because a room keeps a seat for its former player longer than a matchmaker does.
+    pub(super) fn keep_vacant(&mut self, count: usize, entering: Option<&str>) {
+        let vacant = self.0.iter().filter(|(user, seat)| seat.member.is_none() && Some(&***user) != entering);
+        let mut vacant: Vec<_> = vacant.map(|(user, seat)| (Reverse(seat.until), user.clone())).collect();
+        vacant.sort_unstable();
+
+        for (_, user) in vacant.iter().skip(count) {
+            self.0.remove(user);
+        }
+    }
+
+    /// Cancels the reservation whose seat this member occupies.
+    pub(super) fn cancel_occupied(&mut self, member: u64) {
+        self.0.retain(|_, seat| seat.member != Some(member));
     }
 
     pub(super) fn handle_admitted(&mut self, user: &str) {

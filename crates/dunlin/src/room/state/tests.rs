@@ -449,3 +449,19 @@ fn an_entering_call_keeps_its_own_place_when_it_reserves_seats() {
     state.enter(1);
     assert_eq!(state.seats().count(), 0, "the next session has used it up");
 }
+
+#[test]
+fn a_lower_limit_cancels_the_held_seats_that_no_longer_fit() {
+    let now = Instant::now();
+    for (members_max, admitted) in [(0, [false, false]), (2, [true, false]), (3, [true, true])] {
+        let mut state = Model::new(4, IDLE, now);
+        state.enter(1);
+        state.reserve(BTreeSet::from(["9".into()]), now + IDLE, now).unwrap();
+        state.hold(&2, now).unwrap();
+        state.hold(&3, now).unwrap();
+
+        state.set_members_max(members_max, now);
+        assert_eq!([2, 3].map(|id| state.has_place(&id, now)), admitted, "limit {members_max}");
+        assert!(state.has_place(&1, now) && !state.has_place(&9, now), "limit {members_max}");
+    }
+}

@@ -14,6 +14,8 @@ use crate::session::{Pushed, SendQueue, WhenFull};
 #[derive(Debug, Default)]
 pub(super) struct Resumable {
     is_detached: bool,
+    /// Same as `is_detached`, but it stays set while the session ends, or leaves for another gate.
+    is_away: bool,
     /// The queue overflowed, so pushes are only counted until the client resumes.
     has_overflowed: bool,
     /// Total pushes dropped while detached, over the session's lifetime.
@@ -92,6 +94,17 @@ impl Session {
         self.out().resumable.as_ref().is_some_and(|resumable| resumable.is_detached)
     }
 
+    /// Whether the client has a connection, so the session is neither closed nor
+    /// [detached](Self::is_detached). It is `false` for a room's [expected](crate::Room::expected) members.
+    ///
+    /// A change starts a round of synchronized state in the session's rooms, so their parts can show it.
+    #[doc(alias = "is_online")]
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        let is_away = self.out().resumable.as_ref().is_some_and(|resumable| resumable.is_away);
+        !is_away && !self.is_closed()
+    }
+
     /// Asks this gate to detach the session within seconds if its connection is dead. Call it every second.
     pub(crate) fn probe_connection(&self) {
         if let Home::Shard { shard, slot } = &*self.home() {
@@ -101,11 +114,23 @@ impl Session {
 
     /// Updates a copy with the state that the client's gate reported.
     pub(crate) fn set_detached(&self, is_detached: bool) {
-        self.out().resumable.get_or_insert_default().is_detached = is_detached;
+        let mut out = self.out();
+        let resumable = out.resumable.get_or_insert_default();
+        resumable.is_detached = is_detached;
+        resumable.is_away = is_detached;
+    }
+
+    /// Records that the client has resumed the session on this gate.
+    pub(super) fn note_resumed(&self) {
+        if let Some(resumable) = self.out().resumable.as_mut() {
+            resumable.is_away = false;
+        }
     }
 
     pub(crate) fn make_resumable(&self) {
-        self.out().resumable = Some(Resumable::default());
+        let mut out = self.out();
+        let is_away = out.resumable.as_ref().is_some_and(|resumable| resumable.is_away);
+        out.resumable = Some(Resumable { is_away, ..Resumable::default() });
     }
 
     /// Whether the send queue overflowed while the client was connected, which means that it reads too
@@ -121,6 +146,7 @@ impl Session {
         out.outbox.set_unsent(0, &self.app().gate.send_queue);
         if let Some(resumable) = out.resumable.as_mut() {
             resumable.is_detached = true;
+            resumable.is_away = true;
         }
         out.outbox.total_bytes()
     }

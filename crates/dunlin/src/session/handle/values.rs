@@ -86,6 +86,8 @@ impl Session {
         }
         let result = state.attributes.get_or_insert_with(make).map(work);
         self.note_held(state);
+        drop(guard);
+        self.refresh_private_parts();
         result
     }
 

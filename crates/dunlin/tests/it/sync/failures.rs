@@ -135,7 +135,8 @@ async fn metrics_count_rounds_bytes_snapshots_and_skipped_members() {
     ann.act("advance", ()).await;
     let (counts, len) = (read(), ann.take_pushes()[0].payload.len());
     let names = ["seconds", "bytes_total", "snapshots_total", "skipped_total", "errors_total"];
-    assert_eq!(names.map(|name| counts[name]), [1, len, 0, 1, 0]);
+    // The disconnect and the call each cause a round, and both skip Bob.
+    assert_eq!(names.map(|name| counts[name]), [2, len, 0, 2, 0]);
 }
 
 #[derive(Default)]
