@@ -4,12 +4,6 @@
 const inOptions = (/** @type {string} */ option) => `set \`${option}\` in \`static options\``;
 const IN_STATE = "keep a `Map` by `client.userId` in `state`";
 
-/** Colyseus' hooks that no class may have. */
-const REJECTED_HOOKS = {
-  onDrop: "dunlin keeps the seat; read `client.isConnected`",
-  onReconnect: "clients resume automatically; read `client.isConnected`",
-};
-
 /** PartyKit's main hooks, with their replacements. A class may use these names for methods that it calls itself. */
 const PARTYKIT_HOOKS = {
   onBeforeConnect: "static onAuth",
@@ -20,7 +14,7 @@ const PARTYKIT_HOOKS = {
   onAlarm: "timers",
 };
 
-/** Further hooks of both. The same goes for them. */
+/** Further hooks of PartyKit and Colyseus. The same goes for them. */
 const OTHER_HOOKS = {
   onBeforePatch: "compute the value in `sync`, or use `onTick`",
   onBeforeShutdown: "rooms move at a shutdown; for the process, import `onShutdown`",
@@ -82,7 +76,7 @@ export const ROOM_MEMBERS = {
   lock: "use `setMaxClients(0)`",
   unlock: "use `setMaxClients`",
   hasReachedMaxClients: "compare `this.clients.length`",
-  allowReconnection: REJECTED_HOOKS.onDrop,
+  allowReconnection: "dunlin keeps the seat, so delete this call",
   broadcastBytes: "pass a `Uint8Array` to `broadcast`",
   broadcastPatch: "patches follow each change, as often as `syncEvery` allows",
   send: "use `client.send`",
@@ -111,7 +105,7 @@ export const CLIENT_MEMBERS = {
 
 export const TABLES = ["sync", "syncPrivate", "messages", "timers"];
 const STATIC_HOOKS = ["onAuth", "migrate"];
-const HOOKS = ["onCreate", "onJoin", "onLeave", "onInput", "onTick"];
+const HOOKS = ["onCreate", "onJoin", "onLeave", "onDrop", "onReconnect", "onInput", "onTick"];
 const ALL_HOOKS = [...STATIC_HOOKS, ...HOOKS, "onDispose"];
 
 /** @param {Record<string, string>} table @param {string} name */
@@ -171,10 +165,6 @@ export function checkClass(room) {
     }
   }
 
-  for (const [name, advice] of Object.entries(REJECTED_HOOKS)) {
-    if (name in room) throw new TypeError(`\`${name}\` would never run: ${advice}`);
-  }
-
   for (const [name, value] of Object.entries(room.constructor.options ?? {})) {
     const advice = name !== "maxClients" && value !== undefined && adviceIn(SETTINGS, name);
     if (advice) throw new TypeError(`\`options.${name}\` doesn't exist: ${advice}`);
@@ -221,7 +211,7 @@ function problemOf(name, isStatic) {
   }
 
   const intended = ALL_HOOKS.find((hook) => hook !== name && hook.toLowerCase() === name.toLowerCase());
-  const advice = intended ? `use \`${intended}\`` : (adviceIn(OTHER_HOOKS, name) ?? adviceIn(REJECTED_HOOKS, name));
+  const advice = intended ? `use \`${intended}\`` : adviceIn(OTHER_HOOKS, name);
   return advice && `\`${name}\` would never run: ${advice}`;
 }
 

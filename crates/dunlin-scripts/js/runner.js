@@ -22,9 +22,23 @@ export const Handler = Object.freeze({
   TICK: 6,
   DISPOSE: 7,
   FAILED_JOIN: 8,
+  DROPPED: 9,
+  RECONNECTED: 10,
 });
 
-const HANDLER_NAMES = ["onAuth", "onCreate", "onJoin", "onLeave", "messages", "timers", "onTick", "onDispose", "onLeave"];
+const HANDLER_NAMES = [
+  "onAuth",
+  "onCreate",
+  "onJoin",
+  "onLeave",
+  "messages",
+  "timers",
+  "onTick",
+  "onDispose",
+  "onLeave",
+  "onDrop",
+  "onReconnect",
+];
 
 /** Returns a module's room classes, by service. @param {Record<string, any>} exports @returns {Map<string, any>} */
 export function classesOf(exports) {
@@ -97,7 +111,8 @@ export class Runner {
     const { options = {}, onAuth, migrate, name } = room.constructor;
     const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
     const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
-    const description = { name: service, options, ...tables, ...hooks, hasDispose: !!room.onDispose };
+    const hasPresenceHooks = Boolean(room.onDrop || room.onReconnect);
+    const description = { name: service, options, ...tables, ...hooks, hasPresenceHooks, hasDispose: !!room.onDispose };
     const known = this.codec.knownNames?.() ?? [];
     return { service, className: String(name), description, known, warnings: this.#warnings(), ...unusedMembers(room, Room) };
   }
@@ -278,6 +293,10 @@ export class Runner {
         const client = link.clientAt(slot);
         return this.#joins.needsLeave(client, this.state, detail) ? this.#leave(client, detail) : undefined;
       }
+      case Handler.DROPPED:
+        return this.#invoke(room.onDrop, link.clientAt(slot));
+      case Handler.RECONNECTED:
+        return this.#invoke(room.onReconnect, link.clientAt(slot));
       case Handler.TIMER:
         return this.#invoke(room.timers[detail], data);
       case Handler.DISPOSE:

@@ -25,6 +25,8 @@ pub(crate) struct Class {
     pub(crate) has_auth: bool,
     pub(crate) has_input: bool,
     pub(crate) has_dispose: bool,
+    /// Whether it has `onDrop` or `onReconnect`.
+    pub(crate) has_presence_hooks: bool,
     has_migrate: bool,
     has_tick: bool,
 }

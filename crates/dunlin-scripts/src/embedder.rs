@@ -127,10 +127,6 @@ pub(crate) fn is_server(session: &Session) -> bool {
     session.id() == SessionId::NONE
 }
 
-pub(crate) fn is_connected(session: &Session) -> bool {
-    !session.is_closed() && !session.is_detached()
-}
-
 /// Returns the fixed fields of a `Client`.
 pub(crate) fn identity(session: &Session) -> Value {
     json!([session.id().to_string(), session.uid().as_deref(), is_server(session)])
@@ -233,12 +229,17 @@ impl Embedder {
         Ok(self.room()?.time())
     }
 
+    /// Changes whenever a part may be outdated although no handler has run, as when a client disconnects.
+    pub(crate) fn outside_changes(&self) -> u64 {
+        self.attached().map_or(0, |handles| handles.room.outside_changes())
+    }
+
     pub(crate) fn members(&self) -> Result<Vec<Slot>, BoxError> {
         Ok(self.room()?.members().iter().map(|member| self.slot_of(member)).collect())
     }
 
     pub(crate) fn is_connected(&self, slot: Slot) -> bool {
-        self.session(slot).is_some_and(|session| is_connected(&session))
+        self.session(slot).is_some_and(|session| session.is_connected())
     }
 
     /// Includes a session that isn't a member yet in all broadcasts, until the guard is dropped.

@@ -37,6 +37,12 @@ pub(crate) enum Handler<'a> {
         session: &'a Session,
         why: &'a str,
     },
+    Dropped {
+        session: &'a Session,
+    },
+    Reconnected {
+        session: &'a Session,
+    },
 }
 
 impl Handler<'_> {

@@ -214,12 +214,30 @@ fn add_handlers(mount: &mut Mount<'_>, service: &Service) {
         });
     }
 
+    if class.has_presence_hooks {
+        add_presence_hooks(mount);
+    }
     if class.has_dispose {
         mount.hook(Stage::Shutdown, |_| {}, |value, _, _| Box::pin(value.dispose()));
     }
     if let Some(period) = class.tick_period() {
         mount.every(period, |_| {}, |value, room, _| Box::pin(value.tick(room)));
     }
+}
+
+fn add_presence_hooks(mount: &mut Mount<'_>) {
+    mount.dropped(
+        |_| {},
+        |value, session, _, _| {
+            Box::pin(async move { value.run(Handler::Dropped { session }, b"null").await.map(drop) })
+        },
+    );
+    mount.reconnected(
+        |_| {},
+        |value, session, _, _| {
+            Box::pin(async move { value.run(Handler::Reconnected { session }, b"null").await.map(drop) })
+        },
+    );
 }
 
 fn add_development(mount: &mut Mount<'_>) {

@@ -71,14 +71,23 @@ export class Clock {
     this.timers.set(timer.name, { ...timer, due: Math.floor(this.now) + delay, failures: timer.failures + 1 });
   }
 
+  /** Whether a timer or a tick is due by this time. @param {number} end */
+  hasEventBy(end) {
+    return this.#tickDue <= end || [...this.timers.values()].some((timer) => timer.due <= end);
+  }
+
+  /** Adding up periods would drift, and a second at 60 Hz could have 59 ticks. */
+  get #tickDue() {
+    return this.#ticksFrom + ((this.#tickCount + 1) * 1000) / this.#tickRate;
+  }
+
   /** Advances to the next event and returns it, or else to `end`. @param {number} end @returns {Timer | "tick" | undefined} */
   poll(end) {
     let timer;
     for (const candidate of this.timers.values()) {
       if (!timer || candidate.due < timer.due) timer = candidate;
     }
-    // Adding up periods would drift, and a second at 60 Hz could have 59 ticks.
-    const tickDue = this.#ticksFrom + ((this.#tickCount + 1) * 1000) / this.#tickRate;
+    const tickDue = this.#tickDue;
 
     const next = Math.min(timer?.due ?? Infinity, tickDue, end);
     if (next > this.now) {

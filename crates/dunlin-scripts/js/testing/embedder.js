@@ -4,7 +4,7 @@ import { ANONYMOUS, ApiError, toJson } from "../embedder.js";
 import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";
 import { decodePayload, encodeShown } from "../payloads.js";
-import { Runner } from "../runner.js";
+import { Handler, Runner } from "../runner.js";
 import { received, withPrecision } from "./view.js";
 
 /**
@@ -99,6 +99,8 @@ export class TestEmbedder {
       return hasResponse ? this.#asResponse(result) : undefined;
     } finally {
       this.#isInJob = false;
+      // `onAuth` runs outside the room.
+      if (kind !== Handler.AUTH) this.#context.server.needsRound = true;
       // Calls that the handler didn't await reach the test's functions now.
       if (this.runner.link.waiting.size > 0) await nextTask();
     }
@@ -124,6 +126,16 @@ export class TestEmbedder {
     const view = withPrecision(received(runner.part(index, slot), name), runner.optionsOf(index).precision);
     if (version !== undefined) this.versioned.set(key, { version, view: structuredClone(view) });
     return view;
+  }
+
+  /** Returns a text that changes with the state, or `undefined` if the state can't be saved. */
+  fingerprint() {
+    try {
+      const text = this.#inJob(() => this.runner.save());
+      return this.runner.codec.flaw ? undefined : text;
+    } catch {
+      return undefined;
+    }
   }
 
   /** Collects the warnings of development, and throws if the state can't be saved. */
@@ -156,6 +168,8 @@ export class TestEmbedder {
   /** @param {string} name @param {object} rawFields @param {string} body */
   command(name, rawFields, body) {
     this.touch();
+    if (["Schedule", "CancelTimer", "Remove"].includes(name)) this.#context.server.needsRound = true;
+
     const fields = decodePayload(toJson(rawFields));
     if (name === "Call") return this.#start("call", [fields.route, fields.payload, fields.key]);
     if (name === "List") return this.#start("listRooms", [fields.service]);

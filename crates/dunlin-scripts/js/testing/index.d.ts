@@ -32,6 +32,8 @@ export interface Settings<Class extends RoomClass = typeof Room> {
   listRooms?(service: string): ListedRoom[] | Promise<ListedRoom[]>;
   /** Lets a fake `Date` follow the room's clock. In Vitest, pass `vi.setSystemTime`. */
   setTime?(ms: number): unknown;
+  /** The server's `clients.resume_grace`: how long a disconnected client keeps its seat. The default is 60,000. */
+  resumeGrace?: number;
 }
 
 export interface TestRoom<Class extends RoomClass = typeof Room, Service extends string = string> {
@@ -49,6 +51,8 @@ export interface TestRoom<Class extends RoomClass = typeof Room, Service extends
 
   /** Runs `onAuth` and `onJoin` for a new session. They receive `options` with the key as `room`. */
   join(userId: string | undefined, ...rest: JoinArguments<JoinOptions<Class>>): Promise<TestClient<Class>>;
+  /** Reserves a seat for 15 s, as `find` does. Returns `false` if the room is full, locked or not listed. */
+  reserve(userId: string): Promise<boolean>;
   /** Calls an entry of `messages` as another room or service. */
   call: Request<InstanceType<Class>["messages"]>;
   /** Runs the timers and ticks of the next `ms`. The clock stops early if one throws, or if the room ends. */
@@ -76,8 +80,8 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
   /** The result of `onJoin`. */
   readonly joined: Result<Hook<InstanceType<Class>, "onJoin">>;
   /**
-   * The parts of `sync` and `syncPrivate`. A client that is away or has left keeps its last view.
-   * If the room ends while it is away, `reconnect` brings the final one.
+   * The parts of `sync` and `syncPrivate`. As on a server, time alone doesn't update them. A client that is away or
+   * has left keeps its last view. If the room ends while it is away, `reconnect` brings the final one.
    */
   readonly view: Parts<InstanceType<Class>["sync"]> & Parts<InstanceType<Class>["syncPrivate"]>;
   /** The received events, oldest first. */
@@ -88,9 +92,13 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
   request: Request<InstanceType<Class>["messages"]>;
   /** Queues an input. Each tick takes one from each client. */
   input(input: InstanceType<Class> extends { onInput: infer Handler } ? Parameter<Handler, "1"> : never): void;
-  /** Drops the connection, but keeps the seat. Events wait for `reconnect`. */
+  /**
+   * Drops the connection, but keeps the seat. Events wait for `reconnect`. Once you `advance` by a second, `onDrop`
+   * runs, and after `resumeGrace`, `onLeave`.
+   */
   disconnect(): void;
-  reconnect(): void;
+  /** Resumes the session at once. The promise waits for `onReconnect`. */
+  reconnect(): Promise<void>;
   /** Closes the session, which runs `onLeave`. */
   leave(): Promise<void>;
 }

@@ -1,7 +1,7 @@
 // `TestRoom`: decides which handlers each step of a test runs, as a server does.
 //
-// Invariants: steps run one at a time; even a step that fails ends with its consequences and a move.
-// tests/js/hosts.test.js compares it with a real node.
+// Invariants: steps run one at a time; even a step that fails ends with its consequences and a move; a view changes
+// only when a server would run a round. tests/js/hosts.test.js and presence.test.js compare it with a real node.
 
 import { hintFor } from "../errors.js";
 import { unknownOption } from "../foreign.js";
@@ -23,11 +23,13 @@ import { FakeServer } from "./server.js";
  * @property {(...values: any[]) => unknown} [call]
  * @property {(...values: any[]) => unknown} [listRooms]
  * @property {(ms: number) => unknown} [setTime]
+ * @property {number} [resumeGrace]
  */
 
-const SETTINGS = ["options", "creator", "key", "moves", "call", "listRooms", "setTime"];
+const SETTINGS = ["options", "creator", "key", "moves", "call", "listRooms", "setTime", "resumeGrace"];
 const DEFAULT_MAX_CLIENTS = 1000;
 const DEFAULT_TICK_RATE = 20;
+const DEFAULT_RESUME_GRACE_MS = 60_000;
 
 const noRoom = () => new ApiError(404, "no such room", "no_room");
 const notInRoom = () => new ApiError(409, "enter a room first", "not_in_room");
@@ -41,6 +43,8 @@ export class TestRoom {
   #openedAt = Date.now();
   /** The session that opened the room, until it joins. @type {Session | undefined} */
   #creator;
+  /** The state's fingerprint at the last round. @type {string | undefined} */
+  #syncedState;
   /** @type {Promise<unknown>} */
   #lastStep = Promise.resolve();
 
@@ -127,6 +131,14 @@ export class TestRoom {
     });
   }
 
+  /** @param {string} userId */
+  reserve(userId) {
+    return this.#enqueue(async () => {
+      const { members, reservations } = this.#server;
+      return this.isListed && !this.hasEnded && reservations.add(userId, [...members], this.maxClients);
+    });
+  }
+
   /** @param {string} name @param {unknown} data */
   async call(name, data = null) {
     return this.#request(() => this.#server.ownSession, name, this.#payloadOf(data));
@@ -146,6 +158,7 @@ export class TestRoom {
 
       this.#embedder.check();
       await this.#moveTo(load ?? this.#load);
+      this.#server.needsRound = true;
       return this;
     });
   }
@@ -194,7 +207,10 @@ export class TestRoom {
       while (session.successor) session = session.successor;
       return session;
     };
-    const currentView = () => (server.members.has(current()) ? this.#sync(current()) : current().view);
+    const currentView = () => {
+      if (server.members.has(current())) this.#runRound();
+      return current().view;
+    };
     return {
       get sessionId() {
         return String(current().slot);
@@ -218,16 +234,36 @@ export class TestRoom {
         this.#checkSender(current());
         current().inputs.push(this.#payloadOf(input ?? null));
       },
-      disconnect: () => {
-        current().isConnected = false;
-      },
-      reconnect: () => current().reconnect(),
+      disconnect: () => this.#disconnect(current()),
+      reconnect: () => this.#reconnect(current()),
       leave: () =>
         this.#step(async () => {
           current().isConnected = false;
           server.remove(current(), "closed");
         }),
     };
+  }
+
+  /** @param {Session} session */
+  #disconnect(session) {
+    if (!session.isConnected) return;
+
+    const server = this.#server;
+    session.isConnected = false;
+    session.expiresAt = server.clock.now + (this.#context.settings.resumeGrace ?? DEFAULT_RESUME_GRACE_MS);
+    server.needsRound ||= server.members.has(session);
+  }
+
+  /** A test needs to await this only if `onReconnect` runs. @param {Session} session */
+  async #reconnect(session) {
+    const server = this.#server;
+    const isMember = server.members.has(session);
+    server.needsRound ||= isMember && !session.isConnected;
+    session.reconnect();
+    if (!isMember) return;
+
+    server.presence.handleConnected(session);
+    if (server.presence.isDropped(session)) await this.#step(async () => {});
   }
 
   /** Returns a payload as the room decodes it. The web client also sends `{}` by default. @param {unknown} value */
@@ -284,7 +320,36 @@ export class TestRoom {
       await this.#moveTo(this.#load);
       this.#embedder.versioned = versioned;
     }
-    for (const member of this.#server.members) this.#sync(member);
+    this.#runRound();
+  }
+
+  /** Updates the views if a server would. A callback or the test itself may have changed the state. */
+  #runRound() {
+    const server = this.#server;
+    const state = this.#embedder.fingerprint();
+    if (!server.needsRound && state !== undefined && state === this.#syncedState) return;
+
+    for (const member of server.members) this.#sync(member);
+    server.needsRound = false;
+    this.#syncedState = state;
+  }
+
+  /** Ends the sessions that have been away for too long, and runs `onDrop` and `onReconnect`. */
+  async #followConnections() {
+    const server = this.#server;
+    const expired = [...server.members].filter((member) => member.expiresAt <= server.clock.now);
+    for (const member of expired) {
+      server.remove(member, "closed");
+      await this.#finishJob();
+    }
+
+    while (!this.hasEnded && this.#embedder.description.hasPresenceHooks) {
+      const job = server.presence.poll(server.clock.now, server.members);
+      if (!job) return;
+
+      await this.#attempt(() => this.#embedder.run(job));
+      await this.#finishJob();
+    }
   }
 
   /** Runs the hooks for the removals and the end that a handler has asked for. */
@@ -309,6 +374,7 @@ export class TestRoom {
     server.handleSync();
     for (const [session, why] of server.leavers) {
       server.leavers.delete(session);
+      if (why === "removed") server.reservations.handleRemoved(session, [...server.members], this.maxClients);
       await this.#attempt(() => this.#sync(session));
       await this.#runOnLeave(session, why, [...server.members, ...server.leavers.keys()]);
       server.handleSync();
@@ -321,9 +387,11 @@ export class TestRoom {
    * @param {Session[]} others Those that stay, or leave later.
    * @param {number} kind
    */
-  #runOnLeave({ slot, userId }, why, others, kind = Handler.LEAVE) {
+  #runOnLeave(session, why, others, kind = Handler.LEAVE) {
+    const { slot, userId } = session;
     const hasOtherSeat = Boolean(userId) && others.some((other) => other.userId === userId);
     const detail = hasOtherSeat ? "replaced" : why;
+    if (detail !== "replaced" && kind === Handler.LEAVE) this.#server.presence.handleGone(session);
     return this.#attempt(() => this.#embedder.run({ kind, slot, detail }));
   }
 
@@ -408,7 +476,7 @@ export class TestRoom {
   /** Replaces the user's older session if that is away, or if the room is full. @param {Session} session */
   async #freeSeat({ userId }) {
     const server = this.#server;
-    const isFull = server.members.size >= this.maxClients;
+    const isFull = !server.reservations.hasSeatFor(userId, [...server.members], this.maxClients);
     const own = [...server.members].filter((member) => userId !== undefined && member.userId === userId);
     const replaced = own.find((member) => !member.isConnected) ?? (isFull ? own[0] : undefined);
 
@@ -427,6 +495,7 @@ export class TestRoom {
     server.joiner = session;
     try {
       const joined = await this.#embedder.run({ kind: Handler.JOIN, data, slot: session.slot, detail: auth, hasResponse: true });
+      server.reservations.handleEntered(session, [...server.members]);
       if (!server.leavers.has(session)) server.members.add(session);
       return joined;
     } catch (error) {
@@ -466,13 +535,23 @@ export class TestRoom {
     const { hasInput, hasTick, options } = this.#embedder.description;
     clock.setTickRate(hasInput || hasTick ? (options.tickRate ?? DEFAULT_TICK_RATE) : 0);
 
-    while (!this.hasEnded && this.#context.failures.length === 0) {
-      const event = clock.poll(end);
-      this.#context.settings.setTime?.(this.#openedAt + this.time);
-      if (!event) return;
+    const isRunning = () => !this.hasEnded && this.#context.failures.length === 0;
+    while (isRunning()) {
+      await this.#followConnections();
+      if (!isRunning()) return;
 
-      await this.#attempt(() => (event === "tick" ? this.#tick() : this.#fire(event)));
-      await this.#finishJob();
+      // Time alone starts no round, so a part that reads it must show when the room last changed.
+      const until = Math.min(end, this.#server.connectionsDue());
+      if (until > clock.now && !clock.hasEventBy(until)) await this.#attempt(() => this.#runRound());
+
+      const event = clock.poll(until);
+      this.#context.settings.setTime?.(this.#openedAt + this.time);
+      if (event) {
+        await this.#attempt(() => (event === "tick" ? this.#tick() : this.#fire(event)));
+        await this.#finishJob();
+      } else if (this.#server.connectionsDue() > end) {
+        return;
+      }
     }
   }
 

@@ -3,11 +3,15 @@
 
 import { decodePayload } from "../payloads.js";
 import { Clock } from "./clock.js";
+import { Presence } from "./presence.js";
+import { Reservations } from "./reservations.js";
 
 /** @typedef {{ name: string, data: unknown }} Event */
 
 export class Session {
   isConnected = true;
+  /** When it ends unless its client resumes it. */
+  expiresAt = Infinity;
   /** What the client has received. @type {Event[]} */
   events = [];
   /** What waits for it to reconnect. @type {Event[]} */
@@ -39,6 +43,7 @@ export class Session {
 
   reconnect() {
     this.isConnected = true;
+    this.expiresAt = Infinity;
     this.view = this.finalView ?? this.view;
     for (const event of this.#buffered.splice(0)) this.events.push(event);
   }
@@ -46,6 +51,10 @@ export class Session {
 
 export class FakeServer {
   clock = new Clock();
+  presence = new Presence();
+  reservations = new Reservations(this.clock);
+  /** Whether anything has happened that starts a round on a server. */
+  needsRound = false;
   /** By slot. @type {Map<number, Session>} */
   sessions = new Map();
   /** The caller of other rooms' and services' calls. */
@@ -96,6 +105,11 @@ export class FakeServer {
     this.leavers.set(session, why);
   }
 
+  /** When the next `onDrop` is due, or the next session expires. */
+  connectionsDue() {
+    return Math.min(this.presence.due(), ...Array.from(this.members, (member) => member.expiresAt));
+  }
+
   /** Delivers the events that have waited for the state. */
   handleSync() {
     for (const { session, event } of this.#afterSync.splice(0)) session.push(event);
@@ -134,6 +148,7 @@ export class FakeServer {
         return undefined;
       case "SetMaxClients":
         this.maxClients = fields.count;
+        this.reservations.shrink(fields.count, this.joiner ? [...this.members, this.joiner] : [...this.members]);
         return undefined;
       case "End":
         this.hasEnded = true;

@@ -6,7 +6,7 @@ use foldhash::HashMap;
 use serde_json::json;
 
 use super::wire::{Job, Kind};
-use crate::embedder::{Embedder, Slot, identity, is_connected};
+use crate::embedder::{Embedder, Slot, identity};
 use crate::payload::claims_json;
 
 /// The facts that were last sent.
@@ -31,7 +31,7 @@ impl Roster {
         send: impl Fn(&Job<'_>),
     ) -> Slot {
         let slot = embedder.slot_of(session);
-        let facts = Facts { is_connected: is_connected(session), claims: session.get() };
+        let facts = Facts { is_connected: session.is_connected(), claims: session.get() };
         if self.clients.get(&slot) != Some(&facts) {
             send(&Job {
                 slot,

@@ -151,6 +151,7 @@ impl NodeScript {
         }
 
         self.parts.are_fresh = false;
+        self.parts.outside_changes = self.embedder().outside_changes();
         let request = self.request_parts(&[]);
         let reply = self.remote.run(Job { detail: &request.json, ..job }).await?;
         self.parts.are_fresh = self.parts.update(&request, &Ok(reply));
@@ -169,7 +170,8 @@ impl NodeScript {
         match drain {
             Drain::Parts(leavers) if self.parts.count > 0 => {
                 self.parts.are_wanted = true;
-                let are_fresh = take(&mut self.parts.are_fresh);
+                let are_fresh = take(&mut self.parts.are_fresh)
+                    && self.parts.outside_changes == self.embedder().outside_changes();
                 if are_fresh && leavers.is_empty() && !self.remote.is_behind() {
                     return None;
                 }
@@ -276,6 +278,8 @@ impl NodeScript {
             Handler::Tick => (Kind::Tick, None, ""),
             Handler::Dispose => (Kind::Dispose, None, ""),
             Handler::FailedJoin { session, why } => (Kind::FailedJoin, Some(session), why),
+            Handler::Dropped { session } => (Kind::Dropped, Some(session), ""),
+            Handler::Reconnected { session } => (Kind::Reconnected, Some(session), ""),
         };
         let number = if let Handler::Message { index, .. } = handler { index as u32 } else { 0 };
         let slot = session.map_or(0, |session| self.remote.introduce(session));

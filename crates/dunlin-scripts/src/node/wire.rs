@@ -24,6 +24,8 @@ pub(super) enum Kind {
     Tick,
     Dispose,
     FailedJoin,
+    Dropped,
+    Reconnected,
     Construct = 16,
     Restore,
     Save,

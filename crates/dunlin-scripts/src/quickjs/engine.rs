@@ -51,6 +51,8 @@ impl Handler<'_> {
             Self::Tick => begin.call((6, data)),
             Self::Dispose => begin.call((7, data)),
             Self::FailedJoin { session, why } => begin.call((8, data, embedder.slot_of(session), why)),
+            Self::Dropped { session } => begin.call((9, data, embedder.slot_of(session))),
+            Self::Reconnected { session } => begin.call((10, data, embedder.slot_of(session))),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! [`Parts`]: evaluates a room's synchronized parts in one batch per round. dunlin asks for them one at a
 //! time, and entering the engine for each would cost more than most of them do.
 //!
-//! Invariant: a value is served at most once, and only if no handler has run since it was evaluated.
+//! Invariant: a value is served at most once, and only if no handler has run since it was evaluated, and
+//! nothing else has changed that it may read.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +17,13 @@ use super::engine::{Engine, Runner};
 use super::precision::Precision;
 use crate::limits::HANDLER_TIME;
 
-/// The values that rounds have asked for, by the member of a private part, and the part's index.
 #[derive(Default)]
-pub(crate) struct Parts(BTreeMap<(Option<SessionId>, usize), Part>);
+pub(crate) struct Parts {
+    /// The values that rounds have asked for, by the member of a private part, and the part's index.
+    by_key: BTreeMap<(Option<SessionId>, usize), Part>,
+    /// The room's count of outside changes before the last batch.
+    outside_changes: u64,
+}
 
 struct Part {
     index: usize,
@@ -43,17 +48,18 @@ struct Options {
 
 impl Parts {
     pub(crate) fn invalidate(&mut self) {
-        self.0.values_mut().for_each(|part| part.fresh = None);
+        self.by_key.values_mut().for_each(|part| part.fresh = None);
     }
 
     pub(crate) fn forget(&mut self, member: &Session) {
-        self.0.retain(|(id, _), _| *id != Some(member.id()));
+        self.by_key.retain(|(id, _), _| *id != Some(member.id()));
     }
 
     /// Evaluates what the last round asked for, and forgets the rest.
     pub(crate) fn prepare(&mut self, engine: &mut Engine) {
-        self.0.retain(|_, part| std::mem::take(&mut part.is_wanted));
-        evaluate(engine, &mut self.0.values_mut().collect::<Vec<_>>());
+        self.outside_changes = engine.embedder.outside_changes();
+        self.by_key.retain(|_, part| std::mem::take(&mut part.is_wanted));
+        evaluate(engine, &mut self.by_key.values_mut().collect::<Vec<_>>());
     }
 
     pub(crate) fn serve(
@@ -62,12 +68,17 @@ impl Parts {
         index: usize,
         member: Option<&Session>,
     ) -> Result<Encoded, SerializeError> {
+        let outside_changes = engine.embedder.outside_changes();
+        if std::mem::replace(&mut self.outside_changes, outside_changes) != outside_changes {
+            self.invalidate();
+        }
+
         let key = (member.map(Session::id), index);
-        if self.0.get(&key).is_some_and(|part| part.fresh.is_none()) {
+        if self.by_key.get(&key).is_some_and(|part| part.fresh.is_none()) {
             self.prepare(engine);
         }
         let new = || Part { index, member: None, fresh: None, last: None, options: None, is_wanted: true };
-        let part = self.0.entry(key).or_insert_with(new);
+        let part = self.by_key.entry(key).or_insert_with(new);
         if part.member.as_ref() != member {
             part.member = member.cloned();
             part.fresh = None;
@@ -79,7 +90,7 @@ impl Parts {
         match &value {
             Ok(_) => part.is_wanted = true,
             // dunlin retries a failed part at its own pace.
-            Err(_) => drop(self.0.remove(&key)),
+            Err(_) => drop(self.by_key.remove(&key)),
         }
         value
     }

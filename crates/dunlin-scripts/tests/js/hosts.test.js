@@ -1,52 +1,22 @@
-// One suite for `dunlin/testing` and for a real node, so that the two can't drift. It uses each hook and method.
+// One suite for `dunlin/testing` and for a real node, so that the two can't drift. It uses each hook and method,
+// together with presence.test.js.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { after, afterEach, before, describe, test } from "node:test";
-import { open } from "dunlin/testing";
+import { FakeHost } from "./fake-host.js";
 import { RealHost } from "./real-host.js";
 
 process.env.SCRIPT_GREETING = "hello";
 
-/** Connects test rooms to each other. Unlike a real node, it must pass each check at once. */
-class FakeHost {
-  #rooms = new Map();
-  eventually = (check) => check();
-  reports = assert.rejects;
-
-  async open(service, settings) {
-    const room = await open(() => import("./rooms/first.ts"), service, {
-      ...settings,
-      key: `${service}-${this.#rooms.size}`,
-      call: (route, body, key) => this.#rooms.get(key).call(route.split(".")[1], body),
-      listRooms: (name) => this.#list(name),
-    });
-    this.#rooms.set(room.key, room);
-    return room;
-  }
-
-  deploy(room, release) {
-    return room.move(() => import(`./rooms/${release}.ts`));
-  }
-
-  crash(room) {
-    return room.crash();
-  }
-
-  #list(service) {
-    const rooms = [...this.#rooms.values()].filter((room) => room.isListed && room.key.startsWith(service));
-    return rooms.map(({ key, info, maxClients }) => ({ key, info, maxClients }));
-  }
-}
-
 const suites = [testEntering, testLeaving, testMessages, testValues, testTime, testOtherRooms, testCrashes, testDeployments];
 
 describe("dunlin/testing", () => {
-  for (const suite of suites) suite(new FakeHost());
+  for (const suite of suites) suite(new FakeHost("first"));
 });
 
 describe("a real node", () => {
-  const host = new RealHost();
+  const host = new RealHost("first");
   before(() => host.start());
   afterEach(() => host.node.closeClients());
   after(() => host.node.remove());
@@ -57,7 +27,7 @@ test("the rooms of this suite use each member of `Room` and `Client`", () => {
   const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8");
   const declarations = read("../../js/dunlin.d.ts").match(/export (class Room|interface Client) \{[^]*?\n {2}\}/g).join();
   const members = Array.from(declarations.matchAll(/^ {4}(?:static |readonly )?(\w+)/gm), (match) => match[1]);
-  const words = new Set(`${read("rooms/first.ts")} ${read("rooms/migrated.ts")}`.match(/\w+/g));
+  const words = new Set(["first", "migrated", "presence"].map((name) => read(`rooms/${name}.ts`)).join(" ").match(/\w+/g));
 
   assert.ok(members.length > 30);
   assert.deepEqual(members.filter((member) => !words.has(member)), []);

@@ -1,7 +1,8 @@
-// Gives a real node and real clients the interface of `dunlin/testing`, as far as hosts.test.js uses it.
+// Gives a real node and real clients the interface of `dunlin/testing`, as far as the shared suites use it.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { sync } from "../../../../clients/web/sync.js";
 import { eventually, RealNode } from "./real-node.js";
 
@@ -9,12 +10,28 @@ import { eventually, RealNode } from "./real-node.js";
 const EVENTS = ["hello", "news"];
 
 export class RealHost {
-  node = new RealNode();
   eventually = eventually;
+  #release;
+
+  /** @param {string} release A file in rooms/. @param {"Node" | "QuickJS"} [engine] */
+  constructor(release, engine) {
+    this.#release = release;
+    this.node = new RealNode(engine);
+  }
 
   async start() {
-    this.node.start("first");
+    this.node.start(this.#release);
     await this.node.logged(/"message":"serving"/);
+  }
+
+  /** Applies to the rooms that open from now on. @param {number} ms */
+  setResumeGrace(ms) {
+    return this.node.restart(this.#release, `clients.resume_grace = "${ms}ms"`);
+  }
+
+  /** Lets time pass in which nothing should happen. @param {unknown} _room @param {number} ms */
+  idle(_room, ms) {
+    return sleep(ms);
   }
 
   /** @param {string} service @param {{ options?: object, creator?: string }} [settings] */
@@ -24,6 +41,8 @@ export class RealHost {
       key,
       /** @param {string} userId @param {object} [payload] @param {{ claims?: object }} [login] */
       join: (userId, payload, login) => this.#join(service, userId, { room: key, ...payload }, login?.claims),
+      /** The room must have `serverCreates`, and its key in its info. @param {string} userId */
+      reserve: (userId) => this.#find(service, userId, key),
       // Real time passes while `eventually` waits.
       advance: async () => {},
     };
@@ -65,6 +84,17 @@ export class RealHost {
     const { client } = await this.node.connect("clerk");
     await client.request("Office.join", "front");
     return client.request("Office.open", [service, options]).catch(throwWithReason);
+  }
+
+  /** @param {string} service @param {string} userId @param {string} key */
+  async #find(service, userId, key) {
+    const { client } = await this.node.connect(userId);
+    try {
+      return (await client.request(`${service}.find`, { filter: { key } })) === key;
+    } catch (error) {
+      if (/** @type {any} */ (error).details?.reason === "server_creates") return false;
+      throw error;
+    }
   }
 
   /** @param {string} service @param {string} userId @param {object} payload @param {object} [claims] */

@@ -1,4 +1,4 @@
-// Runs the `dunlin` command that the variable DUNLIN names, with rooms on this Node, and connects clients to it.
+// Runs the `dunlin` command that the variable DUNLIN names, with rooms on this Node or on QuickJS, and connects clients to it.
 
 import { spawn } from "node:child_process";
 import { generateKeyPairSync, sign } from "node:crypto";
@@ -45,6 +45,11 @@ export class RealNode {
   /** @type {(() => void)[]} */
   #closers = [];
 
+  /** @param {"Node" | "QuickJS"} [engine] */
+  constructor(engine = "Node") {
+    this.engine = engine;
+  }
+
   /** @param {string} release A file in rooms/. @param {string} [settings] More sections of TOML. */
   start(release, settings = `[store]\ndirectory = "store"`) {
     const { DUNLIN, ...env } = process.env;
@@ -54,7 +59,7 @@ export class RealNode {
       # These tests compare behavior, which must not depend on how busy the machine is.
       node.rejects_when_full = false
       scripts.main = ${JSON.stringify(join(import.meta.dirname, "rooms", `${release}.ts`))}
-      scripts.node = ${JSON.stringify([process.execPath])}
+      ${this.engine === "Node" ? `scripts.node = ${JSON.stringify([process.execPath])}` : ""}
       clients.listen = ["127.0.0.1:0"]
       clients.jwt.keys = "login.pem"
       admin.listen = "off"

@@ -11,6 +11,7 @@ mod mistakes;
 mod node;
 mod parts;
 mod payloads;
+mod presence;
 mod quickjs;
 mod rig;
 mod rules;

@@ -28,6 +28,8 @@ pub(super) struct Parts {
     has_last_reply: bool,
     /// Whether the last job was a tick that has brought the values, and no round has used them.
     pub(super) are_fresh: bool,
+    /// The room's count of outside changes before that tick.
+    pub(super) outside_changes: u64,
     /// Whether a round has run since the last tick.
     pub(super) are_wanted: bool,
 }
