@@ -1,7 +1,7 @@
 //! Compares the old and the new shape of a value. What clients send may only widen, and what they receive may
 //! only narrow.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::LazyLock;
 
 use serde_json::Value;
@@ -16,6 +16,9 @@ pub(super) enum Flow {
     Received,
 }
 
+/// Deeper shapes are compared later, so that a chain of references can't overflow the stack.
+const DEPTH_MAX: usize = 64;
+
 /// The key shape of an unconstrained map.
 static ANY_KEY: LazyLock<Shape> = LazyLock::new(|| Shape::Text(Text::any([])));
 
@@ -25,20 +28,45 @@ pub(super) struct Values<'a> {
     flow: Flow,
     /// Pairs already compared, so that each change is reported once and recursion terminates.
     seen: HashSet<(*const Shape, *const Shape)>,
+    depth: usize,
+    /// Places with their old and new shapes.
+    postponed: VecDeque<(String, &'a Shape, &'a Shape)>,
     changes: Vec<Change>,
 }
 
 impl<'a> Values<'a> {
     pub(super) fn new(old: &'a Defs, new: &'a Defs, flow: Flow) -> Self {
-        Self { old, new, flow, seen: HashSet::new(), changes: Vec::new() }
+        Self {
+            old,
+            new,
+            flow,
+            seen: HashSet::new(),
+            depth: 0,
+            postponed: VecDeque::new(),
+            changes: Vec::new(),
+        }
     }
 
-    pub(super) fn changes(mut self, place: &str, old: &Shape, new: &Shape) -> Vec<Change> {
+    pub(super) fn changes(mut self, place: &str, old: &'a Shape, new: &'a Shape) -> Vec<Change> {
         self.compare(place, old, new);
+        while let Some((place, old, new)) = self.postponed.pop_front() {
+            self.compare(&place, old, new);
+        }
         self.changes
     }
 
-    fn compare(&mut self, place: &str, old: &Shape, new: &Shape) {
+    fn compare(&mut self, place: &str, old: &'a Shape, new: &'a Shape) {
+        if self.depth == DEPTH_MAX {
+            self.postponed.push_back((place.to_owned(), old, new));
+            return;
+        }
+
+        self.depth += 1;
+        self.compare_alternatives(place, old, new);
+        self.depth -= 1;
+    }
+
+    fn compare_alternatives(&mut self, place: &str, old: &'a Shape, new: &'a Shape) {
         let all_old = old.alternatives(self.old);
         let all_new = new.alternatives(self.new);
         let mut only_old = all_old.clone();
@@ -104,7 +132,7 @@ impl<'a> Values<'a> {
         }
     }
 
-    fn compare_same_kind(&mut self, place: &str, old: &Shape, new: &Shape) {
+    fn compare_same_kind(&mut self, place: &str, old: &'a Shape, new: &'a Shape) {
         match (old, new) {
             (Shape::Number(old), Shape::Number(new)) => match (old.is_integer, new.is_integer) {
                 (true, false) if new.range.contains(old.range) => {
@@ -142,7 +170,7 @@ impl<'a> Values<'a> {
         }
     }
 
-    fn compare_objects(&mut self, place: &str, old: &Object, new: &Object) {
+    fn compare_objects(&mut self, place: &str, old: &'a Object, new: &'a Object) {
         for name in old.fields.keys().chain(new.fields.keys()).collect::<BTreeSet<_>>() {
             let place = &format!("{place}.{name}");
             match (old.fields.get(name), new.fields.get(name)) {

@@ -1,6 +1,6 @@
 //! The C# type of each shape, and the classes, enums and unions that have to be declared for them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::Value;
 
@@ -10,6 +10,14 @@ use crate::shape::{Defs, Field, Number, Object, Shape, Tuple, Variant};
 
 /// The methods of each generated class.
 pub(super) const OF_CLASS: &str = "FromJson ToJson";
+
+/// Below this depth, a named type's members are resolved later, so that a chain of references can't overflow
+/// the stack.
+const MEMBERS_DEPTH_MAX: usize = 64;
+
+/// C# has no aliases, so a named list, map or tuple is spelled out at each use. One that nests deeper than
+/// this, or has more parts, falls back to JSON.
+const ALIAS_SIZE_MAX: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Type {
@@ -75,6 +83,16 @@ pub(super) struct Model<'a> {
     /// The identifiers for [`Self::defs`], which are assigned before those of any other type.
     identifiers: BTreeMap<&'a str, String>,
     named: BTreeMap<&'a str, Type>,
+    /// The number of shapes that are being resolved.
+    depth: usize,
+    postponed: VecDeque<Postponed<'a>>,
+}
+
+/// A named type that is in use, but whose members aren't resolved yet.
+struct Postponed<'a> {
+    name: String,
+    kind: Type,
+    def: &'a Variant,
 }
 
 /// The construct that a shape needs, ignoring `null`.
@@ -89,6 +107,17 @@ impl Type {
     pub(super) fn optional(self) -> Self {
         if matches!(self, Self::Json | Self::Optional(_)) { self } else { Self::Optional(Box::new(self)) }
     }
+
+    /// Counts the types that its name spells out.
+    fn size(&self) -> usize {
+        match self {
+            Self::Array(inner) | Self::Dictionary(inner) | Self::Optional(inner) => 1 + inner.size(),
+            Self::Tuple(items) | Self::OpenTuple(items, ..) => {
+                1 + items.iter().map(Self::size).sum::<usize>()
+            }
+            _ => 1,
+        }
+    }
 }
 
 impl<'a> Model<'a> {
@@ -100,10 +129,13 @@ impl<'a> Model<'a> {
         }
         let identifiers =
             defs.keys().map(|name| (name.as_str(), scope.claim(&pascal(name), "Type"))).collect();
-        let (declarations, viewed, named) = Default::default();
-        let mut model = Self { defs, scope, declarations, viewed, identifiers, named };
+        let (declarations, viewed, named, postponed) = Default::default();
+        let mut model = Self { defs, scope, declarations, viewed, identifiers, named, depth: 0, postponed };
         for name in defs.keys() {
             model.named(name);
+        }
+        while let Some(Postponed { name, kind, def }) = model.postponed.pop_front() {
+            model.declare(name, &kind, form(&def.shape).0, &def.docs);
         }
         model
     }
@@ -168,21 +200,31 @@ impl<'a> Model<'a> {
         if let Some(known) = self.named.get(name.as_str()) {
             return known.clone();
         }
+        let is_alias = matches!(form(&def.shape).0, Form::Plain(_));
+        if is_alias && self.depth > MEMBERS_DEPTH_MAX + ALIAS_SIZE_MAX {
+            return Type::Json;
+        }
+
         // C# has no recursive aliases, so a list that contains itself falls back to JSON there.
         self.named.insert(name, Type::Json);
         let identifier = self.identifiers.get(name.as_str()).cloned().unwrap_or_default();
-        let kind = self.resolve(&def.shape, &identifier, Some((name, &def.docs)));
+        let kind = self.resolve(&def.shape, &identifier, Some((name, def)));
+        let kind = if kind.size() <= ALIAS_SIZE_MAX { kind } else { Type::Json };
         self.named.insert(name, kind.clone());
         kind
     }
 
-    /// For a named type, `def` holds its key and docs, and `hint` is its identifier.
-    fn resolve(&mut self, shape: &Shape, hint: &str, def: Option<(&'a str, &str)>) -> Type {
+    /// For a named type, `def` holds its key and definition, and `hint` is its identifier.
+    fn resolve(&mut self, shape: &Shape, hint: &str, def: Option<(&'a str, &'a Variant)>) -> Type {
         let (form, is_optional) = form(shape);
         let wrap = |kind: Type| if is_optional { kind.optional() } else { kind };
         if let Form::Plain(shape) = form {
-            return wrap(self.plain(shape, hint));
+            self.depth += 1;
+            let kind = self.plain(shape, hint);
+            self.depth -= 1;
+            return wrap(kind);
         }
+
         let name = if def.is_some() { hint.to_owned() } else { self.scope.claim(hint, "Type") };
         let kind = match form {
             Form::Class(_) => Type::Class(name.clone(), self.scope.claim(&format!("{name}View"), "")),
@@ -191,16 +233,34 @@ impl<'a> Model<'a> {
         };
         // The members may refer to the type itself.
         self.named.extend(def.map(|(key, _)| (key, wrap(kind.clone()))));
-        let body = match (form, &kind) {
-            (Form::Class(object), Type::Class(_, view)) => {
-                Body::Class(self.class(object, &name, &mut Scope::of_type(&name, OF_CLASS)), view.clone())
+
+        match def {
+            Some((_, def)) if self.depth > MEMBERS_DEPTH_MAX => {
+                self.postponed.push_back(Postponed { name, kind: kind.clone(), def });
             }
-            (Form::Enum(texts), Type::Enum(_, converter)) => Body::Enum(texts, converter.clone()),
-            (Form::Union(variants), _) => Body::Union(self.cases(&name, &variants)),
-            _ => return Type::Json,
-        };
-        self.declarations.insert(name, Declaration { docs: def.unwrap_or_default().1.to_owned(), body });
+            Some((_, def)) => self.declare(name, &kind, form, &def.docs),
+            None => self.declare(name, &kind, form, ""),
+        }
         wrap(kind)
+    }
+
+    /// Resolves the members of a class, enum or union.
+    fn declare(&mut self, name: String, kind: &Type, form: Form<'_>, docs: &str) {
+        self.depth += 1;
+        let body = match (form, kind) {
+            (Form::Class(object), Type::Class(_, view)) => {
+                let class = self.class(object, &name, &mut Scope::of_type(&name, OF_CLASS));
+                Some(Body::Class(class, view.clone()))
+            }
+            (Form::Enum(texts), Type::Enum(_, converter)) => Some(Body::Enum(texts, converter.clone())),
+            (Form::Union(variants), _) => Some(Body::Union(self.cases(&name, &variants))),
+            _ => None,
+        };
+        self.depth -= 1;
+
+        if let Some(body) = body {
+            self.declarations.insert(name, Declaration { docs: docs.to_owned(), body });
+        }
     }
 
     fn plain(&mut self, shape: &Shape, hint: &str) -> Type {

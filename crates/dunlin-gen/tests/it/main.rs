@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a failed test panics")]
 
+mod chains;
 mod hostile;
 mod libraries;
 mod nullable;
