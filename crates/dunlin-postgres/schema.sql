@@ -3060,9 +3060,7 @@ BEGIN
     -- A replica that has taken over may keep its disabled subscription.
     RETURN EXISTS (
         SELECT FROM pg_subscription_rel r WHERE r.srrelid = 'dunlin.queue'::regclass
-        AND (is_replaying OR (SELECT s.subenabled FROM pg_subscription s WHERE s.subdbid = (
-            SELECT d.oid FROM pg_database d WHERE d.datname = current_database()
-        ) AND s.oid = r.srsubid))
+        AND (is_replaying OR (SELECT s.subenabled FROM pg_subscription s WHERE s.oid = r.srsubid))
     );
 END $function$;
 

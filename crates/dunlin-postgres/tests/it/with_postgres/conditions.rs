@@ -24,9 +24,7 @@ const QUEUED: &str = "SELECT FROM dunlin.expand_joins(10); SELECT DISTINCT chann
 /// Removes comment lines and blank lines, and ends the others with CRLF.
 fn mangle(sql: &str) -> String {
     let is_code = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with("--");
-    let is_psql_command = |line: &&str| line.starts_with('\\');
-    let lines = sql.lines().filter(is_code).filter(|line| !is_psql_command(line));
-    lines.flat_map(|line| [line, "\r\n"]).collect()
+    sql.lines().filter(is_code).flat_map(|line| [line, "\r\n"]).collect()
 }
 
 /// Unlike `str::lines`, this keeps carriage returns.
