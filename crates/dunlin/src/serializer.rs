@@ -6,6 +6,7 @@
 
 mod custom;
 pub(crate) mod exact;
+mod finite;
 mod id;
 mod json;
 pub(crate) mod outline;

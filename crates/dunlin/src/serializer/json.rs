@@ -6,11 +6,18 @@ use dunlin_wire::sync::{Tree, reread_json, to_json, to_json_value};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, Error as _};
 
+use super::finite::{self, NullWatch};
 use super::{DeserializeError, SerializeError};
 
 pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> Result<(), SerializeError> {
     let start = out.len();
-    let written = serde_json::to_writer(&mut *out, value).or_else(|_| write_with_keys(&value, out, start));
+    let mut has_null = false;
+    let mut writer = serde_json::Serializer::with_formatter(&mut *out, NullWatch(&mut has_null));
+    let written = match value.serialize(&mut writer) {
+        Ok(()) if has_null => finite::check(&value),
+        Ok(()) => Ok(()),
+        Err(_) => write_with_keys(&value, out, start),
+    };
     written.map_err(|error| SerializeError::Value {
         serializer: "json",
         type_name: type_name::<T>(),
@@ -34,7 +41,8 @@ fn write_with_keys(
     start: usize,
 ) -> serde_json::Result<()> {
     out.truncate(start);
-    to_json(value).map(|json| out.extend(json))
+    out.extend(to_json(value)?);
+    finite::check(value)
 }
 
 /// Converts a value to JSON, if possible.
@@ -125,6 +133,26 @@ mod tests {
         let text = r#"{"t":"Orders","units":{"7":1},"tiles":{"[1,-2]":"18446744073709551615"}}"#;
         assert_eq!(json(&command), text);
         assert_eq!(deserialize::<Command>(text.as_bytes()).unwrap(), command);
+    }
+
+    #[test]
+    fn a_float_that_json_lacks_is_an_error_that_names_its_field() {
+        #[derive(Serialize)]
+        struct Race {
+            winner: Option<String>,
+            laps: Vec<Option<f32>>,
+        }
+        fn error(value: &impl Serialize) -> String {
+            serialize(value, &mut Vec::new()).unwrap_err().to_string()
+        }
+
+        let race = Race { winner: None, laps: vec![None, Some(1.5)] };
+        assert_eq!(json(&race), r#"{"winner":null,"laps":[null,1.5]}"#);
+
+        let spoiled = Race { winner: None, laps: vec![None, Some(f32::NAN)] };
+        assert!(error(&spoiled).contains("its field `laps` has the float NaN"), "{}", error(&spoiled));
+        assert!(error(&(race, f64::INFINITY)).contains("it contains the float inf"));
+        assert!(error(&HashMap::from([((1, 2), f64::NEG_INFINITY)])).contains("the float -inf"));
     }
 
     #[test]
