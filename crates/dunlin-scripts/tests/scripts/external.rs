@@ -25,10 +25,11 @@ impl RoomService for Counter {
 
     fn mount(mut mount: RoomMount<'_, Self>) {
         let posting = RoomRoute::default().nonblocking();
-        let routes: [(&str, RoomRoute, Work); 6] = [
+        let routes: [(&str, RoomRoute, Work); 7] = [
             ("join", RoomRoute::default().names_room(), |_, _| {}),
             ("ring", RoomRoute::default(), |counter, _| counter.count += 100),
             ("add", posting, |counter, _| counter.posted.push(Self::add)),
+            ("crawl", posting, |counter, _| counter.posted.extend([(|_, _| {}) as Work; 1000])),
             ("end", posting, |counter, _| counter.posted.push(|_, room| room.end())),
             ("cancel", posting, |counter, _| {
                 counter.posted.push(|_, room| assert!(room.cancel_timer("ring")));
@@ -182,6 +183,30 @@ async fn posted_work_cancels_a_timer_that_becomes_due_before_it_has_run() {
     ask(&ann, "cancel", ()).await;
     pass(25).await;
     assert_eq!(ask(&ann, "join", ()).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sender_learns_of_a_notification_that_a_later_call_overtakes() {
+    let mut cluster = TestCluster::new();
+    let host = counters(&Store::default(), Elsewhere::Ready).route("Log.ping", || ready(Ok::<_, Error>(())));
+    cluster.start("host", host).await.unwrap();
+    cluster.start("gate", gate()).await.unwrap();
+
+    let mut clients = Vec::new();
+    for node in ["host", "gate"] {
+        let client = cluster.node(node).connect_with(user(node)).await.unwrap();
+        ask(&client, "join", ()).await;
+        clients.push(client);
+    }
+    for client in &clients {
+        client.notify("Game.crawl", ()).await.unwrap();
+        client.notify("Log.ping", ()).await.unwrap();
+    }
+
+    pass(30).await;
+    for client in &clients {
+        assert_eq!(pushed(client, "$session.gap").await["reason"], "notification");
+    }
 }
 
 #[tokio::test(start_paused = true)]

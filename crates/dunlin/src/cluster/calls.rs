@@ -20,6 +20,7 @@ use dunlin_ids::NodeId;
 
 use self::order::{Destination, Login, Position, Stage};
 use super::keys::Keys;
+use super::mesh::delivery::notify;
 use super::mesh::dispatch::{Dispatch, KeyedCall};
 use super::mesh::forward::{Choice, count_forwarded, is_idempotent, lost, overloaded, unreached};
 use super::mesh::own::{self, Sent};
@@ -28,6 +29,7 @@ use super::mesh::{Mesh, convert};
 use super::rooms::{self, DistributedRooms};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
+use crate::event::SessionGap;
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, CallKind, CallOrigin, Reply, Router, millis, service_name};
 use crate::session::{SessionId, user_changed};
@@ -115,6 +117,14 @@ fn result_of(outcome: frame::Outcome, call: &Call, position: &Position<'_>) -> R
             position.handle_next_users_login();
         }
     })
+}
+
+/// Sends a gap notice before a lost call is retried. A node relies on an ordered call's failure to reveal the
+/// loss of the pushes that it has sent meanwhile (`session/handle/holding.rs`), and a retry hides that.
+fn report_hidden_loss(call: &Call) {
+    if call.origin() == CallOrigin::Client && !call.entry().is_concurrent() {
+        notify(call.session(), &SessionGap::counted(SessionGap::LINK));
+    }
 }
 
 /// Remembers a client's request during which a user has logged in. `user` is the one from before.
@@ -239,7 +249,10 @@ impl Calls {
                     }
                 }
                 Err(Lost) if answering.is_unsent() => failover.handle_unsent(&peer),
-                Err(Lost) => failover.handle_lost(&peer, call.route())?,
+                Err(Lost) => {
+                    failover.handle_lost(&peer, call.route())?;
+                    report_hidden_loss(&call);
+                }
             }
             if let Some(running) = running {
                 running.handle_returned();

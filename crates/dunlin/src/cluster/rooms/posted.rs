@@ -1,14 +1,16 @@
 //! Lets a gate wait for the notifications that a room on another node has posted. Read first:
 //! `room/call/posted.rs`.
 
+use dunlin_cluster::SendError;
 use dunlin_directory::{RoomId, RoomKey};
 use dunlin_registry::nodes::features::POSTS_PREFIX;
+use tokio::time::sleep;
 
 use super::DistributedRooms;
 use super::calls::reached_by;
 use super::frames::{call_body, named_room};
 use crate::error::Result;
-use crate::room::{RemoteRoom, SETTLE_ROUTE};
+use crate::room::{RemoteRoom, SETTLE_RETRY_PAUSE, SETTLE_ROUTE};
 use crate::service::{Call, CallKind, CallOrigin, Reply, route_fn};
 use crate::session::Session;
 
@@ -18,7 +20,8 @@ impl DistributedRooms {
         host.is_some_and(|host| host.record().can(&[POSTS_PREFIX, &room.service].concat()))
     }
 
-    /// Waits for the host's response. If the link is lost instead, so is the session's seat.
+    /// Waits for the host's response. If the link is lost instead, so is the session's seat. The caller must
+    /// set a deadline.
     pub(super) async fn request_settling(&self, session: &Session, room: &RemoteRoom) {
         let Some(peer) = reached_by(&self.mesh, session, room.host) else { return };
         let entry = self.mesh.router.built_in(SETTLE_ROUTE, route_fn(settle));
@@ -26,7 +29,12 @@ impl DistributedRooms {
 
         // If the room has just moved there, this must not overtake `$room.follow`.
         self.next_addresses.wait_for_step(session.id());
-        if let Ok(Ok(answering)) = self.mesh.send(&call, &peer) {
+        let mut sent = self.mesh.send(&call, &peer);
+        while matches!(sent, Ok(Err(SendError::Overloaded))) {
+            sleep(SETTLE_RETRY_PAUSE).await;
+            sent = self.mesh.send(&call, &peer);
+        }
+        if let Ok(Ok(answering)) = sent {
             answering.await.ok();
         }
     }

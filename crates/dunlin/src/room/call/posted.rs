@@ -15,8 +15,8 @@ use crate::session::Session;
 /// The route with which a gate waits for a room on another node. Clients can't reach it.
 pub(crate) const SETTLE_ROUTE: &str = "$room.settle";
 
-/// How often a full mailbox is tried again.
-const RETRY_PAUSE: Duration = Duration::from_millis(10);
+/// How often a full mailbox or link is tried again.
+pub(crate) const SETTLE_RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// Waits on a session's gate for its rooms of one service, or of all. Returns `None` if none of them posts.
 pub(crate) fn await_posted(session: &Session, service: Option<&str>) -> Option<BoxFuture<'static, ()>> {
@@ -31,19 +31,26 @@ pub(crate) fn await_posted(session: &Session, service: Option<&str>) -> Option<B
         return None;
     }
 
-    // No call has failed if a room hangs, so give up before the gate reports a timeout.
+    // No handler of the gate is at fault if a room hangs, so give up before the gate reports a timeout.
     let patience = session.app().gate.request_timeout * 9 / 10;
     let session = session.clone();
-    let waiting = async move {
-        for membership in memberships {
-            match (membership, &cluster) {
-                (Membership::Here(room), _) => room.await_posted().await,
-                (Membership::Away(room), Some(cluster)) => cluster.await_posted(&session, &room).await,
-                (Membership::Away(_), None) => {}
+    Some(Box::pin(async move {
+        let waiting = async {
+            for membership in memberships {
+                match (membership, &cluster) {
+                    (Membership::Here(room), _) => room.await_posted().await,
+                    (Membership::Away(room), Some(cluster)) => cluster.await_posted(&session, &room).await,
+                    (Membership::Away(_), None) => {}
+                }
             }
+        };
+
+        // The next call is about to overtake a notification, so its sender must learn that first.
+        if timeout(patience, waiting).await.is_err() {
+            session.report_lost_notification();
+            session.send_due_gap();
         }
-    };
-    Some(Box::pin(async move { timeout(patience, waiting).await.unwrap_or(()) }))
+    }))
 }
 
 impl Room {
@@ -56,7 +63,7 @@ impl Room {
                 finished.await.ok();
                 return;
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(SETTLE_RETRY_PAUSE).await;
         }
     }
 }

@@ -8,7 +8,7 @@ mod listener;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, CallError, CallOptions, LocalClient, TestCluster};
+use dunlin::{App, CallError, CallOptions, LocalClient, SessionGap, TestCluster};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -74,6 +74,9 @@ async fn a_request_that_may_be_handled_twice_is_tried_once_with_another_node() {
     };
     let (answer, ()) = tokio::join!(asking, killing);
     assert_eq!(answer.unwrap(), "two");
+    // Without a failed call, nothing else would reveal that the node's last pushes may be lost.
+    assert_eq!(one[0].expect::<SessionGap>().await.unwrap().reason, SessionGap::LINK);
+
     let asking = one[0].request::<String>("Room.again", ());
     let killing = async {
         sleep(Duration::from_secs(1)).await;
