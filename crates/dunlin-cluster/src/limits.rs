@@ -6,6 +6,16 @@ use std::time::Duration;
 /// spent on a node that stops reading.
 pub const LINK_QUEUE_LEN_MAX: usize = 16 * 1024 * 1024;
 
+/// A frame over this size is *large*. A few of those would fill the send queue for all other sessions, so they
+/// have their own capacity.
+pub(crate) const SMALL_FRAME_LEN_MAX: usize = 2 * 1024 * 1024;
+
+/// The capacity in bytes for a link's large frames: four of the largest packets.
+pub(crate) const LARGE_FRAMES_LEN_MAX: usize = 64 * 1024 * 1024;
+
+/// A full send queue still accepts responses up to this size, so that callers get an error without waiting.
+pub(crate) const SHORT_ANSWER_LEN_MAX: usize = 1024;
+
 /// The receiver acknowledges replayed frames after this many bytes, without waiting for the next ping. It is
 /// a small fraction of the sender's backlog.
 pub const ACK_LEN: usize = 256 * 1024;

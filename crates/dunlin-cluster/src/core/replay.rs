@@ -9,7 +9,8 @@ use std::collections::{BTreeSet, VecDeque};
 use super::QueueError;
 use crate::frame::{Frame, Gap, Position, Said};
 use crate::limits::{
-    ACK_LEN, BATCH_LEN_MAX, FRAME_SESSIONS_MAX, LINK_QUEUE_LEN_MAX, MESSAGE_LEN_MAX, STALLS_MAX,
+    ACK_LEN, BATCH_LEN_MAX, FRAME_SESSIONS_MAX, LARGE_FRAMES_LEN_MAX, LINK_QUEUE_LEN_MAX, MESSAGE_LEN_MAX,
+    SHORT_ANSWER_LEN_MAX, SMALL_FRAME_LEN_MAX, STALLS_MAX,
 };
 
 /// Which frames of one direction are kept until they are acknowledged. Both ends count the same ones.
@@ -43,8 +44,10 @@ pub(crate) struct Backlog {
     sent: usize,
     /// The number of consecutive connections that were given frames but delivered none.
     stalls: u32,
+    /// The size of all frames except the large ones.
     len: usize,
     len_max: usize,
+    large_len: usize,
     /// Sessions whose pushes were rejected. All pushes are rejected while this is non-empty, so an overload
     /// causes a single gap rather than one per push.
     refused: BTreeSet<u64>,
@@ -65,6 +68,7 @@ impl Default for Backlog {
             stalls: 0,
             len: 0,
             len_max: LINK_QUEUE_LEN_MAX,
+            large_len: 0,
             refused: BTreeSet::new(),
             has_parted: false,
             may_confirm: true,
@@ -89,20 +93,27 @@ impl Backlog {
             }
         }
 
+        let size = frame.size();
+        let (len, len_max) = if size > SMALL_FRAME_LEN_MAX {
+            (self.large_len, LARGE_FRAMES_LEN_MAX)
+        } else {
+            (self.len, self.len_max)
+        };
         // The receiver would close each connection that resends it.
-        let is_oversized = frame.size() > MESSAGE_LEN_MAX - 2 * BATCH_LEN_MAX;
+        let is_oversized = size > MESSAGE_LEN_MAX - 2 * BATCH_LEN_MAX;
+        let is_full = is_oversized || len >= len_max;
+
         match &frame.said {
-            Some(Said::Push(push))
-                if is_oversized || self.len >= self.len_max || !self.refused.is_empty() =>
-            {
+            Some(Said::Push(push)) if is_full || !self.refused.is_empty() => {
                 self.refused.extend(&push.sessions);
+                // If only large frames lack space, the other sessions' pushes can continue.
+                self.end_overload();
                 return Err(QueueError::Full);
             }
             Some(Said::Push(_)) => {}
-            _ if (is_oversized || self.len >= self.len_max) && !frame.must_arrive() => {
-                return Err(QueueError::Full);
-            }
-            _ if self.len >= 2 * self.len_max => {
+            Some(Said::Answer(_)) if size <= SHORT_ANSWER_LEN_MAX && len < len_max + len_max / 2 => {}
+            _ if is_full && !frame.must_arrive() => return Err(QueueError::Full),
+            _ if len >= 2 * len_max => {
                 self.is_broken = true;
                 return Err(QueueError::Overflowed);
             }
@@ -119,8 +130,21 @@ impl Backlog {
     }
 
     fn append(&mut self, frame: Frame) {
-        self.len += frame.size();
+        let size = frame.size();
+        *self.len_of_class(size) += size;
         self.frames.push_back(frame);
+    }
+
+    /// Returns the total that frames of this size count toward.
+    const fn len_of_class(&mut self, size: usize) -> &mut usize {
+        if size > SMALL_FRAME_LEN_MAX { &mut self.large_len } else { &mut self.len }
+    }
+
+    /// Reports the rejected pushes and accepts new ones, once half of the capacity is free.
+    fn end_overload(&mut self) {
+        if self.len <= self.len_max / 2 {
+            self.report_refused();
+        }
     }
 
     fn report_refused(&mut self) {
@@ -135,15 +159,16 @@ impl Backlog {
     pub(crate) fn handle_ack(&mut self, count: u64) -> bool {
         let new = count.checked_sub(self.acked).and_then(|new| usize::try_from(new).ok());
         let Some(new) = new.filter(|new| *new <= self.frames.len()) else { return false };
-        self.len -= self.frames.drain(..new).map(|frame| frame.size()).sum::<usize>();
+        for _ in 0..new {
+            let size = self.frames.pop_front().map_or(0, |frame| frame.size());
+            *self.len_of_class(size) -= size;
+        }
         self.acked = count;
         self.sent = self.sent.saturating_sub(new);
         if new > 0 {
             self.stalls = 0;
         }
-        if self.len <= self.len_max / 2 {
-            self.report_refused();
-        }
+        self.end_overload();
         true
     }
 
@@ -227,7 +252,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::frame::{Close, Late, Parting, Ping, Push};
+    use crate::frame::{Answer, Close, Late, Parting, Ping, Push};
 
     #[test]
     fn a_frame_that_no_connection_can_carry_does_not_block_the_link_for_good() {
@@ -237,6 +262,31 @@ mod tests {
         backlog.push(push(1, 1)).unwrap();
         let resumes = (0..100).take_while(|_| backlog.poll_frame().is_some() && backlog.handle_link(0));
         assert_eq!(resumes.count(), STALLS_MAX as usize - 1);
+    }
+
+    #[test]
+    fn large_frames_have_their_own_limit_and_cost_only_their_own_sessions_a_gap() {
+        let body = bytes::Bytes::from(vec![0; 16 << 20]);
+        let large = || Push { sessions: vec![1], body: body.clone(), ..Push::default() }.into();
+        let mut backlog = Backlog::default();
+        assert_eq!((0..10).take_while(|_| backlog.push(large()).is_ok()).count(), 4);
+        backlog.push(push(2, 0)).unwrap();
+
+        let frames: Vec<Frame> = std::iter::from_fn(|| backlog.poll_frame()).skip(4).collect();
+        assert_eq!(frames, [Gap { sessions: vec![1], ..Gap::default() }.into(), push(2, 0)]);
+
+        assert!(backlog.handle_ack(1));
+        backlog.push(large()).unwrap();
+    }
+
+    #[test]
+    fn a_full_backlog_accepts_short_responses_and_keeps_space_for_frames_that_must_arrive() {
+        let mut backlog = Backlog { len_max: 1_000, ..Backlog::default() };
+        while backlog.push(push(1, 0)).is_ok() {}
+
+        let accepted = (0..100).take_while(|_| backlog.push(Answer::default().into()).is_ok()).count();
+        assert!((5..20).contains(&accepted), "{accepted}");
+        backlog.push(Close::default().into()).unwrap();
     }
 
     fn push(session: u64, number: u64) -> Frame {

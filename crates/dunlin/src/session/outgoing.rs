@@ -8,7 +8,7 @@ use std::borrow::Cow;
 
 use bytes::Bytes;
 use dunlin_wire::sync::PATCH_ROUTE;
-use dunlin_wire::{ClientAbilities, MessageHead, Route};
+use dunlin_wire::{ClientAbilities, MessageHead, ROUTE_LEN_MAX, Route};
 
 use super::home::Addressee;
 use super::{Pushed, RemoteGate, Session};
@@ -126,6 +126,24 @@ impl<'a> Outgoing<'a> {
         &self.content
     }
 
+    /// Fails if the push can't fit a packet. A gate on another node would notice that too late for the sender.
+    pub(crate) fn check_len(&self) -> Result<(), PushError> {
+        let PushContent { route, body, .. } = &self.content;
+        let gate = &self.app.gate;
+        // A push begins with a flag, and then has its route's code, or the route's length and name.
+        let named_len = 2 + route.len() + body.len();
+        let coded_len = 3 + body.len();
+        let has_long_body = named_len > gate.packet_body_out_max
+            && (coded_len > gate.packet_body_out_max || self.app.code_of(route).is_none());
+        let may_shrink = gate.compress_from.is_some() || !self.is_same_for_all();
+
+        if (has_long_body && !may_shrink) || route.len() > ROUTE_LEN_MAX {
+            self.app.log_if_oversized(route, self.content.size());
+            return Err(PushError::TooLong { route: route.to_string() });
+        }
+        Ok(())
+    }
+
     #[inline(never)]
     pub(super) fn send_to_gate(
         &self,
@@ -133,6 +151,7 @@ impl<'a> Outgoing<'a> {
         session: &Session,
         generation: u32,
     ) -> Result<Pushed, PushError> {
+        self.check_len()?;
         let sessions = &[Addressee { id: session.id(), generation }];
         if self.is_same_for_all() {
             return gate.push(&self.content, sessions).map(|()| Pushed::Queued);

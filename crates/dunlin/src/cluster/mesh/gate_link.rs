@@ -157,12 +157,28 @@ impl GateLink {
             self.app.stats.errors.add(1);
             tracing::debug!(id, code = error.code(), message = error.message(), "a forwarded call failed");
         }
+        let len = result.as_ref().map_or(0, |reply| reply.body().len());
         let outcome = Some(convert::outcome(result));
         if self.send(Answer { id, outcome }) == Err(SendError::Overloaded) {
-            // A short error may still fit. If not, the gate responds to its client when the call times out.
-            let error = Error::overloaded("too many messages are queued for the client's gate");
-            self.send(Answer { id, outcome: Some(convert::outcome(Err(error))) }).ok();
+            self.reject_response(id, len);
         }
+    }
+
+    /// Replaces a response of `len` bytes that the link has rejected. A full link has room for short ones. If
+    /// even that is used up, the gate responds to its client when the call times out.
+    #[cold]
+    fn reject_response(&self, id: u64, len: usize) {
+        let error = if len > self.app.gate.packet_body_out_max {
+            tracing::error!(
+                bytes = len,
+                "replaced a response with an error: it exceeds the packet size limit"
+            );
+            Error::internal("internal error")
+        } else {
+            self.app.stats.overloads.add(1);
+            Error::overloaded("too many messages are queued for the client's gate")
+        };
+        self.send(Answer { id, outcome: Some(convert::outcome(Err(error))) }).ok();
     }
 
     /// Sends a notification's result, batched with later frames.

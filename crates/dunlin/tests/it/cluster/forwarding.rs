@@ -259,3 +259,44 @@ async fn a_node_calls_services_of_other_nodes_by_stubs_by_key_and_all_at_once() 
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(BankClient::name(&shop).await.unwrap_err().code(), 503);
 }
+
+/// Responds with as many bytes as it's asked for, or pushes them.
+fn bulk() -> App {
+    App::for_tests()
+        .route("Bulk.get", |dunlin::Msg(len): dunlin::Msg<usize>| async move { Ok("x".repeat(len)) })
+        .route("Bulk.push", |session: dunlin::Session, dunlin::Msg(len): dunlin::Msg<usize>| async move {
+            session.push_raw("onBulk", vec![b'x'; len])?;
+            Ok::<_, dunlin::Error>(())
+        })
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_responses_of_a_backend_cost_no_other_call_its_response() {
+    let mut cluster = TestCluster::new();
+    cluster.start("backend", bulk()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+
+    let mut calls = Vec::new();
+    for len in [9_000_000, 9_000_000, 9_000_000, 1] {
+        let client = cluster.connect("gate").await.unwrap();
+        calls.push(async move {
+            assert_eq!(client.request::<String>("Bulk.get", len).await.unwrap().len(), len);
+        });
+    }
+    join_all(calls).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_fits_no_packet_fails_at_once_on_any_node() {
+    let mut cluster = TestCluster::new();
+    cluster.start("backend", bulk()).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+
+    for node in ["backend", "gate"] {
+        let client = cluster.connect(node).await.unwrap();
+        for (route, len) in [("Bulk.get", 20 << 20), ("Bulk.push", 20 << 20), ("Bulk.push", 1 << 24)] {
+            let error = client.request::<IgnoredAny>(route, len).await.unwrap_err();
+            assert!(matches!(error, CallError::Server { code: 500, .. }), "{node}: {error:?}");
+        }
+    }
+}
