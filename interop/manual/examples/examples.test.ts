@@ -93,6 +93,23 @@ test("a quiz blocks each user separately, repeats its timer until it's canceled,
   expect(quiz.hasEnded).toBe(true);
 });
 
+test("a standoff ends only if a player stays away", async () => {
+  const standoff = await open(() => import("../standoff.ts"), "Standoff");
+  const ann = await standoff.join("ann");
+  const bob = await standoff.join("bob");
+
+  bob.disconnect();
+  await standoff.advance(50_000);
+  expect(ann.view.away).toEqual(["bob"]);
+  await bob.reconnect();
+  await standoff.advance(50_000);
+  expect([ann.view.away, standoff.hasEnded]).toEqual([[], false]);
+
+  bob.disconnect();
+  await standoff.advance(51_000);
+  expect(standoff.hasEnded).toBe(true);
+});
+
 test("a table has its mode's size until it's locked and hidden", async () => {
   const table = await open(() => import("../table.ts"), "Table", { options: { mode: "duo" } });
   const ann = await table.join("ann");
