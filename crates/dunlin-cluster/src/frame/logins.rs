@@ -223,6 +223,9 @@ pub struct ToUserResult {
     /// The number of sessions that rejected the push.
     #[prost(uint32, tag = "4")]
     pub refused: u32,
+    /// Names of the gates that haven't confirmed the push. Their sessions count as `refused`.
+    #[prost(string, repeated, tag = "5")]
+    pub missing: Vec<String>,
 }
 
 /// A batch of pushes from a user's owner. The gate accepts it only if it holds the session.

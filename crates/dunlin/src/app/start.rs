@@ -141,7 +141,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let blocked_log =
         with_sockets.then(|| start_threads(&shared, &lifecycle, pool_size, &mut runtimes)).transpose()?;
     #[cfg(feature = "cluster")]
-    cluster.check_protocol().await?;
+    cluster.prepare(&shared).await?;
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
     // This can't fail, because an application starts only once.
     shared.own_routes.set(router.for_shard());
@@ -357,6 +357,7 @@ fn assemble(
             groups,
             session_ids: SessionIds::new(parts.config.node, started_at_ms),
             own_routes: OpaqueCell::default(),
+            is_clustered: false.into(),
             join: OnceLock::new(),
             cluster: OnceLock::new(),
             gate_cluster: OnceLock::new(),

@@ -7,11 +7,13 @@
 //! - `sending.rs` sends. `subscribers.rs` tracks who wants what, and `journal.rs` keeps the recent pushes.
 //! - `receiving.rs` delivers. `sources.rs` announces this node's groups, and `source.rs` follows one sender.
 //! - `joins.rs` keeps a session from being a member twice, and `moves.rs` moves it between gates.
+//! - `flushes.rs` keeps a join, a leave or a kick behind an earlier broadcast.
 //! - `keys.rs` derives the digests of names, and `frames.rs` converts pushes.
 //!
 //! Invariants: a recipient gets one sender's pushes once and in order, or a gap notice. One lock orders
 //! numbering a push, finding its recipients and moving a session. No application code runs under that lock.
 
+mod flushes;
 mod frames;
 mod joins;
 mod journal;

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use crate::group::{BroadcastError, Delivery, LocalGroup};
 use crate::reach::{Kick, Push, Reached, Scope};
 use crate::service::{BoxFuture, Reply, RouteEntry};
 use crate::session::revocations::Revocation;
-use crate::session::{Caller, CloseReason, Rechecked, Session};
+use crate::session::{Caller, CloseReason, Rechecked, Session, SessionId};
 
 /// How long a call waits for this node to finish joining. Other nodes see its record at most one registry
 /// poll before the node itself does.
@@ -86,11 +87,15 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     fn handle_join(&self, group: &LocalGroup, new_member: Option<&Session>)
     -> Option<BoxFuture<'static, ()>>;
 
-    /// Sends a push to its recipients on all nodes, without waiting for them.
-    fn broadcast(&self, push: &Push) -> Result<(), BroadcastError>;
+    /// Sends a push to its recipients on all nodes, without waiting for them. If it's for a group, the
+    /// `author`'s later joins and leaves don't overtake it.
+    fn broadcast(&self, push: &Push, author: Option<SessionId>) -> Result<(), BroadcastError>;
 
     /// Same as [`broadcast`](Self::broadcast). The future counts the recipients.
     fn push(&self, push: &Push) -> BoxFuture<'static, Reached<Delivery>>;
+
+    /// Returns a future that waits until this node's recent broadcasts have reached their members' gates.
+    fn flush_broadcasts(&self) -> Option<BoxFuture<'static, ()>>;
 
     /// Sends a request to other nodes, in order with the pushes. The future collects their responses.
     fn ask(&self, scope: Scope<'_>, kind: &str, body: Bytes) -> BoxFuture<'static, Reached<Vec<Bytes>>>;
@@ -126,6 +131,14 @@ impl AppContext {
     /// Returns the cluster once this node has joined it.
     pub(crate) fn joined_cluster(&self) -> Option<&dyn NodeCluster> {
         self.cluster.get().filter(|_| !self.is_joining()).map(Arc::as_ref)
+    }
+
+    /// Returns `false` while a cluster's node starts, until it has read the list of nodes.
+    pub(crate) fn knows_all_nodes(&self) -> bool {
+        match self.cluster.get() {
+            Some(cluster) => !self.is_joining() || cluster.has_node(cluster.id()),
+            None => !self.is_clustered.load(Ordering::Relaxed),
+        }
     }
 
     /// Delays a call while the node joins. Returns `false` on timeout. The wait is boxed because it is rare.

@@ -60,6 +60,8 @@ pub(crate) struct AppContext {
     pub(crate) session_ids: SessionIds,
     /// Routes for server-side calls. Set once the services have started.
     pub(crate) own_routes: OpaqueCell<Router>,
+    /// Set before the services start, if the node is going to join a cluster.
+    pub(crate) is_clustered: AtomicBool,
     /// Exists once the node begins to join a cluster, and is set once it has joined.
     pub(crate) join: OnceLock<SetOnce<()>>,
     /// The cluster's three interfaces. They are set before any link opens, and stay unset outside a cluster.

@@ -19,6 +19,11 @@ impl LocalGroup {
         self.0.snapshot().unwrap_or_default()
     }
 
+    /// Returns the digest of the group's name, which only the first call computes.
+    pub(crate) fn digest(&self, compute: fn(&str) -> u64) -> u64 {
+        *self.0.digest.get_or_init(|| compute(self.name()))
+    }
+
     /// Reports that the first member has joined or the last one has left.
     pub(crate) fn report_change(&self) {
         self.0.report_change();

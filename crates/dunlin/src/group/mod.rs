@@ -16,7 +16,7 @@ mod named;
 mod pending;
 
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use dunlin_lock::Mutex;
@@ -25,6 +25,7 @@ use hashbrown::HashMap;
 pub use by_name::Groups;
 pub(crate) use leave::leave_all;
 pub use named::Group;
+pub(crate) use pending::{ChangeNumber, Parties, PendingChanges};
 
 use crate::context::AppContext;
 use crate::edge::SlotKey;
@@ -119,6 +120,8 @@ pub(crate) struct GroupInner {
     /// Whether the group is registered in [`Groups`]. A room's member group isn't.
     is_named: bool,
     app: Weak<AppContext>,
+    /// Stands for the name between nodes.
+    digest: OnceLock<u64>,
     members: Mutex<Members>,
 }
 
@@ -138,11 +141,11 @@ struct Members {
 impl LocalGroup {
     /// Creates a group that isn't registered under its name.
     pub(crate) fn new(name: Arc<str>, app: Weak<AppContext>) -> Self {
-        Self(Arc::new(GroupInner { name, is_named: false, app, members: Mutex::default() }))
+        Self(Arc::new(GroupInner::new(name, false, app)))
     }
 
     fn named(name: Arc<str>, app: Weak<AppContext>) -> Self {
-        Self(Arc::new(GroupInner { name, is_named: true, app, members: Mutex::default() }))
+        Self(Arc::new(GroupInner::new(name, true, app)))
     }
 
     /// Returns the group's name.
@@ -235,6 +238,11 @@ impl LocalGroup {
     #[must_use]
     pub fn count(&self) -> usize {
         self.0.members.lock().by_id.len()
+    }
+
+    /// Same as [`count`](Self::count), but skips closed sessions, which stay members until their teardown.
+    pub(crate) fn open_count(&self) -> usize {
+        self.0.members.lock().by_id.values().filter(|member| !member.is_closed()).count()
     }
 
     /// Returns the current members, in no particular order.
@@ -338,6 +346,10 @@ impl Entry for Arc<GroupInner> {
 }
 
 impl GroupInner {
+    fn new(name: Arc<str>, is_named: bool, app: Weak<AppContext>) -> Self {
+        Self { name, is_named, app, digest: OnceLock::new(), members: Mutex::default() }
+    }
+
     /// Returns the name that is registered in [`Groups`], or `None` for a room's member group.
     pub(crate) fn name(&self) -> Option<&Arc<str>> {
         self.is_named.then_some(&self.name)

@@ -5,8 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 
-use super::pending::PendingChanges;
+use super::pending::{Confirmation, Parties, PendingChanges, Unconfirmed};
 use super::{BroadcastError, Delivery, GroupError, LocalGroup};
 use crate::context::AppContext;
 use crate::error::{Error, Result};
@@ -14,8 +15,8 @@ use crate::event::Event;
 use crate::reach::{
     self, CloseGroup, GroupCounts, GroupMembers, HasMember, Push, Reached, Recipients, Removal, Scope,
 };
-use crate::service::BoxFuture;
-use crate::session::{Outgoing, Session, SessionId};
+use crate::service::{BoxFuture, running_session};
+use crate::session::{Outgoing, PushError, Session, SessionId};
 
 /// A named set of sessions that you can broadcast to. The name means the same group on every node of a
 /// cluster. Cloning is cheap, and all clones refer to the same group.
@@ -79,13 +80,14 @@ impl Group {
         if let Some(cluster) = app.cluster.get().filter(|_| session.trial().is_none())
             && let Some(joining) = cluster.handle_join(&self.local, is_new.then_some(session))
         {
-            self.track(app, Some(session), joining);
+            self.track(session, Box::pin(joining.map(Ok)));
         }
         Ok(())
     }
 
     /// Removes a session from the group, whichever node added it. Does nothing if it isn't a member. In a
-    /// cluster, the response of the running call waits for that node.
+    /// cluster, the response of the running call waits for that node, and becomes a 503 error if it doesn't
+    /// confirm the removal. Outside a call, await [`contains`](Self::contains) to confirm it.
     ///
     /// # Errors
     ///
@@ -94,12 +96,12 @@ impl Group {
         let was_here = self.local.remove(session)?;
 
         if session.is_on_other_nodes() && session.trial().is_none() {
-            self.track(session.app(), Some(session), self.remove_elsewhere(session, was_here));
+            self.track(session, self.remove_elsewhere(session, was_here));
         }
         Ok(())
     }
 
-    fn remove_elsewhere(&self, session: &Session, was_here: bool) -> BoxFuture<'static, ()> {
+    fn remove_elsewhere(&self, session: &Session, was_here: bool) -> BoxFuture<'static, Confirmation> {
         let removal = Removal::of(self.name(), session);
         // Only concurrent joins leave a second membership. A single one may be moving to any gate.
         let scope = if was_here { Scope::Holders(self.name()) } else { Scope::All };
@@ -108,16 +110,35 @@ impl Group {
         let session = session.without_call();
         let local = self.local.clone();
         Box::pin(async move {
-            let is_complete = asking.await.missing.is_empty();
-            if is_complete || was_here || local.contains(&session) {
-                return;
+            if asking.await.missing.is_empty() || local.contains(&session) {
+                return Ok(());
             }
 
-            // The gate has a link to every node that still has a copy of the session.
-            if let Some(gate) = session.gate() {
-                reach::ask_others(session.app(), Scope::Node(gate), &removal.through_gate()).await;
-            }
+            // Only the gate knows whether a silent node has a copy of the session, and it has links to those.
+            let asking = match session.gate() {
+                Some(gate) => {
+                    reach::ask_others(session.app(), Scope::Nodes(&[gate]), &removal.through_gate())
+                }
+                None => {
+                    reach::ask_others(session.app(), Scope::Nodes(&session.nodes_with_copies()), &removal)
+                }
+            };
+            confirm_removal(&local, &session, asking.await)
         })
+    }
+
+    /// Removes one of this gate's sessions for a node that hasn't reached all others.
+    pub(crate) fn remove_as_gate(&self, session: &Session) {
+        // This fails only if the group has just closed.
+        self.local.remove(session).ok();
+
+        let removal = Removal::of(self.name(), session);
+        let asking = reach::ask_others(session.app(), Scope::Nodes(&session.nodes_with_copies()), &removal);
+        let local = self.local.clone();
+        let member = session.without_call();
+        let removing = async move { confirm_removal(&local, &member, asking.await) };
+        let parties = Parties { author: session.id(), member: session.id() };
+        PendingChanges::track(session.app(), parties, Box::pin(removing));
     }
 
     /// Closes the group, and removes its members on all nodes. Adding, removing and broadcasting through
@@ -125,30 +146,39 @@ impl Group {
     ///
     /// # Errors
     ///
-    /// Returns [`GroupError::Closed`] if the group is already closed.
-    pub fn close(&self) -> Result<(), GroupError> {
+    /// Code 404 if the group is already closed. Code 503 if a node doesn't respond within a second, and so
+    /// may have kept its members. To retry, close a new handle from [`Groups::group`](super::Groups::group).
+    ///
+    /// # Cancel safety
+    ///
+    /// On a running node, the group closes after the first poll, even if you drop the future.
+    pub async fn close(&self) -> Result<()> {
+        let app = self.app()?;
+        reach::wait_for_cluster(&app).await?;
         self.local.close()?;
 
-        if let Some(app) = self.local.app() {
-            let asking = reach::ask_others(&app, Scope::All, &CloseGroup(self.name().to_owned()));
-            self.track(&app, None, Box::pin(async move { drop(asking.await) }));
-        }
-        Ok(())
+        let reached = reach::ask_others(&app, Scope::All, &CloseGroup(self.name().to_owned())).await;
+        reached.complete("close the group").map(drop)
     }
 
-    fn track(&self, app: &AppContext, member: Option<&Session>, change: BoxFuture<'static, ()>) {
-        let mut sessions: Vec<SessionId> = member.map(Session::id).into_iter().chain(self.caller).collect();
-        sessions.dedup();
-        PendingChanges::track(app, sessions, change);
+    /// Returns the session whose call is using this handle. A room's thread doesn't record that.
+    fn author(&self) -> Option<SessionId> {
+        running_session().or(self.caller)
+    }
+
+    fn track(&self, member: &Session, change: BoxFuture<'static, Confirmation>) {
+        let parties = Parties { author: self.author().unwrap_or_else(|| member.id()), member: member.id() };
+        PendingChanges::track(member.app(), parties, change);
     }
 
     /// Sends an event to every member, without waiting for any of them. Members receive one node's
-    /// broadcasts in order, or a [gap notice](crate::SessionGap) if a failure has lost some.
+    /// broadcasts in order, or a [gap notice](crate::SessionGap) if a failure has lost some. A join or a
+    /// leave in the calling session's next call takes effect after the broadcast, on whichever node it runs.
     ///
     /// # Errors
     ///
     /// Returns a [`BroadcastError`] if the group is closed, the event can't be encoded for any member, or
-    /// this node has left its cluster.
+    /// this node hasn't joined its cluster or has left it.
     pub fn broadcast<E: Event>(&self, event: &E) -> Result<(), BroadcastError> {
         let app = self.local.app().ok_or(BroadcastError::Closed)?;
         self.send(&app, &mut Outgoing::event(&app, event)?, None)
@@ -180,19 +210,22 @@ impl Group {
         outgoing: &mut Outgoing<'_>,
         skipped: Option<SessionId>,
     ) -> Result<(), BroadcastError> {
+        if !app.knows_all_nodes() {
+            return Err(PushError::Unreachable.into());
+        }
         let Some(cluster) = app.cluster.get() else {
             return self.local.deliver(app, outgoing, &mut |member| Some(member.id()) != skipped).map(drop);
         };
 
-        let mut push = self.push_of(app, outgoing)?;
+        let mut push = self.push_of(outgoing)?;
         push.except.extend(skipped.map(SessionId::get));
-        cluster.broadcast(&push)
+        cluster.broadcast(&push, self.author())
     }
 
-    fn push_of(&self, app: &AppContext, outgoing: &Outgoing<'_>) -> Result<Push, BroadcastError> {
+    fn push_of(&self, outgoing: &Outgoing<'_>) -> Result<Push, BroadcastError> {
         // This also rebuilds the member list, which would otherwise happen under a node-wide lock.
         self.local.0.snapshot()?;
-        Ok(Push::of(app, outgoing, Recipients::Group(self.name().to_owned()))?)
+        Ok(Push::of(outgoing, Recipients::Group(self.name().to_owned()))?)
     }
 
     /// Same as [`broadcast`](Self::broadcast), but waits until every node has queued the event for its
@@ -208,7 +241,7 @@ impl Group {
     /// After the first poll, the event is sent even if you drop the future.
     pub async fn push<E: Event>(&self, event: &E) -> Result<Delivery> {
         let app = self.app()?;
-        let push = self.push_of(&app, &Outgoing::event(&app, event)?)?;
+        let push = self.push_of(&Outgoing::event(&app, event)?)?;
         reach::push_everywhere(&app, &push).await?.complete("push to the group")
     }
 
@@ -222,8 +255,14 @@ impl Group {
     ///
     /// Dropping the future has no effect on the group.
     pub async fn count(&self) -> Result<usize> {
+        // Until this call's joins are complete, another node may count the same members.
+        let app = self.app()?;
+        if let Some(author) = self.author().filter(|author| app.groups.pending().delays(*author)) {
+            app.groups.pending().delay(&[author], ()).await;
+        }
+
         let request = GroupCounts(vec![self.name().to_owned()]);
-        let counts = reach::ask_all(&*self.app()?, Scope::All, &request).await?;
+        let counts = reach::ask_all(&app, Scope::All, &request).await?;
         Ok(counts.complete("count the group's members")?.into_iter().sum())
     }
 
@@ -268,6 +307,26 @@ impl Group {
     fn app(&self) -> Result<Arc<AppContext>> {
         self.local.app().ok_or_else(|| Error::unavailable("the node has stopped"))
     }
+}
+
+/// Also logs a failure, because a removal outside a call has no response to fail.
+fn confirm_removal(group: &LocalGroup, member: &Session, reached: Reached<Vec<Bytes>>) -> Confirmation {
+    let missing = reached.missing;
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    // A gate's crash closes many sessions at once, and their callbacks remove them from their groups.
+    if !member.is_closed() {
+        let session = member.id().get();
+        tracing::warn!(
+            group = group.name(),
+            session,
+            ?missing,
+            "nodes did not confirm a removal from a group"
+        );
+    }
+    Err(Unconfirmed)
 }
 
 impl fmt::Debug for Group {

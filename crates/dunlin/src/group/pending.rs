@@ -1,16 +1,21 @@
-//! Changes of membership that other nodes have yet to confirm. A session's responses wait for them, so a
-//! client that learns of a join or a leave can rely on it from any node.
+//! Changes of membership, and broadcasts, that other nodes have yet to confirm. A session's responses wait
+//! for them, so a client that learns of a join or a leave can rely on it from any node.
 //!
-//! A single server never has any, so its calls only read a counter.
+//! A single server never has any, so its calls only read two counters.
+//!
+//! Invariant: a change that stays unconfirmed fails the calls that its author was running when it was made.
 
-use std::collections::HashMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Waker};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Range;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker};
 
 use dunlin_lock::Mutex;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 use crate::context::AppContext;
+use crate::error::{Error, Result};
 use crate::service::BoxFuture;
 use crate::session::SessionId;
 
@@ -18,48 +23,89 @@ use crate::session::SessionId;
 pub(crate) struct PendingChanges {
     /// The number of changes, for every call to read without the lock.
     count: AtomicUsize,
-    /// Each channel closes when its change is complete.
-    by_session: Mutex<HashMap<SessionId, Vec<watch::Receiver<()>>>>,
+    last_number: AtomicU64,
+    by_session: Mutex<Entries>,
+}
+
+type Entries = BTreeMap<(SessionId, ChangeNumber), Entry>;
+
+/// Orders the changes, so that a call can tell its own from earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ChangeNumber(u64);
+
+/// A node that may have kept a removed member hasn't responded.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unconfirmed;
+
+pub(crate) type Confirmation = Result<(), Unconfirmed>;
+
+/// The sessions whose responses wait for a change.
+#[derive(Clone, Copy)]
+pub(crate) struct Parties {
+    /// The session whose call has made it.
+    pub(crate) author: SessionId,
+    pub(crate) member: SessionId,
+}
+
+#[derive(Clone)]
+struct Entry {
+    /// The channel closes when the change has ended.
+    confirmation: watch::Receiver<Confirmation>,
+    is_author: bool,
 }
 
 impl PendingChanges {
-    /// Completes a change in the background, and makes these sessions' responses wait for it. The change
-    /// must have a deadline.
-    pub(super) fn track(app: &AppContext, sessions: Vec<SessionId>, mut change: BoxFuture<'static, ()>) {
+    /// Completes a change in the background, and makes the parties' responses wait for it. The change must
+    /// have a deadline.
+    pub(crate) fn track(app: &AppContext, parties: Parties, mut change: BoxFuture<'static, Confirmation>) {
         let Some(runtime) = app.runtime() else { return };
         let _context = runtime.enter();
-        if change.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_ready() {
-            return;
+        match change.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(())) => return,
+            Poll::Ready(failure) => change = Box::pin(std::future::ready(failure)),
+            Poll::Pending => {}
         }
 
-        let (completion, completed) = watch::channel(());
+        let (completion, confirmation) = watch::channel(Ok(()));
         let groups = app.groups.clone();
-        groups.pending().insert(&sessions, &completed);
+        let number = groups.pending().insert(parties, confirmation);
+        let call_timeout = app.gate.request_timeout;
         runtime.spawn(async move {
-            change.await;
-            groups.pending().remove(&sessions, &completed);
+            let confirmation = change.await;
+            completion.send_modify(|value| *value = confirmation);
             drop(completion);
+
+            // The author's handler may still be running.
+            if confirmation.is_err() {
+                sleep(call_timeout).await;
+            }
+            groups.pending().remove(parties, number);
         });
     }
 
-    fn insert(&self, sessions: &[SessionId], change: &watch::Receiver<()>) {
+    fn insert(&self, parties: Parties, confirmation: watch::Receiver<Confirmation>) -> ChangeNumber {
+        let number = ChangeNumber(self.last_number.fetch_add(1, Ordering::Relaxed) + 1);
+        let of_member = Entry { confirmation: confirmation.clone(), is_author: false };
+
+        // If the member is also the author, the second entry replaces the first.
         let mut by_session = self.by_session.lock();
-        for session in sessions {
-            by_session.entry(*session).or_default().push(change.clone());
-        }
+        by_session.insert((parties.member, number), of_member);
+        by_session.insert((parties.author, number), Entry { confirmation, is_author: true });
         self.count.fetch_add(1, Ordering::Release);
+        number
     }
 
-    fn remove(&self, sessions: &[SessionId], change: &watch::Receiver<()>) {
+    fn remove(&self, parties: Parties, number: ChangeNumber) {
         let mut by_session = self.by_session.lock();
-        for session in sessions {
-            let Some(changes) = by_session.get_mut(session) else { continue };
-            changes.retain(|other| !other.same_channel(change));
-            if changes.is_empty() {
-                by_session.remove(session);
-            }
-        }
+        by_session.remove(&(parties.member, number));
+        by_session.remove(&(parties.author, number));
         self.count.fetch_sub(1, Ordering::Release);
+    }
+
+    /// Returns the latest change's number. A call reads it before its handler runs.
+    #[inline]
+    pub(crate) fn last_number(&self) -> ChangeNumber {
+        ChangeNumber(self.last_number.load(Ordering::Relaxed))
     }
 
     /// Whether a session's next response has to wait.
@@ -70,24 +116,58 @@ impl PendingChanges {
 
     #[cold]
     fn has_session(&self, session: SessionId) -> bool {
-        self.by_session.lock().contains_key(&session)
+        entries_of(&self.by_session.lock(), session).next().is_some()
     }
 
-    /// Returns `output` once the changes that are now pending for these sessions are complete.
+    /// Returns `output` once the changes that are now pending for these sessions have ended.
     pub(crate) fn delay<T: Send + 'static>(
         &self,
         sessions: &[SessionId],
         output: T,
     ) -> BoxFuture<'static, T> {
-        let by_session = self.by_session.lock();
-        let changes: Vec<_> =
-            sessions.iter().filter_map(|id| by_session.get(id)).flatten().cloned().collect();
-        Box::pin(async move {
-            for mut change in changes {
-                // Nothing is ever sent, so this ends when the channel closes.
-                change.changed().await.ok();
-            }
-            output
+        self.confirm(sessions, ChangeNumber(u64::MAX), move |_| output)
+    }
+
+    /// Same as [`delay`](Self::delay), but fails if a change that one of the sessions has made after `since`
+    /// stays unconfirmed.
+    pub(crate) fn delay_or_fail<T: Send + 'static>(
+        &self,
+        sessions: &[SessionId],
+        since: ChangeNumber,
+        result: Result<T>,
+    ) -> BoxFuture<'static, Result<T>> {
+        self.confirm(sessions, since, move |confirmation| {
+            let output = result?;
+            confirmation.map(|()| output).map_err(|Unconfirmed| {
+                Error::unavailable("cannot remove a member from the group: a node did not respond")
+            })
         })
     }
+
+    fn confirm<T>(
+        &self,
+        sessions: &[SessionId],
+        since: ChangeNumber,
+        finish: impl FnOnce(Confirmation) -> T + Send + 'static,
+    ) -> BoxFuture<'static, T> {
+        let by_session = self.by_session.lock();
+        let entries = sessions.iter().flat_map(|session| entries_of(&by_session, *session));
+        let changes: Vec<_> = entries.map(|((_, number), entry)| (*number, entry.clone())).collect();
+
+        Box::pin(async move {
+            let mut sum = Ok(());
+            for (number, Entry { mut confirmation, is_author }) in changes {
+                // This fails only if the runtime has dropped the change.
+                confirmation.changed().await.ok();
+                if is_author && number > since {
+                    sum = sum.and(*confirmation.borrow());
+                }
+            }
+            finish(sum)
+        })
+    }
+}
+
+fn entries_of(entries: &Entries, session: SessionId) -> Range<'_, (SessionId, ChangeNumber), Entry> {
+    entries.range((session, ChangeNumber(0))..=(session, ChangeNumber(u64::MAX)))
 }

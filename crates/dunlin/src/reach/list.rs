@@ -42,7 +42,7 @@ impl Request for GroupCounts {
     type Answer = Vec<usize>;
 
     fn run(&self, app: &AppContext) -> Vec<usize> {
-        self.0.iter().map(|name| app.groups.find(name).map_or(0, |group| group.count())).collect()
+        self.0.iter().map(|name| app.groups.find(name).map_or(0, |group| group.open_count())).collect()
     }
 
     fn merge(&self, sum: &mut Vec<usize>, other: Vec<usize>) {
@@ -78,7 +78,7 @@ impl Request for GroupList {
         let mut groups = app.groups.largest(usize::MAX);
         groups.retain(|group| group.name().starts_with(&self.prefix) && *group.name() > *self.after);
         groups.sort_unstable_by(|one, other| one.name().cmp(other.name()));
-        let counts = groups.iter().map(|group| (group.name().to_owned(), group.count()));
+        let counts = groups.iter().map(|group| (group.name().to_owned(), group.open_count()));
         counts.filter(|(_, count)| *count > 0).take(self.limit).collect()
     }
 
@@ -108,9 +108,10 @@ impl Request for GroupMembers {
     type Answer = BTreeSet<String>;
 
     fn run(&self, app: &AppContext) -> BTreeSet<String> {
-        let members = app.groups.find(&self.group).map(|group| group.uids()).unwrap_or_default();
-        let members = members.iter().filter(|uid| ***uid > *self.after).map(ToString::to_string);
-        first(members.collect(), self.limit)
+        let members = app.groups.find(&self.group).map(|group| group.members()).unwrap_or_default();
+        let uids = members.iter().filter(|member| !member.is_closed()).filter_map(Session::uid);
+        let uids = uids.filter(|uid| **uid > *self.after).map(|uid| uid.to_string());
+        first(uids.collect(), self.limit)
     }
 
     fn merge(&self, sum: &mut BTreeSet<String>, other: BTreeSet<String>) {

@@ -127,11 +127,11 @@ impl Request for Removal {
         let session = member.or_else(|| app.open_sessions.get(id));
         let Some(session) = session.filter(|session| session.generation() <= self.generation) else { return };
 
-        // Either call fails only if the group has just closed.
         let group = app.groups.group(&self.group);
         if self.is_relayed && !session.is_remote() {
-            group.remove(&session).ok();
+            group.remove_as_gate(&session);
         } else {
+            // This fails only if the group has just closed.
             group.local().remove(&session).ok();
         }
     }

@@ -32,7 +32,7 @@ pub use self::members::Membership;
 pub(crate) use self::members::{CloseGroup, HasMember, Removal};
 pub(crate) use self::push::push_everywhere;
 pub use self::push::{Push, Recipients};
-pub(crate) use self::request::{Scope, Served, ask_all, ask_others, serve};
+pub(crate) use self::request::{Scope, Served, ask_all, ask_others, serve, wait_for_cluster};
 use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::group::Delivery;
@@ -100,7 +100,7 @@ impl Reach {
     pub async fn push(&self, push: &Push) -> Result<Reached<Delivery>> {
         let app = self.app()?;
         match push.users_in_directory(&app) {
-            Some(uids) => push.send_through_directory(&app, uids).await.map(Reached::everywhere),
+            Some(uids) => push.send_through_directory(&app, uids).await,
             None => push_everywhere(&app, push).await,
         }
     }

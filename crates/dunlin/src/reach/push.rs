@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_wire::ROUTE_LEN_MAX;
 use futures_util::future::join_all;
 
 use super::Reached;
@@ -12,11 +11,13 @@ use super::request::wait_for_cluster;
 use crate::context::AppContext;
 use crate::error::Result;
 use crate::group::{BroadcastError, Delivery, deliver};
-use crate::service::BoxFuture;
+use crate::service::{BoxFuture, running_session};
 use crate::session::{
-    Outgoing, PushContent, PushError, ReachedUser, Session, SessionId, UserAction, ask_directory,
-    has_directory,
+    Outgoing, PushContent, PushError, Session, SessionId, UserAction, ask_directory, has_directory,
 };
+
+/// Stands in the list of missing nodes for one that owns a user's logins, and whose name is unknown.
+const LOGIN_OWNER: &str = "(login directory)";
 
 /// An encoded event for the clients that [`Recipients`] selects.
 #[derive(Debug, Clone)]
@@ -63,13 +64,9 @@ impl Push {
     }
 
     /// Fails if no packet can hold the event, because the nodes that find that out later can't report it.
-    pub(crate) fn of(app: &AppContext, outgoing: &Outgoing<'_>, to: Recipients) -> Result<Self, PushError> {
+    pub(crate) fn of(outgoing: &Outgoing<'_>, to: Recipients) -> Result<Self, PushError> {
         let content = outgoing.content();
-        let may_shrink = app.gate.compress_from.is_some() || !outgoing.is_same_for_all();
-        let has_long_body = content.body.len() >= app.gate.packet_body_out_max && !may_shrink;
-        if has_long_body || content.route.len() > ROUTE_LEN_MAX {
-            return Err(PushError::TooLong { route: content.route.to_string() });
-        }
+        outgoing.check_len()?;
         Ok(Self { content: content.to_owned(), to, except: BTreeSet::new() })
     }
 
@@ -131,8 +128,11 @@ impl Push {
 
     /// Sends the push on all nodes, without waiting for them.
     pub(super) fn broadcast(&self, app: &AppContext) -> Result<(), BroadcastError> {
+        if !app.knows_all_nodes() {
+            return Err(PushError::Unreachable.into());
+        }
         match app.cluster.get() {
-            Some(cluster) => cluster.broadcast(self),
+            Some(cluster) => cluster.broadcast(self, running_session()),
             None => self.send(app, &self.recipients(app, |_| true), &HashSet::new()).map(drop),
         }
     }
@@ -145,16 +145,26 @@ impl Push {
         }
     }
 
-    /// Fails only if nothing was queued. Otherwise each unreachable user counts as refused.
-    pub(super) async fn send_through_directory(&self, app: &AppContext, uids: &[String]) -> Result<Delivery> {
+    /// Fails only if nothing was queued. Otherwise each user whose owner is unreachable counts as refused.
+    pub(super) async fn send_through_directory(
+        &self,
+        app: &AppContext,
+        uids: &[String],
+    ) -> Result<Reached<Delivery>> {
         let pushing = uids.iter().map(|uid| ask_directory(app, uid, UserAction::Push(&self.content)));
         let mut sum = Delivery::default();
+        let mut missing = BTreeSet::new();
         let mut failure = None;
         for result in join_all(pushing).await {
             match result {
-                Ok(reached) => sum.add(reached.as_ref().map(ReachedUser::delivery).unwrap_or_default()),
+                Ok(Some(reached)) => {
+                    sum.add(reached.delivery());
+                    missing.extend(reached.missing);
+                }
+                Ok(None) => {}
                 Err(error) => {
                     sum.refused += 1;
+                    missing.insert(LOGIN_OWNER.to_owned());
                     failure = Some(error);
                 }
             }
@@ -162,7 +172,7 @@ impl Push {
 
         match failure {
             Some(error) if sum.queued == 0 => Err(error),
-            _ => Ok(sum),
+            _ => Ok(Reached { answer: sum, missing: missing.into_iter().collect() }),
         }
     }
 }

@@ -43,7 +43,7 @@ pub(crate) enum Scope<'a> {
     Gates,
     /// Those that have members in this group.
     Holders(&'a str),
-    Node(NodeId),
+    Nodes(&'a [NodeId]),
 }
 
 /// This node's result for another node's request.
@@ -90,8 +90,12 @@ pub(crate) fn ask_others<R: Request>(
 }
 
 /// Keeps a node that is still entering its cluster from taking itself for the only one.
-pub(super) async fn wait_for_cluster(app: &AppContext) -> Result<()> {
-    if app.cluster.get().is_some() || app.wait_until_joined().await {
+pub(crate) async fn wait_for_cluster(app: &AppContext) -> Result<()> {
+    if !app.knows_all_nodes() {
+        // This returns at once while the services start, because the join waits for them.
+        app.wait_until_joined().await;
+    }
+    if app.knows_all_nodes() {
         return Ok(());
     }
     Err(Error::unavailable("cannot reach other nodes' clients: this node hasn't joined its cluster"))

@@ -13,6 +13,7 @@ use std::task::{Poll, ready};
 use dunlin_lock::Mutex;
 
 use super::{BoxFuture, CallFuture, RouteEntry};
+use crate::group::ChangeNumber;
 use crate::session::SessionId;
 
 thread_local! {
@@ -58,6 +59,8 @@ struct Last {
 struct Own {
     note: Arc<ThreadNote>,
     runs: Cell<u64>,
+    /// The session whose call is the current or most recent run.
+    session: Cell<Option<SessionId>>,
 }
 
 /// Guards a run of application code on this thread. A nested run counts as part of the outer one.
@@ -76,7 +79,7 @@ pub(crate) struct SeenRun {
 
 impl Threads {
     pub(crate) fn begin(&self, code: Code, name: &str) -> Run {
-        Run::begin(Some(&self.0), code, name)
+        Run::begin(Some(&self.0), code, name, None)
     }
 
     /// Returns the runs that are in progress.
@@ -95,11 +98,11 @@ impl Threads {
 impl Run {
     /// Records a hook whose caller has no application handle. It is attributed to the thread's last one.
     pub(crate) fn of_hook(name: &str) -> Self {
-        Self::begin(None, Code::Hook, name)
+        Self::begin(None, Code::Hook, name, None)
     }
 
-    fn begin(threads: Option<&Arc<Notes>>, code: Code, name: &str) -> Self {
-        let begin = |Own { note, runs }: &Own| {
+    fn begin(threads: Option<&Arc<Notes>>, code: Code, name: &str, caller: Option<SessionId>) -> Self {
+        let begin = |Own { note, runs, session }: &Own| {
             if note.is_running() {
                 return false;
             }
@@ -109,6 +112,7 @@ impl Run {
             }
             last.code = code;
             name.clone_into(&mut last.name);
+            session.set(caller);
             runs.set(runs.get() + 1);
             note.run.store(runs.get(), Ordering::Relaxed);
             true
@@ -116,6 +120,12 @@ impl Run {
         // The thread-local may already be destroyed if the thread is exiting.
         Self { is_outermost: OWN.try_with(begin).unwrap_or(false) }
     }
+}
+
+/// Returns the session whose call this thread is running. A stored [`Group`](crate::Group) can't know it.
+pub(crate) fn running_session() -> Option<SessionId> {
+    let session = OWN.try_with(|own| own.session.get().filter(|_| own.note.is_running()));
+    session.ok().flatten().filter(|session| *session != SessionId::NONE)
 }
 
 #[cold]
@@ -147,8 +157,8 @@ impl ThreadNote {
 
 impl RouteEntry {
     #[inline]
-    pub(super) fn begin_run(&self) -> Run {
-        self.parts.threads.begin(Code::Call, self.name())
+    pub(super) fn begin_run(&self, session: SessionId) -> Run {
+        Run::begin(Some(&self.parts.threads.0), Code::Call, self.name(), Some(session))
     }
 
     /// Whether a session's response must wait until other nodes know of a change to its groups.
@@ -158,29 +168,38 @@ impl RouteEntry {
     }
 
     /// Records each poll of a call, and delays its response for the session's groups. A forwarded call runs
-    /// no handler here, and so needs neither.
-    pub(super) fn watched(self: Arc<Self>, session: SessionId, mut call: CallFuture) -> CallFuture {
+    /// no handler here, and so needs neither. `since` is the last change to a group before the call began.
+    pub(super) fn watched(
+        self: Arc<Self>,
+        session: SessionId,
+        since: ChangeNumber,
+        mut call: CallFuture,
+    ) -> CallFuture {
         if self.is_forwarded {
             return call;
         }
 
         let mut has_returned = false;
         Box::pin(poll_fn(move |context| {
-            let _run = self.begin_run();
+            let _run = self.begin_run(session);
             loop {
                 let result = ready!(call.as_mut().poll(context));
                 if std::mem::replace(&mut has_returned, true) || !self.awaits_groups(session) {
                     return Poll::Ready(result);
                 }
-                call = self.parts.groups().pending().delay(&[session], result);
+                call = self.parts.groups().pending().delay_or_fail(&[session], since, result);
             }
         }))
     }
 
-    /// Attributes each poll of `work` to this route.
-    pub(super) fn watched_work<'a, T: 'a>(self: Arc<Self>, mut work: BoxFuture<'a, T>) -> BoxFuture<'a, T> {
+    /// Attributes each poll of `work` to this route and session.
+    pub(super) fn watched_work<'a, T: 'a>(
+        self: Arc<Self>,
+        session: SessionId,
+        mut work: BoxFuture<'a, T>,
+    ) -> BoxFuture<'a, T> {
         Box::pin(poll_fn(move |context| {
-            let _run = self.begin_run();
+            let _run = self.begin_run(session);
             work.as_mut().poll(context)
         }))
     }

@@ -239,7 +239,8 @@ type SerialWork = Box<dyn for<'a> FnOnce(&'a mut AnyValue) -> BoxFuture<'a, AnyV
 #[inline(never)]
 fn send_work(call: &Call, work: SerialWork) -> Result<impl Future<Output = Result<AnyValue>> + Send> {
     let entry = call.entry().clone();
+    let session = call.session().id();
     let wait = MailboxWait::begin(call);
     service_of::<serial::Mailbox<AnyValue>>(call)?
-        .ask(Some(wait), move |service| entry.watched_work(work(service)))
+        .ask(Some(wait), move |service| entry.watched_work(session, work(service)))
 }

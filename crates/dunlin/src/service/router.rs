@@ -229,14 +229,15 @@ impl Router {
         let handler = handler.unwrap_or(boxed);
 
         // If the handler blocks this thread, the guard lets the log name its route (`blocking.rs`).
-        let _run = entry.begin_run();
         let session = call.session().id();
+        let _run = entry.begin_run(session);
+        let since = entry.parts.groups().pending().last_number();
         let started =
             if entry.skips_layers() { handler.start(call) } else { self.layers.start(call, handler) };
         match started {
-            Started::Pending(future) => Started::Pending(entry.clone().watched(session, future)),
+            Started::Pending(future) => Started::Pending(entry.clone().watched(session, since, future)),
             Started::Done(result) if entry.awaits_groups(session) => {
-                Started::Pending(entry.parts.groups().pending().delay(&[session], result))
+                Started::Pending(entry.parts.groups().pending().delay_or_fail(&[session], since, result))
             }
             started => started,
         }
@@ -245,10 +246,11 @@ impl Router {
     /// Returns the call's future, for callers outside a shard.
     pub(crate) fn run(&self, call: Call) -> CallFuture {
         let entry = call.entry().clone();
-        let _run = entry.begin_run();
         let session = call.session().id();
+        let _run = entry.begin_run(session);
+        let since = entry.parts.groups().pending().last_number();
         let future = if entry.skips_layers() { RouteEntry::handle(call) } else { self.layers.dispatch(call) };
-        entry.watched(session, future)
+        entry.watched(session, since, future)
     }
 
     /// Returns the concurrent routes that the catch-all handlers list.

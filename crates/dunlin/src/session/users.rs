@@ -4,6 +4,7 @@
 //! Otherwise it asks all gates (`reach/`).
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use crate::context::{AppContext, runtime_unix_ms};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::group::{Delivery, deliver};
-use crate::reach::{self, Client, Kick, KickOthers, Online, Push, Reach, Recipients, Scope};
+use crate::reach::{self, Client, Kick, KickOthers, Online, Push, Reach, Reached, Recipients, Scope};
 use crate::service::BoxFuture;
 
 /// A recheck is stored on every node, so its user ID needs a limit. HTTP services have the same one.
@@ -37,8 +38,9 @@ pub struct Rechecked {
 /// Reaches users by uid. Take it as an argument in a handler, hook or tick, or get it from a
 /// [`Node`](crate::Node).
 ///
-/// A uid means the same user on every node of a cluster. A lookup or a kick that can't reach some node fails,
-/// instead of returning a smaller number.
+/// A uid means the same user on every node of a cluster. A call that can't reach some node fails with code
+/// 503, instead of returning a smaller number. So does one before this node has joined, or after it has
+/// stopped.
 ///
 /// ```
 /// use dunlin::{Event, Msg, Result, Session, Uid, Users, service};
@@ -82,6 +84,10 @@ impl Users {
         self.0.upgrade()
     }
 
+    fn running_app(&self) -> Result<Arc<AppContext>> {
+        self.app().ok_or_else(|| Error::unavailable("cannot reach users: the node has stopped"))
+    }
+
     /// Returns the user's sessions on this node, in the order in which they were bound.
     #[must_use]
     pub fn sessions(&self, uid: &str) -> Vec<Session> {
@@ -90,19 +96,19 @@ impl Users {
 
     /// Sends an event to all of a user's sessions. If there are none, both counts in the result are 0.
     ///
-    /// With [`App::logins`](crate::App::logins), the push goes only to the user's gates, and a session counts
-    /// as `refused` if its gate doesn't confirm it within 2.5 s. The push may then still arrive.
+    /// With [`App::logins`](crate::App::logins), the push goes only to the user's gates, which have 2.5 s to
+    /// confirm it.
     ///
     /// # Errors
     ///
     /// Code 500 if the event can't be serialized or is too long for a packet. Code 503 as in
-    /// [`find`](Self::find). The sessions on the other gates may then have received the event.
+    /// [`find`](Self::find), or if a gate doesn't confirm the push. The event may then still arrive.
     ///
     /// # Cancel safety
     ///
     /// If you drop the future, the event may reach only some sessions, or none.
     pub async fn push<E: Event>(&self, uid: &str, event: &E) -> Result<Delivery> {
-        let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
+        let app = self.running_app()?;
         Self::send(uid, &app, &mut Outgoing::event(&app, event)?).await
     }
 
@@ -116,7 +122,7 @@ impl Users {
     ///
     /// Same as [`push`](Self::push).
     pub async fn push_raw(&self, uid: &str, route: &str, body: impl Into<Bytes> + Send) -> Result<Delivery> {
-        let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
+        let app = self.running_app()?;
         Self::send(uid, &app, &mut Outgoing::raw(&app, route, body.into())).await
     }
 
@@ -128,13 +134,14 @@ impl Users {
     ) -> BoxFuture<'a, Result<Delivery>> {
         Box::pin(async move {
             if let Some(reached) = ask_directory(app, uid, UserAction::Push(outgoing.content())).await? {
-                return Ok(reached.delivery());
+                let answer = reached.delivery();
+                return Reached { answer, missing: reached.missing }.complete("push to the user");
             }
-            if app.join.get().is_none() {
+            if !app.is_clustered.load(Ordering::Relaxed) {
                 return Ok(deliver(app, &app.sessions.of_uid(uid), outgoing, |_| true)?);
             }
 
-            let push = Push::of(app, outgoing, Recipients::Users(vec![uid.to_owned()]))?;
+            let push = Push::of(outgoing, Recipients::Users(vec![uid.to_owned()]))?;
             reach::push_everywhere(app, &push).await?.complete("push to the user")
         })
     }
@@ -149,8 +156,8 @@ impl Users {
     ///
     /// After the first poll, the event is sent even if you drop the future.
     pub async fn push_to_session<E: Event>(&self, session: SessionId, event: &E) -> Result<Delivery> {
-        let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
-        let push = Push::of(&app, &Outgoing::event(&app, event)?, Recipients::Session(session.get()))?;
+        let app = self.running_app()?;
+        let push = Push::of(&Outgoing::event(&app, event)?, Recipients::Session(session.get()))?;
         reach::push_everywhere(&app, &push).await?.complete("push to the session")
     }
 
@@ -164,8 +171,8 @@ impl Users {
     ///
     /// Same as [`push_to_session`](Self::push_to_session).
     pub async fn push_to_all<E: Event>(&self, event: &E) -> Result<Delivery> {
-        let Some(app) = self.0.upgrade() else { return Ok(Delivery::default()) };
-        let push = Push::of(&app, &Outgoing::event(&app, event)?, Recipients::All)?;
+        let app = self.running_app()?;
+        let push = Push::of(&Outgoing::event(&app, event)?, Recipients::All)?;
         reach::push_everywhere(&app, &push).await?.complete("push to all clients")
     }
 
@@ -193,7 +200,7 @@ impl Users {
     ///
     /// Dropping the future has no effect on the user.
     pub async fn find(&self, uid: &str) -> Result<Vec<SessionId>> {
-        let Some(app) = self.0.upgrade() else { return Ok(Vec::new()) };
+        let app = self.running_app()?;
         if let Some(reached) = ask_directory(&app, uid, UserAction::Find).await? {
             return Ok(reached.sessions);
         }
@@ -252,6 +259,8 @@ impl Users {
 
     /// Closes all of a user's sessions, and sends `reason` to their clients. Returns their number.
     ///
+    /// The clients first receive this node's earlier broadcasts, unless those take more than half a second.
+    ///
     /// # Errors
     ///
     /// Code 503 if a gate hasn't confirmed the kick. The cluster keeps sending it to that gate for 10
@@ -262,6 +271,7 @@ impl Users {
     /// If you drop the future, some sessions may already have been closed.
     pub async fn kick(&self, uid: &str, reason: &str) -> Result<usize> {
         let kick = Kick { client: Client::User(uid.to_owned()), reason: reason.to_owned() };
+        flush_broadcasts(&*self.running_app()?).await;
         Box::pin(Reach::new(self.0.clone()).kick(&kick)).await?.complete("kick the user")
     }
 
@@ -280,8 +290,16 @@ impl Users {
         let kick = Kick { client: Client::User(uid.to_string()), reason: reason.to_owned() };
         let request = KickOthers { kick, spared: session.id().get() };
 
+        flush_broadcasts(session.app()).await;
         let kicked = reach::ask_all(session.app(), Scope::Gates, &request).await?;
         Ok(kicked.complete("kick the user's other sessions")?.len())
+    }
+}
+
+/// Keeps a kick from overtaking a broadcast that announces it.
+async fn flush_broadcasts(app: &AppContext) {
+    if let Some(flushing) = app.cluster.get().and_then(|cluster| cluster.flush_broadcasts()) {
+        flushing.await;
     }
 }
 
@@ -299,7 +317,7 @@ pub(crate) struct ReachedUser {
     pub(crate) sessions: Vec<SessionId>,
     /// The number of sessions that rejected the push.
     pub(crate) refused: usize,
-    /// Names of the gates that have not confirmed the kick.
+    /// Names of the gates that have not confirmed the push or the kick.
     pub(crate) missing: Vec<String>,
 }
 

@@ -78,8 +78,8 @@ async fn a_second_join_changes_nothing_and_a_closed_group_is_a_typed_error() {
 
     let room = room(&app).await;
     let session = room.local().members().pop().unwrap();
-    room.close().unwrap();
-    assert_eq!(room.close(), Err(GroupError::Closed));
+    room.close().await.unwrap();
+    assert_eq!(room.close().await.unwrap_err().code(), dunlin::Error::NOT_FOUND);
     assert_eq!(room.add(&session), Err(GroupError::Closed));
     assert_eq!(room.remove(&session), Err(GroupError::Closed));
     assert_eq!(room.broadcast(&Line { text: String::new() }), Err(BroadcastError::Closed));

@@ -202,6 +202,38 @@ async fn session_gets_all_attributes_of_a_command_or_none() {
 }
 
 #[tokio::test]
+async fn every_method_and_a_batch_fail_with_424_if_a_node_is_missing() {
+    let mut rig = Rig::start(&["one"], gate).await;
+    rig.cluster.start("far", gate()).await.unwrap();
+    let (_ann, session) = rig.client("far", "ann").await;
+    rig.cluster.cut("one", "far");
+
+    let check = async |(method, body): (&str, Value)| {
+        let batch = json!({ "commands": [{ method: body }] });
+        let ((status, answer), batch) = tokio::join!(rig.post(0, method, body), rig.post(0, "batch", batch));
+        assert_eq!((status, &answer["details"]["missing"]), (424, &json!(["far"])), "{method}: {answer}");
+        assert_eq!((batch.0, &batch.1["details"]["results"][0]["error"]), (424, &answer), "{method}");
+    };
+    let commands = [
+        ("push", json!({ "event": "e", "group": "pond" })),
+        ("push", json!({ "event": "e", "groups": ["pond"] })),
+        ("push", json!({ "event": "e", "user": "ann" })),
+        ("push", json!({ "event": "e", "session": session })),
+        ("push", json!({ "event": "e", "all": true })),
+        ("set", json!({ "user": "ann", "attributes": {} })),
+        ("online", json!({ "users": ["ann"] })),
+        ("members", json!({ "group": "pond" })),
+        ("groups", json!({})),
+        ("sessions", json!({})),
+        ("join", json!({ "group": "lake", "user": "ann" })),
+        ("leave", json!({ "group": "pond", "user": "ann" })),
+        ("recheck", json!({ "user": "ann" })),
+        ("kick", json!({ "user": "ann" })),
+    ];
+    futures_util::future::join_all(commands.map(check)).await;
+}
+
+#[tokio::test]
 async fn the_api_reaches_the_clients_of_a_gate_without_it() {
     let mut rig = Rig::start(&["one"], gate).await;
     rig.cluster.start("plain", gate()).await.unwrap();

@@ -130,16 +130,15 @@ impl Generator {
     fn burst(&mut self, player: usize) -> Burst {
         let len = self.rng.usize(10..24);
         let mut calls: Vec<Call> = Vec::new();
-        let mut used_users = Vec::from_iter(self.users[player].clone());
 
         while calls.len() < len {
             let mut call = self.call(player);
-            if self.is_racing(player, &call, &calls, &used_users) {
+            if self.is_racing(player, &call, &calls) {
                 continue;
             }
 
-            // Others leave their rooms and groups at their own pace, so nothing may follow.
-            let is_last = call.method == "kick" || (call.method == "log_in" && call.args.user == SHARED_USER);
+            // A replaced session leaves its rooms and groups at its own pace, so nothing may follow.
+            let is_last = call.method == "log_in" && call.args.user == SHARED_USER;
             if is_last && calls.len() + 4 < len {
                 continue;
             }
@@ -147,7 +146,6 @@ impl Generator {
             self.last_id += 1;
             call.args.id = self.last_id;
             self.track_users(player, &call);
-            used_users.extend(self.users[player].clone());
             calls.push(call);
             if is_last {
                 break;
@@ -198,31 +196,14 @@ impl Generator {
         format!("{}{}", PLAYERS[player], self.rng.u8(..USERS_PER_PLAYER))
     }
 
-    fn is_racing(&self, player: usize, call: &Call, earlier: &[Call], used_users: &[String]) -> bool {
+    fn is_racing(&self, player: usize, call: &Call, earlier: &[Call]) -> bool {
         // A task's seating isn't the client's call, so only the calls to its service wait for it.
         if earlier.last().is_some_and(Call::seats_later) {
             return call.service != "Scene";
         }
 
-        // Unlike `push`, a broadcast doesn't wait for other nodes, so a join or leave can overtake it.
-        let mut broadcasts = earlier.iter().filter(|earlier| earlier.method == "broadcast");
-        let may_overtake = match call.method {
-            "join" | "leave" if call.service != "Cave" => {
-                broadcasts.any(|broadcast| broadcast.args.group == call.args.group)
-            }
-            "log_in" | "log_out" | "kick" => broadcasts.next().is_some(),
-            _ => false,
-        };
-        if may_overtake {
-            return true;
-        }
-
-        match call.method {
-            // A logout doesn't wait for the leave hooks, which may still be saving this user's items.
-            "log_in" => used_users.contains(&call.args.user),
-            "kick" => self.users[player].as_ref() == Some(&call.args.user),
-            _ => false,
-        }
+        // A player's own kick ends its remaining calls at any point.
+        call.method == "kick" && self.users[player].as_ref() == Some(&call.args.user)
     }
 
     fn track_users(&mut self, player: usize, call: &Call) {

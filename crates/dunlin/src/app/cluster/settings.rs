@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use dunlin_cluster::bridge::StartBridge;
 use dunlin_cluster::core::Policy;
@@ -136,9 +137,11 @@ const BRIDGE: Option<StartBridge> = Some(dunlin_nano::start);
 const BRIDGE: Option<StartBridge> = None;
 
 impl ClusterSettings {
-    /// Fails if the cluster runs another protocol, before any service can write to the shared store.
-    pub(in crate::app) async fn check_protocol(&self) -> Result<(), StartError> {
+    /// Runs before any service starts, so that none takes its node for a single server, or writes to the
+    /// shared store of a cluster that runs another protocol.
+    pub(in crate::app) async fn prepare(&self, shared: &AppContext) -> Result<(), StartError> {
         let Some(config) = &self.config else { return Ok(()) };
+        shared.is_clustered.store(true, Ordering::Relaxed);
         dunlin_cluster::check_protocol(config).await.map_err(StartError::Cluster)
     }
 

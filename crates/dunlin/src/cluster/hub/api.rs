@@ -23,7 +23,7 @@ use crate::group::{BroadcastError, Delivery, LocalGroup};
 use crate::reach::{Kick, Push, Reached, Scope};
 use crate::service::{BoxFuture, Reply, RouteEntry, service_name};
 use crate::session::revocations::Revocation;
-use crate::session::{Caller, CloseReason, Rechecked, Session};
+use crate::session::{Caller, CloseReason, Rechecked, Session, SessionId};
 
 /// Capacity of the forwarded route cache. Clients can invent route names, so a full cache is cleared.
 const ROUTES_MAX: usize = 4_096;
@@ -156,12 +156,16 @@ impl NodeCluster for ClusterHub {
         self.reach.handle_join(group, new_member)
     }
 
-    fn broadcast(&self, push: &Push) -> Result<(), BroadcastError> {
-        self.reach.broadcast(push)
+    fn broadcast(&self, push: &Push, author: Option<SessionId>) -> Result<(), BroadcastError> {
+        self.reach.broadcast(push, author)
     }
 
     fn push(&self, push: &Push) -> BoxFuture<'static, Reached<Delivery>> {
         self.reach.push(push)
+    }
+
+    fn flush_broadcasts(&self) -> Option<BoxFuture<'static, ()>> {
+        self.reach.flush_broadcasts()
     }
 
     fn ask(&self, scope: Scope<'_>, kind: &str, body: Bytes) -> BoxFuture<'static, Reached<Vec<Bytes>>> {

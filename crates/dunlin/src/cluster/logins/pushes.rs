@@ -40,8 +40,10 @@ const BATCH_LEN: usize = 256 * 1024;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     Queued,
-    /// The gate rejected it, or didn't confirm it in time.
+    /// The gate rejected it, or the session has ended.
     Rejected,
+    /// The gate can't be reached, or didn't confirm it in time.
+    Unconfirmed,
     /// It wasn't delivered, and the user's next owner must try.
     NotOwner,
 }
@@ -104,8 +106,10 @@ enum Response {
     Accepted(Vec<Result<Outcome>>),
     Frozen,
     Moved(NodeId),
-    /// The gate has no such session, or no link.
+    /// The gate has no such session.
     Absent,
+    /// The gate has no link, so the batch wasn't sent.
+    Unlinked,
     /// The batch may have been delivered, so it can't be retried.
     Lost,
 }
@@ -147,7 +151,7 @@ impl UserLogins {
             match timeout_at(deadline, decided).await {
                 Ok(Ok(outcome)) => outcome,
                 // The push was dropped, or has timed out.
-                Ok(Err(_)) | Err(_) => Ok(Outcome::Rejected),
+                Ok(Err(_)) | Err(_) => Ok(Outcome::Unconfirmed),
             }
         }
     }
@@ -229,8 +233,10 @@ impl UserLogins {
                 }
                 Next::SendBatch
             }
-            Response::Absent if !has_moved => {
-                let outcome = listed.err().unwrap_or(Outcome::Rejected);
+            Response::Absent | Response::Unlinked if !has_moved => {
+                let is_absent = matches!(response, Response::Absent);
+                let outcome =
+                    listed.err().unwrap_or(if is_absent { Outcome::Rejected } else { Outcome::Unconfirmed });
                 for push in queue.pushes.drain(..) {
                     push.outcome.send(Ok(outcome)).ok();
                 }
@@ -242,7 +248,7 @@ impl UserLogins {
                 self.report_gap(gate, key.session);
                 Next::SendBatch
             }
-            Response::Frozen | Response::Moved(_) | Response::Absent => {
+            Response::Frozen | Response::Moved(_) | Response::Absent | Response::Unlinked => {
                 let expired = queue.pushes.partition_point(|push| push.deadline <= Instant::now());
                 queue.pushes.drain(..expired);
                 drop(queues);
@@ -318,7 +324,7 @@ impl UserLogins {
         // A parting node closes its links without waiting for a response.
         let Some(gate) = self.mesh.gate(gate).filter(|gate| gate.is_linked() && !self.mesh.is_parting())
         else {
-            return Some(Response::Absent);
+            return Some(Response::Unlinked);
         };
 
         gate.send(batch).err().map(|_| Response::Lost)
@@ -366,7 +372,7 @@ impl UserLogins {
             Response::Accepted(results) => (UserPushStatus::Accepted, 0, results),
             Response::Frozen => (UserPushStatus::Frozen, 0, Vec::new()),
             Response::Moved(next) => (UserPushStatus::Moved, next.0, Vec::new()),
-            Response::Absent | Response::Lost => (UserPushStatus::Absent, 0, Vec::new()),
+            Response::Absent | Response::Unlinked | Response::Lost => (UserPushStatus::Absent, 0, Vec::new()),
         };
 
         if let Some(Err(error)) = results.iter().find(|result| result.is_err()) {

@@ -43,7 +43,7 @@ impl UserLogins {
         let result = self.reach(logins, &request).await?;
         let missing = match &request.kick {
             Some(reason) => Box::pin(self.kicks.complete_kick(&Client::User(uid.to_owned()), reason)).await,
-            None => Vec::new(),
+            None => result.missing,
         };
 
         Ok(ReachedUser {
@@ -66,7 +66,7 @@ impl UserLogins {
                 return Ok(result);
             }
             if Instant::now() >= deadline {
-                return Err(Error::unavailable("cannot reach the node that owns the user's logins"));
+                return Err(owner_unreachable());
             }
             sleep(RETRY_DELAY).await;
         }
@@ -104,21 +104,26 @@ impl UserLogins {
                 self.kick(place, CloseReason::Kicked { reason: reason.clone() });
             }
             if let Some(push) = &request.push {
-                pushes.push(self.push(uid, place, push.clone()));
+                pushes.push((place.gate, self.push(uid, place, push.clone())));
             }
         }
 
         // The next owner may only retry if no session can have received the push.
         let mut refused = 0;
         let mut is_owner = pushes.is_empty();
-        for push in pushes {
+        let mut missing = Vec::new();
+        for (gate, push) in pushes {
             let outcome = push.await?;
+            if outcome == Outcome::Unconfirmed {
+                // A gate without a record has no clients anymore.
+                missing.extend(self.mesh.nodes().get(gate).map(|record| record.name.clone()));
+            }
             refused += u32::from(outcome != Outcome::Queued);
             is_owner |= outcome != Outcome::NotOwner;
         }
 
         let sessions = places.iter().map(|place| place.session.get()).collect();
-        Ok(is_owner.then_some(ToUserResult { is_owner, sessions, refused }))
+        Ok(is_owner.then_some(ToUserResult { is_owner, sessions, refused, missing }))
     }
 
     fn kick(&self, Place { gate, session }: Place, reason: CloseReason) {
@@ -129,6 +134,10 @@ impl UserLogins {
             session.end(reason).ok();
         }
     }
+}
+
+fn owner_unreachable() -> Error {
+    Error::unavailable("cannot reach the node that owns the user's logins")
 }
 
 /// Asks the user's owner. Returns `None` if that node is unreachable or no longer the owner.
@@ -146,6 +155,7 @@ async fn ask_owner(
     };
 
     let reply = match own::send(&peer, call, deadline).await {
+        Sent::Answered(Err(error)) if error.code() == Error::TIMEOUT => return Err(owner_unreachable()),
         Sent::Answered(result) => result?,
         Sent::Lost => return Err(forward::lost()),
         Sent::Unreachable => return Ok(None),

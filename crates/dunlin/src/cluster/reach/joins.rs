@@ -86,7 +86,7 @@ impl ClusterReach {
         new_member: Option<&Session>,
     ) -> Option<BoxFuture<'static, ()>> {
         let app = self.mesh.app.upgrade()?;
-        let key = keys::of_group(group.name());
+        let key = group.digest(keys::of_group);
         let new_member = new_member.filter(|session| session.is_on_other_nodes());
         let nodes = self.mesh.nodes();
         let now = Instant::now();

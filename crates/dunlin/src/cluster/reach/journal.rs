@@ -32,6 +32,8 @@ pub(super) struct Journal {
     last_number: u64,
     /// The number of the latest push that addressed no group.
     direct_number: u64,
+    /// The time of the latest push that addressed one.
+    broadcast_at: Option<Instant>,
     by_key: HashMap<Key, KeyHistory>,
     /// The keys of the pushes up to this number may be forgotten.
     forgotten: u64,
@@ -68,12 +70,19 @@ impl Journal {
         self.entries.is_empty()
     }
 
+    /// Whether this node has pushed to a group within the last `time`.
+    pub(super) fn has_broadcast_within(&self, now: Instant, time: Duration) -> bool {
+        self.broadcast_at.is_some_and(|at| now <= at + time)
+    }
+
     /// Adds the push that has the next number.
     pub(super) fn add(&mut self, now: Instant, keys: Keys, frame: Broadcast) {
         debug_assert_eq!(frame.number, self.last_number + 1, "a number was skipped");
         self.last_number = frame.number;
         if frame.groups.is_empty() {
             self.direct_number = frame.number;
+        } else {
+            self.broadcast_at = Some(now);
         }
 
         for key in &keys {

@@ -5,6 +5,7 @@
 use ring::digest::{Context, SHA256};
 use smallvec::{SmallVec, smallvec};
 
+use crate::group::Groups;
 use crate::reach::Recipients;
 use crate::session::SessionId;
 
@@ -26,12 +27,14 @@ fn of_session(id: u64) -> Key {
     digest(b's', &id.to_be_bytes())
 }
 
-pub(super) fn of_recipients(to: &Recipients) -> Keys {
+pub(super) fn of_recipients(groups: &Groups, to: &Recipients) -> Keys {
+    let of_name = |name: &String| match groups.find(name) {
+        Some(group) => group.digest(of_group),
+        None => of_group(name),
+    };
     match to {
         Recipients::All => smallvec![CLIENTS],
-        Recipients::Group(_) | Recipients::Groups(_) => {
-            to.groups().iter().map(|name| of_group(name)).collect()
-        }
+        Recipients::Group(_) | Recipients::Groups(_) => to.groups().iter().map(of_name).collect(),
         Recipients::Users(uids) => uids.iter().map(|uid| of_user(uid)).collect(),
         Recipients::Session(id) => smallvec![of_session(*id)],
     }

@@ -10,6 +10,7 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeState;
 use tokio::time::Instant;
 
+use super::flushes::{FLUSH, FLUSH_TO_GATES};
 use super::frames::{answer_of, push_of};
 use super::joins::TAKEOVER;
 use super::keys::{self, Key};
@@ -17,9 +18,6 @@ use super::{ClusterReach, report_gaps};
 use crate::context::AppContext;
 use crate::reach::{Served, serve};
 use crate::session::{Session, SessionId};
-
-/// A request that does nothing. Its response proves that all earlier frames have been handled.
-pub(super) const FLUSH: &str = "flush";
 
 impl ClusterReach {
     pub(super) fn handle_broadcast(&self, peer: &Peer, frame: Broadcast) {
@@ -61,8 +59,10 @@ impl ClusterReach {
     pub(super) fn handle_request(&self, peer: &Arc<Peer>, request: &ReachRequest) {
         let Some(app) = self.mesh.app.upgrade() else { return };
         let id = request.id;
+        let since = app.groups.pending().last_number();
         let served = match request.kind.as_str() {
             FLUSH => return respond(peer, id, Bytes::new()),
+            FLUSH_TO_GATES => return self.handle_flush_to_gates(&app, peer, id),
             TAKEOVER => return self.handle_takeover(&app, peer, request),
             kind => serve(&app, kind, &request.body),
         };
@@ -71,9 +71,14 @@ impl ClusterReach {
             Ok(Served { answer, changed }) if changed.is_empty() => respond(peer, id, answer),
             Ok(Served { answer, changed }) => {
                 let Some(runtime) = app.runtime() else { return };
-                let changing = app.groups.pending().delay(&changed, answer);
+                let changing = app.groups.pending().delay_or_fail(&changed, since, Ok(answer));
                 let peer = peer.clone();
-                runtime.spawn(async move { respond(&peer, id, changing.await) });
+                runtime.spawn(async move {
+                    // Without a response, the sender knows that the change is unconfirmed.
+                    if let Ok(answer) = changing.await {
+                        respond(&peer, id, answer);
+                    }
+                });
             }
             // Without a response, the sender reports this node as missing.
             Err(error) => tracing::debug!(%error, "rejected another node's request for its clients"),

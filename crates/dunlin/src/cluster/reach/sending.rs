@@ -9,8 +9,9 @@ use dunlin_ids::NodeId;
 use dunlin_registry::nodes::NodeRecord;
 use tokio::time::{Instant, timeout_at};
 
+use super::flushes::FLUSH;
 use super::frames::{delivery_of, frame_of};
-use super::receiving::FLUSH;
+use super::keys::Keys;
 use super::source::Source;
 use super::subscribers::Response;
 use super::{ClusterReach, is_same_place, keys};
@@ -25,13 +26,26 @@ struct Dispatched {
     sessions: Arc<[Session]>,
     skipped: HashSet<SessionId>,
     responses: Vec<Response>,
+    keys: Keys,
+    /// Whether this node alone delivers the push to its author.
+    holds_author: bool,
 }
 
 impl ClusterReach {
-    pub(in crate::cluster) fn broadcast(&self, push: &Push) -> Result<(), BroadcastError> {
+    pub(in crate::cluster) fn broadcast(
+        &self,
+        push: &Push,
+        author: Option<SessionId>,
+    ) -> Result<(), BroadcastError> {
         let app = self.mesh.app.upgrade().ok_or(BroadcastError::Closed)?;
-        let Dispatched { sessions, skipped, .. } = self.dispatch(&app, push, false);
+        let author = author.filter(|_| !push.to.groups().is_empty());
+        let Dispatched { sessions, skipped, keys, holds_author, .. } =
+            self.dispatch(&app, push, author, false);
         push.send(&app, &sessions, &skipped)?;
+
+        if !holds_author && let Some(author) = author {
+            self.delay_author(&app, author, &keys);
+        }
 
         // The other nodes take a graceful shutdown to mean that they have received everything.
         if self.mesh.is_parting() && self.state.lock().subscribers.has_nodes() {
@@ -45,7 +59,7 @@ impl ClusterReach {
         let mut sum = Delivery::default();
         let mut responses = Vec::new();
         if let Some(app) = self.mesh.app.upgrade() {
-            let dispatched = self.dispatch(&app, push, true);
+            let dispatched = self.dispatch(&app, push, None, true);
             sum = push.send_counted(&app, &dispatched.sessions, &dispatched.skipped);
             responses = dispatched.responses;
         }
@@ -60,14 +74,27 @@ impl ClusterReach {
         })
     }
 
-    fn dispatch(&self, app: &AppContext, push: &Push, is_counted: bool) -> Dispatched {
-        let keys = keys::of_recipients(&push.to);
+    fn dispatch(
+        &self,
+        app: &AppContext,
+        push: &Push,
+        author: Option<SessionId>,
+        is_counted: bool,
+    ) -> Dispatched {
+        let keys = keys::of_recipients(&app.groups, &push.to);
         let mut frame = frame_of(push);
         let nodes = self.mesh.nodes();
         let now = Instant::now();
 
+        let group = push.to.groups().first().and_then(|name| app.groups.find(name));
+        let is_member = |id: &SessionId| group.as_ref().is_some_and(|group| group.member(*id).is_some());
+
+        // The members can change meanwhile, so only one from before and after is certain to be a recipient.
         let mut state = self.state.lock();
+        let held_author = author.filter(is_member);
         let (sessions, skipped) = state.transits.recipients(app, push);
+        let held_author = held_author.filter(|id| is_member(id) && !skipped.contains(id));
+        frame.except.extend(held_author.map(SessionId::get));
 
         // Another node may deliver to these sessions too: as their second holder, or for the same Go gate.
         if frame.groups.is_empty() {
@@ -79,8 +106,8 @@ impl ClusterReach {
         }
 
         state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
-        let responses = state.subscribers.push(now, frame, keys, is_counted);
-        Dispatched { sessions, skipped, responses }
+        let responses = state.subscribers.push(now, frame, keys.clone(), is_counted);
+        Dispatched { sessions, skipped, responses, keys, holds_author: held_author.is_some() }
     }
 
     /// Sends a request before it returns. The future collects the responses.

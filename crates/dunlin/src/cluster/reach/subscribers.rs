@@ -40,6 +40,8 @@ pub(super) struct Subscribers {
 struct Subscriber {
     is_gate: bool,
     is_joining: bool,
+    /// Whether a caller has given up on it since its last response.
+    is_stalled: bool,
     /// The latest number when this node learned of it. Its first link receives the later pushes.
     since: u64,
     /// Until when its first link is awaited. `None` once it has had one.
@@ -112,7 +114,9 @@ impl Subscribers {
     pub(super) fn handle_time(&mut self, now: Instant) {
         self.journal.handle_time(now);
         for subscriber in self.by_node.values_mut() {
+            let waiting_count = subscriber.waiting.len();
             subscriber.waiting.retain(|_, caller| !caller.answer.is_closed());
+            subscriber.is_stalled |= subscriber.waiting.len() < waiting_count;
             if let Some(subscription) = subscriber.ready_mut()
                 && subscription.rejected_after.is_some()
             {
@@ -174,13 +178,13 @@ impl Subscribers {
         let topic = match scope {
             Scope::Gates => Some(CLIENTS),
             Scope::Holders(name) => Some(keys::of_group(name)),
-            Scope::All | Scope::Node(_) => None,
+            Scope::All | Scope::Nodes(_) => None,
         };
 
         let mut responses = Vec::new();
         for (node, subscriber) in &mut self.by_node {
             let is_asked = match (scope, topic) {
-                (Scope::Node(named), _) => named == *node,
+                (Scope::Nodes(named), _) => named.contains(node),
                 (_, Some(topic)) => subscriber.may_want(&[topic]),
                 (_, None) => subscriber.ready().is_some() || !subscriber.is_joining,
             };
@@ -197,10 +201,36 @@ impl Subscribers {
         responses
     }
 
+    /// Sends a request without a body to the nodes that `is_asked` selects by their IDs and keys. Returns the
+    /// responses that are worth waiting for.
+    pub(super) fn flush(
+        &mut self,
+        kind: &str,
+        is_asked: impl Fn(NodeId, &HashSet<Key>) -> bool,
+    ) -> Vec<oneshot::Receiver<Bytes>> {
+        self.last_request += 1;
+        let id = self.last_request;
+
+        let mut responses = Vec::new();
+        for (node, subscriber) in &mut self.by_node {
+            let Some(subscription) = subscriber.ready() else { continue };
+            if subscription.rejected_after.is_some() || !is_asked(*node, &subscription.keys) {
+                continue;
+            }
+
+            // A stalled node is asked too, because its response ends the stall.
+            let is_sent = subscription.send(ReachRequest { id, kind: kind.to_owned(), body: Bytes::new() });
+            if is_sent && !subscriber.is_stalled {
+                responses.push(subscriber.await_answer(id, true, None));
+            }
+        }
+        responses
+    }
+
     pub(super) fn handle_answer(&mut self, node: NodeId, ReachAnswer { id, body }: ReachAnswer) {
-        if let Some(caller) =
-            self.by_node.get_mut(&node).and_then(|subscriber| subscriber.waiting.remove(&id))
-        {
+        let Some(subscriber) = self.by_node.get_mut(&node) else { return };
+        subscriber.is_stalled = false;
+        if let Some(caller) = subscriber.waiting.remove(&id) {
             // The caller may have stopped waiting.
             caller.answer.send(body).ok();
         }
@@ -253,6 +283,7 @@ impl Subscriber {
         Self {
             is_gate: false,
             is_joining: false,
+            is_stalled: false,
             since,
             expected_until: Some(expected_until),
             subscription: None,
@@ -298,6 +329,7 @@ impl Subscriber {
         let Some(subscription) = &mut self.subscription else { return };
         subscription.is_ready = true;
         self.expected_until = None;
+        self.is_stalled = false;
 
         let mut confirmation = Subscribed { id: frame.id, ..Subscribed::default() };
         let mut resent = HashSet::new();

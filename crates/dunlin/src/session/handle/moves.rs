@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use dunlin_ids::NodeId;
 use dunlin_wire::{ClientAbilities, MessageHead, PACKET_HEADER_LEN};
 
 use super::detached::ReturnedSession;
@@ -34,6 +35,18 @@ impl Session {
     #[cfg(not(feature = "cluster"))]
     pub(crate) fn is_on_other_nodes(&self) -> bool {
         false
+    }
+
+    /// On the session's gate, returns the nodes that have a copy. A lost link has ended its node's.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn nodes_with_copies(&self) -> Vec<NodeId> {
+        let peers: Option<Vec<_>> = self.with_copies(|copies| copies.peers().cloned().collect());
+        peers.iter().flatten().filter(|peer| peer.has_link()).map(|peer| peer.node_id()).collect()
+    }
+
+    #[cfg(not(feature = "cluster"))]
+    pub(crate) fn nodes_with_copies(&self) -> Vec<NodeId> {
+        Vec::new()
     }
 
     /// Whether this node acts for the client: as its gate, or in place of a Go gate that has called it.

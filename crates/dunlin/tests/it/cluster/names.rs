@@ -1,5 +1,8 @@
 //! A user's ID and a group's name mean the whole cluster, with no setup.
 
+mod failures;
+mod order;
+
 use std::time::Duration;
 
 use dunlin::{
@@ -107,7 +110,7 @@ async fn a_group_is_reached_counted_and_closed_on_every_node() {
         }
     }
 
-    pond(&cluster, "A").close().unwrap();
+    pond(&cluster, "A").close().await.unwrap();
     assert_eq!(pond(&cluster, "A").count().await.unwrap(), 0);
 }
 
