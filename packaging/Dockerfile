@@ -32,7 +32,7 @@ RUN cargo build --locked --profile dist --package "$PACKAGE" --bin "$BINARY" --f
  && install -D -m 0644 packaging/image.toml /image/etc/dunlin/dunlin.toml \
  && install -D -m 0644 LICENSE-APACHE /image/usr/share/doc/dunlin/LICENSE-APACHE \
  && install -D -m 0644 LICENSE-MIT /image/usr/share/doc/dunlin/LICENSE-MIT \
- && install -D -m 0644 crates/dunlin-scripts/vendor/LICENSES /image/usr/share/doc/dunlin/LICENSE-SUCRASE \
+ && install -D -m 0644 crates/dunlin-scripts/vendor/LICENSES /image/usr/share/doc/dunlin/LICENSE-TYPESCRIPT \
  && install -d -m 0700 /state/dunlin
 
 FROM scratch

@@ -36,14 +36,14 @@ const COMPLETIONS: [(&str, &str); 5] = [
 /// Further files of the archive, from the workspace.
 const FILES: [&str; 3] = ["README.md", "packaging/dunlin.service", "packaging/dunlin.toml"];
 
-/// The licenses of the npm packages that the binary embeds: Sucrase and its dependencies.
+/// The licenses of the TypeScript compiler, which the binary embeds.
 const BUNDLED_LICENSES: &str = "crates/dunlin-scripts/vendor/LICENSES";
 
 /// The license texts that the workspace contains: each one's path there, and its shipped name.
 const LICENSES: [(&str, &str); 3] = [
     ("LICENSE-APACHE", "LICENSE-APACHE"),
     ("LICENSE-MIT", "LICENSE-MIT"),
-    (BUNDLED_LICENSES, "LICENSE-SUCRASE"),
+    (BUNDLED_LICENSES, "LICENSE-TYPESCRIPT"),
 ];
 
 /// What the packages run when they are installed or removed. The archive does not contain them.

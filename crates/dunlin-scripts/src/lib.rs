@@ -54,7 +54,7 @@ use self::node::{Supervisor, Unfinished};
 use self::program::Program;
 pub use self::program::RoomCost;
 use self::quickjs::fetch::Http;
-pub use self::quickjs::strip::strip_types;
+pub use self::quickjs::strip::Stripper;
 use self::room::Service;
 
 /// The TypeScript declarations of the module `dunlin` and of a script's globals.

@@ -89,7 +89,7 @@ fn linked(tree: &str) -> BTreeSet<(&str, String)> {
     tree.lines().filter_map(package).collect()
 }
 
-/// The embedded npm packages by their URLs, from headings such as `==== sucrase 3.35.1 MIT`.
+/// The embedded npm packages by their URLs, from headings such as `==== typescript 5.9.3 Apache-2.0`.
 fn bundled(licenses: &str) -> Result<BTreeMap<String, Value>> {
     let mut components = BTreeMap::new();
     for heading in licenses.lines().filter_map(|line| line.strip_prefix("==== ")) {
@@ -147,9 +147,9 @@ mod tests {
         let components = list["components"].as_array().unwrap();
         let of = |name: &str| components.iter().find(|component| component["name"] == name);
         assert_eq!(of("tokio").unwrap()["licenses"][0]["expression"], "MIT");
-        assert_eq!(of("sucrase").unwrap()["licenses"][0]["expression"], "MIT");
-        let scoped = of("@jridgewell/gen-mapping").unwrap()["purl"].as_str().unwrap();
-        assert!(scoped.starts_with("pkg:npm/%40jridgewell/gen-mapping@"), "{scoped}");
+        assert_eq!(of("typescript").unwrap()["licenses"][0]["expression"], "Apache-2.0");
+        let url = of("typescript").unwrap()["purl"].as_str().unwrap();
+        assert!(url.starts_with("pkg:npm/typescript@"), "{url}");
         assert!(of("dunlin-node").is_some());
         assert!(["cc", "insta", "serde_derive"].iter().all(|name| of(name).is_none()));
     }

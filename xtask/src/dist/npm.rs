@@ -37,7 +37,7 @@ pub(super) fn write_all(release: &Release, folder: &Path) -> Result<Vec<PathBuf>
     if let Some(manifest) = binary_manifest(&release.target) {
         let documents = DOCUMENTS.map(|file| release.root.join(file));
         let binary =
-            ["dunlin", "dunlin.cdx.json", "LICENSE-SUCRASE", licenses::FILE].map(|file| folder.join(file));
+            ["dunlin", "dunlin.cdx.json", "LICENSE-TYPESCRIPT", licenses::FILE].map(|file| folder.join(file));
         let launcher = LAUNCHER_FILES.map(|file| release.root.join(file));
         packages.push(pack(release, &manifest, &[&documents[..], &binary].concat())?);
         packages.push(pack(release, &launcher_manifest(), &[&documents[..], &launcher].concat())?);

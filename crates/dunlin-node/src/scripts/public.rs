@@ -18,11 +18,11 @@ use dunlin::bytes::Bytes;
 use dunlin::{App, ContentEncoding};
 use dunlin_files::decode_text;
 use dunlin_gen::fingerprint;
-use dunlin_scripts::strip_types;
+use dunlin_scripts::Stripper;
 
 pub(super) use self::listing::Directory;
 use self::listing::{Listing, url_of};
-use self::types::{FileType, JAVASCRIPT, extension_of, split_encoding};
+use self::types::{FileType, JAVASCRIPT, extension_of, inherent_encoding, split_encoding};
 use crate::config::{Config, Problem};
 
 /// A script's placeholder for a hash of all public files, which it passes as its client's `api` option.
@@ -42,7 +42,7 @@ pub(super) struct Public {
     is_versioned: bool,
     /// Content types and bodies, by URL path.
     files: BTreeMap<String, (String, Bytes)>,
-    /// The `.br` and `.gz` files, by their own URL paths.
+    /// The `.br`, `.gz` and `.svgz` files, by their own URL paths.
     compressed: BTreeMap<String, Compressed>,
     fallback: Option<Bytes>,
     skipped: Vec<PathBuf>,
@@ -98,11 +98,13 @@ impl Public {
         let mut files = BTreeMap::new();
         let mut compressed = BTreeMap::new();
         let mut hashes = String::new();
+        let mut stripper = Stripper::default();
         for (url, (FileType { content_type, encoding }, path)) in listed {
-            let body = read_body(&path).with_context(|| format!("cannot load {}", path.display()))?;
+            let body =
+                read_body(&path, &mut stripper).with_context(|| format!("cannot load {}", path.display()))?;
             hashes += &url;
             hashes += &fingerprint(&body, VERSION_LEN);
-            match encoding {
+            match encoding.or_else(|| inherent_encoding(&url, &content_type, &body)) {
                 Some(encoding) => drop(compressed.insert(url, Compressed { content_type, encoding, body })),
                 None => drop(files.insert(url, (content_type, body))),
             }
@@ -213,10 +215,10 @@ fn forget_compressed(compressed: &mut BTreeMap<String, Compressed>, url: &str) {
     }
 }
 
-fn read_body(path: &Path) -> Result<Bytes> {
+fn read_body(path: &Path, stripper: &mut Stripper) -> Result<Bytes> {
     if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("ts")) {
         let text = decode_text(&fs::read(path)?).context("save it as UTF-8")?;
-        return Ok(strip_types(&path.to_string_lossy(), &text)?.into());
+        return Ok(stripper.strip(&path.to_string_lossy(), path, &text)?.into());
     }
     Ok(fs::read(path)?.into())
 }

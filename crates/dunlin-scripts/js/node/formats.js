@@ -4,8 +4,9 @@ import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { compileFunction } from "node:vm";
+import { Compiler } from "../compile/compiler.js";
 
-const { transform } = await import(new URL("../../vendor/sucrase.min.js", import.meta.url).href);
+const { default: loadTypeScript } = await import(new URL("../../vendor/typescript.min.js", import.meta.url).href);
 
 const COMMON_JS_NAMES = /\b(require|module|exports|__dirname|__filename)\b/;
 
@@ -54,7 +55,7 @@ function textOf(file) {
 }
 
 /**
- * Strips types as for QuickJS. Node's own stripping rejects enums, and Node 22.15 lacks it.
+ * Compiles TypeScript as for QuickJS. Node's own stripping rejects enums, and Node 22.15 lacks it.
  * @type {import("./project.js").Hook}
  */
 export function load(url, context, next) {
@@ -62,7 +63,7 @@ export function load(url, context, next) {
   // Only this format makes those releases use the real `require`. The other one fails on cycles, and lacks a cache.
   const commonJs = needsWorkaround ? "commonjs-sync" : "commonjs";
 
-  if (isTypeScript(url) && !isLeftToNode(url)) {
+  if (isTypeScript(url)) {
     const source = codeOf(url);
     return { format: isCommonJs(fileURLToPath(url), source) ? commonJs : "module", source, shortCircuit: true };
   }
@@ -78,9 +79,6 @@ export function load(url, context, next) {
   }
 }
 
-/** With `--experimental-transform-types`, Node compiles the namespaces that we can't. @param {string} url */
-const isLeftToNode = (url) => Reflect.get(process.features, "typescript") === "transform" && strip(url).namespaceLines.length > 0;
-
 /** @param {string} file @param {string} code */
 function isCommonJs(file, code) {
   if (file.endsWith(".cts")) return true;
@@ -94,23 +92,55 @@ function isCommonJs(file, code) {
   }
 }
 
+/** The compiler takes megabytes of the rooms' heap, and is rarely needed again. @type {WeakRef<Compiler> | undefined} */
+let lastCompiler;
+/** The search for an error's place reads all files again, while rooms wait. @type {Map<string, { text: string, code: string }>} */
+const compiled = new Map();
+
 /** Returns a file's JavaScript, in which each line keeps its number. @param {string} url @returns {string} */
 export function codeOf(url) {
-  if (!isTypeScript(url)) return textOf(new URL(url));
+  const text = textOf(new URL(url));
+  if (!isTypeScript(url)) return text;
 
-  const { code, namespaceLines: [line] } = strip(url);
-  if (line) throw withOrigin(new SyntaxError("a `namespace` with values needs `--import tsx` in `scripts.node`"), url, line);
+  const known = compiled.get(url);
+  const code = known?.text === text ? known.code : compile(url, text);
+  compiled.set(url, { text, code });
   return code;
 }
 
-/** @param {string} url @returns {{ code: string, namespaceLines: number[] }} */
-function strip(url) {
-  const text = textOf(new URL(url));
-  // As in tsc and tsx, such a file can use `import` and `export`.
-  const transforms = fileURLToPath(url).endsWith(".cts") ? ["typescript", "imports"] : ["typescript"];
+/** @param {string} url @param {string} text */
+function compile(url, text) {
+  const file = fileURLToPath(url);
+  const compiler = lastCompiler?.deref() ?? new Compiler(loadTypeScript(), { readFile, realpath });
+  lastCompiler = new WeakRef(compiler);
+
   try {
-    return transform(text, { transforms, disableESTransforms: true, preserveDynamicImport: true });
-  } catch (/** @type {any} */ error) {
-    throw withOrigin(new SyntaxError(error.message), url, error.loc?.line ?? 1);
+    return compiler.compile(file, text, formatOf(file));
+  } catch (/** @type {any} */ { message, line }) {
+    throw withOrigin(line ? new SyntaxError(message) : new Error(message), url, line);
+  }
+}
+
+/** @param {string} file @returns {import("../compile/compiler.js").Format} */
+function formatOf(file) {
+  if (file.endsWith(".cts")) return "commonjs";
+  return isModule(file) ? "node-module" : "either";
+}
+
+/** @param {string} file */
+function readFile(file) {
+  try {
+    return textOf(file);
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param {string} file */
+function realpath(file) {
+  try {
+    return fs.realpathSync(file);
+  } catch {
+    return file;
   }
 }

@@ -109,10 +109,8 @@ function findOrigin(error) {
 
 /** @param {Error} error */
 function needsLoader(error) {
-  const { url = "", line = 0 } = origins.get(error) ?? {};
-  const isDecorator = error instanceof SyntaxError && isTypeScript(url) && /(^|\s)@\w/.test(readableCodeOf(url).split("\n")[line - 1]);
   const isJsx = /^Unknown file extension "\.[jt]sx"/.test(error.message);
-  return isDecorator || isJsx || (!isModule(entryPath) && EXPECTS_COMMON_JS.test(error.message));
+  return isJsx || (!isModule(entryPath) && EXPECTS_COMMON_JS.test(error.message));
 }
 
 /** @type {Hook} */

@@ -30,6 +30,11 @@ const BOOT: &str = include_str!("../../js/node/boot.cjs");
 const MODULES: &[(&str, &str)] = embed![
     "js/api.js",
     "js/bytes.js",
+    "js/compile/compiler.js",
+    "js/compile/enums.js",
+    "js/compile/error.js",
+    "js/compile/lines.js",
+    "js/compile/settings.js",
     "js/errors.js",
     "js/fields.js",
     "js/foreign.js",
@@ -81,7 +86,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/wire.js",
     "js/node/watchdog.cjs",
     "js/testing/view.js",
-    "vendor/sucrase.min.js",
+    "vendor/typescript.min.js",
 ];
 
 pub(super) fn command(options: &ScriptOptions) -> Command {

@@ -21,7 +21,7 @@ use super::bindings::bind;
 use super::fetch::Http;
 use super::random::replace_math_random;
 use super::sources::{GLOBALS, Imports, NATIVES, RUNNER, Sources};
-use super::unsupported::{NAMESPACE, add_hint};
+use super::unsupported::add_hint;
 use crate::embedder::Embedder;
 use crate::fault::Thrown;
 use crate::handler::Handler;
@@ -335,7 +335,7 @@ impl Engine {
 
 /// Enters a runtime with the stack that its limit assumes. Room threads have that much. Others, such as the
 /// one that loads the script or runs a test, switch to a temporary stack.
-fn with_stack<T>(context: &Context, work: impl FnOnce(Ctx<'_>) -> T) -> T {
+pub(super) fn with_stack<T>(context: &Context, work: impl FnOnce(Ctx<'_>) -> T) -> T {
     stacker::maybe_grow(STACK_NEEDED, THREAD_STACK, || context.with(work))
 }
 
@@ -345,9 +345,6 @@ fn explain_start(sources: &Sources, mut thrown: Thrown) -> Thrown {
     thrown.is_strike = false;
     if let Some(place) = sources.place_of_link_error(&thrown.text) {
         thrown.place = place;
-    }
-    if let Some(place) = sources.namespaces().next() {
-        thrown.text = format!("{} ({place}: {NAMESPACE})", thrown.text);
     }
     thrown
 }

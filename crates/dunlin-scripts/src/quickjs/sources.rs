@@ -1,6 +1,7 @@
 //! Reads a script and its imports, and serves them to runtimes.
 //!
-//! Invariants: only modules inside the project's folder are read, and only before any of them runs.
+//! Invariants: only modules inside the project's folder are read, and only before any of them runs. Their
+//! `tsconfig.json` may be outside it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use dunlin_lock::Mutex;
 use rquickjs::loader::{ImportAttributes, Loader, Resolver};
 use rquickjs::{Context, Ctx, Error, Module, Runtime};
 
-use super::strip::{Stripped, Stripper};
+use super::strip::{Configs, Stripper, are_current};
 use super::unsupported::USE_NODE;
 use crate::fault::ScriptError;
 
@@ -43,12 +44,13 @@ const BUILT_IN: [(&str, &str); 16] = [
 pub(crate) struct Sources {
     pub(crate) entry: String,
     modules: BTreeMap<String, Source>,
+    configs: Configs,
 }
 
 #[derive(PartialEq, Eq)]
 struct Source {
     text: String,
-    stripped: Stripped,
+    code: String,
     /// The module that each import's specifier names.
     imports: BTreeMap<String, String>,
 }
@@ -67,6 +69,7 @@ impl Sources {
         let root = canonical(root.or(path.parent()).unwrap_or(&path))?;
         let entry =
             name_of(&path, &root).map_err(|problem| ScriptError::at(&entry.to_string_lossy(), problem))?;
+        let previous = previous.filter(|previous| are_current(&previous.configs));
         let mut modules = BTreeMap::new();
         let mut unread = vec![entry.clone()];
         let mut stripper = Stripper::default();
@@ -78,15 +81,19 @@ impl Sources {
             files.insert(path.clone());
             let bytes = std::fs::read(&path).map_err(|source| unreadable(&path, source))?;
             let text = decode_text(&bytes).ok_or_else(|| ScriptError::at(&name, "save it as UTF-8"))?;
-            let stripped = match previous.and_then(|previous| previous.modules.get(&name)) {
-                Some(known) if known.text == text => known.stripped.clone(),
-                _ if name.ends_with("ts") => stripper.strip(&name, &text)?,
-                _ => Stripped { code: text.clone(), namespace_lines: Vec::new() },
+            let code = match previous.and_then(|previous| previous.modules.get(&name)) {
+                Some(known) if known.text == text => known.code.clone(),
+                _ if name.ends_with("ts") => {
+                    let code = stripper.strip(&name, &path, &text);
+                    files.extend(existing(stripper.configs()));
+                    code?
+                }
+                _ => text.clone(),
             };
             let mut imports = BTreeMap::new();
-            for specifier in specifiers(&name, &stripped.code)? {
+            for specifier in specifiers(&name, &code)? {
                 let imported = resolve(&specifier, &path, &root, files).map_err(|problem| {
-                    let place = format!("{name}:{}", line_of(&specifier, &stripped.code));
+                    let place = format!("{name}:{}", line_of(&specifier, &code));
                     ScriptError::at(
                         &place,
                         format_args!("cannot import `{specifier}`: {problem}; for other imports, {USE_NODE}"),
@@ -95,25 +102,24 @@ impl Sources {
                 unread.push(imported.clone());
                 imports.insert(specifier, imported);
             }
-            modules.insert(name, Source { text, stripped, imports });
+            modules.insert(name, Source { text, code, imports });
         }
-        Ok(Self { entry, modules })
+
+        let mut configs = stripper.configs();
+        if let Some(previous) = previous {
+            configs.extend(previous.configs.clone());
+            files.extend(existing(previous.configs.clone()));
+        }
+        Ok(Self { entry, modules, configs })
     }
 
     pub(crate) fn code(&self, name: &str) -> Option<&str> {
-        Some(&self.modules.get(name)?.stripped.code)
+        Some(&self.modules.get(name)?.code)
     }
 
     /// Returns each module's name and its text as written.
     pub(crate) fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
         self.modules.iter().map(|(name, source)| (name.as_str(), source.text.as_str()))
-    }
-
-    /// Returns the places of the namespaces that have lost their values.
-    pub(super) fn namespaces(&self) -> impl Iterator<Item = String> {
-        self.modules.iter().flat_map(|(name, source)| {
-            source.stripped.namespace_lines.iter().map(move |line| format!("{name}:{line}"))
-        })
     }
 
     /// Compiles a module and its imports.
@@ -128,13 +134,15 @@ impl Sources {
         let mut quoted = message.split('\'').skip(1).step_by(2);
         let export = quoted.next()?;
         let module = quoted.next()?;
-        self.modules.iter().filter(|(_, source)| source.stripped.code.contains(export)).find_map(
-            |(name, source)| {
-                let (specifier, _) = source.imports.iter().find(|(_, imported)| *imported == module)?;
-                Some(format!("{name}:{}", line_of(specifier, &source.stripped.code)))
-            },
-        )
+        self.modules.iter().filter(|(_, source)| source.code.contains(export)).find_map(|(name, source)| {
+            let (specifier, _) = source.imports.iter().find(|(_, imported)| *imported == module)?;
+            Some(format!("{name}:{}", line_of(specifier, &source.code)))
+        })
     }
+}
+
+fn existing(configs: Configs) -> impl Iterator<Item = PathBuf> {
+    configs.into_iter().filter(|(_, text)| text.is_some()).map(|(path, _)| path)
 }
 
 fn line_of(specifier: &str, code: &str) -> usize {

@@ -1,66 +1,128 @@
-//! Turns TypeScript into JavaScript with Sucrase, which runs in a runtime of its own.
+//! Turns TypeScript into JavaScript with `js/compile`, which runs in a runtime of its own.
 
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use dunlin_files::decode_text;
+use dunlin_lock::Mutex;
+use rquickjs::loader::{BuiltinLoader, BuiltinResolver};
 use rquickjs::{Context, Ctx, Function, Module, Object, Runtime};
 
+use super::engine::with_stack;
 use crate::fault::ScriptError;
+use crate::limits::STACK_MAX;
 
-const SUCRASE: &str = include_str!("../../vendor/sucrase.min.js");
-const OPTIONS: &str = r#"{"transforms": ["typescript"], "disableESTransforms": true}"#;
+const MODULES: [(&str, &str); 6] = [
+    ("compile/compiler.js", include_str!("../../js/compile/compiler.js")),
+    ("compile/enums.js", include_str!("../../js/compile/enums.js")),
+    ("compile/error.js", include_str!("../../js/compile/error.js")),
+    ("compile/lines.js", include_str!("../../js/compile/lines.js")),
+    ("compile/settings.js", include_str!("../../js/compile/settings.js")),
+    ("typescript", include_str!("../../vendor/typescript.min.js")),
+];
 
-/// Removes a module's types without checking them. Line numbers and import paths stay the same. This blocks
-/// for tens of milliseconds.
+const MAIN: &str = r#"
+    import { Compiler } from "compile/compiler.js";
+    import loadTypeScript from "typescript";
+
+    export function start(readFile, realpath) {
+        const compiler = new Compiler(loadTypeScript(), { readFile, realpath });
+        globalThis.compile = (path, source) => compiler.compile(path, source, "module");
+    }
+"#;
+
+/// The `tsconfig.json` files and their bases that were looked for, with the text of those that exist.
+pub(super) type Configs = BTreeMap<PathBuf, Option<String>>;
+
+/// Compiles TypeScript modules as tsc does, without checking their types. Line numbers and import paths stay
+/// the same.
 ///
-/// # Errors
-///
-/// [`ScriptError::Invalid`] with `name` and the line of a syntax error.
-pub fn strip_types(name: &str, source: &str) -> Result<String, ScriptError> {
-    Stripper::default().strip(name, source).map(|stripped| stripped.code)
-}
-
-/// A module without its types.
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Stripped {
-    pub(crate) code: String,
-    /// The lines of the namespaces whose values are missing from `code`.
-    pub(crate) namespace_lines: Vec<u32>,
-}
-
-/// Starts Sucrase on first use, and keeps it for further files.
+/// It starts the compiler for the first file, which takes about 0.2 s, so use one for all of your files. It
+/// reads each `tsconfig.json` only once.
 #[derive(Default)]
-pub(crate) struct Stripper(Option<Context>);
+pub struct Stripper {
+    context: Option<Context>,
+    configs: Arc<Mutex<Configs>>,
+}
 
 impl Stripper {
-    pub(crate) fn strip(&mut self, name: &str, source: &str) -> Result<Stripped, ScriptError> {
-        let context = self.0.take().map_or_else(start, Ok).map_err(|error| ScriptError::at(name, error))?;
-        self.0.insert(context).with(|ctx| {
-            transform(&ctx, source)
-                .map_err(|error| syntax_error(&ctx, name).unwrap_or_else(|_| ScriptError::at(name, error)))
+    /// Returns the JavaScript for `source`. The `tsconfig.json` nearest to `path` applies. This blocks for
+    /// about half a millisecond per line.
+    ///
+    /// # Errors
+    ///
+    /// [`ScriptError::Invalid`] with `name` and the line of what can't be compiled.
+    pub fn strip(&mut self, name: &str, path: &Path, source: &str) -> Result<String, ScriptError> {
+        let path = std::path::absolute(path).map_err(|error| ScriptError::at(name, error))?;
+        let context = self.context.take().map_or_else(|| start(&self.configs), Ok);
+        let context = context.map_err(|error| ScriptError::at(name, error))?;
+
+        with_stack(self.context.insert(context), |ctx| {
+            compile(&ctx, &path, source)
+                .map_err(|error| explain(&ctx, name).unwrap_or_else(|_| ScriptError::at(name, error)))
         })
+    }
+
+    pub(super) fn configs(&self) -> Configs {
+        self.configs.lock().clone()
     }
 }
 
-fn start() -> rquickjs::Result<Context> {
-    let context = Context::full(&Runtime::new()?)?;
-    context.with(|ctx| {
-        let (module, evaluated) = Module::declare(ctx.clone(), "sucrase", SUCRASE)?.eval()?;
+impl fmt::Debug for Stripper {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stripper").finish_non_exhaustive()
+    }
+}
+
+/// Whether no file has changed, appeared or disappeared.
+pub(super) fn are_current(configs: &Configs) -> bool {
+    configs.iter().all(|(path, text)| read_config(path) == *text)
+}
+
+fn read_config(path: &Path) -> Option<String> {
+    decode_text(&std::fs::read(path).ok()?)
+}
+
+fn start(configs: &Arc<Mutex<Configs>>) -> rquickjs::Result<Context> {
+    let mut resolver = BuiltinResolver::default();
+    let mut loader = BuiltinLoader::default();
+    for (name, code) in MODULES {
+        resolver.add_module(name);
+        loader.add_module(name, code);
+    }
+    let runtime = Runtime::new()?;
+    runtime.set_loader(resolver, loader);
+    runtime.set_max_stack_size(STACK_MAX);
+
+    let configs = Arc::clone(configs);
+    let read_file = move |path: String| {
+        configs.lock().entry(path.into()).or_insert_with_key(|path| read_config(path)).clone()
+    };
+    let realpath =
+        |path: String| std::fs::canonicalize(&path).map_or(path, |real| real.to_string_lossy().into_owned());
+
+    let context = Context::full(&runtime)?;
+    with_stack(&context, |ctx| {
+        let (module, evaluated) = Module::declare(ctx.clone(), "main", MAIN)?.eval()?;
         evaluated.finish::<()>()?;
-        ctx.globals().set("transform", module.get::<_, Function<'_>>("transform")?)
+        let files = (Function::new(ctx.clone(), read_file)?, Function::new(ctx, realpath)?);
+        module.get::<_, Function<'_>>("start")?.call::<_, ()>(files)
     })?;
     Ok(context)
 }
 
-fn transform(ctx: &Ctx<'_>, source: &str) -> rquickjs::Result<Stripped> {
-    let transform: Function<'_> = ctx.globals().get("transform")?;
-    let result: Object<'_> = transform.call((source, ctx.json_parse(OPTIONS)?))?;
-    Ok(Stripped { code: result.get("code")?, namespace_lines: result.get("namespaceLines")? })
+fn compile(ctx: &Ctx<'_>, path: &Path, source: &str) -> rquickjs::Result<String> {
+    let compile: Function<'_> = ctx.globals().get("compile")?;
+    compile.call((&*path.to_string_lossy(), source))
 }
 
-fn syntax_error(ctx: &Ctx<'_>, name: &str) -> rquickjs::Result<ScriptError> {
+fn explain(ctx: &Ctx<'_>, name: &str) -> rquickjs::Result<ScriptError> {
     let error: Object<'_> = ctx.catch().get()?;
     let message: String = error.get("message")?;
-    let place = match error.get::<_, Option<Object<'_>>>("loc")? {
-        Some(location) => format!("{name}:{}", location.get::<_, i32>("line")?),
-        None => name.to_owned(),
-    };
-    Ok(ScriptError::at(&place, format_args!("SyntaxError: {message}")))
+    Ok(match error.get::<_, Option<u32>>("line")? {
+        Some(line) => ScriptError::at(&format!("{name}:{line}"), format_args!("SyntaxError: {message}")),
+        None => ScriptError::at(name, message),
+    })
 }

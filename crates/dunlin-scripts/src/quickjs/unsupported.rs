@@ -7,8 +7,6 @@ use crate::limits::SETUP_TIME;
 use crate::warnings::Warnings;
 
 pub(crate) const USE_NODE: &str = "set `scripts.node` to run the rooms on Node";
-pub(super) const NAMESPACE: &str =
-    "the values of a `namespace` are dropped with its types: use a module or an object";
 
 /// Globals that only Node has.
 const NODE_GLOBALS: &[&str] = &[
@@ -70,10 +68,6 @@ pub(crate) fn check(
     engine: &mut Engine,
     warnings: &mut Warnings,
 ) -> Result<(), ScriptError> {
-    if let Some(place) = sources.namespaces().next() {
-        return Err(ScriptError::at(&place, NAMESPACE));
-    }
-
     for Use { global, code } in QUIET_USES {
         if let Some(place) = find_line(sources, |line| line.contains(code))
             && !engine.enter(SETUP_TIME, |runner| runner.ctx().globals().contains_key(global))?

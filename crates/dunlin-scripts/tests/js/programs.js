@@ -10,7 +10,6 @@
 // - `plainFlags`: what `node` needs in addition, because dunlin itself runs TypeScript.
 // - `hasPackage`: whether the room's project has the package `dunlin` too. Under `node`, it always has.
 // - `cure`: the program can't run in a room, and this pattern matches the error.
-// - `needs`: a flag of Node, without which the row is skipped.
 
 const GAME = "class Game extends Room { messages = { run: () => run() }; }";
 const TSX = ["--import", "tsx"];
@@ -346,10 +345,11 @@ const THE_PROCESS = {
     result: ["function", true, false, true],
   }),
   ...inBoth("--random-seed makes Math.random repeatable", "return Math.random();", { flags: ["--random-seed=7"] }),
-  "Node compiles namespaces if it is asked to": {
-    files: { "rooms.ts": esm("namespace Rules { export const size = 3; } const run = () => Rules.size;"), ...MODULE },
-    flags: ["--experimental-transform-types"],
-    needs: "--experimental-transform-types",
+  "TypeScript compiles in a hardened process": {
+    files: { "rooms.ts": esm("namespace Rules { export enum Size { Big = 3 } } const run = () => Rules.Size.Big;"), ...MODULE },
+    flags: ["--frozen-intrinsics", "--disable-proto=throw", "--disallow-code-generation-from-strings"],
+    build: ["tsc", "rooms.ts", "--noCheck", "--noResolve", "--target", "es2022"],
+    plainEntry: "rooms.js",
     result: 3,
   },
 };
@@ -364,10 +364,6 @@ const CURES = {
   "ts-node as the launcher": { files: ANY, launcher: ["node_modules/.bin/ts-node"], cure: /must start Node itself, with flags only/ },
   "a script in the command": { files: { ...ANY, "index.js": "" }, flags: ["index.js"], cure: /must start Node itself, with flags only/ },
   "the permission model without workers": { files: ANY, flags: ["--permission", "--allow-fs-read=*"], cure: /add `--allow-worker`/ },
-  "a decorator without a loader": {
-    files: { "rooms.ts": esm('import "./schema.ts";'), "schema.ts": "\nexport class Player { @type() name = 1; }" },
-    cure: new RegExp(`schema.ts:2: SyntaxError: .*${ADD_TSX}`),
-  },
   "a named import from CommonJS without a loader": {
     files: { "rooms.ts": esm('import { Body } from "matter-js"; Body;') },
     cure: new RegExp(`rooms.ts:2: SyntaxError: .*'Body'.*${ADD_TSX}`),

@@ -75,9 +75,8 @@ async function checkCure(t, program) {
 
 describe("programs", { concurrency: 2 }, () => {
   for (const [claim, program] of Object.entries(PROGRAMS)) {
-    const skip = program.needs !== undefined && !process.allowedNodeEnvironmentFlags.has(program.needs);
-    if (program.cure) test(`the error says what to change for ${claim}`, { skip }, (t) => checkCure(t, program));
-    else test(claim, { skip }, (t) => compare(t, program));
+    if (program.cure) test(`the error says what to change for ${claim}`, (t) => checkCure(t, program));
+    else test(claim, (t) => compare(t, program));
   }
 });
 

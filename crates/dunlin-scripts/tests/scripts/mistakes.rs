@@ -23,10 +23,7 @@ fn a_script_that_cannot_run_is_rejected_with_its_line() {
             ("import './gone'", "rooms.ts:2: cannot import `./gone`"),
             ("import 'node:fs'", "rooms.ts:2: cannot import `node:fs`"),
         ],
-        &[
-            ("import './gone'", "rooms.ts:2: Error [ERR_MODULE_NOT_FOUND]"),
-            ("namespace A { export const a = 1 }", "rooms.ts:2: SyntaxError: a `namespace`"),
-        ],
+        &[("import './gone'", "rooms.ts:2: Error [ERR_MODULE_NOT_FOUND]")],
     );
     let classes = rig::cases(
         &[

@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use dunlin::App;
 use dunlin_client::Client;
-use dunlin_scripts::{ScriptError, ScriptOptions, Scripts, strip_types};
+use dunlin_scripts::{Reload, ScriptError, ScriptOptions, Scripts};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
@@ -206,20 +206,16 @@ async fn a_missing_global_points_to_node_but_a_typo_does_not() {
 }
 
 #[test]
-fn a_namespace_with_values_is_reported() {
-    let harmless = "namespace Types { export type A = 1 } declare namespace Ambient { export const a: 1 }";
-    let project =
-        Project::new(&format!("{harmless}\nnamespace Rules {{ export const a = 1 }}\n{}", game("")));
+fn a_changed_tsconfig_compiles_the_script_again() {
+    let project = Project::new(&format!("class Card {{ suit?: string }}\n{}", game("")));
+    let scripts = project.load(true).unwrap();
+    assert_eq!(scripts.reload().unwrap(), Reload::Unchanged);
 
-    let error = load(&project).unwrap_err().to_string();
-    assert!(error.starts_with("rooms.ts:2: the values of a `namespace`"), "{error}");
-}
-
-#[test]
-fn stripping_a_type_joins_no_statements() {
-    let source =
-        "f()\ntype T = number\n;[a] = [2]\nimport type { U } from 'u'\n;(g)()\nlet b: { c: 1;[d: T]: 1 }";
-    assert_eq!(strip_types("a.ts", source).unwrap(), "f()\n\n;[a] = [2]\n\n;(g)()\nlet b");
+    project.write("tsconfig.json", r#"{ "compilerOptions": { "useDefineForClassFields": false } }"#);
+    for expected in [Reload::Applied, Reload::Unchanged] {
+        assert_eq!(scripts.reload().unwrap(), expected);
+        assert!(scripts.files().iter().any(|path| path.ends_with("tsconfig.json")));
+    }
 }
 
 /// Starts a node with two room threads, and a client in each of `rooms` rooms that can hold their thread.

@@ -155,6 +155,27 @@ fn an_engines_export_is_public() {
 }
 
 #[test]
+fn a_format_that_is_stored_in_gzip_is_served_with_that_encoding() {
+    let root = directory(&[("plain.svgz", "<svg/>")]);
+    for name in ["a.svgz", "b.SVGZ", "c.x3dz", "d.unityweb", "twice.svgz.gz"] {
+        fs::write(root.path().join(name), b"\x1f\x8b\x08").unwrap();
+    }
+
+    let mut config = settings(root.path());
+    let public = load(&config);
+    assert_eq!(public.compressed.keys().collect::<Vec<_>>(), ["/a.svgz", "/b.SVGZ", "/c.x3dz"]);
+    assert_eq!(public.compressed["/a.svgz"].content_type, "image/svg+xml");
+    assert_eq!(public.compressed["/a.svgz"].encoding, ContentEncoding::Gzip);
+    // Unity's loader decompresses its own files.
+    assert_eq!(public.files.keys().collect::<Vec<_>>(), ["/d.unityweb", "/plain.svgz"]);
+
+    for (content_type, is_encoded) in [("image/svg+xml", true), ("application/gzip", false)] {
+        config.scripts.content_types = [("svgz".to_owned(), content_type.to_owned())].into();
+        assert_eq!(load(&config).compressed.contains_key("/a.svgz"), is_encoded, "{content_type}");
+    }
+}
+
+#[test]
 fn a_compressed_copy_is_dropped_if_the_node_changes_the_original() {
     let scripts = [
         ("version", "DUNLIN_PAGE_VERSION"),

@@ -8,6 +8,10 @@ use dunlin::ContentEncoding;
 pub(super) const JAVASCRIPT: &str = "text/javascript";
 const BINARY: &str = "application/octet-stream";
 
+/// Formats that are gzip files, but have the content type of what's inside.
+const GZIP_EXTENSIONS: [&str; 4] = ["svgz", "x3dbz", "x3dvz", "x3dz"];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
+
 /// The directory for files that other services look up, such as `security.txt`.
 pub(super) const WELL_KNOWN: &str = ".well-known";
 
@@ -38,10 +42,14 @@ impl Types {
             return Some(FileType { content_type: content_type.to_owned(), encoding: None });
         }
 
-        // We couldn't remove the types from TypeScript, nor the rooms' code from a map.
         let (inner, encoding) = split_encoding(url)?;
-        let content_type =
-            self.content_type(inner).filter(|_| !matches!(&*extension_of(inner), "ts" | "map"))?;
+        let extension = extension_of(inner);
+        // We couldn't remove the types from TypeScript, nor the rooms' code from a map, and a response has
+        // only one encoding.
+        if matches!(&*extension, "ts" | "map") || GZIP_EXTENSIONS.contains(&&*extension) {
+            return None;
+        }
+        let content_type = self.content_type(inner)?;
         Some(FileType { content_type: content_type.to_owned(), encoding: Some(encoding) })
     }
 
@@ -62,6 +70,15 @@ impl Types {
 pub(super) fn split_encoding(name: &str) -> Option<(&str, ContentEncoding)> {
     let brotli = name.strip_suffix(".br").map(|inner| (inner, ContentEncoding::Brotli));
     brotli.or_else(|| Some((name.strip_suffix(".gz")?, ContentEncoding::Gzip)))
+}
+
+/// Returns the encoding of a format that is stored compressed, such as `.svgz`. The bytes decide, because some
+/// programs save plain SVG under that extension.
+pub(super) fn inherent_encoding(url: &str, content_type: &str, body: &[u8]) -> Option<ContentEncoding> {
+    let is_gzip = GZIP_EXTENSIONS.contains(&&*extension_of(url)) && body.starts_with(&GZIP_MAGIC);
+    // With a type such as `application/gzip` in the settings, the client wants the file itself.
+    let is_inner_type = content_type.starts_with("image/") || content_type.starts_with("model/");
+    (is_gzip && is_inner_type).then_some(ContentEncoding::Gzip)
 }
 
 /// Returns the last name's extension in lowercase, which may be empty.
