@@ -27,7 +27,8 @@ const MODULES = {
   ],
   channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status"],
   changes: [
-    "runtime", "refetch", "follower", "tracker", "query", "calls", "writes", "backoff", "mutations", "../shared/status",
+    "runtime", "refetch", "follower", "tracker", "query", "calls", "writes", "lag", "backoff", "timers",
+    "mutations", "tanstack", "../shared/status",
   ],
 };
 

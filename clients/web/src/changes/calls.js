@@ -3,7 +3,7 @@
 // The cache's events aren't enough for this: they report a cancellation too late to prevent it, and they don't
 // distinguish a request from a promise that a server has streamed.
 
-/** @import { FetchMeta, Query } from "./query.js" */
+/** @import { FetchMeta, Query } from "./tanstack.js" */
 /** @typedef {{ cancelRefetch?: boolean, meta?: FetchMeta, initialPromise?: unknown }} FetchOptions */
 /**
  * @typedef {object} HeldCall

@@ -2,7 +2,7 @@
 //
 // Invariant: only queries that are in use delay a load or affect the state.
 import { httpStatusOf, isDenial } from "../shared/status.js";
-import { nextMoment } from "./query.js";
+import { nextMoment } from "./timers.js";
 
 /** @import { TrackedQuery } from "./query.js" */
 /** @import { Tracker } from "./tracker.js" */

@@ -2,8 +2,8 @@
 //
 // TanStack doesn't record which mutation has called `setQueryData`, so this goes by timing. A wrong guess
 // delays or adds a fetch, but never loses a change.
-import { nextMoment } from "./query.js";
 import { runtime } from "./runtime.js";
+import { nextMoment } from "./timers.js";
 
 /** @import { TrackedQuery } from "./query.js" */
 /**

@@ -5,49 +5,18 @@
 // canceled fetch's promise resolves too, and a timestamp may come from any clock. A change never cancels a
 // fetch, unless that hangs. A query that no handle follows has no timers.
 import { httpStatusOf, isDenial } from "../shared/status.js";
-import { ECHO_MS, WriteBackoff } from "./backoff.js";
+import { ECHO_MS, WriteBackoff, listPauseMs, retryPauseMs } from "./backoff.js";
 import { FetchCalls } from "./calls.js";
+import { LATE_MS, Lag } from "./lag.js";
 import { runtime } from "./runtime.js";
+import { isCancellation, isRejection } from "./tanstack.js";
+import { Timers, nextMoment } from "./timers.js";
 import { Writes } from "./writes.js";
 
 /** @import { Mutation } from "./mutations.js" */
 /** @import { FetchOptions } from "./calls.js" */
+/** @import { Action, Query } from "./tanstack.js" */
 /** @import { WriteKind } from "./writes.js" */
-/** @typedef {{ fetchMore?: { direction: string }, isLiveRefetch?: boolean }} FetchMeta */
-/**
- * @typedef {object} State
- * @property {any} data
- * @property {string} status
- * @property {string} fetchStatus
- * @property {FetchMeta | null} fetchMeta
- * @property {number} dataUpdatedAt
- * @property {number} dataUpdateCount
- * @property {number} errorUpdateCount
- */
-/**
- * @typedef {object} Action
- * @property {string} type
- * @property {boolean} [manual]
- * @property {unknown} [data]
- * @property {number} [dataUpdatedAt]
- * @property {any} [error]
- * @property {FetchMeta} [meta]
- * @property {Partial<State>} [state]
- */
-/**
- * The part of TanStack's `Query` that this file uses.
- * @typedef {object} Query
- * @property {State} state
- * @property {{ queryFn?: unknown, persister?: unknown, retry?: unknown }} options
- * @property {(options?: object, fetchOptions?: FetchOptions) => Promise<unknown>} fetch
- * @property {() => number} getObserversCount
- * @property {(options: object) => unknown} cancel
- * @property {(state: object) => void} setState
- * @property {() => void} invalidate
- * @property {() => boolean} isActive
- * @property {() => boolean} isDisabled
- * @property {() => boolean} [isStatic]
- */
 /**
  * @typedef {object} Fetch
  * @property {number} version The query's version that its result will have.
@@ -59,42 +28,17 @@ import { Writes } from "./writes.js";
  * @property {Fetch | null} replaced The fetch that hadn't reported its end when this one began.
  * @property {"rejected" | "failed"} [attempt] How its last attempt ended, while TanStack retries.
  */
-/** @typedef {"pause" | "late" | "timeout" | "retry" | "pin" | "echo"} TimerName */
 
 /** The version of data that didn't come from a fetch of all pages, or whose age is unknown. */
 const UNKNOWN = -1;
-/** The longest pause after a refetch. It doubles with each further failure, up to the maximum. */
-const PAUSE_MS = 500;
-const PAUSE_MAX_MS = 15_000;
-/**
- * Many infinite lists load no further page while `isFetching`. So after a refetch, such a list pauses for a
- * multiple of the time that it took, up to the maximum.
- */
-const LIST_PAUSE_FACTOR = 3;
-const LIST_PAUSE_MAX_MS = 3000;
-/**
- * How long a change can wait for its fetch while the state stays `live`. It exceeds each routine pause. A fetch
- * that is on its way by then has as long again.
- */
-const LATE_MS = 5000;
 /** How long a fetch that can't bring the change may delay the one that can. */
 export const OUTDATED_TIMEOUT_MS = 10_000;
 /** When a refetch counts as hung. It doubles with each timeout, so that even a very long list finishes. */
 const FETCH_TIMEOUT_MS = 40_000;
 /** How long mutations may delay a refetch without any of them starting or settling. */
 const PIN_TIMEOUT_MS = 30_000;
-/** The 4xx statuses that can end without a change of the data. */
-const TRANSIENT_STATUSES = [401, 403, 408, 425, 429];
 /** The actions that precede an attempt of a fetch. */
 const ATTEMPT_ACTIONS = ["fetch", "failed", "continue"];
-
-let lastMoment = 0;
-
-/** Orders fetches and changes, which the clock can't do: it has ties, and can go backward. */
-export function nextMoment() {
-  lastMoment += 1;
-  return lastMoment;
-}
 
 export class TrackedQuery {
   /** The number of changes so far. */
@@ -107,31 +51,22 @@ export class TrackedQuery {
   #query;
   #calls;
   #writes;
+  #timers;
+  #lag;
   #backoff = new WriteBackoff();
   #fetchedVersion = UNKNOWN;
   /** When the fetch of that version began. */
   #fetchedMoment = 0;
   #changedMoment = 0;
   #isUsed = false;
-  /** Whether stale data could be older than a routine refetch explains. */
-  #mayBeOld = true;
-  /** The version that replaces such data, once a page has shown it. @type {number | null} */
-  #dueVersion = null;
   /** @type {Fetch | null} */
   #fetch = null;
   #failures = 0;
   #timeoutMs = FETCH_TIMEOUT_MS;
   /** Whether the query has data that a 401 or 403 has denied. */
   #hasDeniedData = false;
-  /**
-   * `late` after `LATE_MS`, and then `stuck` unless a fetch is on its way.
-   * @type {"none" | "late" | "stuck"}
-   */
-  #delay = "none";
   /** The mutations whose optimistic updates a fetch would revert. @type {Set<Mutation>} */
   #pins = new Set();
-  /** @type {Map<TimerName, ReturnType<typeof setTimeout>>} */
-  #timers = new Map();
 
   /**
    * @param {Query} query
@@ -140,6 +75,8 @@ export class TrackedQuery {
   constructor(query, wake) {
     this.#query = query;
     this.wake = wake;
+    this.#timers = new Timers(wake);
+    this.#lag = new Lag(this.#timers);
     this.#writes = new Writes(query, (kind) => this.#handleWrite(kind));
     this.#calls = new FetchCalls(query, {
       mustHold: (fetchOptions) => this.#mustHold(fetchOptions),
@@ -149,8 +86,9 @@ export class TrackedQuery {
   }
 
   get isBehind() {
-    const showsOldData = this.#dueVersion !== null && !this.hasReached(this.#dueVersion);
-    return showsOldData || this.failure !== null || this.#delay === "stuck";
+    const { dueVersion, delay } = this.#lag;
+    const showsOldData = dueVersion !== null && !this.hasReached(dueVersion);
+    return showsOldData || this.failure !== null || delay === "stuck";
   }
 
   /** @param {number} version */
@@ -171,7 +109,7 @@ export class TrackedQuery {
     this.version += 1;
     this.#changedMoment = nextMoment();
     this.#backoff.reset();
-    this.#stop("echo");
+    this.#timers.stop("echo");
     this.wake();
   }
 
@@ -195,7 +133,7 @@ export class TrackedQuery {
     if (!fetch) return;
     if (action.type === "failed") {
       fetch.attempt = this.#isResult(fetch, action.error) ? "rejected" : "failed";
-      this.#stop("retry");
+      this.#timers.stop("retry");
     }
     if (ATTEMPT_ACTIONS.includes(action.type)) fetch.isForeign ||= this.#mayRestore;
   }
@@ -203,7 +141,7 @@ export class TrackedQuery {
   /** @param {Mutation} mutation */
   pin(mutation) {
     this.#pins.add(mutation);
-    this.#stop("pin");
+    this.#timers.stop("pin");
     this.wake();
   }
 
@@ -212,14 +150,14 @@ export class TrackedQuery {
    * @param {number} moment When it began.
    */
   handleSettled(mutation, moment) {
-    if (this.#pins.delete(mutation)) this.#stop("pin");
+    if (this.#pins.delete(mutation)) this.#timers.stop("pin");
 
     // A rollback or the mutation's response can overwrite newer data, and a route can succeed without a write.
     this.#fetchedVersion = UNKNOWN;
 
     this.#backoff.reset();
-    this.#stop("echo");
-    if (mutation.state.status === "success" && this.#changedMoment < moment) this.#start("echo", ECHO_MS);
+    this.#timers.stop("echo");
+    if (mutation.state.status === "success" && this.#changedMoment < moment) this.#timers.start("echo", ECHO_MS);
     this.wake();
   }
 
@@ -239,19 +177,21 @@ export class TrackedQuery {
     const isStale = this.#isStale;
     if (isStale && this.version > 0 && this.#pins.size === 0) this.#query.invalidate();
 
-    this.#watchAge(isFollowed, isUsed);
-    this.#isUsed = isUsed || this.#dueVersion !== null;
+    const { version } = this;
+    const age = { version, fetchedVersion: this.#fetchedVersion, hasData: this.#hasData, isMounted: this.#isMounted };
+    this.#lag.watchAge(age, { isFollowed, isUsed });
+    this.#isUsed = isUsed || this.#lag.dueVersion !== null;
 
     // A page may unmount a query because of its failure. Forgetting that at once would skip the backoff.
-    if (!isFollowed) this.#stop("pause");
+    if (!isFollowed) this.#timers.stop("pause");
     if (!isStale || (!isUsed && !this.#timers.has("pause"))) this.failure = null;
 
     const isWanted = isStale && this.#isUsed;
-    if (!isWanted) this.#stop("echo");
+    if (!isWanted) this.#timers.stop("echo");
 
     if (!isWanted || !this.#isOnItsWay) this.#calls.release();
     if (isWanted && !this.#fetch && !this.#mustWait) this.#refetch();
-    this.#watchDelay(isWanted && !this.hasReached(this.version));
+    this.#lag.watchDelay(isWanted && !this.hasReached(this.version), this.#isOnItsWay);
     this.#watchHangs(isWanted);
   }
 
@@ -322,7 +262,7 @@ export class TrackedQuery {
    */
   #mustHold({ cancelRefetch, meta }) {
     if (!this.#isUsed || !this.#isStale || !this.#hasData || this.#pins.size > 0) return false;
-    if (!meta?.fetchMore) return Boolean(cancelRefetch) && this.#delay !== "none" && this.#isOnItsWay;
+    if (!meta?.fetchMore) return Boolean(cancelRefetch) && this.#lag.delay !== "none" && this.#isOnItsWay;
 
     const wouldStart = cancelRefetch || !this.#fetch;
     if (wouldStart && !this.#isCatchingUp && !this.#mustWait) this.#refetch();
@@ -394,13 +334,13 @@ export class TrackedQuery {
   #handleWrite(kind) {
     this.#fetchedVersion = UNKNOWN;
     if (kind === "foreign") {
-      this.#mayBeOld = true;
+      this.#lag.handleForeignData();
       this.#hasDeniedData = this.#isDenied;
     }
 
     const waitMs = Math.max(this.#backoff.handleWrite(runtime.performance.now()), kind === "edit" ? ECHO_MS : 0);
-    this.#stop("echo");
-    if (waitMs > 0 && this.#hasData) this.#start("echo", waitMs);
+    this.#timers.stop("echo");
+    if (waitMs > 0 && this.#hasData) this.#timers.start("echo", waitMs);
   }
 
   #clearDeniedData() {
@@ -443,8 +383,8 @@ export class TrackedQuery {
 
   #endFetch() {
     this.#fetch = null;
-    this.#stop("timeout");
-    this.#stop("retry");
+    this.#timers.stop("timeout");
+    this.#timers.stop("retry");
   }
 
   /**
@@ -454,10 +394,7 @@ export class TrackedQuery {
    */
   #isResult(fetch, error) {
     // One page's error says nothing about the other pages, which stay old.
-    if (fetch.version === UNKNOWN || this.#pageCount > 1) return false;
-
-    const status = httpStatusOf(error);
-    return status !== null && status < 500 && !TRANSIENT_STATUSES.includes(status);
+    return fetch.version !== UNKNOWN && this.#pageCount <= 1 && isRejection(error);
   }
 
   /** @param {Fetch} fetch */
@@ -469,11 +406,10 @@ export class TrackedQuery {
     this.#backoff.handleFetch(runtime.performance.now());
     this.failure = null;
     this.#failures = 0;
-    this.#watchDelay(false);
-    this.#stop("pause");
+    this.#lag.watchDelay(false, false);
+    this.#timers.stop("pause");
 
-    const listPauseMs = Math.min((runtime.performance.now() - startedAt) * LIST_PAUSE_FACTOR, LIST_PAUSE_MAX_MS);
-    if (isOwn) this.#pause(this.#pageCount > 0 ? listPauseMs : 0);
+    if (isOwn) this.#pause(this.#pageCount > 0 ? listPauseMs(runtime.performance.now() - startedAt) : 0);
   }
 
   /**
@@ -486,7 +422,7 @@ export class TrackedQuery {
 
     this.failure = { error, version };
     this.#hasDeniedData = this.#isDenied;
-    this.#dueVersion = null;
+    this.#lag.dueVersion = null;
     this.#failures += 1;
     this.#pause(0);
   }
@@ -503,30 +439,6 @@ export class TrackedQuery {
   }
 
   /**
-   * Keeps the state from being `live` while a page shows data that may have missed any number of changes.
-   * @param {boolean} isFollowed
-   * @param {boolean} isUsed
-   */
-  #watchAge(isFollowed, isUsed) {
-    if (isUsed && this.#mayBeOld && this.#isStale && this.#hasData) this.#dueVersion ??= this.version;
-    this.#mayBeOld = !isUsed;
-
-    // A page may unmount the query because of that state. It's still fetched, or the two would alternate forever.
-    const isAbandoned = !isFollowed || (!isUsed && this.#isMounted);
-    if (isAbandoned || this.#fetchedVersion >= (this.#dueVersion ?? Infinity)) this.#dueVersion = null;
-  }
-
-  /** @param {boolean} isWaiting */
-  #watchDelay(isWaiting) {
-    if (!isWaiting) this.#delay = "none";
-    if (this.#delay === "late" && !this.#isOnItsWay) this.#delay = "stuck";
-
-    const next = this.#delay === "none" ? "late" : "stuck";
-    if (isWaiting && this.#delay !== "stuck") this.#start("late", LATE_MS, () => (this.#delay = next));
-    else this.#stop("late");
-  }
-
-  /**
    * Work that TanStack has paused doesn't hang: it continues when the page is online, if it's in the cache.
    * @param {boolean} isWanted
    */
@@ -537,52 +449,23 @@ export class TrackedQuery {
     // The application's fetch from before the first change may also predate the subscription.
     const isRefetch = this.#isCatchingUp && (this.#fetch?.version !== 0 || this.#fetch.isOwn);
     const timeoutMs = isRefetch && !this.#isPaused ? this.#timeoutMs : OUTDATED_TIMEOUT_MS;
-    if (delaysChange) this.#start("timeout", timeoutMs, () => this.#handleTimeout());
-    else this.#stop("timeout");
+    if (delaysChange) this.#timers.start("timeout", timeoutMs, () => this.#handleTimeout());
+    else this.#timers.stop("timeout");
 
     // A 404 counts as current only while further attempts keep confirming it.
     const fetch = this.#fetch;
-    if (isWanted && fetch?.attempt === "rejected") this.#start("retry", LATE_MS, () => (fetch.attempt = "failed"));
-    else this.#stop("retry");
+    const isRejected = fetch?.attempt === "rejected";
+    if (isWanted && isRejected) this.#timers.start("retry", LATE_MS, () => (fetch.attempt = "failed"));
+    else this.#timers.stop("retry");
 
     const isMutating = Array.from(this.#pins).some((mutation) => !mutation.state.isPaused);
-    if (isWanted && isMutating) this.#start("pin", PIN_TIMEOUT_MS, () => this.#pins.clear());
-    else this.#stop("pin");
+    if (isWanted && isMutating) this.#timers.start("pin", PIN_TIMEOUT_MS, () => this.#pins.clear());
+    else this.#timers.stop("pin");
   }
 
   /** @param {number} minMs */
   #pause(minMs) {
-    const backoffMs = Math.min(PAUSE_MS * 2 ** Math.max(this.#failures - 1, 0), PAUSE_MAX_MS);
-    this.#stop("pause");
-    // The jitter keeps the pages of a failed application from retrying in step.
-    this.#start("pause", Math.max(minMs, backoffMs * (0.5 + Math.random() / 2)));
+    this.#timers.stop("pause");
+    this.#timers.start("pause", Math.max(minMs, retryPauseMs(this.#failures)));
   }
-
-  /**
-   * Starts a timer, unless it's running.
-   * @param {TimerName} name
-   * @param {number} ms
-   * @param {() => void} [fn]
-   */
-  #start(name, ms, fn) {
-    if (this.#timers.has(name)) return;
-
-    const timer = setTimeout(() => {
-      this.#timers.delete(name);
-      fn?.();
-      this.wake();
-    }, ms);
-    this.#timers.set(name, timer);
-  }
-
-  /** @param {TimerName} name */
-  #stop(name) {
-    clearTimeout(this.#timers.get(name));
-    this.#timers.delete(name);
-  }
-}
-
-/** Recognizes TanStack's `CancelledError`. @param {unknown} error */
-function isCancellation(error) {
-  return "revert" in Object(error) && "silent" in Object(error);
 }

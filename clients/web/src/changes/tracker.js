@@ -6,7 +6,7 @@ import { Mutations } from "./mutations.js";
 import { TrackedQuery } from "./query.js";
 
 /** @import { Follower } from "./follower.js" */
-/** @import { Action, Query } from "./query.js" */
+/** @import { Action, Query } from "./tanstack.js" */
 /** @import { MutationCache } from "./mutations.js" */
 /** @typedef {{ type: string, query: Query, action?: Action }} QueryEvent */
 /** @typedef {{ findAll(filters: object): Query[], subscribe(fn: (event: QueryEvent) => void): unknown }} QueryCache */

@@ -2,7 +2,7 @@
 //
 // It compares identities. TanStack keeps those of equal data, and a timestamp may come from any clock.
 
-/** @import { Action, Query, State } from "./query.js" */
+/** @import { Action, Query, State } from "./tanstack.js" */
 /** @typedef {"edit" | "foreign"} WriteKind An edit is the application's own. Foreign data can have any age. */
 
 export class Writes {
