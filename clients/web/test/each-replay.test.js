@@ -249,3 +249,21 @@ test("a `key` that throws once loses no change", async (t) => {
   for (const cards of [[{ id: 3 }, null], [{ id: 3 }, { id: 4 }]]) await gate.push("$patch", room.patch({ cards }));
   assert.deepEqual(Array.from(shown), [3, 4]);
 });
+
+test("a selector can return items that JSON can't represent", async (t) => {
+  const stage = { children: [] };
+  stage.children = [0, 1, 2].map((id) => ({ id, stage }));
+
+  for (const itemOf of [(id) => ({ id: BigInt(id) }), (id) => stage.children[id]]) {
+    const gate = new FakeGate(t);
+    const [room, calls] = [new FakeRoom(), []];
+    const note = (name) => (item) => calls.push(`${name} ${item.id}`);
+    gate.client.on("error", (error) => calls.push(error.message));
+    sync(gate.client, "Table.join", "pond").each((state) => state.ids.map(itemOf), { added: note("+"), removed: note("-") });
+    await gate.welcome();
+
+    await gate.push("$patch", room.snapshot({ ids: [0, 1] }));
+    await gate.push("$patch", room.patch({ ids: [1, 2] }));
+    assert.deepEqual(calls, ["+ 0", "+ 1", "- 0", "+ 2"]);
+  }
+});

@@ -104,17 +104,27 @@ function isQueue({ gone, come }, length) {
 function twinsOf({ gone, come }) {
   if (gone.length === 0 || come.length === 0) return [];
 
-  const hash = (/** @type {Placed} */ [, item]) => (isObject(item) ? JSON.stringify(item) : item);
-  const goneByHash = grouped(gone, hash);
+  const goneByHash = grouped(gone, hashOf);
   /** @type {Twins[]} */
   const twins = [];
-  grouped(come, hash).forEach((arrivals, text) => {
+  grouped(come, hashOf).forEach((arrivals, text) => {
     const departures = goneByHash.get(text)?.slice(-arrivals.length) ?? [];
     departures.forEach((old, at) => {
       if (isEqual(old[1], arrivals[at][1])) twins.push([old, arrivals[at]]);
     });
   });
   return twins.sort(([, one], [, other]) => one[0] - other[0]);
+}
+
+/** A selector may return the application's own objects, which can hold a `BigInt` or a cycle. @param {Placed} placed */
+function hashOf([, item]) {
+  if (!isObject(item)) return item;
+
+  try {
+    return JSON.stringify(item, (_, part) => (typeof part === "bigint" ? `${part}n` : part));
+  } catch {
+    return item;
+  }
 }
 
 /**
