@@ -61,6 +61,7 @@ const STEPS = {
   // TanStack cancels a fetch on unmount only if its function has read the signal.
   mountAbortable: (url = anyUrl()) => mount(url, { queryFn: ({ signal }) => signal && world.fetchJson(url) }),
   mountSeeded: () => mount("/api/issues?page=2", { initialData: { items: [] } }),
+  mountStatic: () => mount(anyUrl(), { staleTime: "static" }),
   unmount: () => unmount(anyObserver()),
   toggle: (observer = anyObserver()) => observer?.setOptions({ ...observer.options, enabled: observer.options.enabled === false }),
   loadMore: () => anyFeed()?.fetchNextPage(),

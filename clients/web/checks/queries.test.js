@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { QueryClient as QueryClient4 } from "query-core-4";
+import { QueryClient as QueryClient3 } from "react-query-3/lib/core/index.js";
 import { refetchQueries } from "../changes.js";
 import {
   ISSUES, ITEM, LIST, LIVE, assertCurrent, cardOptions, core, delayedBy, expectCurrentAfter, firstTitle, handle,
@@ -569,8 +570,17 @@ test("a new query's initial data is fetched again", async () => {
   assert.deepEqual(world.requests, [ITEM, LIST]);
 });
 
-test("TanStack Query 4 is refused by name, and so is anything but a client", () => {
+test("a static query under the channel's prefix is refetched too", async () => {
   start();
+  mount(LIST, { staleTime: "static" });
+  await watch();
+  world.write(0);
+  await expectCurrentAfter(1000);
+});
+
+test("older versions are refused by name, and so is anything but a client", () => {
+  start();
+  assert.throws(() => refetchQueries(new QueryClient3(), ISSUES), /needs .* TanStack Query 5, but .* React Query 3$/);
   assert.throws(() => refetchQueries(new QueryClient4(), ISSUES), /needs .* TanStack Query 5, but .* TanStack Query 4$/);
   assert.throws(() => refetchQueries(undefined, ISSUES), /needs a QueryClient of TanStack Query 5 as its first argument/);
 });

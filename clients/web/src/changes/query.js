@@ -99,7 +99,7 @@ export class TrackedQuery {
 
   /** @param {string} type A `refetchType` of `invalidateQueries`. */
   isOfType(type) {
-    if (this.#query.isDisabled() || this.#query.isStatic?.()) return false;
+    if (this.#query.isDisabled()) return false;
     // A hydrated query has no function until it's mounted.
     if (!this.#isMounted && !this.#query.options.queryFn) return false;
     return type === "all" || type === (this.#query.isActive() ? "active" : "inactive");

@@ -35,7 +35,6 @@ import { httpStatusOf } from "../shared/status.js";
  * @property {() => void} invalidate
  * @property {() => boolean} isActive
  * @property {() => boolean} isDisabled
- * @property {() => boolean} [isStatic]
  */
 
 /** The 4xx statuses that can end without a change of the data. */
