@@ -50,7 +50,17 @@ export interface UseChangesOptions extends ChangesOptions {
    * run again. `refetchQueries` needs none, because it notices new queries by itself.
    */
   key?: unknown;
+  /**
+   * The result of a `useSWR` or `useSWRInfinite` with `use: [trackSWR]`. The state is `loading` while that hook
+   * has an error, and until `refetch` has replaced data that the hook didn't request itself.
+   */
+  swr?: { error?: unknown };
 }
+
+/** A middleware for SWR that lets the `swr` option of `useChanges` know where the hook's data came from. */
+export function trackSWR(
+  useSWRNext: (key: any, fetcher: any, config: any) => any,
+): (key: any, fetcher: any, config: any) => any;
 
 export interface UseChannelOptions<I = Item> extends Omit<SubscribeOptions, "retryDenied"> {
   /**

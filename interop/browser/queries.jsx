@@ -2,6 +2,7 @@
 import { connect } from "@dunlin/client";
 import { onUserChange, refetchQueries } from "@dunlin/client/changes";
 import { useChanges } from "@dunlin/client/react";
+import { trackSWR } from "@dunlin/client/react";
 import { useRows } from "@dunlin/client/react-rows";
 import { QueryClient, QueryClientProvider, useQuery } from "@tanstack/react-query";
 import { StrictMode, useState } from "react";
@@ -46,13 +47,12 @@ const RECIPES = {
   },
 
   swr(url) {
-    const { data, error } = useSWR(url, fetchJson, { revalidateIfStale: true, revalidateOnMount: true });
-    const changes = useChanges(client, "org:acme/issues", ({ mustClear }) => {
+    const list = useSWR(url, fetchJson, { use: [trackSWR] });
+    const live = useChanges(client, "org:acme/issues", ({ mustClear }) => {
       const isIssues = (/** @type {unknown} */ key) => String(key).startsWith("/api/issues");
       return mustClear ? mutate(isIssues, null) : mutate(isIssues);
-    }, { key: url });
-    const live = error && changes.state === "live" ? { ...changes, state: "loading", error } : changes;
-    return { data, ...live };
+    }, { swr: list });
+    return { data: list.data, ...live };
   },
 
   rows(url) {

@@ -3,11 +3,11 @@
 // `SEED=N` replays a run, and `SEEDS=N` searches longer.
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
-import { useChanges } from "@dunlin/client/react";
+import { trackSWR, useChanges } from "@dunlin/client/react";
 import { parseHTML } from "linkedom";
 import { createElement as h } from "react";
 import { example } from "./queries/guide.js";
-import { World, httpError, pick, seeds } from "./queries/world.js";
+import { CHANNEL, World, httpError, pick, seeds } from "./queries/world.js";
 
 const { window, document } = parseHTML("<html><body></body></html>");
 Object.assign(globalThis, { window, document, location: new URL("app://test/") });
@@ -15,22 +15,39 @@ Object.assign(globalThis, { window, document, location: new URL("app://test/") }
 globalThis.navigator ??= window.navigator;
 const { flushSync } = await import("react-dom");
 const { createRoot } = await import("react-dom/client");
-const { default: useSWR, SWRConfig, preload, useSWRConfig } = await import("swr");
+const { default: useSWR, SWRConfig, preload, unload: unloadDefaultCache, useSWRConfig } = await import("swr");
 const { default: useSWRInfinite } = await import("swr/infinite");
 
 const URLS = ["/api/issues?page=0", "/api/issues?page=1", "/api/issues/3"];
 /** What a server has rendered, or an earlier visit has stored. */
 const OLD = Object.fromEntries(URLS.map((url) => [url, { items: [] }]));
 const storedProvider = () => new Map(URLS.map((url) => [url, { data: OLD[url], _k: url }]));
-const useList = example("useSWR(", "{ data, error, live }");
+const useList = example("useSWR(", "{ data: list.data, error: list.error, live }");
 const useFeed = example("useSWRInfinite(", "{ feed, data: feed.data, error: feed.error, live }");
 
-let world, root, config, shown, isOnline, reconnect;
+/** The recipes for a page that doesn't use `trackSWR`, as the guide of 0.1.6 had them. */
+const UNTRACKED = {
+  useList({ mutate, url, client, fetchJson }) {
+    const { data, error } = useSWR(url, fetchJson, { revalidateIfStale: true });
+    const changes = useChanges(client, CHANNEL, () => mutate((key) => String(key).startsWith("/api/issues")));
+    return { data, error, live: error ? { state: "loading" } : changes };
+  },
+  useFeed({ client, fetchJson }) {
+    const feed = useSWRInfinite(pageKey, ([, url]) => fetchJson(url), { revalidateAll: true });
+    const changes = useChanges(client, CHANNEL, () => feed.mutate());
+    return { feed, data: feed.data, live: feed.error ? { state: "loading" } : changes };
+  },
+};
+
+const pageKey = (page) => ["feed", `/api/issues?page=${page}`];
+const preloadPage = (page) => preload(pageKey(page), ([, url]) => world.fetchJson(url)).catch(() => {});
+
+let world, root, config, recipes, shown, isOnline, reconnect;
 
 function View({ name, url }) {
   const { mutate, unload } = useSWRConfig();
-  const scope = { useSWR, useSWRInfinite, useChanges, mutate, url, client: world.client, fetchJson: world.fetchJson };
-  shown[name] = { url, mutate, unload, ...(name === "feed" ? useFeed : useList)(scope) };
+  const scope = { useSWR, useSWRInfinite, useChanges, trackSWR, mutate, url, client: world.client, fetchJson: world.fetchJson };
+  shown[name] = { url, mutate, unload, ...(name === "feed" ? recipes.useFeed : recipes.useList)(scope) };
   return null;
 }
 
@@ -43,7 +60,8 @@ function render(name, url) {
   flushSync(() => root.render(h(SWRConfig, { value: config }, views)));
 }
 
-function start(seed, overrides) {
+function start(seed, overrides, otherRecipes) {
+  recipes = { useList, useFeed, ...otherRecipes };
   world = new World(seed);
   root = createRoot(document.createElement("div"));
   shown = {};
@@ -56,8 +74,8 @@ function start(seed, overrides) {
     revalidateIfStale: pick([true, false]),
     keepPreviousData: pick([true, false]),
     revalidateOnMount: pick([undefined, false]),
-    // The guide rules out both for one key.
-    ...pick([{}, { fallback: OLD }, { cacheData: { ...OLD } }]),
+    fallback: pick([{}, OLD]),
+    cacheData: pick([undefined, { ...OLD }]),
     ...overrides,
   };
   render("list", URLS[0]);
@@ -66,6 +84,8 @@ function start(seed, overrides) {
 
 function stop() {
   root.unmount();
+  // All providers share the preloads.
+  unloadDefaultCache({ revalidate: false });
   world.close();
 }
 
@@ -96,6 +116,7 @@ const STEPS = {
   panel: () => render("panel", pick([...URLS, null])),
   feed: () => render("feed", pick(["/api/issues", null])),
   loadMore: () => shown.feed?.feed.setSize((size) => Math.min(size + 1, 6)),
+  preloadPage: () => preloadPage(pick([0, shown.feed?.feed.size ?? 1])),
   setClock: () => (world.clock.slept += pick([-86_400_000, 86_400_000])),
   revalidate: () => shown.list?.mutate(pick(URLS)),
   rename: () => rename({ id: anyId(), title: `mine ${Math.random()}` }),
@@ -117,9 +138,9 @@ async function checkWhenQuiet() {
   }
 }
 
-async function runSeed(log) {
+async function runSeed(log, steps) {
   world.latencyOf = () => pick([0, 50, 300, 900]);
-  const names = ["write", ...Object.keys(STEPS).filter(() => Math.random() < 0.5)];
+  const names = ["write", ...steps.filter(() => Math.random() < 0.5)];
   for (let step = 1; step <= 30; step++) {
     const name = pick(names);
     log.push(`${world.clock.now} ${name}`);
@@ -138,17 +159,27 @@ async function runSeed(log) {
   }
 }
 
-test("whenever the state is live and all is quiet, each mounted hook equals its route", async () => {
-  for (const seed of seeds(60)) {
+async function runSeeds(count, begin, steps) {
+  for (const seed of seeds(count)) {
     const log = [];
-    start(seed);
+    begin(seed);
     try {
-      await runSeed(log);
+      await runSeed(log, steps);
     } catch (cause) {
       throw new Error(`SEED=${seed} failed after: ${log.join(", ")}`, { cause });
     }
     stop();
   }
+}
+
+test("whenever the state is live and all is quiet, each mounted hook equals its route", async () => {
+  await runSeeds(60, start, Object.keys(STEPS));
+});
+
+test("so does a hook without `trackSWR`, as long as it has requested all of its data", async () => {
+  const plain = { provider: () => new Map(), revalidateOnMount: undefined, fallback: {}, cacheData: undefined };
+  const steps = Object.keys(STEPS).filter((name) => name !== "preloadPage");
+  await runSeeds(20, (seed) => start(seed, plain, UNTRACKED), steps);
 });
 
 test("steady writes neither starve a further page nor revert an optimistic update", async () => {
@@ -170,6 +201,7 @@ for (const [name, overrides] of Object.entries({
   "`preload`": { provider: undefined },
   "a fallback": { fallback: OLD },
   "`cacheData`": { cacheData: OLD },
+  "both a fallback and `cacheData`": { fallback: OLD, cacheData: { ...OLD } },
   "a stored provider": { provider: storedProvider },
 })) {
   test(`the state isn't live while a new URL shows the data of ${name}`, async () => {
@@ -186,6 +218,58 @@ for (const [name, overrides] of Object.entries({
     assert.equal(shown.list.live.state, "live");
   });
 }
+
+test("the state isn't live while an infinite list shows a preloaded page", async () => {
+  start(1, { fallback: {}, cacheData: undefined });
+  await world.wait(5000);
+  preloadPage(1);
+  world.write(2);
+  await world.wait(5000);
+
+  world.observe = () => shown.feed.live.state === "live" && shown.feed.data.length === 2 && assertCurrent(shown.feed);
+  shown.feed.feed.setSize(2);
+  await world.wait(5000);
+  assert.equal(shown.feed.live.state, "live");
+  assertCurrent(shown.feed);
+});
+
+test("a hook without its own `useChanges` also replaces `cacheData`", async () => {
+  const overrides = { provider: () => new Map(), fallback: OLD, cacheData: { ...OLD }, revalidateIfStale: false };
+  start(1, overrides, { useList: (scope) => useList({ ...scope, useChanges() {} }) });
+  await world.wait(5000);
+  assertCurrent(shown.list);
+});
+
+test("a hook's own responses cost no further request, and reach its `onSuccess`", async () => {
+  const keys = [];
+  start(1, { fallback: {}, cacheData: undefined, onSuccess: (data, key) => keys.push(key) });
+  await world.wait(5000);
+
+  [world.requests.length, keys.length] = [0, 0];
+  world.observe = () => assert.deepEqual([shown.list.live.state, shown.feed.live.state], ["live", "live"]);
+  world.write(0);
+  await world.wait(5000);
+  assert.deepEqual(world.requests, [URLS[0], URLS[0]]);
+  assert.equal(keys.length, 2);
+});
+
+test("a later middleware that transforms responses doesn't cause endless requests", async () => {
+  const copying = (useNext) => (key, fetcher, options) => useNext(key, async (url) => ({ ...(await fetcher(url)) }), options);
+  const useCopyingSWR = (key, fetcher, { use }) => useSWR(key, fetcher, { use: [...use, copying] });
+  start(1, {}, { useList: (scope) => useList({ ...scope, useSWR: useCopyingSWR }) });
+  await world.wait(10_000);
+
+  world.requests = [];
+  await world.wait(60_000);
+  assert.deepEqual(world.requests, []);
+  assert.equal(shown.list.live.state, "live");
+  assertCurrent(shown.list);
+});
+
+test("the `swr` option refuses a hook that lacks `trackSWR`", () => {
+  start(1);
+  assert.throws(() => useChanges(world.client, CHANNEL, () => {}, { swr: {} }), /needs a hook with `use: \[trackSWR\]`/);
+});
 
 test("a deleted item doesn't slow the list", async () => {
   start(1);
