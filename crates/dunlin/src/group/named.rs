@@ -137,7 +137,7 @@ impl Group {
         let local = self.local.clone();
         let member = session.without_call();
         let removing = async move { confirm_removal(&local, &member, asking.await) };
-        let parties = Parties { author: session.id(), member: session.id() };
+        let parties = Parties { author: session.id(), member: session.id(), is_from_call: false };
         PendingChanges::track(session.app(), parties, Box::pin(removing));
     }
 
@@ -161,13 +161,15 @@ impl Group {
         reached.complete("close the group").map(drop)
     }
 
-    /// Returns the session whose call is using this handle. A room's thread doesn't record that.
+    /// Returns the session whose response waits for this handle's changes. A task that a handler has spawned
+    /// knows only whose call obtained the handle, and that call may be long over.
     fn author(&self) -> Option<SessionId> {
         running_session().or(self.caller)
     }
 
     fn track(&self, member: &Session, change: BoxFuture<'static, Confirmation>) {
-        let parties = Parties { author: self.author().unwrap_or_else(|| member.id()), member: member.id() };
+        let author = self.author().unwrap_or_else(|| member.id());
+        let parties = Parties { author, member: member.id(), is_from_call: running_session().is_some() };
         PendingChanges::track(member.app(), parties, change);
     }
 
@@ -219,7 +221,7 @@ impl Group {
 
         let mut push = self.push_of(outgoing)?;
         push.except.extend(skipped.map(SessionId::get));
-        cluster.broadcast(&push, self.author())
+        cluster.broadcast(&push, running_session())
     }
 
     fn push_of(&self, outgoing: &Outgoing<'_>) -> Result<Push, BroadcastError> {

@@ -3,7 +3,7 @@
 //!
 //! A single server never has any, so its calls only read two counters.
 //!
-//! Invariant: a change that stays unconfirmed fails the calls that its author was running when it was made.
+//! Invariant: a change that stays unconfirmed fails only calls of the session whose call has made it.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Range;
@@ -42,16 +42,19 @@ pub(crate) type Confirmation = Result<(), Unconfirmed>;
 /// The sessions whose responses wait for a change.
 #[derive(Clone, Copy)]
 pub(crate) struct Parties {
-    /// The session whose call has made it.
+    /// The session whose call has made it, or may have.
     pub(crate) author: SessionId,
     pub(crate) member: SessionId,
+    /// Whether it is certain that the author's call has made it, and not a tick, a task or another node.
+    pub(crate) is_from_call: bool,
 }
 
 #[derive(Clone)]
 struct Entry {
     /// The channel closes when the change has ended.
     confirmation: watch::Receiver<Confirmation>,
-    is_author: bool,
+    /// Whether the change is this session's own.
+    is_from_call: bool,
 }
 
 impl PendingChanges {
@@ -85,12 +88,13 @@ impl PendingChanges {
 
     fn insert(&self, parties: Parties, confirmation: watch::Receiver<Confirmation>) -> ChangeNumber {
         let number = ChangeNumber(self.last_number.fetch_add(1, Ordering::Relaxed) + 1);
-        let of_member = Entry { confirmation: confirmation.clone(), is_author: false };
+        let of_member = Entry { confirmation: confirmation.clone(), is_from_call: false };
+        let of_author = Entry { confirmation, is_from_call: parties.is_from_call };
 
         // If the member is also the author, the second entry replaces the first.
         let mut by_session = self.by_session.lock();
         by_session.insert((parties.member, number), of_member);
-        by_session.insert((parties.author, number), Entry { confirmation, is_author: true });
+        by_session.insert((parties.author, number), of_author);
         self.count.fetch_add(1, Ordering::Release);
         number
     }
@@ -125,18 +129,19 @@ impl PendingChanges {
         sessions: &[SessionId],
         output: T,
     ) -> BoxFuture<'static, T> {
-        self.confirm(sessions, ChangeNumber(u64::MAX), move |_| output)
+        self.confirm(sessions, |_, _| false, move |_| output)
     }
 
-    /// Same as [`delay`](Self::delay), but fails if a change that one of the sessions has made after `since`
-    /// stays unconfirmed.
+    /// Delays a call's result like [`delay`](Self::delay), and fails it if a change that the session's calls
+    /// have made after `since` stays unconfirmed.
     pub(crate) fn delay_or_fail<T: Send + 'static>(
         &self,
-        sessions: &[SessionId],
+        session: SessionId,
         since: ChangeNumber,
         result: Result<T>,
     ) -> BoxFuture<'static, Result<T>> {
-        self.confirm(sessions, since, move |confirmation| {
+        let is_own = |number, entry: &Entry| number > since && entry.is_from_call;
+        self.confirm(&[session], is_own, move |confirmation| {
             let output = result?;
             confirmation.map(|()| output).map_err(|Unconfirmed| {
                 Error::unavailable("cannot remove a member from the group: a node did not respond")
@@ -144,22 +149,35 @@ impl PendingChanges {
         })
     }
 
-    fn confirm<T>(
+    /// Waits like [`delay`](Self::delay), and returns whether all changes after `since` are confirmed.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn confirm_since(
         &self,
         sessions: &[SessionId],
         since: ChangeNumber,
+    ) -> BoxFuture<'static, Confirmation> {
+        self.confirm(sessions, |number, _| number > since, |confirmation| confirmation)
+    }
+
+    /// Waits for the sessions' changes, and passes the outcome of those that `counts` selects to `finish`.
+    fn confirm<T>(
+        &self,
+        sessions: &[SessionId],
+        counts: impl Fn(ChangeNumber, &Entry) -> bool,
         finish: impl FnOnce(Confirmation) -> T + Send + 'static,
     ) -> BoxFuture<'static, T> {
         let by_session = self.by_session.lock();
         let entries = sessions.iter().flat_map(|session| entries_of(&by_session, *session));
-        let changes: Vec<_> = entries.map(|((_, number), entry)| (*number, entry.clone())).collect();
+        let changes: Vec<_> = entries
+            .map(|((_, number), entry)| (entry.confirmation.clone(), counts(*number, entry)))
+            .collect();
 
         Box::pin(async move {
             let mut sum = Ok(());
-            for (number, Entry { mut confirmation, is_author }) in changes {
+            for (mut confirmation, is_counted) in changes {
                 // This fails only if the runtime has dropped the change.
                 confirmation.changed().await.ok();
-                if is_author && number > since {
+                if is_counted {
                     sum = sum.and(*confirmation.borrow());
                 }
             }

@@ -58,6 +58,8 @@ pub use call::key_field::KeyField;
 #[cfg(feature = "cluster")]
 pub(crate) use call::leaving::{VACATE_ROUTE, is_unseated, serve_vacate};
 pub use call::outside::{AdmitFn, Deferred, admit, copy_call, deferral};
+#[cfg(feature = "cluster")]
+pub(crate) use call::posted::SETTLE_RETRY_PAUSE;
 pub(crate) use call::posted::{SETTLE_ROUTE, await_posted};
 pub(crate) use call::waking::start_waking;
 pub use call::{RoomTarget, in_room, room_key};

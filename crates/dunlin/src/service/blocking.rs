@@ -128,6 +128,11 @@ pub(crate) fn running_session() -> Option<SessionId> {
     session.ok().flatten().filter(|session| *session != SessionId::NONE)
 }
 
+/// Attributes the current run to a session's call, unless it already belongs to one.
+pub(crate) fn attribute_run(session: SessionId) {
+    OWN.try_with(|own| own.session.set(own.session.get().or(Some(session)))).ok();
+}
+
 #[cold]
 fn add(threads: &Arc<Notes>, note: &Arc<ThreadNote>) -> Weak<Notes> {
     let mut notes = threads.lock();
@@ -187,7 +192,7 @@ impl RouteEntry {
                 if std::mem::replace(&mut has_returned, true) || !self.awaits_groups(session) {
                     return Poll::Ready(result);
                 }
-                call = self.parts.groups().pending().delay_or_fail(&[session], since, result);
+                call = self.parts.groups().pending().delay_or_fail(session, since, result);
             }
         }))
     }

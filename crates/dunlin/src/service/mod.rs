@@ -66,7 +66,7 @@ use std::pin::Pin;
 pub(crate) use abort::{Abort, Expiry, watch_layers};
 pub(crate) use announcement::Announcement;
 pub(crate) use any_value::AnyValue;
-pub(crate) use blocking::{Code, Run, SeenRun, ThreadNote, running_session};
+pub(crate) use blocking::{Code, Run, SeenRun, ThreadNote, attribute_run, running_session};
 pub(crate) use call::ReplyTo;
 pub use call::{Call, CallFuture, CallKind, Handler, Reply};
 #[cfg(feature = "cluster")]

@@ -237,7 +237,7 @@ impl Router {
         match started {
             Started::Pending(future) => Started::Pending(entry.clone().watched(session, since, future)),
             Started::Done(result) if entry.awaits_groups(session) => {
-                Started::Pending(entry.parts.groups().pending().delay_or_fail(&[session], since, result))
+                Started::Pending(entry.parts.groups().pending().delay_or_fail(session, since, result))
             }
             started => started,
         }

@@ -289,8 +289,6 @@ impl Users {
         let Some(uid) = session.uid() else { return Ok(0) };
         let kick = Kick { client: Client::User(uid.to_string()), reason: reason.to_owned() };
         let request = KickOthers { kick, spared: session.id().get() };
-
-        flush_broadcasts(session.app()).await;
         let kicked = reach::ask_all(session.app(), Scope::Gates, &request).await?;
         Ok(kicked.complete("kick the user's other sessions")?.len())
     }

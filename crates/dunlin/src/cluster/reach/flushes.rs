@@ -42,7 +42,7 @@ impl ClusterReach {
         };
 
         if let Some(flushing) = self.flush(FLUSH, may_overtake) {
-            let parties = Parties { author, member: author };
+            let parties = Parties { author, member: author, is_from_call: true };
             PendingChanges::track(app, parties, Box::pin(flushing.map(Ok)));
         }
     }

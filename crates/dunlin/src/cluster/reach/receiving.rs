@@ -71,11 +71,11 @@ impl ClusterReach {
             Ok(Served { answer, changed }) if changed.is_empty() => respond(peer, id, answer),
             Ok(Served { answer, changed }) => {
                 let Some(runtime) = app.runtime() else { return };
-                let changing = app.groups.pending().delay_or_fail(&changed, since, Ok(answer));
+                let changing = app.groups.pending().confirm_since(&changed, since);
                 let peer = peer.clone();
                 runtime.spawn(async move {
                     // Without a response, the sender knows that the change is unconfirmed.
-                    if let Ok(answer) = changing.await {
+                    if changing.await.is_ok() {
                         respond(&peer, id, answer);
                     }
                 });

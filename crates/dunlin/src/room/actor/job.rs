@@ -4,6 +4,8 @@
 //! Invariants: a session becomes a member after its entering handler succeeds and before anything else runs
 //! in the room; a call that hasn't started when the room ends is returned to its caller unchanged.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
@@ -18,7 +20,8 @@ use crate::room::handle::places::HeldSeat;
 use crate::room::handle::{DueCall, Instance, Room};
 use crate::room::state::{Role, refusal};
 use crate::service::{
-    AnyValue, AppParts, BoxFuture, Call, CallOrigin, Code, Job, MailboxWait, Reply, run_limited,
+    AnyValue, AppParts, BoxFuture, Call, CallOrigin, Code, Job, MailboxWait, Reply, attribute_run,
+    run_limited,
 };
 use crate::session::{Session, SessionClosed};
 
@@ -172,7 +175,12 @@ impl RoomCall {
         } else {
             self.was_admitted = true;
             let call = &self.call;
-            let handler = async { room.within_lease(work(value, room, call)).await };
+            let mut handler = pin!(async { room.within_lease(work(value, room, call)).await });
+            // A group that the room keeps must know whose call is using it.
+            let handler = poll_fn(|context| {
+                attribute_run(call.session().id());
+                handler.as_mut().poll(context)
+            });
             run_limited("room handler", Some((Code::Call, call.route())), parts, handler)
                 .await
                 .unwrap_or_else(Err)

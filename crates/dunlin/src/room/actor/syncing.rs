@@ -33,7 +33,7 @@ impl Actor {
         }
 
         let syncer = self.syncer.as_deref_mut()?;
-        Some(work(syncer, &self.instance.value))
+        Some(Room::read_parts(|| work(syncer, &self.instance.value)))
     }
 
     /// Runs a sync round if one is due, and returns when the next one is due.

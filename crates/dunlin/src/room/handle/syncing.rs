@@ -22,6 +22,11 @@ use crate::room::state::session_rooms::SessionRooms;
 use crate::service::{Call, CallKind};
 use crate::session::{Outgoing, PushContent, PushError, SendQueue, Session, SessionId};
 
+tokio::task_local! {
+    /// Set within [`Room::read_parts`].
+    static READING_PARTS: ();
+}
+
 #[derive(Default)]
 pub(super) struct Inbox {
     calls: SyncCalls,
@@ -267,10 +272,17 @@ impl Room {
         }
     }
 
+    /// Runs code that may compute parts. It requests no round in any room, or two rooms whose parts use one
+    /// session's value could request each other's rounds forever.
+    pub(in crate::room) fn read_parts<T>(work: impl FnOnce() -> T) -> T {
+        READING_PARTS.sync_scope((), work)
+    }
+
     /// Requests a round, because something besides the room's value has changed that a part may read.
     pub(super) fn request_round(&self) {
-        // A round follows the room's own code anyway, and a part must not cause the next one.
-        if self.is_built_in() || OWN_ROOM.try_with(|own| own == self) == Ok(true) {
+        // A round follows the room's own code anyway.
+        let is_own_change = OWN_ROOM.try_with(|own| own == self) == Ok(true);
+        if self.is_built_in() || is_own_change || READING_PARTS.try_with(|()| ()).is_ok() {
             return;
         }
 

@@ -189,6 +189,46 @@ async fn parts_follow_spectators_and_what_changes_outside_the_room() {
     assert_eq!(part("due").await, json!(null));
 }
 
+/// Defines a room whose private part counts its rounds in a value of the session.
+macro_rules! counting_room {
+    ($name:ident) => {
+        #[derive(Default, Serialize, Deserialize)]
+        struct $name;
+
+        #[service(room)]
+        impl $name {
+            #[request(enter)]
+            async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+                Ok(())
+            }
+
+            #[synced]
+            fn rounds(&self, session: &Session) -> Option<u32> {
+                let count = |mood: &mut Mood| {
+                    mood.0 += 1;
+                    mood.0
+                };
+                session.with_or_insert(|| Mood(0), count)
+            }
+        }
+    };
+}
+
+counting_room!(Attic);
+counting_room!(Cellar);
+
+#[tokio::test(start_paused = true)]
+async fn two_rooms_whose_parts_touch_one_session_value_come_to_rest() {
+    let ann = gate().rooms::<Attic>().rooms::<Cellar>().connect().await.unwrap();
+    let views = ["Attic.join", "Cellar.join"].map(|route| ann.sync::<serde_json::Value>(route, "pond"));
+    let rounds = || views.each_ref().map(|view| view.get().unwrap()["rounds"].clone());
+
+    pause(2_000).await;
+    let settled = rounds();
+    pause(2_000).await;
+    assert_eq!(rounds(), settled);
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_hooks_run_for_a_lasting_drop_and_precede_the_players_calls() {
     let node = plain_host().local().await.unwrap();

@@ -64,6 +64,58 @@ async fn a_call_fails_if_the_holder_does_not_confirm_its_removal() {
     }
 }
 
+/// A room that keeps the handle of its first caller.
+#[derive(Default)]
+struct Lobby(Option<dunlin::Group>);
+
+#[service(room, ephemeral)]
+impl Lobby {
+    #[request(enter)]
+    async fn join(&mut self, groups: Groups, Msg(_key): Msg<String>) -> dunlin::Result<()> {
+        self.0.get_or_insert_with(|| groups.group("pond"));
+        Ok(())
+    }
+
+    #[request]
+    async fn quit(&mut self, session: Session, Msg(ms): Msg<u64>) -> dunlin::Result<()> {
+        sleep(Duration::from_millis(ms)).await;
+        Ok(self.0.as_ref().unwrap().remove(&session)?)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unconfirmed_removal_fails_only_the_call_that_has_made_it() {
+    let nap = |Msg(ms): Msg<u64>| async move {
+        sleep(Duration::from_millis(ms)).await;
+        Ok::<_, Error>(())
+    };
+    let mut cluster = TestCluster::new();
+    cluster.start("Gate", chat("Gate").rooms::<Lobby>().route("Gate.nap", nap)).await.unwrap();
+    cluster.start("A", chat("A")).await.unwrap();
+
+    let mut clients = Vec::new();
+    for uid in ["ann", "bob"] {
+        let client = cluster.connect("Gate").await.unwrap();
+        client.request::<()>("Gate.login", uid).await.unwrap();
+        client.request::<()>("Lobby.join", "hall").await.unwrap();
+        call(&client, "A.join").await;
+        clients.push(client);
+    }
+    cluster.cut("A", "Gate");
+
+    // Ann is removed by a task, and Bob removes himself with the handle from Ann's call.
+    let removing = async {
+        sleep(Duration::from_millis(10)).await;
+        pond(&cluster, "Gate").remove(&cluster.node("Gate").users().sessions("ann")[0]).unwrap();
+    };
+    let (ann, bob, ()) = tokio::join!(
+        error_of(&clients[0], "Gate.nap", 100),
+        error_of(&clients[1], "Lobby.quit", 10),
+        removing
+    );
+    assert_eq!((ann, bob), (None, Some(503)));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_silent_node_that_does_not_know_the_session_fails_no_removal() {
     for remover in ["Gate", "B"] {
