@@ -110,6 +110,38 @@ test("a standoff ends only if a player stays away", async () => {
   expect(standoff.hasEnded).toBe(true);
 });
 
+test("a standoff's clock outlasts a seat, and stops if the player joins again", async () => {
+  for (const returns of [true, false]) {
+    const standoff = await open(() => import("../standoff.ts"), "Standoff", { resumeGrace: 30_000 });
+    await standoff.join("ann");
+    const bob = await standoff.join("bob");
+
+    bob.disconnect();
+    await standoff.advance(36_000);
+    expect([bob.isMember, standoff.hasEnded]).toEqual([false, false]);
+    if (returns) await standoff.join("bob");
+    await standoff.advance(15_000);
+    expect(standoff.hasEnded).toBe(!returns);
+  }
+});
+
+test("a player who leaves a standoff forfeits, unless they return or have another tab", async () => {
+  const standoff = await open(() => import("../standoff.ts"), "Standoff");
+  await expect(standoff.join(undefined)).rejects.toMatchObject({ code: 401 });
+  await standoff.join("ann");
+  await (await standoff.join("ann")).leave();
+  await (await standoff.join("bob")).leave();
+  await standoff.advance(49_000);
+
+  const bob = await standoff.join("bob");
+  await standoff.advance(60_000);
+  expect(standoff.hasEnded).toBe(false);
+
+  await bob.leave();
+  await standoff.advance(50_000);
+  expect(standoff.hasEnded).toBe(true);
+});
+
 test("a table has its mode's size until it's locked and hidden", async () => {
   const table = await open(() => import("../table.ts"), "Table", { options: { mode: "duo" } });
   const ann = await table.join("ann");
