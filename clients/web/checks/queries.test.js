@@ -275,9 +275,9 @@ for (const [name, update] of Object.entries({
     rename(issue, delayedBy(100));
     world.clock.slept -= 3_600_000;
   },
-  "an update after the clock was set forward": (issue) => {
-    setTimeout(() => queryClient.setQueryData(["issues", LIST], { items: [issue] }), 100);
-    rename(issue, { onMutate: undefined });
+  "an update after the clock was set forward": (row) => {
+    setTimeout(() => queryClient.setQueryData(["issues", LIST], { items: [row] }), 100);
+    rename(row, { onMutate: undefined });
     world.clock.slept += 3_600_000;
   },
   "a late update without a context": (issue) => rename(issue, delayedBy(1300, { returnsContext: false })),

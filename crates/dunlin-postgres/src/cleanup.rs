@@ -48,8 +48,8 @@ impl Cleanup {
         }
     }
 
-    /// Deletes dead holders, expired removals, unused channels, and closed and expired rooms. A task that fails
-    /// doesn't stop the later ones.
+    /// Deletes dead holders, expired removals, unused channels, and closed and expired rooms. A task that
+    /// fails doesn't stop the later ones.
     async fn run(&self) {
         let limit: &Parameters<'_> = &[(&DELETE_COUNT_MAX, Type::INT8)];
         logged("delete stopped servers", self.delete(FORGET_HOLDERS)).await;

@@ -2,8 +2,8 @@
 //!
 //! Even inside SQL strings, Knex takes `?` for a parameter, SQLAlchemy `:name`, and Python's drivers `%`. A
 //! backslash or backtick breaks the string literal into which a user pastes the SQL. Some tools strip
-//! comments, even from a function's body, and Git may check the file out with CRLF line ends. PostgreSQL undoes
-//! all of this before it runs the migration, so the schema is exactly that of the file.
+//! comments, even from a function's body, and Git may check the file out with CRLF line ends. PostgreSQL
+//! undoes all of this before it runs the migration, so the schema is exactly that of the file.
 
 const ESCAPES: [(char, &str); 5] =
     [('%', "<percent>"), ('?', "<question>"), (':', "<colon>"), ('\\', "<backslash>"), ('`', "<tick>")];

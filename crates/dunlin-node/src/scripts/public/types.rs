@@ -72,8 +72,8 @@ pub(super) fn split_encoding(name: &str) -> Option<(&str, ContentEncoding)> {
     brotli.or_else(|| Some((name.strip_suffix(".gz")?, ContentEncoding::Gzip)))
 }
 
-/// Returns the encoding of a format that is stored compressed, such as `.svgz`. The bytes decide, because some
-/// programs save plain SVG under that extension.
+/// Returns the encoding of a format that is stored compressed, such as `.svgz`. The bytes decide, because
+/// some programs save plain SVG under that extension.
 pub(super) fn inherent_encoding(url: &str, content_type: &str, body: &[u8]) -> Option<ContentEncoding> {
     let is_gzip = GZIP_EXTENSIONS.contains(&&*extension_of(url)) && body.starts_with(&GZIP_MAGIC);
     // With a type such as `application/gzip` in the settings, the client wants the file itself.

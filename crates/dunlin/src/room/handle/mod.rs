@@ -376,8 +376,8 @@ impl Room {
 
     /// Changes this room's member limit, and 0 locks the room. Current members stay, even if they exceed it.
     ///
-    /// Lowering the limit cancels the [reserved seats](Self::reserve) that no longer fit, beginning with those
-    /// that expire first. A reservation for a current member remains.
+    /// Lowering the limit cancels the [reserved seats](Self::reserve) that no longer fit, beginning with
+    /// those that expire first. A reservation for a current member remains.
     #[doc(alias = "max_clients", alias = "lock")]
     pub fn set_members_max(&self, members_max: usize) {
         let mut locked = self.lock();

@@ -19,7 +19,7 @@ pub(in crate::room) enum Player {
     Guest { session: u64 },
 }
 
-/// Which hook runs.
+/// A lasting change of a player's connection. Each has its hook.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::room) enum PresenceChange {
     Dropped,

@@ -219,7 +219,8 @@ counting_room!(Cellar);
 
 #[tokio::test(start_paused = true)]
 async fn two_rooms_whose_parts_touch_one_session_value_come_to_rest() {
-    let ann = gate().rooms::<Attic>().rooms::<Cellar>().connect().await.unwrap();
+    let app = gate().rooms::<Attic>().rooms::<Cellar>();
+    let ann = app.connect().await.unwrap();
     let views = ["Attic.join", "Cellar.join"].map(|route| ann.sync::<serde_json::Value>(route, "pond"));
     let rounds = || views.each_ref().map(|view| view.get().unwrap()["rounds"].clone());
 
