@@ -18,6 +18,8 @@ const SECRET_NAME = /pass|secret|token|auth|cookie|key$|credential|params/i;
 const URL_PASSWORD = /(:\/\/[^/\s:@]*):[^/\s]*@/g;
 /** Properties that the text shows in other ways. */
 const SHOWN_PROPERTIES = ["name", "message", "stack", "cause", "errors"];
+/** Both engines' errors for a name that a TypeScript file lacks at run time. Only tsc can drop or inline its uses. */
+const MISSING_EXPORT = /^(Could not find export '.*' in module '.*\.m?ts'$|The requested module '.*\.m?ts' does not provide)/;
 const UNSHOWN = "threw a value that can't be shown";
 
 /** @param {unknown} value */
@@ -84,6 +86,9 @@ export function placeOf(places, source, problem) {
 
 /** Returns the advice to append to an error's message, if any. @param {Error} error */
 export function hintFor(error) {
+  if (error.name === "SyntaxError" && MISSING_EXPORT.test(error.message)) {
+    return "; if it's a type, write `export type`, and if it's a `declare const enum`, delete `declare`";
+  }
   return error.message.endsWith("object is not extensible") ? "; keep a room's data in `this.state`" : "";
 }
 

@@ -38,6 +38,8 @@ const SKIPPED_NAMES_MAX: usize = 20;
 pub(super) struct Public {
     pub(super) directory: Directory,
     pub(super) version: String,
+    /// Has the compiled `.ts` files, so that the playground compiles only those that are edited.
+    pub(super) stripper: Stripper,
     /// Whether a script contains the version.
     is_versioned: bool,
     /// Content types and bodies, by URL path.
@@ -67,13 +69,17 @@ impl Public {
                 problems.push(Problem::error("scripts.content_types", message));
             }
         }
-        let mut public = match Self::read(Directory::of(config)?) {
+        let mut stripper = Stripper::default();
+        let mut public = match Self::read(Directory::of(config)?, &mut stripper) {
             Ok(public) => public,
             Err(error) => {
                 problems.push(Problem::error("scripts.public", format!("{error:#}")));
                 return None;
             }
         };
+
+        stripper.stop();
+        public.stripper = stripper;
 
         public.redact_source_maps(room_files);
         if !room_files.is_empty() {
@@ -93,15 +99,15 @@ impl Public {
     }
 
     /// Reads a directory, and strips the types from its `.ts` files.
-    pub(super) fn read(directory: Directory) -> Result<Self> {
+    pub(super) fn read(directory: Directory, stripper: &mut Stripper) -> Result<Self> {
         let Listing { files: listed, skipped } = directory.list()?;
         let mut files = BTreeMap::new();
         let mut compressed = BTreeMap::new();
         let mut hashes = String::new();
-        let mut stripper = Stripper::default();
+        stripper.refresh();
         for (url, (FileType { content_type, encoding }, path)) in listed {
             let body =
-                read_body(&path, &mut stripper).with_context(|| format!("cannot load {}", path.display()))?;
+                read_body(&path, stripper).with_context(|| format!("cannot load {}", path.display()))?;
             hashes += &url;
             hashes += &fingerprint(&body, VERSION_LEN);
             match encoding.or_else(|| inherent_encoding(&url, &content_type, &body)) {
@@ -119,7 +125,8 @@ impl Public {
                 is_versioned = true;
             }
         }
-        Ok(Self { directory, version, is_versioned, files, compressed, fallback: None, skipped })
+        let stripper = Stripper::default();
+        Ok(Self { directory, version, stripper, is_versioned, files, compressed, fallback: None, skipped })
     }
 
     fn redact_source_maps(&mut self, room_files: &[PathBuf]) {

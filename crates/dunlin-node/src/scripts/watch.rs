@@ -4,6 +4,7 @@
 //! they need the playground's restart. An edit of the settings is only reported, because some of them belong
 //! to the playground itself. Invariant: a restart is requested only while all files compile.
 
+use std::mem::take;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
@@ -13,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result};
 use dunlin::{App, Node};
 use dunlin_dev::Edits;
-use dunlin_scripts::{Reload, Scripts};
+use dunlin_scripts::{Reload, Scripts, Stripper};
 use tokio::runtime::Handle;
 
 use super::Scripted;
@@ -31,6 +32,7 @@ pub(crate) struct Watcher {
     rooms: Option<Scripts>,
     /// The public directory, and the version that the node serves.
     public: Option<(Directory, String)>,
+    stripper: Stripper,
     settings: Option<Stamp>,
     edits: Edits,
     /// The error that the playground is showing.
@@ -40,12 +42,13 @@ pub(crate) struct Watcher {
 impl Watcher {
     /// Also sends the playground the routes, because `gen json` doesn't load scripts.
     pub(crate) fn new(scripted: Scripted, app: &App, settings: Option<PathBuf>, edits: Edits) -> Self {
-        let Scripted { rooms, public } = scripted;
+        let Scripted { rooms, mut public } = scripted;
         if let Some(Ok(document)) = rooms.is_some().then(|| app.api_document()) {
             edits.set_types(document.json.to_string());
         }
+        let stripper = public.as_mut().map(|public| take(&mut public.stripper)).unwrap_or_default();
         let public = public.map(|public| (public.directory, public.version));
-        Self { rooms, public, settings: settings.map(stamp), edits, error: None }
+        Self { rooms, public, stripper, settings: settings.map(stamp), edits, error: None }
     }
 
     /// Watches until the process exits. Compiling blocks, so this takes a thread.
@@ -125,10 +128,12 @@ impl Watcher {
         }
     }
 
-    fn reload(&self) -> Result<Reload> {
+    fn reload(&mut self) -> Result<Reload> {
         // The page comes first: if it is broken, the rooms must keep the shared code that it was served with.
         let is_page_edited = match &self.public {
-            Some((directory, version)) => Public::read(directory.clone())?.version != *version,
+            Some((directory, version)) => {
+                Public::read(directory.clone(), &mut self.stripper)?.version != *version
+            }
             None => false,
         };
         let rooms = self.rooms.as_ref().map_or(Ok(Reload::Unchanged), Scripts::reload)?;

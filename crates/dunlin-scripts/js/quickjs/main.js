@@ -181,7 +181,23 @@ function placeOf(source, offset) {
 function framesOf(error) {
   const frames = [...String(error?.stack).matchAll(/^ +at (?:.*? \()?(.+\.m?[jt]s:\d+):\d+\)?$/gm)];
   const places = [...new Set(frames.map((frame) => frame[1]))].filter((place) => !place.startsWith("dunlin:"));
-  // A field's initializer has line 0, and its caller is the class's closing brace.
+  // A field's initializer has line 0, and its caller is the class's constructor or closing brace.
   const initializer = places.findIndex((place) => place.endsWith(":0"));
-  return initializer < 0 ? places : places.slice(0, initializer);
+  if (initializer < 0) return places;
+  if (initializer > 0 || places.length === 1) return places.slice(0, initializer);
+  return [startOfClass(places[1], error.stack), ...places.slice(2)];
+}
+
+/**
+ * Returns the first line of the class whose constructor has run an initializer. For a static field or a class without
+ * a name, only the file is known.
+ * @param {string} caller The initializer's.
+ * @param {string} stack
+ */
+function startOfClass(caller, stack) {
+  const [, file, line] = caller.match(/^(.*):(\d+)$/) ?? [];
+  const name = stack.match(/:0:\d+\)\n +at ([\w$]+) /)?.[1];
+  const lines = embedder.code(file).split("\n", Number(line));
+  const start = lines.findLastIndex((text) => [...text.matchAll(/\bclass +([\w$]+)/g)].some((found) => found[1] === name));
+  return start < 0 ? file : `${file}:${start + 1}`;
 }

@@ -134,11 +134,40 @@ impl Sources {
         let mut quoted = message.split('\'').skip(1).step_by(2);
         let export = quoted.next()?;
         let module = quoted.next()?;
-        self.modules.iter().filter(|(_, source)| source.code.contains(export)).find_map(|(name, source)| {
-            let (specifier, _) = source.imports.iter().find(|(_, imported)| *imported == module)?;
-            Some(format!("{name}:{}", line_of(specifier, &source.code)))
-        })
+        let imports = self.modules.iter().flat_map(|(name, source)| {
+            let of_module = source.imports.iter().filter(|(_, imported)| *imported == module);
+            of_module.map(move |(specifier, _)| (name, specifier, &source.code))
+        });
+
+        let named = imports
+            .clone()
+            .find_map(|(name, specifier, code)| Some((name, line_of_name(export, specifier, code)?)));
+        // A default import has no name, and a comment in a JavaScript file may hide one.
+        let (name, line) = named.or_else(|| {
+            let mut likely = imports.filter(|(_, _, code)| export == "default" || code.contains(export));
+            likely.next().map(|(name, specifier, code)| (name, line_of(specifier, code)))
+        })?;
+        Some(format!("{name}:{line}"))
     }
+}
+
+/// Returns the line of `export` in a statement that ends with `{ … } from "specifier"`.
+fn line_of_name(export: &str, specifier: &str, code: &str) -> Option<usize> {
+    let offset = code.match_indices(specifier).find_map(|(at, _)| {
+        code[at + specifier.len()..].strip_prefix(['"', '\''])?;
+        let clause = code[..at].strip_suffix(['"', '\''])?.trim_end().strip_suffix("from")?;
+        let (before, names) = clause.trim_end().strip_suffix('}')?.rsplit_once('{')?;
+
+        let mut offset = before.len() + 1;
+        for entry in names.split(',') {
+            if entry.split_whitespace().next() == Some(export) {
+                return Some(offset + entry.find(export)?);
+            }
+            offset += entry.len() + 1;
+        }
+        None
+    })?;
+    Some(code[..offset].split('\n').count())
 }
 
 fn existing(configs: Configs) -> impl Iterator<Item = PathBuf> {

@@ -40,11 +40,18 @@ pub(super) type Configs = BTreeMap<PathBuf, Option<String>>;
 /// the same.
 ///
 /// It starts the compiler for the first file, which takes about 0.2 s, so use one for all of your files. It
-/// reads each `tsconfig.json` only once.
+/// compiles a file again only if it has changed, and reads each `tsconfig.json` once per
+/// [`refresh`](Self::refresh).
 #[derive(Default)]
 pub struct Stripper {
     context: Option<Context>,
     configs: Arc<Mutex<Configs>>,
+    compiled: BTreeMap<PathBuf, Compiled>,
+}
+
+struct Compiled {
+    source: String,
+    code: String,
 }
 
 impl Stripper {
@@ -56,13 +63,31 @@ impl Stripper {
     /// [`ScriptError::Invalid`] with `name` and the line of what can't be compiled.
     pub fn strip(&mut self, name: &str, path: &Path, source: &str) -> Result<String, ScriptError> {
         let path = std::path::absolute(path).map_err(|error| ScriptError::at(name, error))?;
+        if let Some(known) = self.compiled.get(&path).filter(|known| known.source == source) {
+            return Ok(known.code.clone());
+        }
+
         let context = self.context.take().map_or_else(|| start(&self.configs), Ok);
         let context = context.map_err(|error| ScriptError::at(name, error))?;
 
-        with_stack(self.context.insert(context), |ctx| {
+        let code = with_stack(self.context.insert(context), |ctx| {
             compile(&ctx, &path, source)
                 .map_err(|error| explain(&ctx, name).unwrap_or_else(|_| ScriptError::at(name, error)))
-        })
+        })?;
+        self.compiled.insert(path, Compiled { source: source.to_owned(), code: code.clone() });
+        Ok(code)
+    }
+
+    /// Forgets all results if a `tsconfig.json` has changed, appeared or disappeared.
+    pub fn refresh(&mut self) {
+        if !are_current(&self.configs()) {
+            *self = Self::default();
+        }
+    }
+
+    /// Frees the compiler's memory, and keeps the results. The next new or changed file starts it again.
+    pub fn stop(&mut self) {
+        self.context = None;
     }
 
     pub(super) fn configs(&self) -> Configs {

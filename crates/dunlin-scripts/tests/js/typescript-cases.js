@@ -242,6 +242,21 @@ export const MISTAKES = {
   "a type that is exported as a value": {
     main: '\nexport { T } from "./types.ts";',
     files: { "types.ts": "export type T = 1;" },
-    error: /'T'/,
+    error: /'T'.*`export type`/,
+  },
+  "a type that is exported after another import of its file": {
+    main: 'import { Type } from "./types.ts"; export const a = Type;\nexport { T } from "./types.ts";',
+    files: { "types.ts": "export type T = 1; export const Type = 1;" },
+    error: /'T'.*`export type`/,
+  },
+  "a type that is exported under a name that another file uses": {
+    main: 'import "./a.ts"; export { value,\nT as U,\n} from "./types.ts";',
+    files: { "a.ts": 'import { value } from "./types.ts"; export const T = value;', "types.ts": "export type T = 1; export const value = 1;" },
+    error: /'T'.*`export type`/,
+  },
+  "another file's ambient constant enum": {
+    main: '\nimport { E } from "./types.ts";\nexport const a = E.A;',
+    files: { "types.ts": "export declare const enum E { A }" },
+    error: /'E'.*delete `declare`/,
   },
 };

@@ -132,6 +132,22 @@ for (const [engine, node] of Object.entries(ENGINES)) {
       assert.match(await check(t, { main }), /main.ts:6: RangeError/);
     });
 
+    function checkField(t, field) {
+      const cards = `class Other {}\nexport class Dealer {\n  constructor(public ranks: number[]) {}\n  ${field}\n}`;
+      return check(t, { main: 'import { Dealer } from "./cards.ts";\nnew Dealer([]);', files: { "cards.ts": cards } });
+    }
+
+    // QuickJS has no line for an initializer that only reads from `this`.
+    test("an exception in a field, or else of its class", async (t) => {
+      const expected = engine === "Node" ? /cards.ts:4: TypeError/ : /cards.ts:2: TypeError/;
+      assert.match(await checkField(t, "size = this.ranks.length;"), expected);
+    });
+
+    test("an exception in a static field, or else none", async (t) => {
+      const expected = engine === "Node" ? /cards.ts:4: TypeError/ : /cards.ts: TypeError/;
+      assert.match(await checkField(t, "static size = (this as any).a.b;"), expected);
+    });
+
     test("a mistake in tsconfig.json", async (t) => {
       const output = await check(t, { main: "", files: { "tsconfig.json": '{\n"extends": "./absent" }' } });
       assert.match(output, /main.ts: .*cannot read its settings in .*tsconfig.json:2: File '.\/absent' not found/);

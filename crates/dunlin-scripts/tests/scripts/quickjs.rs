@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use dunlin::App;
 use dunlin_client::Client;
-use dunlin_scripts::{Reload, ScriptError, ScriptOptions, Scripts};
+use dunlin_scripts::{Reload, ScriptError, ScriptOptions, Scripts, Stripper};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
@@ -272,4 +272,24 @@ fn the_cost_of_a_room_includes_what_its_modules_allocate() {
 
     assert!((3_500_000..4_500_000).contains(&(large.memory - small.memory)), "{small:?}, {large:?}");
     assert!(!small.start_time.is_zero());
+}
+
+#[test]
+fn a_stripper_keeps_a_result_until_its_source_or_settings_change() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.ts");
+    let mut stripper = Stripper::default();
+    let strip = |stripper: &mut Stripper, source| stripper.strip("a.ts", &path, source).unwrap();
+
+    assert!(strip(&mut stripper, "class A { first?: 1 }").contains("first"));
+    let source = "class A { second?: 1 }";
+    assert!(strip(&mut stripper, source).contains("second"));
+
+    stripper.stop();
+    let settings = json!({ "compilerOptions": { "useDefineForClassFields": false } });
+    std::fs::write(folder.path().join("tsconfig.json"), settings.to_string()).unwrap();
+    assert!(strip(&mut stripper, source).contains("second"));
+
+    stripper.refresh();
+    assert!(!strip(&mut stripper, source).contains("second"));
 }
