@@ -1064,6 +1064,53 @@ BEGIN
 END $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.drain_channel(text,bigint[],timestamp with time zone) FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION dunlin.drain_separately(count_max bigint, time_ms integer)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    budget interval := time_ms * interval '1 millisecond';
+    until timestamptz;
+    turn record;
+    skipped text[] := '{}';
+BEGIN
+    IF NOT pg_try_advisory_xact_lock(hashtext('dunlin.drain'), 0) THEN
+        RETURN skipped;
+    END IF;
+
+    -- The entries of joins and truncations have no row in `channels`, so they come first.
+    FOR turn IN
+        WITH RECURSIVE by_name AS (
+            (SELECT q.channel FROM dunlin.queue q ORDER BY q.channel LIMIT 1)
+            UNION ALL
+            SELECT n.* FROM by_name b,
+            LATERAL (SELECT q.channel FROM dunlin.queue q WHERE q.channel > b.channel ORDER BY q.channel LIMIT 1) n
+        )
+        SELECT w.channel, count(*) OVER () AS sharers FROM (SELECT * FROM by_name LIMIT count_max) w
+        ORDER BY (SELECT c.time_us FROM dunlin.channels c WHERE c.name = w.channel) NULLS FIRST
+    LOOP
+        BEGIN
+            IF turn.channel = '>' THEN
+                PERFORM dunlin.expand_joins(count_max);
+            ELSIF turn.channel = '' THEN
+                PERFORM dunlin.expand_truncate();
+            ELSIF dunlin.lock_channel(turn.channel, 0) THEN
+                PERFORM dunlin.drain_share(turn.channel, greatest(count_max / turn.sharers, least(count_max, 20)), count_max,
+                    clock_timestamp() + budget / least(turn.sharers, 20));
+                until := coalesce(until, clock_timestamp() + budget);
+            END IF;
+        EXCEPTION WHEN data_exception OR integrity_constraint_violation OR program_limit_exceeded OR plpgsql_error THEN
+            skipped := skipped || turn.channel;
+        END;
+        EXIT WHEN clock_timestamp() > until;
+    END LOOP;
+    RETURN skipped;
+END $function$;
+
 CREATE OR REPLACE FUNCTION dunlin.drain_share(channel text, share bigint, count_max bigint, until timestamp with time zone)
  RETURNS void
  LANGUAGE plpgsql
@@ -2077,6 +2124,7 @@ DECLARE
     query text;
     channels text[];
     keeps_path boolean;
+    keeps_rows boolean;
     mark text;
     ignored text;
 BEGIN
@@ -2108,7 +2156,10 @@ BEGIN
             END CASE;
             IF query IS NOT NULL THEN
                 EXECUTE CASE TG_LEVEL WHEN 'ROW' THEN dunlin.for_one_row(query, TG_OP) ELSE query END
-                INTO channels, keeps_path USING OLD, NEW;
+                INTO channels, keeps_path, keeps_rows USING OLD, NEW;
+            END IF;
+            IF keeps_path AND keeps_rows THEN
+                RETURN NULL;
             END IF;
         EXCEPTION WHEN OTHERS THEN
             mark := format('(%%s %%s)', %1$L, %2$L);
@@ -2142,11 +2193,12 @@ END $source$, dunlin.source_name(tables[1]), template, ARRAY(SELECT coalesce(pg_
                     RETURN NULL;
                 ELSIF changed < 10 THEN
                     %4$s
-                    INTO channels, keeps_path;
+                    INTO channels, keeps_path, keeps_rows;
                 ELSE
                     query := %4$L;
                 END IF;$branch$, s.step, o.name, CASE o.name WHEN 'DELETE' THEN 'dunlin_old' ELSE 'dunlin_new' END,
-        lookup || ', ' || dunlin.step_comparison(tables, template, s.step, o.name)), '' ORDER BY o.place, s.step),
+        concat_ws(', ', lookup, dunlin.step_comparison(tables, template, s.step, o.name), dunlin.row_comparison(s.step, o.name))
+    ), '' ORDER BY o.place, s.step),
     dunlin.step_events(tables, template, keeps_path => false), dunlin.step_events(tables, template, keeps_path => true))
     FROM generate_series(1, cardinality(tables)) s (step),
         unnest('{UPDATE,INSERT,DELETE}'::text[]) WITH ORDINALITY o (name, place),
@@ -2494,7 +2546,8 @@ CREATE OR REPLACE FUNCTION dunlin.origin_triggers(relation oid, name text)
 AS $function$
     SELECT t.tgrelid, t.tgname FROM pg_trigger t
     WHERE t.tgrelid = ANY (dunlin.table_parts(relation)) AND t.tgenabled = 'O'
-    AND (t.tgname, t.tgtype) IN ((name, 29), (name || '_truncate', 32))
+    AND (t.tgname, t.tgtype) IN ((name, 29), (name || '_truncate', 32),
+        (name || '_bulk', 30), (name || '_bulk_ins', 4), (name || '_bulk_upd', 16), (name || '_bulk_del', 8))
     AND (t.tgfoid = 'dunlin.publish_row'::regproc OR dunlin.is_join_function(t.tgfoid))
     AND (SELECT bool_and(pg_has_role(c.relowner, 'USAGE')) FROM pg_class c WHERE c.oid = ANY (dunlin.table_parts(relation)))
 $function$;
@@ -2607,6 +2660,18 @@ BEGIN
         PERFORM dunlin.drain(count_max, time_ms);
         COMMIT AND CHAIN;
     END IF;
+    SELECT c.* INTO mark, names, numbers, times FROM dunlin.changes(mark, changes_max) c;
+    COMMIT;
+END $procedure$;
+
+CREATE OR REPLACE PROCEDURE dunlin.poll_separately(IN changes_max bigint, IN count_max bigint, IN time_ms integer, INOUT mark text, INOUT empty_mark text, OUT is_busy boolean, OUT names text[], OUT numbers bigint[], OUT times bigint[], OUT skipped text[])
+ LANGUAGE plpgsql
+AS $procedure$
+BEGIN
+    CALL dunlin.use_read_committed();
+    is_busy := true;
+    skipped := dunlin.drain_separately(count_max, time_ms);
+    COMMIT AND CHAIN;
     SELECT c.* INTO mark, names, numbers, times FROM dunlin.changes(mark, changes_max) c;
     COMMIT;
 END $procedure$;
@@ -3399,6 +3464,17 @@ BEGIN
     END LOOP;
     PERFORM dunlin.reload_table(relation);
 END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.row_comparison(step integer, operation text)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    SELECT CASE WHEN step = 1 OR operation <> 'UPDATE' THEN 'false' ELSE
+        'ARRAY(SELECT hashtextextended(concat(ROW(far.*)), 0) FROM dunlin_old far)'
+        ' = ARRAY(SELECT hashtextextended(concat(ROW(far.*)), 0) FROM dunlin_new far)' END
+$function$;
 
 CREATE OR REPLACE FUNCTION dunlin.row_expressions(relation oid, template text, listed text, author_column text, OUT channel text, OUT key text, OUT body text, OUT author text, OUT is_deferrable boolean)
  RETURNS record

@@ -7,6 +7,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use dunlin_net::LogLimit;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,6 +20,8 @@ pub(crate) struct Activity {
     seen: watch::Sender<Seen>,
     /// Whether channels use the store. Otherwise the registry need not probe.
     pub(crate) has_channels: AtomicBool,
+    /// Limits the reports of queued rows that the database rejects.
+    pub(crate) rejections: LogLimit<60>,
 }
 
 /// What a clone's last poll has returned. A poll that fails or is dropped leaves no marks: a crash of the

@@ -8,6 +8,7 @@ use dunlin_channels::{
     Appended, Backlog, Body, Changes, ChannelLocked, Erase, Erased, HistoryStore, Item, Order,
     PAGE_COUNT_MAX, PAGE_LEN_MAX, Position, Published, StoreFuture, StoredPage, StoredRemoval,
 };
+use dunlin_files::chain;
 use tokio::time::Instant;
 use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
@@ -25,6 +26,7 @@ const READ_BEFORE: &str = "SELECT number, time_us, previous_us, is_json, event, 
 const READ_AFTER: &str = "SELECT number, time_us, previous_us, is_json, event, body, uid, id FROM dunlin.read_after($1, $2, $3, $4)";
 const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
 const POLL: &str = "CALL dunlin.poll($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL)";
+const POLL_SEPARATELY: &str = "CALL dunlin.poll_separately($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL, NULL)";
 const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const LIVE_TABLES: &str = "SELECT dunlin.live_tables($1)";
 const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name = ANY (ARRAY(
@@ -106,7 +108,7 @@ impl HistoryStore for Postgres {
                 (&previous.mark, Type::TEXT),
                 (&previous.empty_mark, Type::TEXT),
             ];
-            let result = self.pool.query_one(CALL_TIME, POLL, parameters).await;
+            let result = self.send_poll(parameters).await;
             if result.as_ref().is_err_and(|failure| !failure.is_timeout()) {
                 self.cursor.lock().next_size = size;
             }
@@ -243,6 +245,29 @@ impl HistoryStore for Postgres {
 }
 
 impl Postgres {
+    /// If the database rejects a queued row, this polls again and skips that row's channel. Other errors affect
+    /// all channels, so they fail the poll, and subscribers learn that they aren't current.
+    async fn send_poll(&self, parameters: &Parameters<'_>) -> Result<Row, Failure> {
+        let failure = match self.pool.query_one(CALL_TIME, POLL, parameters).await {
+            Err(failure) if failure.is_about_values() => failure,
+            result => return result,
+        };
+
+        let row = self.pool.query_one(CALL_TIME, POLL_SEPARATELY, parameters).await?;
+        let skipped: Vec<&str> = row.try_get(6)?;
+        if let Some(channel) = skipped.first()
+            && self.activity.rejections.admit().is_some()
+        {
+            tracing::error!(
+                channel,
+                count = skipped.len(),
+                error = chain(&failure),
+                "cannot publish a channel's rows in dunlin.queue; they wait until you fix or delete them"
+            );
+        }
+        Ok(row)
+    }
+
     /// The kinds of orders to take, including the copies that other servers have addressed to this one.
     fn known_kinds(&self) -> Vec<String> {
         let mut kinds = Vec::from(ORDER_KINDS.map(str::to_owned));

@@ -1,5 +1,5 @@
 -- Live tables work under a publication of all tables, on a logical replica, and after a tool has changed line ends or
--- stripped comments. Any update on a join's path reloads its channels. The two rules at the top of migration 5 apply.
+-- stripped comments. Any change on a join's path reloads its channels. The two rules at the top of migration 5 apply.
 --
 -- `step_filter` remains for the calls that run during this migration.
 
@@ -36,6 +36,15 @@ LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
         unnest(k.far_columns) c (name)
 $$;
 
+-- The expression for whether a write has left all its rows as they were, as an upsert often does. It compares their text,
+-- because some types have no equality.
+CREATE FUNCTION dunlin.row_comparison(step integer, operation text) RETURNS text LANGUAGE sql IMMUTABLE
+SET search_path = pg_catalog, pg_temp AS $$
+    SELECT CASE WHEN step = 1 OR operation <> 'UPDATE' THEN 'false' ELSE
+        'ARRAY(SELECT hashtextextended(concat(ROW(far.*)), 0) FROM dunlin_old far)'
+        ' = ARRAY(SELECT hashtextextended(concat(ROW(far.*)), 0) FROM dunlin_new far)' END
+$$;
+
 -- The event that each step passes to `queue_join`. A write that keeps the path records no link, because each link makes
 -- the concurrent writes of other tenants reload its channel.
 CREATE FUNCTION dunlin.step_events(tables regclass[], template text, keeps_path boolean) RETURNS text[]
@@ -64,6 +73,7 @@ DECLARE
     query text;
     channels text[];
     keeps_path boolean;
+    keeps_rows boolean;
     mark text;
     ignored text;
 BEGIN
@@ -95,7 +105,10 @@ BEGIN
             END CASE;
             IF query IS NOT NULL THEN
                 EXECUTE CASE TG_LEVEL WHEN 'ROW' THEN dunlin.for_one_row(query, TG_OP) ELSE query END
-                INTO channels, keeps_path USING OLD, NEW;
+                INTO channels, keeps_path, keeps_rows USING OLD, NEW;
+            END IF;
+            IF keeps_path AND keeps_rows THEN
+                RETURN NULL;
             END IF;
         EXCEPTION WHEN OTHERS THEN
             mark := format('(%%s %%s)', %1$L, %2$L);
@@ -129,11 +142,12 @@ END $source$, dunlin.source_name(tables[1]), template, ARRAY(SELECT coalesce(pg_
                     RETURN NULL;
                 ELSIF changed < 10 THEN
                     %4$s
-                    INTO channels, keeps_path;
+                    INTO channels, keeps_path, keeps_rows;
                 ELSE
                     query := %4$L;
                 END IF;$branch$, s.step, o.name, CASE o.name WHEN 'DELETE' THEN 'dunlin_old' ELSE 'dunlin_new' END,
-        lookup || ', ' || dunlin.step_comparison(tables, template, s.step, o.name)), '' ORDER BY o.place, s.step),
+        concat_ws(', ', lookup, dunlin.step_comparison(tables, template, s.step, o.name), dunlin.row_comparison(s.step, o.name))
+    ), '' ORDER BY o.place, s.step),
     dunlin.step_events(tables, template, keeps_path => false), dunlin.step_events(tables, template, keeps_path => true))
     FROM generate_series(1, cardinality(tables)) s (step),
         unnest('{UPDATE,INSERT,DELETE}'::text[]) WITH ORDINALITY o (name, place),
@@ -180,13 +194,14 @@ BEGIN
     );
 END $$;
 
--- The row and TRUNCATE triggers of a watch that ignore a replica's writes, if the caller may change that. Replication runs
--- no other statement triggers, except in its initial copy.
+-- The triggers of a watch that ignore a replica's writes, if the caller may change that. Without the bulk triggers, an
+-- initial copy or a load with `session_replication_role = replica` would run the slow row trigger.
 CREATE FUNCTION dunlin.origin_triggers(relation oid, name text) RETURNS TABLE (part regclass, trigger_name name)
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp AS $$
     SELECT t.tgrelid, t.tgname FROM pg_trigger t
     WHERE t.tgrelid = ANY (dunlin.table_parts(relation)) AND t.tgenabled = 'O'
-    AND (t.tgname, t.tgtype) IN ((name, 29), (name || '_truncate', 32))
+    AND (t.tgname, t.tgtype) IN ((name, 29), (name || '_truncate', 32),
+        (name || '_bulk', 30), (name || '_bulk_ins', 4), (name || '_bulk_upd', 16), (name || '_bulk_del', 8))
     AND (t.tgfoid = 'dunlin.publish_row'::regproc OR dunlin.is_join_function(t.tgfoid))
     AND (SELECT bool_and(pg_has_role(c.relowner, 'USAGE')) FROM pg_class c WHERE c.oid = ANY (dunlin.table_parts(relation)))
 $$;
@@ -213,8 +228,65 @@ LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off AS $$
     WHERE t.oid IS NULL OR dunlin.misses_replication(w.relation, w.stored_arguments)
 $$;
 
--- Part 4: the two halves of `forget`, so that one's failure doesn't undo the other.
+-- Part 4: tasks whose failure must not undo others.
 
+-- Like `drain`, but it skips the channels whose rows are rejected, and returns their names. That takes a subtransaction
+-- for each channel, which slows the whole database, so nodes use it only after such an error.
+CREATE FUNCTION dunlin.drain_separately(count_max bigint, time_ms integer) RETURNS text[] LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+DECLARE
+    budget interval := time_ms * interval '1 millisecond';
+    until timestamptz;
+    turn record;
+    skipped text[] := '{}';
+BEGIN
+    IF NOT pg_try_advisory_xact_lock(hashtext('dunlin.drain'), 0) THEN
+        RETURN skipped;
+    END IF;
+
+    -- The entries of joins and truncations have no row in `channels`, so they come first.
+    FOR turn IN
+        WITH RECURSIVE by_name AS (
+            (SELECT q.channel FROM dunlin.queue q ORDER BY q.channel LIMIT 1)
+            UNION ALL
+            SELECT n.* FROM by_name b,
+            LATERAL (SELECT q.channel FROM dunlin.queue q WHERE q.channel > b.channel ORDER BY q.channel LIMIT 1) n
+        )
+        SELECT w.channel, count(*) OVER () AS sharers FROM (SELECT * FROM by_name LIMIT count_max) w
+        ORDER BY (SELECT c.time_us FROM dunlin.channels c WHERE c.name = w.channel) NULLS FIRST
+    LOOP
+        BEGIN
+            IF turn.channel = '>' THEN
+                PERFORM dunlin.expand_joins(count_max);
+            ELSIF turn.channel = '' THEN
+                PERFORM dunlin.expand_truncate();
+            ELSIF dunlin.lock_channel(turn.channel, 0) THEN
+                PERFORM dunlin.drain_share(turn.channel, greatest(count_max / turn.sharers, least(count_max, 20)), count_max,
+                    clock_timestamp() + budget / least(turn.sharers, 20));
+                until := coalesce(until, clock_timestamp() + budget);
+            END IF;
+        EXCEPTION WHEN data_exception OR integrity_constraint_violation OR program_limit_exceeded OR plpgsql_error THEN
+            skipped := skipped || turn.channel;
+        END;
+        EXIT WHEN clock_timestamp() > until;
+    END LOOP;
+    RETURN skipped;
+END $$;
+
+-- `poll` with that function.
+CREATE PROCEDURE dunlin.poll_separately(changes_max bigint, count_max bigint, time_ms integer, INOUT mark text,
+    INOUT empty_mark text, OUT is_busy boolean, OUT names text[], OUT numbers bigint[], OUT times bigint[], OUT skipped text[])
+LANGUAGE plpgsql AS $$
+BEGIN
+    CALL dunlin.use_read_committed();
+    is_busy := true;
+    skipped := dunlin.drain_separately(count_max, time_ms);
+    COMMIT AND CHAIN;
+    SELECT c.* INTO mark, names, numbers, times FROM dunlin.changes(mark, changes_max) c;
+    COMMIT;
+END $$;
+
+-- The two halves of `forget`.
 CREATE FUNCTION dunlin.forget_channels(count_max bigint) RETURNS bigint LANGUAGE sql
 SET search_path = pg_catalog, pg_temp AS $$
     WITH gone AS (
@@ -284,11 +356,11 @@ DECLARE
     routine text;
 BEGIN
     -- These run with the caller's rights, so they grant no new ones.
-    FOREACH routine IN ARRAY '{step_comparison, step_events, is_subscribed, receives_queue, misses_replication,
-        origin_triggers, enable_for_replicas, forget_channels, forget_rooms}'::text[]
+    FOREACH routine IN ARRAY '{step_comparison, row_comparison, step_events, is_subscribed, receives_queue, misses_replication,
+        origin_triggers, enable_for_replicas, drain_separately, poll_separately, forget_channels, forget_rooms}'::text[]
     LOOP
-        EXECUTE format('ALTER FUNCTION dunlin.%I OWNER TO %s', routine, owner);
-        EXECUTE format('GRANT EXECUTE ON FUNCTION dunlin.%I TO PUBLIC', routine);
+        EXECUTE format('ALTER ROUTINE dunlin.%I OWNER TO %s', routine, owner);
+        EXECUTE format('GRANT EXECUTE ON ROUTINE dunlin.%I TO PUBLIC', routine);
     END LOOP;
 END;
 
@@ -347,6 +419,13 @@ BEGIN
     LOOP
         CONTINUE WHEN NOT EXISTS (SELECT FROM dunlin.origin_triggers(watch.relation, watch.name));
 
+        -- With a schema for each tenant, the first tables' writers would wait for thousands of others.
+        IF clock_timestamp() > deadline + interval '500 milliseconds' THEN
+            RAISE NOTICE 'the remaining watches ignore logical replication, because there was no time to change them'
+                USING HINT = 'Repeat their calls of dunlin.watch_table.';
+            EXIT;
+        END IF;
+
         PERFORM set_config('lock_timeout',
             CASE WHEN watch.is_subscribed AND clock_timestamp() < deadline THEN '300ms' ELSE '1ms' END, true);
         BEGIN
@@ -362,4 +441,5 @@ BEGIN
                 USING HINT = 'Repeat its call of dunlin.watch_table.';
         END;
     END LOOP;
+    PERFORM set_config('lock_timeout', '300ms', true);
 END;

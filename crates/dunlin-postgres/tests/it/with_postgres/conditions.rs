@@ -75,6 +75,17 @@ async fn the_store_and_replicated_statements_work_with_a_publication_and_a_mangl
 
     server.sql(&format!(
         "{EXPECT} SELECT 3 AS seed, 400 AS count, 'true' AS is_partitioned \\gset
+        SET test.is_subscription = on; SET session_replication_role = replica;\n{}",
+        include_str!("truth.sql")
+    ));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn statements_in_the_replica_role_publish_each_change() {
+    let (server, _store) = mangled_server().await;
+    server.sql(&format!(
+        "{EXPECT} SELECT 4 AS seed, 200 AS count, 'true' AS is_partitioned \\gset
         SET session_replication_role = replica;\n{}",
         include_str!("truth.sql")
     ));

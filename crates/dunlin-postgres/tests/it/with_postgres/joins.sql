@@ -38,20 +38,33 @@ CALL expect($$DELETE FROM comments$$);
 -- Any other update on the path reloads its own channel. It records no link, which would reach other tenants' writes.
 DELETE FROM dunlin.links;
 CALL expect($$UPDATE issues SET title = 'x' WHERE id = 1$$, reload('o:a', 'comments'));
-CALL expect($$UPDATE projects SET readers = readers WHERE id = 2$$, reload('o:b', 'comments'));
+CALL expect($$UPDATE projects SET readers = '{}' WHERE id = 2$$, reload('o:b', 'comments'));
+CALL expect($$UPDATE projects SET readers = NULL WHERE id = 2$$, reload('o:b', 'comments'));
 CALL expect($$UPDATE projects SET readers = NULL WHERE false$$);
 DO $$ BEGIN ASSERT NOT EXISTS (SELECT FROM dunlin.links); END $$;
+
+-- An update that changes no value there reloads nothing, whatever its size, its trigger and its columns' types.
+CALL expect($$ALTER TABLE projects ADD far json DEFAULT '{}'; INSERT INTO projects (id) SELECT generate_series(11, 30)$$);
+CALL expect($$UPDATE issues SET title = title; UPDATE projects SET org = org WHERE id = 1; SELECT assert_queued(0)$$);
+CALL expect($$UPDATE projects SET org = org; SELECT assert_queued(0)$$);
+CALL expect($$ALTER TABLE projects DISABLE TRIGGER dunlin_comments_live_3_bulk; UPDATE projects SET org = org;
+    ALTER TABLE projects ENABLE ALWAYS TRIGGER dunlin_comments_live_3_bulk$$);
+CALL expect($$UPDATE projects SET far = '[]' WHERE id = 1$$, reload('o:a', 'comments'));
+CALL expect($$ALTER TABLE projects DROP far; DELETE FROM projects WHERE id > 10$$);
+CALL expect($$UPDATE projects SET org = org WHERE id = 1$$);
 
 -- A bulk write queues one row, and the row trigger switches the others off.
 CALL expect($$INSERT INTO comments SELECT 1 FROM generate_series(1, 2000); SELECT assert_queued(1)$$, reload('o:a', 'comments'));
 CALL expect($$ALTER TABLE comments DISABLE TRIGGER live; DELETE FROM comments; ALTER TABLE comments ENABLE TRIGGER live$$);
 
--- A superuser's call leaves the function with the table's owner. Replicated writes use the row trigger.
+-- A superuser's call leaves the function with the table's owner. A replica's bulk load queues one row too.
 \set both 'VARIADIC ARRAY[reload(''o:a'', ''comments''), reload(''o:b'', ''comments'')]'
 CALL expect('RESET ROLE; ' || :'watch', :both);
 DO $$ BEGIN ASSERT (SELECT proowner = 'web'::regrole FROM pg_proc WHERE proname = 'dunlin_comments_live'); END $$;
 CALL expect($$RESET ROLE; SET LOCAL session_replication_role = replica; INSERT INTO comments VALUES (1)$$,
     reload('o:a', 'comments'));
+CALL expect($$RESET ROLE; SET LOCAL session_replication_role = replica;
+    INSERT INTO comments SELECT 1 FROM generate_series(1, 20); SELECT assert_queued(1)$$, reload('o:a', 'comments'));
 
 -- No change of the schema or the grants fails a write, and no trigger blocks one.
 \set edit 'UPDATE comments SET body = body;'

@@ -43,6 +43,16 @@ CREATE PROCEDURE watch_all() LANGUAGE sql AS $$ SELECT FROM (VALUES
 ) w (name, channel, columns), dunlin.watch_table(name::regclass, channel, columns, name => 'live_' || left(channel, 1)) $$;
 CALL watch_all();
 
+-- A subscription runs no bulk triggers for its writes. In the replica role, this has the same effect.
+CREATE PROCEDURE imitate_subscription() LANGUAGE plpgsql AS $$
+BEGIN
+    IF current_setting('test.is_subscription', true) = 'on' THEN
+        EXECUTE (SELECT string_agg(format('ALTER TABLE ONLY %s ENABLE TRIGGER %I', tgrelid::regclass, tgname), ';')
+            FROM pg_trigger WHERE tgname ~ '_bulk');
+    END IF;
+END $$;
+CALL imitate_subscription();
+
 \if :is_partitioned
 CREATE TABLE logs_newer PARTITION OF logs DEFAULT;
 \endif
@@ -178,6 +188,7 @@ BEGIN
     END LOOP;
 
     CALL watch_all();
+    CALL imitate_subscription();
     DELETE FROM dunlin.queue;
 END $$;
 

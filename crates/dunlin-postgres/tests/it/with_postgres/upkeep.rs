@@ -1,7 +1,7 @@
 //! The tasks that nodes repeat every few seconds don't depend on each other.
 
 use dunlin::ClientConfig;
-use dunlin_channels::HistoryStore as _;
+use dunlin_channels::{Changes, HistoryStore as _};
 use dunlin_postgres::Postgres;
 
 use super::server::{Server, Way};
@@ -60,4 +60,31 @@ async fn items_expire_while_each_poll_fails() {
 
     server.sql(OLD_ITEM);
     await_rows(&server, "SELECT count(*) FROM dunlin.items", "0").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn a_rejected_row_of_the_queue_stops_only_its_own_channel() {
+    const QUEUED: &str = "SELECT channel FROM dunlin.queue ORDER BY 1";
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    store.poll().await.unwrap();
+
+    // The body of the join's entry isn't UTF-8.
+    server.sql(
+        "ALTER TABLE dunlin.items ADD CONSTRAINT broken CHECK (channel <> 'chat:bad');
+        INSERT INTO dunlin.queue (channel, body) VALUES ('>', decode('ff', 'hex'));
+        SELECT dunlin.enqueue('chat:bad', 'e', '1'), dunlin.enqueue('chat:queued', 'e', '1');
+        SELECT dunlin.publish('chat:direct', 'e', '1')",
+    );
+    let Changes::Known(changes) = store.poll().await.unwrap() else { panic!("unknown changes") };
+    let mut names: Vec<_> = changes.into_iter().map(|(name, _)| name).collect();
+    names.sort();
+    assert_eq!(names, ["chat:direct", "chat:queued"]);
+    assert_eq!(server.sql(QUEUED), ">\nchat:bad");
+
+    server.sql("ALTER TABLE dunlin.items DROP CONSTRAINT broken");
+    store.poll().await.unwrap();
+    assert_eq!(server.sql(QUEUED), ">");
+    assert_eq!(server.sql("SELECT count(*) FROM dunlin.items WHERE channel = 'chat:bad'"), "1");
 }
