@@ -12,6 +12,7 @@ export class Arena extends ExactArena {
 
 /** The arena with bots that collide. It runs on one node, so its world needn't move. */
 export class Physics extends Arena {
+  static options = { ...Arena.options, ephemeral: true };
   #world?: World;
 
   onCreate() {
