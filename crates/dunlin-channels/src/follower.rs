@@ -58,6 +58,9 @@ impl Follower {
             _ => {}
         }
         let Ok(behind) = behind else { return };
+        let blocked = self.store.blocked();
+        self.shared.stalls.lock().handle_blocked(Instant::now(), blocked);
+
         let open = &self.shared.open;
         let mut due = std::mem::take(&mut *open.behind.lock());
         // A channel that has moved catches up on its new node.
@@ -77,7 +80,7 @@ impl Follower {
         let mut names = open.names(|name| namespaces.is_stored(name));
         {
             let mut stalls = self.shared.stalls.lock();
-            stalls.retain(|name| open.room(name).is_some());
+            stalls.retain(now, |name| open.room(name).is_some());
             names.retain(|name| stalls.take_notice(now, name));
         }
         for room in names.iter().filter_map(|name| open.room(name)) {
@@ -87,7 +90,7 @@ impl Follower {
         if !names.is_empty() {
             tracing::warn!(
                 count = names.len(),
-                "channels cannot read from the store; their subscribers were notified"
+                "channels cannot get their items from the store; their subscribers were notified"
             );
         }
     }

@@ -84,7 +84,10 @@ pub(crate) const ISSUER_LEAD_DECAY: u64 = 1_000;
 pub(crate) const STORE_PAUSE: Duration = Duration::from_secs(1);
 /// How long a channel can't read its store before it counts as stalled. It exceeds [`STORE_TIMEOUT`].
 pub(crate) const STALL_TIME: Duration = Duration::from_secs(3);
-/// Extra delay before its members are notified, so that accepted `subscribe` calls can finish first.
+/// How long a channel stays blocked after a poll has listed it. A poll lists none while another node works
+/// on the store's queue.
+pub(crate) const BLOCK_TIME: Duration = Duration::from_secs(2);
+/// Extra delay before a stall is announced, so that accepted `subscribe` calls can finish first.
 pub(crate) const STALL_NOTICE_DELAY: Duration = Duration::from_millis(500);
 /// How long a publisher waits for the channel to accept a stored item. After that, the next poll delivers it.
 pub(crate) const APPEND_TIMEOUT: Duration = Duration::from_millis(250);

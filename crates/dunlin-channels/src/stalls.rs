@@ -1,4 +1,5 @@
-//! Tracks *stalled* channels, which can't read their store, so that members don't assume they're up to date.
+//! Tracks *stalled* channels, which can't get their new items from the store, so that members don't assume
+//! they're up to date.
 //!
 //! A stalled channel rejects `subscribe`, and sends its members `$room.lost` once. Clients
 //! then resubscribe until that succeeds. They stay members meanwhile, so presence doesn't change. If the
@@ -9,7 +10,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::limits::{STALL_NOTICE_DELAY, STALL_TIME};
+use crate::limits::{BLOCK_TIME, STALL_NOTICE_DELAY, STALL_TIME};
 
 #[derive(Default)]
 pub(crate) struct Stalls {
@@ -18,7 +19,14 @@ pub(crate) struct Stalls {
     down: Option<(Instant, String)>,
     /// When each channel started failing to catch up, even though polls work.
     failing: HashMap<Arc<str>, Instant>,
+    /// The channels and namespaces whose queued items the store can't publish.
+    blocked: HashMap<String, Block>,
     notified: HashSet<Arc<str>>,
+}
+
+struct Block {
+    since: Instant,
+    last_listed: Instant,
 }
 
 impl Stalls {
@@ -28,7 +36,7 @@ impl Stalls {
         self.has_polled = true;
         self.down = error.map(|error| (since.unwrap_or(began), error));
         if self.down.is_none() && since.is_some() {
-            self.notified.retain(|name| self.failing.contains_key(name));
+            self.forget_ended_notices();
         }
         since.is_some()
     }
@@ -40,18 +48,34 @@ impl Stalls {
     pub(crate) fn handle_read(&mut self, began: Instant, name: &Arc<str>, has_failed: bool) {
         if has_failed {
             self.failing.entry(name.clone()).or_insert(began);
-        } else if self.failing.remove(name).is_some() {
+        } else if self.failing.remove(name).is_some() && self.since(name).is_none() {
             self.notified.remove(name);
         }
     }
 
-    pub(crate) fn retain(&mut self, is_open: impl Fn(&str) -> bool) {
+    /// Records what a successful poll has [listed as blocked](crate::HistoryStore::blocked).
+    pub(crate) fn handle_blocked(&mut self, now: Instant, names: Vec<String>) {
+        for name in names {
+            self.blocked.entry(name).or_insert(Block { since: now, last_listed: now }).last_listed = now;
+        }
+    }
+
+    /// Forgets the channels that have closed, and the blocks that have ended.
+    pub(crate) fn retain(&mut self, now: Instant, is_open: impl Fn(&str) -> bool) {
         self.failing.retain(|name, _| is_open(name));
+        self.blocked.retain(|_, block| now < block.last_listed + BLOCK_TIME);
         self.notified.retain(|name| is_open(name));
+        self.forget_ended_notices();
+    }
+
+    fn forget_ended_notices(&mut self) {
+        let mut notified = std::mem::take(&mut self.notified);
+        notified.retain(|name| self.since(name).is_some());
+        self.notified = notified;
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.down.is_none() && self.failing.is_empty()
+        self.down.is_none() && self.failing.is_empty() && self.blocked.is_empty()
     }
 
     pub(crate) fn is_stalled(&self, now: Instant, name: &str) -> bool {
@@ -65,6 +89,13 @@ impl Stalls {
     }
 
     fn since(&self, name: &str) -> Option<Instant> {
-        self.down.iter().map(|(since, _)| since).chain(self.failing.get(name)).min().copied()
+        let (namespace, _) = name.split_once(':').unwrap_or_default();
+        let causes = [
+            self.down.as_ref().map(|(since, _)| *since),
+            self.failing.get(name).copied(),
+            self.blocked.get(name).map(|block| block.since),
+            self.blocked.get(namespace).map(|block| block.since),
+        ];
+        causes.into_iter().flatten().min()
     }
 }

@@ -51,6 +51,12 @@ pub trait HistoryStore: Send + Sync + 'static {
     /// call at a time.
     fn poll(&self) -> StoreFuture<'_, Changes>;
 
+    /// Lists the channels whose queued items the last poll couldn't publish, so that their subscribers learn
+    /// that they aren't current. A name without a colon stands for a whole namespace. Default: none.
+    fn blocked(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Lets an idle store skip polls. A node calls this every 50 ms, and polls if it returns `true` (the
     /// default). It may wait for up to 50 ms.
     fn wait_for_poll(&self) -> BoxFuture<'_, bool> {

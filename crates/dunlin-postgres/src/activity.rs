@@ -32,6 +32,8 @@ pub(crate) struct Cursor {
     pub(crate) empty_mark: Option<String>,
     pub(crate) began: Option<Instant>,
     pub(crate) next_size: RoundSize,
+    /// The channels and namespaces that wait behind a rejected row of the queue.
+    pub(crate) blocked: Vec<String>,
 }
 
 /// The statement that has looked for work.

@@ -27,6 +27,8 @@ const READ_AFTER: &str = "SELECT number, time_us, previous_us, is_json, event, b
 const CREATE: &str = "SELECT dunlin.lock_channel($1, 0)";
 const POLL: &str = "CALL dunlin.poll($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL)";
 const POLL_SEPARATELY: &str = "CALL dunlin.poll_separately($1, $2, $3, $4, $5, NULL, NULL, NULL, NULL, NULL)";
+const LIVE_NAMESPACES: &str =
+    "SELECT ARRAY(SELECT DISTINCT split_part(arguments[1], ':', 1) FROM dunlin.live_triggers())";
 const POSITIONS: &str = "SELECT name, last, time_us FROM dunlin.channels WHERE name = ANY ($1)";
 const LIVE_TABLES: &str = "SELECT dunlin.live_tables($1)";
 const KEEP: &str = "UPDATE dunlin.channels SET kept_us = dunlin.microseconds(now()) WHERE name = ANY (ARRAY(
@@ -113,7 +115,7 @@ impl HistoryStore for Postgres {
                 self.cursor.lock().next_size = size;
             }
 
-            let row = result?;
+            let (row, blocked) = result?;
             let names: Option<Vec<String>> = row.try_get(3)?;
             let (numbers, times): (Option<Vec<i64>>, Option<Vec<i64>>) = (row.try_get(4)?, row.try_get(5)?);
             self.activity.record(Check::Poll, row.try_get(2)?);
@@ -122,6 +124,7 @@ impl HistoryStore for Postgres {
                 empty_mark: row.try_get(1)?,
                 began: Some(began),
                 next_size: size.after_success(began.elapsed()),
+                blocked,
             };
 
             let positions = numbers.into_iter().flatten().zip(times.into_iter().flatten());
@@ -129,6 +132,10 @@ impl HistoryStore for Postgres {
             Ok(names
                 .map_or(Changes::Unknown, |names| Changes::Known(names.into_iter().zip(positions).collect())))
         })
+    }
+
+    fn blocked(&self) -> Vec<String> {
+        self.cursor.lock().blocked.clone()
     }
 
     fn wait_for_poll(&self) -> BoxFuture<'_, bool> {
@@ -245,16 +252,16 @@ impl HistoryStore for Postgres {
 }
 
 impl Postgres {
-    /// If the database rejects a queued row, this polls again and skips that row's channel. Other errors affect
-    /// all channels, so they fail the poll, and subscribers learn that they aren't current.
-    async fn send_poll(&self, parameters: &Parameters<'_>) -> Result<Row, Failure> {
+    /// Returns the poll's row, and what is [blocked](HistoryStore::blocked). If the database rejects a queued
+    /// row, this polls again and skips that row's channel. Any other error fails the poll.
+    async fn send_poll(&self, parameters: &Parameters<'_>) -> Result<(Row, Vec<String>), Failure> {
         let failure = match self.pool.query_one(CALL_TIME, POLL, parameters).await {
             Err(failure) if failure.is_about_values() => failure,
-            result => return result,
+            result => return Ok((result?, Vec::new())),
         };
 
         let row = self.pool.query_one(CALL_TIME, POLL_SEPARATELY, parameters).await?;
-        let skipped: Vec<&str> = row.try_get(6)?;
+        let skipped: Vec<String> = row.try_get(6)?;
         if let Some(channel) = skipped.first()
             && self.activity.rejections.admit().is_some()
         {
@@ -265,7 +272,15 @@ impl Postgres {
                 "cannot publish a channel's rows in dunlin.queue; they wait until you fix or delete them"
             );
         }
-        Ok(row)
+
+        // The entries of joins and of whole tables name no channel, so they may concern any live table's.
+        let (mut blocked, unnamed): (Vec<_>, Vec<_>) =
+            skipped.into_iter().partition(|name| name.contains(':'));
+        if !unnamed.is_empty() {
+            let namespaces = self.pool.query_one(CALL_TIME, LIVE_NAMESPACES, &[]).await?;
+            blocked.extend(namespaces.try_get::<_, Vec<String>>(0)?);
+        }
+        Ok((row, blocked))
     }
 
     /// The kinds of orders to take, including the copies that other servers have addressed to this one.

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use dunlin::reach::{ANSWER_TIMEOUT, Client, Kick, Reach, SessionFilter, SessionList};
 use dunlin::{CallOptions, Cluster, Error, Groups, Json, Msg, Result, Session, SessionId, State, service};
 use dunlin_channels::{Channels, Item};
-use futures_util::future::{join_all, try_join, try_join_all};
+use futures_util::future::{join, join_all};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -20,6 +20,9 @@ use super::{Account, HISTORY_AGE, PusherLimits, permission};
 
 /// Maximum number of channels or sessions in a listing.
 const LISTED_MAX: usize = 10_000;
+
+/// Names a ban in error messages.
+const TERMINATE: &str = "terminate all of the user's connections";
 
 /// The service of one application.
 pub(super) struct Operations(pub(super) Arc<Account>);
@@ -154,10 +157,14 @@ impl Operations {
         let filter = SessionFilter::Group(group_of(&uid));
         let kick_group = async {
             let listed = reach.sessions(&SessionList { filter, after: 0, limit: LISTED_MAX }).await?;
-            try_join_all(listed.answer.into_keys().map(|id| kick(&reach, Client::Session(id)))).await
+            let kicks = join_all(listed.answer.keys().map(|id| kick(&reach, Client::Session(*id)))).await;
+            listed.complete(TERMINATE)?;
+            kicks.into_iter().collect()
         };
-        // An unresponsive gate receives the user's kick when it recovers.
-        try_join(kick(&reach, Client::User(uid)), kick_group).await.map(drop)
+
+        // One failure must not cancel the kicks that can succeed.
+        let (of_user, of_group) = join(kick(&reach, Client::User(uid)), kick_group).await;
+        of_user.and(of_group)
     }
 
     /// Lets `terminate` find a presence user's connection, even if that is bound to another user.
@@ -201,7 +208,7 @@ fn group_of(uid: &str) -> String {
 
 async fn kick(reach: &Reach, client: Client) -> Result<()> {
     let reason = "the application has ended the connections of the user".to_owned();
-    reach.kick(&Kick { client, reason }).await.map(drop)
+    reach.kick(&Kick { client, reason }).await?.complete(TERMINATE).map(drop)
 }
 
 /// The responses of all other nodes that have the application.

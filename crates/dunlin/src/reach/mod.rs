@@ -56,8 +56,12 @@ impl<T> Reached<T> {
         Self { answer, missing: Vec::new() }
     }
 
-    /// Returns the result, or an error that names the operation if a node is missing.
-    pub(crate) fn complete(self, operation: &str) -> Result<T> {
+    /// Returns the result if no node is missing.
+    ///
+    /// # Errors
+    ///
+    /// Code 503, with a message that names the operation.
+    pub fn complete(self, operation: &str) -> Result<T> {
         if self.missing.is_empty() {
             return Ok(self.answer);
         }

@@ -278,6 +278,8 @@ impl Users {
     /// Kicks the other sessions of `session`'s user, and returns their number. Does nothing if `session` has
     /// no uid. With [`App::logins`](crate::App::logins), each new login does this automatically.
     ///
+    /// As with [`kick`](Self::kick), the clients first receive this node's earlier broadcasts.
+    ///
     /// # Errors
     ///
     /// Code 503 if a gate doesn't respond within a second.
@@ -289,6 +291,7 @@ impl Users {
         let Some(uid) = session.uid() else { return Ok(0) };
         let kick = Kick { client: Client::User(uid.to_string()), reason: reason.to_owned() };
         let request = KickOthers { kick, spared: session.id().get() };
+        flush_broadcasts(session.app()).await;
         let kicked = reach::ask_all(session.app(), Scope::Gates, &request).await?;
         Ok(kicked.complete("kick the user's other sessions")?.len())
     }

@@ -68,7 +68,9 @@ async fn a_rejected_row_of_the_queue_stops_only_its_own_channel() {
     const QUEUED: &str = "SELECT channel FROM dunlin.queue ORDER BY 1";
     let server = Server::new(Way::Direct);
     let store = server.store().await;
+    server.sql("CREATE TABLE logs (id int PRIMARY KEY); SELECT dunlin.watch_table('logs', 'lists:{id}')");
     store.poll().await.unwrap();
+    assert_eq!(store.blocked(), [""; 0]);
 
     // The body of the join's entry isn't UTF-8.
     server.sql(
@@ -82,9 +84,15 @@ async fn a_rejected_row_of_the_queue_stops_only_its_own_channel() {
     names.sort();
     assert_eq!(names, ["chat:direct", "chat:queued"]);
     assert_eq!(server.sql(QUEUED), ">\nchat:bad");
+    assert_eq!(store.blocked(), ["chat:bad", "lists"]);
 
     server.sql("ALTER TABLE dunlin.items DROP CONSTRAINT broken");
     store.poll().await.unwrap();
     assert_eq!(server.sql(QUEUED), ">");
     assert_eq!(server.sql("SELECT count(*) FROM dunlin.items WHERE channel = 'chat:bad'"), "1");
+    assert_eq!(store.blocked(), ["lists"]);
+
+    server.sql("DELETE FROM dunlin.queue");
+    store.poll().await.unwrap();
+    assert_eq!(store.blocked(), [""; 0]);
 }

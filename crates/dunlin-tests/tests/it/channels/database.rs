@@ -31,6 +31,9 @@ pub(crate) struct Database {
     pub(crate) append_time: f64,
     /// Whether pages of new items lack their first one.
     has_holes: bool,
+    /// Every other poll lists this as blocked, as if two nodes took turns at the queue.
+    blocked: Option<&'static str>,
+    polls: u64,
     last_us: u64,
     pub(crate) removals: Vec<StoredRemoval>,
 }
@@ -140,6 +143,7 @@ impl HistoryStore for Store {
 
     fn poll(&self) -> StoreFuture<'_, Changes> {
         self.run(|database| {
+            database.polls += 1;
             Changes::Known(
                 database
                     .channels
@@ -148,6 +152,11 @@ impl HistoryStore for Store {
                     .collect(),
             )
         })
+    }
+
+    fn blocked(&self) -> Vec<String> {
+        let database = self.lock();
+        database.blocked.filter(|_| database.polls.is_multiple_of(2)).into_iter().map(str::to_owned).collect()
     }
 
     fn expire<'a>(&'a self, _: &'a str, _: Duration) -> StoreFuture<'a, ()> {
@@ -313,6 +322,28 @@ async fn a_handle_is_not_live_while_its_channel_cannot_get_items_and_then_misses
         assert!(pond.is_live());
         assert_eq!(received(&mut pond), [1, 2]);
         assert_eq!(events.take(), [""; 0], "the member has stayed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handle_is_not_live_while_the_store_blocks_its_channel_or_namespace() {
+    let store = Store::default();
+    let node = store.app().local().await.unwrap();
+    let ann = Member::connect(&node, "ann", false).await;
+    let pond = ann.client.channel("chat:pond", SubscribeOptions::new());
+    pond.ready().await.unwrap();
+
+    for (blocked, is_live) in [("chat:pond", false), ("chat:lake", true), ("chat", false), ("news", true)] {
+        store.lock().blocked = Some(blocked);
+        pause(6.0).await;
+        for _ in 0..100 {
+            assert_eq!(pond.is_live(), is_live, "{blocked}");
+            pause(0.1).await;
+        }
+
+        store.lock().blocked = None;
+        pause(15.0).await;
+        assert!(pond.is_live(), "after {blocked}");
     }
 }
 

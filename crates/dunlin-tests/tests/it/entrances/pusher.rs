@@ -235,6 +235,27 @@ async fn a_ban_closes_a_connection_that_was_in_presence_as_another_user_first() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_ban_fails_if_it_misses_a_gate_and_still_closes_the_other_connections() {
+    let nodes = Nodes::start(app).await;
+    let mut reachable = Socket::connect(&nodes.node("a")).await;
+    let mut cut_off = Socket::connect(&nodes.node("b")).await;
+    reachable.subscribe("presence-room", Some("bob")).await;
+    cut_off.subscribe("presence-room", Some("bob")).await;
+
+    let ban = request("POST", "/users/bob/terminate_connections", "", "{}");
+    nodes.cluster.cut("b", "c");
+    assert_eq!(ask(&nodes.node("c"), &ban).await.0, 503);
+    reachable.take().await;
+    assert_eq!(reachable.close_code, Some(4009));
+
+    nodes.cluster.heal();
+    pause(2.0).await;
+    assert_eq!(ask(&nodes.node("c"), &ban).await.0, 200);
+    cut_off.take().await;
+    assert_eq!(cut_off.close_code, Some(4009));
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_message_gets_an_answer_of_the_protocol_and_only_a_long_one_ends_the_connection() {
     let app = app();
     let node = app.local().await.unwrap();

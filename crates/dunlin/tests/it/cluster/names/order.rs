@@ -16,6 +16,11 @@ fn app(service: &str) -> App {
             groups.group("pond").broadcast(&line("ann is banned"))?;
             users.kick("ann", "banned").await
         })
+        .route(&route("oust"), |session: Session, groups: Groups, users: Users| async move {
+            groups.group("pond").broadcast(&line("ann is banned"))?;
+            session.bind("ann").await?;
+            users.kick_others(&session, "banned").await
+        })
         .route(&route("join_and_count"), |session: Session, groups: Groups| async move {
             let pond = groups.group("pond");
             pond.add(&session)?;
@@ -93,16 +98,18 @@ async fn a_stalled_holder_delays_a_stream_of_broadcasts_only_briefly() {
 
 #[tokio::test(start_paused = true)]
 async fn a_kick_does_not_overtake_the_broadcast_that_announces_it() {
-    for stall in [("Sender", "Holder"), ("Holder", "Gate")] {
-        let (cluster, bob, ann) = start().await;
-        call(&ann, "Holder.join").await;
-        let admin = cluster.connect("Sender").await.unwrap();
+    for route in ["Sender.ban", "Sender.oust"] {
+        for stall in [("Sender", "Holder"), ("Holder", "Gate")] {
+            let (cluster, bob, ann) = start().await;
+            call(&ann, "Holder.join").await;
+            let admin = cluster.connect("Sender").await.unwrap();
 
-        let banning = async { assert_eq!(admin.request::<usize>("Sender.ban", ()).await.unwrap(), 1) };
-        with_stall(&cluster, stall, banning).await;
-        assert_eq!(received(&ann).await, ["ann is banned"], "{stall:?}");
-        assert_eq!(ann.closed().await, LocalEnd::Kicked { reason: "banned".to_owned() });
-        assert_eq!(received(&bob).await, ["ann is banned"]);
+            let banning = async { assert_eq!(admin.request::<usize>(route, ()).await.unwrap(), 1) };
+            with_stall(&cluster, stall, banning).await;
+            assert_eq!(received(&ann).await, ["ann is banned"], "{route}, {stall:?}");
+            assert_eq!(ann.closed().await, LocalEnd::Kicked { reason: "banned".to_owned() });
+            assert_eq!(received(&bob).await, ["ann is banned"]);
+        }
     }
 }
 
