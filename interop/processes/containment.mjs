@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../clients/web/dunlin.js";
 import { Launcher, get } from "./launcher.mjs";
-import { startPostgres } from "./postgres.mjs";
+import { query, startPostgres } from "./postgres.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { TestContext } from "node:test" */
@@ -16,8 +16,6 @@ import { eventually } from "./wait.mjs";
 
 const [logs, dunlin] = process.argv.slice(2).map((path) => resolve(path));
 const INNOCENTS = 8;
-/** The time in which the armed state is saved. */
-const FUSE_MS = 1000;
 const WAIT_MS = 90_000;
 
 /** A client that keeps paying in its room, and returns to it after a failure. It checks each response. */
@@ -219,10 +217,15 @@ class Rig extends Launcher {
   }
 }
 
-/** @param {Player} culprit @param {string} fault @param {string} site */
-async function arm(culprit, fault, site) {
-  await culprit.client.request("Ledger.arm", { fault, site, from: Date.now() + FUSE_MS });
-  await sleep(FUSE_MS);
+/**
+ * Begins a fault once the store has the state with its trap, so that the room has it after a restart too.
+ * @param {Rig} rig @param {Player} culprit @param {string} fault @param {string} site
+ */
+async function arm(rig, culprit, fault, site) {
+  await culprit.client.request("Ledger.arm", { fault, site });
+  const stored = "SELECT encode(value, 'escape') FROM dunlin.rooms WHERE key = 'culprit'";
+  await eventually(async () => assert((await query(rig, stored)).includes(fault)), WAIT_MS);
+  writeFileSync(join(rig.folder, "armed"), "");
 }
 
 /** The site of the fault, and what happens to the cluster once it has begun. @type {Record<string, { site: string, act?: (rig: Rig) => Promise<unknown> }>} */
@@ -241,7 +244,7 @@ for (const [fault, mayLose] of Object.entries(FATAL)) {
     test(`${fault} during ${moment}`, async (context) => {
       const rig = new Rig(context);
       const culprit = await rig.begin();
-      await arm(culprit, fault, site);
+      await arm(rig, culprit, fault, site);
       await act?.(rig);
 
       await eventually(() => assert.equal(culprit.reason, "parked"), WAIT_MS);
@@ -264,7 +267,7 @@ for (const fault of ["loop", "full heap", "exit", "freeze"]) {
   test(`${fault} in a new release's check halts that release`, async (context) => {
     const rig = new Rig(context);
     const culprit = await rig.begin();
-    await arm(culprit, fault, "load in release 2");
+    await arm(rig, culprit, fault, "load in release 2");
 
     rig.startHost("c", 2).catch(() => {});
     await eventually(() => assert.match(rig.log("c"), /cannot read the cluster's rooms.*culprit/), WAIT_MS);
@@ -277,7 +280,7 @@ for (const fault of ["loop", "full heap", "exit", "freeze"]) {
 test("a room that loops while it loads doesn't keep its own release out, whether it is open or parked", async (context) => {
   const rig = new Rig(context);
   const culprit = await rig.begin();
-  await arm(culprit, "loop", "load");
+  await arm(rig, culprit, "loop", "load");
 
   await rig.startHost("c", 1);
   assert.deepEqual((await rig.failingRooms("a")).map(({ key }) => key), ["culprit"]);
@@ -292,7 +295,7 @@ for (const [moment, { site, act }] of Object.entries(MOMENTS)) {
   test(`leak during ${moment}`, async (context) => {
     const rig = new Rig(context);
     const culprit = await rig.begin();
-    await arm(culprit, "leak", site === "save" ? site : "tick");
+    await arm(rig, culprit, "leak", site === "save" ? site : "tick");
     await act?.(rig);
 
     await eventually(async () => assert(await rig.total("dunlin_script_process_replacements_total")), 2 * WAIT_MS);

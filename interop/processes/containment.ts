@@ -32,13 +32,11 @@ const FAULTS: Record<string, (trap: Trap) => unknown> = {
 class Trap {
   fault = "";
   site = "";
-  /** The time from which it has the fault. Until then, the state can be saved. */
-  from = 0;
   extra: unknown = null;
 
   pass(site: string) {
-    // The file stands for a fix.
-    if (site === this.site && Date.now() >= this.from && !existsSync("fixed")) FAULTS[this.fault](this);
+    // The test writes the first file once this state is saved. The second one stands for a fix.
+    if (site === this.site && existsSync("armed") && !existsSync("fixed")) FAULTS[this.fault](this);
     return this;
   }
 }

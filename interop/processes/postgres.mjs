@@ -58,6 +58,12 @@ export async function runProjectDatabase(launcher, script, url) {
   await launcher.run("postgres", command, probe, { cwd: folder, detached: true, killSignal: "SIGINT" });
 }
 
+/** Returns the rows of a statement as text, from the server of `startPostgres`. @param {Launcher} launcher @param {string} statement */
+export async function query(launcher, statement) {
+  const connection = ["--host", join(launcher.data, "postgres"), "--username", "dunlin"];
+  return (await execute("psql", [...connection, "--no-psqlrc", "--tuples-only", "--command", statement])).stdout;
+}
+
 /** Disconnects all clients and shuts the server down. Its data stays for the next start. @param {Launcher} launcher */
 export const stopPostgres = (launcher) => launcher.end("postgres", "SIGINT");
 
