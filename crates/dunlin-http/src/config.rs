@@ -11,7 +11,7 @@ use crate::pool::PoolConfig;
 
 /// Maximum number of idle connections per host. Corresponds to Go's `MaxIdleConnsPerHost`, where zero means 2
 /// and a negative number means none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum MaxIdlePerHost {
     /// Keep no idle connections, so each connection serves one request. Unlike disabling keep-alives, this
@@ -20,13 +20,8 @@ pub enum MaxIdlePerHost {
     /// Keep at most this many, and close any others that become idle.
     AtMost(usize),
     /// No limit.
+    #[default]
     Unlimited,
-}
-
-impl Default for MaxIdlePerHost {
-    fn default() -> Self {
-        Self::AtMost(limits::MAX_IDLE_CONNS_PER_HOST)
-    }
 }
 
 impl From<usize> for MaxIdlePerHost {
@@ -53,8 +48,8 @@ pub enum ReuseOrder {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum OnCancelDial {
-    /// The dial continues, and its connection serves the next request, as in Go. Limit the number of such
-    /// dials with [`max_abandoned_dials_per_host`](crate::Builder::max_abandoned_dials_per_host).
+    /// The dial continues, and its connection serves the next request, as in Go.
+    /// [`max_abandoned_dials_per_host`](crate::Builder::max_abandoned_dials_per_host) limits such dials.
     #[default]
     Keep,
     /// The dial is aborted, unless another request is waiting for a connection to the same host.
@@ -138,11 +133,12 @@ impl Default for Settings {
                 keeps_alive: true,
                 max_conns_per_host: None,
                 max_idle: Some(limits::MAX_IDLE_CONNS),
+                is_max_idle_fixed: false,
                 max_idle_per_host: MaxIdlePerHost::default(),
                 idle_timeout: Some(limits::IDLE_CONN_TIMEOUT),
                 reuse_order: ReuseOrder::default(),
                 on_cancel_dial: OnCancelDial::default(),
-                abandoned_dials_max: None,
+                abandoned_dials_max: Some(limits::MAX_ABANDONED_DIALS_PER_HOST),
                 http2_at_limit: Http2AtLimit::default(),
                 waiting_max: limits::MAX_WAITING_PER_HOST,
             },
@@ -151,7 +147,7 @@ impl Default for Settings {
             http2_stream_window: limits::HTTP2_STREAM_WINDOW,
             http2_connection_window: limits::HTTP2_CONNECTION_WINDOW,
             user_agent: None,
-            sends_url_credentials: false,
+            sends_url_credentials: true,
             dial_timeout: Some(limits::DIAL_TIMEOUT),
             tls_handshake_timeout: Some(limits::TLS_HANDSHAKE_TIMEOUT),
             response_header_timeout: None,

@@ -103,21 +103,30 @@ pub enum LimitKind {
 }
 
 impl Error {
-    pub(crate) fn new(kind: ErrorKind) -> Self {
+    /// Creates an error for a request of which nothing was sent, such as in a fake
+    /// [`RoundTripper`](crate::RoundTripper).
+    #[must_use]
+    pub fn new(kind: ErrorKind) -> Self {
         Self(Box::new(Inner { kind, target: None, has_sent: false, source: None }))
     }
 
-    pub(crate) fn because(mut self, source: impl Into<BoxError>) -> Self {
+    /// Sets the underlying cause.
+    #[must_use]
+    pub fn with_source(mut self, source: impl Into<BoxError>) -> Self {
         self.0.source = Some(source.into());
         self
     }
 
-    pub(crate) fn with_target(mut self, target: &ConnKey) -> Self {
+    /// Sets the request's destination.
+    #[must_use]
+    pub fn with_target(mut self, target: &ConnKey) -> Self {
         self.0.target = Some(target.clone());
         self
     }
 
-    pub(crate) fn having_sent(mut self, has_sent: bool) -> Self {
+    /// Sets whether the server may have received the request.
+    #[must_use]
+    pub fn with_sent_bytes(mut self, has_sent: bool) -> Self {
         self.0.has_sent = has_sent;
         self
     }
@@ -129,14 +138,14 @@ impl Error {
     /// Converts a hyper error.
     pub(crate) fn from_hyper(error: hyper::Error) -> Self {
         let kind = kind_of(&error);
-        Self::new(kind).because(error)
+        Self::new(kind).with_source(error)
     }
 
     /// Creates the error for a failed write to the request's connection.
     pub(crate) fn from_write(error: io::Error) -> Self {
         let deadline = error.get_ref().and_then(|inner| inner.downcast_ref::<IoDeadline>());
         let kind = deadline.map_or(ErrorKind::ClosedByPeer, |deadline| ErrorKind::Timeout(deadline.0));
-        Self::new(kind).because(error)
+        Self::new(kind).with_source(error)
     }
 
     /// Creates the error for a request whose connection was closed with `cause`.
@@ -195,6 +204,12 @@ impl Error {
     #[must_use]
     pub fn is_cancelled(&self) -> bool {
         self.0.kind == ErrorKind::Cancelled
+    }
+}
+
+impl From<ErrorKind> for Error {
+    fn from(kind: ErrorKind) -> Self {
+        Self::new(kind)
     }
 }
 
@@ -322,15 +337,15 @@ mod tests {
     #[test]
     fn error_message_has_kind_and_target_but_not_the_source() {
         let key = ConnKey::of(&"http://example.com:8080/".parse().unwrap()).unwrap();
-        let error = Error::new(ErrorKind::Dial).with_target(&key).because(io::Error::other("no route"));
+        let error = Error::new(ErrorKind::Dial).with_target(&key).with_source(io::Error::other("no route"));
         assert_eq!(error.to_string(), "failed to connect (http://example.com:8080)");
         assert_eq!(error.source().unwrap().to_string(), "no route");
     }
 
     #[test]
     fn retry_may_cure_an_unreachable_proxy_but_not_an_invalid_one() {
-        assert!(Error::new(ErrorKind::Proxy).because(io::Error::other("no route")).is_unsent());
-        assert!(!Error::new(ErrorKind::Proxy).because(ProxyError::Port).is_unsent());
+        assert!(Error::new(ErrorKind::Proxy).with_source(io::Error::other("no route")).is_unsent());
+        assert!(!Error::new(ErrorKind::Proxy).with_source(ProxyError::Port).is_unsent());
     }
 
     #[test]

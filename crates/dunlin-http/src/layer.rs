@@ -117,7 +117,7 @@ impl<B: Body<Data = Bytes, Error = Error> + Unpin> Body for DeadlineBody<B> {
             return Poll::Pending;
         }
         this.body = None;
-        Poll::Ready(Some(Err(Error::timeout(TimeoutKind::Deadline).having_sent(true))))
+        Poll::Ready(Some(Err(Error::timeout(TimeoutKind::Deadline).with_sent_bytes(true))))
     }
 
     fn is_end_stream(&self) -> bool {

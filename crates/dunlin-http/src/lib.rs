@@ -26,7 +26,7 @@ pub use conn::ConnInfo;
 pub use dial::proxies::{Proxies, ProxyError};
 pub use error::{BoxError, Error, ErrorKind, InvalidRequest, LimitKind, TimeoutKind};
 pub use key::{ConnKey, Scheme};
-pub use round_trip::RoundTripper;
+pub use round_trip::{BoxRoundTripper, RoundTripper};
 pub use rustls;
 pub use stats::{CloseCause, ClosedBy, ConnStats, PoolStats};
 pub use transport::{Builder, CancelOn, Transport};

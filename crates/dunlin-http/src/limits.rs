@@ -10,10 +10,9 @@ use crate::config::Http2Ping;
 /// in Go, zero rarely means that; see [Zero and no limit](crate#zero-and-no-limit).
 pub const UNLIMITED: usize = usize::MAX;
 
-/// Maximum number of idle connections per host. Matches Go's `DefaultMaxIdleConnsPerHost`.
-pub const MAX_IDLE_CONNS_PER_HOST: usize = 2;
-
-/// Maximum number of idle connections across all hosts, as in Go's `DefaultTransport`.
+/// Maximum number of idle connections across all hosts, on top of the most that were ever in use at once. A
+/// burst of any size keeps its connections, while a crawler can't collect one for each host. Go's
+/// `DefaultTransport` has this limit without the addition.
 pub const MAX_IDLE_CONNS: usize = 100;
 
 /// Idle connection timeout, as in Go's `DefaultTransport`. Most servers use a similar value.
@@ -116,9 +115,9 @@ pub const GOODBYE_TIMEOUT: Duration = Duration::from_millis(50);
 /// lasts about one round trip, and a false alarm only costs another connection.
 pub(crate) const HTTP2_WRITE_STALL: Duration = Duration::from_millis(250);
 
-/// A suggested value for `max_abandoned_dials_per_host`. It lets a slow host's pool fill, while a host that
-/// doesn't respond ties up few file descriptors.
-pub const SUGGESTED_ABANDONED_DIALS_PER_HOST: usize = 16;
+/// Maximum number of dials to one host that continue without their request. It lets a slow host's pool fill,
+/// while a host that doesn't respond ties up few file descriptors. Go has no limit.
+pub const MAX_ABANDONED_DIALS_PER_HOST: usize = 16;
 
 /// A suggested idle timeout for requests to a web application. It is below the keep-alive time of common
 /// application servers, so that a `POST` doesn't race with the server's close.

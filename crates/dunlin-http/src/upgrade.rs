@@ -21,7 +21,7 @@ pub type Upgraded = TokioIo<hyper::upgrade::Upgraded>;
 pub async fn upgrade(response: Response<ResponseBody>) -> Result<Upgraded, Error> {
     let key = response.body().conn().map(|conn| conn.key.clone());
     let upgraded = hyper::upgrade::on(response).await.map_err(|error| {
-        let error = Error::new(ErrorKind::Protocol).because(error).having_sent(true);
+        let error = Error::new(ErrorKind::Protocol).with_source(error).with_sent_bytes(true);
         match &key {
             Some(key) => error.with_target(key),
             None => error,

@@ -1,8 +1,6 @@
-//! Credentials in a request's URL (`user:password@`). Go's `Client` sends them, and its `Transport` doesn't.
+//! Credentials in a request's URL (`user:password@`). They are sent as Basic authentication, as by Go's `Client`.
 //!
 //! Invariant: they are never logged, and never replace the request's own `Authorization` header.
-
-use std::sync::Once;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,25 +11,12 @@ use percent_encoding::percent_decode_str;
 
 use crate::config::Settings;
 
-/// Turns the URL's credentials into a header if the settings allow it. Otherwise warns, once per process.
+/// Turns the URL's credentials into a header, unless the settings forbid it.
 pub(crate) fn authorize(head: &mut Parts, settings: &Settings) {
-    static WARNING: Once = Once::new();
-
     let Some(authority) = head.uri.authority() else { return };
-    let Some((userinfo, host)) = authority.as_str().rsplit_once('@') else { return };
-    if head.headers.contains_key(AUTHORIZATION) {
-        return;
-    }
-
-    if settings.sends_url_credentials {
+    let Some((userinfo, _)) = authority.as_str().rsplit_once('@') else { return };
+    if settings.sends_url_credentials && !head.headers.contains_key(AUTHORIZATION) {
         head.headers.insert(AUTHORIZATION, basic(userinfo));
-    } else {
-        WARNING.call_once(|| {
-            tracing::warn!(
-                host,
-                "ignored the credentials in a URL; set an `Authorization` header or `Builder::url_credentials`"
-            );
-        });
     }
 }
 

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use tokio::time::{Sleep, sleep, timeout};
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -42,7 +44,8 @@ pub struct ResponseBody {
 
 enum State {
     Active(Box<ActiveBody>),
-    Buffered(Bytes),
+    /// The body of a fake or of middleware, which has no connection.
+    Custom(BoxBody<Bytes, Error>),
     Ended,
 }
 
@@ -69,6 +72,11 @@ impl ResponseBody {
 
     pub(crate) const fn ended(conn: Arc<Conn>) -> Self {
         Self { state: State::Ended, conn: Some(conn) }
+    }
+
+    /// Wraps any body, for a [`RoundTripper`](crate::RoundTripper) whose response streams or fails halfway.
+    pub fn wrap(body: impl Body<Data = Bytes, Error = Error> + Send + Sync + 'static) -> Self {
+        Self { state: State::Custom(BoxBody::new(body)), conn: None }
     }
 
     /// Returns the connection that the response arrived on, if any.
@@ -138,7 +146,7 @@ impl ActiveBody {
         let known = conn.cause().filter(|cause| *cause != CloseCause::Timeout).map(Error::from_close);
         let error = known.unwrap_or_else(|| Error::from_hyper(error));
         let cause = if error.is_timeout() { CloseCause::Timeout } else { CloseCause::Exchange };
-        (error.with_target(&conn.info.key).having_sent(true), Err(cause))
+        (error.with_target(&conn.info.key).with_sent_bytes(true), Err(cause))
     }
 }
 
@@ -153,18 +161,15 @@ impl Body for ResponseBody {
         let this = &mut *self;
         let body = match &mut this.state {
             State::Active(body) => body,
-            State::Buffered(bytes) => {
-                let bytes = std::mem::take(bytes);
-                this.state = State::Ended;
-                return Poll::Ready(Some(Ok(Frame::data(bytes))));
-            }
+            State::Custom(body) => return Pin::new(body).poll_frame(cx),
             State::Ended => return Poll::Ready(None),
         };
 
         if !body.is_at_end {
             if body.poll_cancelled(cx) {
-                let error =
-                    Error::new(ErrorKind::Cancelled).with_target(&body.lease.conn.info.key).having_sent(true);
+                let error = Error::new(ErrorKind::Cancelled)
+                    .with_target(&body.lease.conn.info.key)
+                    .with_sent_bytes(true);
                 let is_http1 = body.lease.conn.is_http1();
                 this.end(if is_http1 { Err(CloseCause::Cancelled) } else { Ok(()) });
                 return Poll::Ready(Some(Err(error)));
@@ -196,13 +201,17 @@ impl Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(self.state, State::Ended)
+        match &self.state {
+            State::Active(_) => false,
+            State::Custom(body) => body.is_end_stream(),
+            State::Ended => true,
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.state {
             State::Active(body) => body.incoming.size_hint(),
-            State::Buffered(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            State::Custom(body) => body.size_hint(),
             State::Ended => SizeHint::with_exact(0),
         }
     }
@@ -251,8 +260,7 @@ async fn drain(mut body: Box<ActiveBody>) {
 /// Creates a body with no connection, for mock implementations of `RoundTripper`.
 impl From<Bytes> for ResponseBody {
     fn from(bytes: Bytes) -> Self {
-        let state = if bytes.is_empty() { State::Ended } else { State::Buffered(bytes) };
-        Self { state, conn: None }
+        Self::wrap(Full::new(bytes).map_err(|never| match never {}))
     }
 }
 

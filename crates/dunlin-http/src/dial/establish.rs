@@ -10,7 +10,8 @@ use tokio::time::timeout;
 
 use super::connect_trace::ConnectTrace;
 use super::deadline::DeadlineIo;
-use super::proxy::{self, ProxyRule, Route};
+use super::proxies::Proxies;
+use super::proxy::{self, Route};
 use super::{Connection, Dial, DialContext, Dialing, Target, is_timed_out, tls};
 use crate::config::{Protocol, Protocols, Settings};
 use crate::error::{BoxError, Error, ErrorKind, TimeoutKind};
@@ -21,14 +22,14 @@ use crate::trace::Trace;
 pub(crate) struct Dialer {
     dial: SocketDial,
     pub(crate) dial_tls: Option<Arc<dyn Dial>>,
-    pub(crate) proxy: ProxyRule,
+    proxies: Proxies,
     tls: Arc<ClientConfig>,
     tls_http1: Arc<ClientConfig>,
 }
 
 impl std::fmt::Debug for Dialer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Dialer").field("proxy", &self.proxy).finish_non_exhaustive()
+        f.debug_struct("Dialer").field("proxies", &self.proxies).finish_non_exhaustive()
     }
 }
 
@@ -62,15 +63,21 @@ impl Dialer {
         dial_tls: Option<Arc<dyn Dial>>,
         tls: &ClientConfig,
         protocols: Protocols,
-        proxy: ProxyRule,
+        proxies: Proxies,
     ) -> Self {
         Self {
             dial,
             dial_tls,
-            proxy,
+            proxies,
             tls: Arc::new(tls::with_protocols(tls, protocols, false)),
             tls_http1: Arc::new(tls::with_protocols(tls, Protocols::Http1, true)),
         }
+    }
+
+    /// Returns the proxy for a destination, or `None` for a direct connection.
+    pub(crate) fn route(&self, key: &ConnKey) -> Result<Option<Route>, Error> {
+        let route = self.proxies.route(key);
+        route.map_err(|error| Error::new(ErrorKind::Proxy).with_target(key).with_source(error))
     }
 
     /// Opens a connection.
@@ -180,6 +187,6 @@ async fn within(
     };
     result.map_err(|error| {
         let kind = if is_timed_out(error.as_ref()) { ErrorKind::Timeout(over) } else { kind };
-        Error::new(kind).because(error)
+        Error::new(kind).with_source(error)
     })
 }

@@ -29,6 +29,7 @@ mod authorities;
 mod connect_trace;
 mod deadline;
 mod establish;
+mod no_proxy;
 pub(crate) mod proxies;
 mod proxy;
 mod tcp;
@@ -38,7 +39,7 @@ pub(crate) use self::authorities::Authorities;
 pub use self::authorities::AuthorityError;
 pub use self::deadline::DeadlineIo;
 pub(crate) use self::establish::{DialRequest, Dialer, SocketDial};
-pub(crate) use self::proxy::{ProxyRule, Route};
+pub(crate) use self::proxy::Route;
 pub(crate) use self::tcp::TcpDial;
 pub(crate) use self::tls::trusting;
 

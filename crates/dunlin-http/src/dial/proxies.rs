@@ -4,13 +4,16 @@
 //! because a malformed one can have its password anywhere.
 
 use std::env::VarError;
-use std::sync::Arc;
 
 use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
 
-use super::proxy::{ANY_HOST, Route};
-use crate::key::Scheme;
+use super::no_proxy::{NoProxy, is_local};
+use super::proxy::Route;
+use crate::key::{ConnKey, Scheme};
+
+/// A URI for asking a matcher about its only proxy. It is never dialed.
+const ANY_HOST: &str = "http://any.invalid/";
 
 /// The proxies for [`Builder::proxies`](crate::Builder::proxies).
 ///
@@ -29,8 +32,9 @@ pub struct Proxies {
     all: Option<Setting>,
     http: Option<Setting>,
     https: Option<Setting>,
-    /// Intercepts every host that isn't excepted.
-    filter: Option<Arc<Matcher>>,
+    exceptions: NoProxy,
+    /// Whether the local machine is reached directly, as with Go's environment variables.
+    skips_local: bool,
 }
 
 /// A proxy. An invalid one from the environment is kept, so that it fails the requests that would use it.
@@ -51,7 +55,10 @@ pub enum ProxyError {
     /// The URL's port is invalid.
     #[error("the proxy URL's port is not a number from 1 to 65535")]
     Port,
-    /// An environment variable holds an invalid URL.
+    /// The program runs under CGI, where a client can set `HTTP_PROXY` with a `Proxy` header.
+    #[error("REQUEST_METHOD is set, so a CGI client may have chosen the proxy")]
+    Cgi,
+    /// An environment variable can't be used.
     #[error("the environment variable {name} is invalid")]
     Variable {
         /// The variable, such as `HTTPS_PROXY`.
@@ -92,48 +99,58 @@ impl Proxies {
         Ok(self)
     }
 
-    /// Sets the hosts to reach directly, in the format of `NO_PROXY`: a comma-separated list of IP addresses,
-    /// CIDR ranges and domains, which include their subdomains.
+    /// Sets the hosts to reach directly, as a comma-separated list in the format of Go's `NO_PROXY`:
+    ///
+    /// | entry | matches |
+    /// |---|---|
+    /// | `corp.test` | that domain and its subdomains |
+    /// | `.corp.test`, `*.corp.test` | only its subdomains |
+    /// | `10.0.0.1`, `10.0.0.0/8` | a URL with such an IP address |
+    /// | `corp.test:8080`, `[fd00::1]:8080` | only that port |
+    /// | `*` | every host |
     #[must_use]
     pub fn except(mut self, hosts: &str) -> Self {
-        // hyper-util only exposes its host list through a matcher, whose own proxy is never dialed.
-        self.filter = Some(Arc::new(Matcher::builder().all(ANY_HOST).no(hosts).build()));
+        self.exceptions = NoProxy::parse(hosts);
         self
     }
 
-    /// Reads the environment variables, whose values `var` returns.
+    /// Reads the environment variables, whose values `var` returns. An empty one counts as absent.
     pub(crate) fn from_variables(var: impl Fn(&str) -> Result<String, VarError>) -> Self {
-        let is_set = |name: &&str| var(name) != Err(VarError::NotPresent);
-        // In a CGI program, a client can set `HTTP_PROXY` with a `Proxy` header.
-        if is_set(&"REQUEST_METHOD") {
-            return Self::default();
-        }
-
-        let setting = |names: [&'static str; 2]| {
+        let is_set = |name: &&str| match var(name) {
+            Ok(value) => !value.is_empty(),
+            Err(error) => error != VarError::NotPresent,
+        };
+        let setting = |names: [&'static str; 2], parse: fn(&str) -> Setting| {
             let name = names.into_iter().find(is_set)?;
-            let parsed = match var(name) {
-                Ok(url) if url.is_empty() => return None,
-                Ok(url) => parse(&url),
-                Err(_) => Err(ProxyError::Malformed),
-            };
+            let parsed = var(name).map_or(Err(ProxyError::Malformed), |url| parse(&url));
             Some(parsed.map_err(|error| ProxyError::Variable { name, source: Box::new(error) }))
         };
-        let proxies = Self {
-            all: setting(["ALL_PROXY", "all_proxy"]),
-            http: setting(["HTTP_PROXY", "http_proxy"]),
-            https: setting(["HTTPS_PROXY", "https_proxy"]),
-            filter: None,
-        };
-        proxies.except(&var("NO_PROXY").or_else(|_| var("no_proxy")).unwrap_or_default())
+
+        let parse_http = if is_set(&"REQUEST_METHOD") { |_: &str| Err(ProxyError::Cgi) } else { parse };
+        let exceptions = ["NO_PROXY", "no_proxy"].into_iter().find(is_set).and_then(|name| var(name).ok());
+        Self {
+            all: setting(["ALL_PROXY", "all_proxy"], parse),
+            http: setting(["HTTP_PROXY", "http_proxy"], parse_http),
+            https: setting(["HTTPS_PROXY", "https_proxy"], parse),
+            exceptions: NoProxy::parse(&exceptions.unwrap_or_default()),
+            skips_local: true,
+        }
     }
 
-    /// Returns the proxy for a request, or `None` for a direct connection.
-    pub(super) fn route(&self, uri: &Uri) -> Result<Option<Route>, ProxyError> {
-        if self.filter.as_ref().is_some_and(|filter| filter.intercept(uri).is_none()) {
+    /// Returns the proxy for a destination, or `None` for a direct connection.
+    pub(crate) fn route(&self, key: &ConnKey) -> Result<Option<Route>, ProxyError> {
+        let own = if key.scheme() == Scheme::Https { &self.https } else { &self.http };
+        let Some(setting) = own.as_ref().or(self.all.as_ref()) else { return Ok(None) };
+
+        // Go rejects a CGI program's request even if the host would have bypassed the proxy.
+        let is_cgi =
+            matches!(setting, Err(ProxyError::Variable { source, .. }) if **source == ProxyError::Cgi);
+        let host = key.authority().host();
+        let is_direct = (self.skips_local && is_local(host)) || self.exceptions.contains(host, key.port());
+        if is_direct && !is_cgi {
             return Ok(None);
         }
-        let own = if Scheme::of(uri) == Some(Scheme::Https) { &self.https } else { &self.http };
-        own.as_ref().or(self.all.as_ref()).cloned().transpose()
+        setting.clone().map(Some)
     }
 }
 
@@ -162,46 +179,4 @@ fn parse(url: &str) -> Result<Route, ProxyError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the proxy's host, or the name of the invalid variable.
-    fn route(variables: &[(&str, &str)], uri: &'static str) -> Result<Option<String>, &'static str> {
-        let proxies = Proxies::from_variables(|name| {
-            let found = variables.iter().find(|(each, _)| *each == name);
-            found.map(|(_, value)| (*value).to_owned()).ok_or(VarError::NotPresent)
-        });
-        match proxies.route(&Uri::from_static(uri)) {
-            Ok(route) => Ok(route.map(|route| route.uri.host().unwrap().to_owned())),
-            Err(ProxyError::Variable { name, .. }) => Err(name),
-            Err(error) => panic!("{error} names no variable"),
-        }
-    }
-
-    #[test]
-    fn most_specific_variable_decides_even_if_it_is_invalid() {
-        for (variables, expected) in [
-            (&[][..], Ok(None)),
-            (&[("HTTPS_PROXY", "htp://a")], Ok(None)),
-            (&[("HTTP_PROXY", "a"), ("http_proxy", "b"), ("ALL_PROXY", "htp://c")], Ok(Some("a"))),
-            (&[("HTTP_PROXY", ""), ("all_proxy", "c")], Ok(Some("c"))),
-            (&[("http_proxy", "htp://b"), ("ALL_PROXY", "c")], Err("http_proxy")),
-            (&[("ALL_PROXY", "htp://c")], Err("ALL_PROXY")),
-            (&[("HTTP_PROXY", "htp://a"), ("no_proxy", "far.test")], Ok(None)),
-            (&[("HTTP_PROXY", "a"), ("REQUEST_METHOD", "GET")], Ok(None)),
-        ] {
-            let expected = expected.map(|host| host.map(str::to_owned));
-            assert_eq!(route(variables, "http://far.test/"), expected, "{variables:?}");
-        }
-    }
-
-    #[test]
-    fn variable_that_is_not_unicode_is_invalid() {
-        let proxies = Proxies::from_variables(|name| match name {
-            "HTTP_PROXY" => Err(VarError::NotUnicode("secret".into())),
-            _ => Err(VarError::NotPresent),
-        });
-        let expected = ProxyError::Variable { name: "HTTP_PROXY", source: Box::new(ProxyError::Malformed) };
-        assert_eq!(proxies.route(&Uri::from_static("http://far.test/")).unwrap_err(), expected);
-    }
-}
+mod tests;

@@ -1,8 +1,7 @@
-//! Selects a request's proxy and connects through it. hyper-util implements the matching rules, tunnels and
-//! SOCKS.
+//! Connects through the proxy that `proxies.rs` has selected. hyper-util implements tunnels and SOCKS.
 
 use std::future::poll_fn;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
@@ -13,23 +12,9 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use tower_service::Service;
 
-use super::proxies::Proxies;
 use super::{BoxIo, Connection, Dial, DialContext, Target, tls};
-use crate::error::{BoxError, Error, ErrorKind};
-use crate::key::{ConnKey, Scheme};
-
-/// A URI for asking a matcher about a host that it has no exception for. It is never dialed.
-pub(super) const ANY_HOST: &str = "http://any.invalid/";
-
-/// The proxy selection rule.
-#[derive(Debug, Default)]
-pub(crate) enum ProxyRule {
-    #[default]
-    Never,
-    Proxies(Box<Proxies>),
-    /// Like `Proxies`, but bypasses the proxy for the local machine.
-    Remote(Box<Proxies>),
-}
+use crate::error::BoxError;
+use crate::key::Scheme;
 
 /// The proxy for a request.
 #[derive(Clone)]
@@ -44,26 +29,6 @@ pub(crate) struct Route {
 enum Kind {
     Http(Scheme),
     Socks5,
-}
-
-impl ProxyRule {
-    /// Returns the proxy for a request, or `None` for a direct connection. Errors name `key` as their target.
-    pub(crate) fn route(&self, uri: &Uri, key: &ConnKey) -> Result<Option<Route>, Error> {
-        let route = match self {
-            Self::Never => Ok(None),
-            Self::Remote(_) if is_local(uri) => Ok(None),
-            Self::Proxies(proxies) | Self::Remote(proxies) => proxies.route(uri),
-        };
-        route.map_err(|error| Error::new(ErrorKind::Proxy).with_target(key).because(error))
-    }
-}
-
-/// Whether the URI's host is `localhost` or a loopback address. This is Go's rule for bypassing proxies set
-/// in the environment.
-fn is_local(uri: &Uri) -> bool {
-    let host = uri.host().unwrap_or_default();
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok_and(|addr| addr.is_loopback())
 }
 
 impl Route {
@@ -182,31 +147,3 @@ impl Service<Uri> for ViaProxy {
 
 /// Default port of SOCKS proxies (RFC 1928).
 const SOCKS_PORT: u16 = 1080;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn is_proxied(rule: &ProxyRule, uri: &str) -> bool {
-        let uri = uri.parse().unwrap();
-        rule.route(&uri, &ConnKey::of(&uri).unwrap()).unwrap().is_some()
-    }
-
-    #[test]
-    fn proxies_of_the_environment_are_not_used_for_the_local_machine() {
-        let proxies = Box::new(Proxies::default().http("http://proxy.test:3128").unwrap());
-        let (all, remote) = (ProxyRule::Proxies(proxies.clone()), ProxyRule::Remote(proxies));
-        for (uri, is_asked) in [
-            ("http://127.0.0.1:8080/", false),
-            ("http://127.9.9.9/", false),
-            ("http://[::1]:8080/", false),
-            ("http://LOCALHOST/", false),
-            ("http://example.test/", true),
-            ("http://localhost.example.test/", true),
-            ("http://10.0.0.1/", true),
-        ] {
-            assert_eq!(is_proxied(&remote, uri), is_asked, "{uri}");
-            assert!(is_proxied(&all, uri), "{uri}");
-        }
-    }
-}

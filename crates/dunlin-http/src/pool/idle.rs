@@ -80,7 +80,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         }
 
         self.mark_idle(now, id);
-        if self.config.max_idle.is_some_and(|max| self.idle.len() > max)
+        if self.idle.len() > self.idle_max()
             && let Some((_, oldest)) = self.idle.first()
         {
             self.retire(oldest, CloseCause::MaxIdle, actions);
@@ -108,6 +108,15 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         if let Some(conn) = self.conns.get_mut(id) {
             conn.exchanges += 1;
             conn.is_used = true;
+        }
+        self.busy_peak = self.busy_peak.max(self.conns.len() - self.idle.len());
+    }
+
+    pub(super) fn idle_max(&self) -> usize {
+        match self.config.max_idle {
+            Some(max) if self.config.is_max_idle_fixed => max,
+            Some(max) => max + self.busy_peak,
+            None => usize::MAX,
         }
     }
 

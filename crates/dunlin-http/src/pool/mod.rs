@@ -46,6 +46,8 @@ pub(crate) struct PoolConfig {
     pub(crate) keeps_alive: bool,
     pub(crate) max_conns_per_host: Option<NonZeroUsize>,
     pub(crate) max_idle: Option<usize>,
+    /// Otherwise, the most connections that were in use at once are added to `max_idle`.
+    pub(crate) is_max_idle_fixed: bool,
     pub(crate) max_idle_per_host: MaxIdlePerHost,
     pub(crate) idle_timeout: Option<Duration>,
     pub(crate) reuse_order: ReuseOrder,
@@ -139,6 +141,8 @@ pub(crate) struct Pool<K> {
     conns: Conns,
     waiters: HashMap<WaiterId, Waiter, RandomState>,
     idle: IdleQueue,
+    /// The most connections that were dialing or in use at once.
+    busy_peak: usize,
     /// Idle connections that have a maximum lifetime or a server-advertised idle timeout, ordered by
     /// whichever expires first. Omits those that will hit the pool's idle timeout before then.
     retire_at: BTreeSet<(Instant, ConnId)>,
@@ -230,6 +234,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
             retire_at: BTreeSet::new(),
             quiet: VecDeque::new(),
             totals: ConnStats::default(),
+            busy_peak: 0,
             is_closing_idle: false,
         }
     }

@@ -190,7 +190,7 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     pub(super) fn warm(&mut self, key: K, count: usize, actions: &mut Actions) {
         self.is_closing_idle = false;
         let host = self.host_of(key);
-        let wanted = count.min(self.idle_max_of_host()).min(self.config.max_idle.unwrap_or(usize::MAX));
+        let wanted = count.min(self.idle_max_of_host()).min(self.idle_max());
         let coming = self.conns.values().filter(|conn| {
             conn.host == host && matches!(conn.phase, Phase::Dialing { waiter: None, is_aborted: false })
         });

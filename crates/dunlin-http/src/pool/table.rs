@@ -60,6 +60,10 @@ impl Conns {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
     pub(super) fn values(&self) -> impl Iterator<Item = &Conn> {
         self.slots.iter().map(|(_, (_, conn))| conn)
     }

@@ -13,8 +13,7 @@ use super::inner::TransportInner;
 use crate::config::{Http2AtLimit, Http2Ping, MaxIdlePerHost, OnCancelDial, Protocols, ReuseOrder, Settings};
 use crate::dial::proxies::Proxies;
 use crate::dial::{
-    self, Authorities, AuthorityError, Connection, Dial, Dialer, ProxyRule, SocketDial, Target, TcpDial,
-    trusting,
+    self, Authorities, AuthorityError, Connection, Dial, Dialer, SocketDial, Target, TcpDial, trusting,
 };
 use crate::error::BoxError;
 use crate::limits;
@@ -28,15 +27,13 @@ use crate::trace::Trace;
 #[derive(Default)]
 pub struct Builder {
     settings: Settings,
-    /// Whether the caller chose the total idle limit, which `pool_size` then keeps.
-    has_own_idle_max: bool,
     dial: Option<Arc<dyn Dial>>,
     dial_context: Option<Arc<dyn Dial>>,
     dial_tls: Option<Arc<dyn Dial>>,
     tls: Option<Arc<ClientConfig>>,
     authorities: Authorities,
     tcp: TcpDial,
-    proxy: ProxyRule,
+    proxies: Proxies,
     runtime: Option<Handle>,
 }
 
@@ -124,20 +121,20 @@ impl Builder {
     /// `https` requests. Default: none.
     #[must_use]
     pub fn proxies(mut self, proxies: Proxies) -> Self {
-        self.proxy = ProxyRule::Proxies(Box::new(proxies));
+        self.proxies = proxies;
         self
     }
 
-    /// Reads proxy settings from the environment variables `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and
-    /// `NO_PROXY`. As in Go, requests to `localhost` and loopback addresses bypass the proxy. Off by default,
+    /// Reads `HTTP_PROXY`, `HTTPS_PROXY` and [`NO_PROXY`](Proxies::except), or their lowercase forms, as Go
+    /// does: requests to `localhost` and loopback addresses bypass the proxy, and a CGI program rejects
+    /// `HTTP_PROXY`. Unlike in Go, `ALL_PROXY` applies to a scheme without a proxy of its own. Off by default,
     /// because a forgotten variable shouldn't reroute a server's connections.
     ///
     /// If a variable holds an invalid URL, the requests that would use it fail with
     /// [`ErrorKind::Proxy`](crate::ErrorKind::Proxy), whose source is a [`ProxyError`](crate::ProxyError).
     #[must_use]
     pub fn proxy_from_environment(mut self) -> Self {
-        let proxies = Proxies::from_variables(|name| std::env::var(name));
-        self.proxy = ProxyRule::Remote(Box::new(proxies));
+        self.proxies = Proxies::from_variables(|name| std::env::var(name));
         self
     }
 
@@ -149,18 +146,18 @@ impl Builder {
     }
 
     /// Limits the number of idle connections across all hosts. Over the limit, the one that has been idle the
-    /// longest is closed. `None` disables the limit. Default: [`limits::MAX_IDLE_CONNS`], or no limit with
-    /// [`pool_size`](Self::pool_size).
+    /// longest is closed. `None` disables the limit. By default, it is [`limits::MAX_IDLE_CONNS`] plus the most
+    /// connections that were ever in use at once, and there is none with [`pool_size`](Self::pool_size).
     #[must_use]
     pub fn max_idle_conns(mut self, max: impl Into<Option<usize>>) -> Self {
         self.settings.pool.max_idle = max.into();
-        self.has_own_idle_max = true;
+        self.settings.pool.is_max_idle_fixed = true;
         self
     }
 
     /// Limits the number of idle connections per host. At the limit, a connection that becomes idle is
-    /// closed. Default: [`limits::MAX_IDLE_CONNS_PER_HOST`]. Raise it if you send a host more concurrent
-    /// requests than that.
+    /// closed. Default: no limit, so that the next burst of requests reuses all connections of the
+    /// last one. Go keeps two.
     #[must_use]
     pub fn max_idle_conns_per_host(mut self, max: impl Into<MaxIdlePerHost>) -> Self {
         self.settings.pool.max_idle_per_host = max.into();
@@ -168,8 +165,7 @@ impl Builder {
     }
 
     /// Limits the number of connections per host, counting dialing, active and idle ones. Excess requests
-    /// wait in FIFO order. Zero, the default, means no limit. As in Go, this doesn't raise the idle limit;
-    /// [`pool_size`](Self::pool_size) sets both.
+    /// wait in FIFO order. Zero, the default, means no limit.
     #[must_use]
     pub fn max_conns_per_host(mut self, max: usize) -> Self {
         self.settings.pool.max_conns_per_host = NonZeroUsize::new(max);
@@ -179,13 +175,13 @@ impl Builder {
     /// Opens at most `size` connections per host, and keeps them all between bursts of requests. Zero means
     /// no limit.
     ///
-    /// This sets [`max_conns_per_host`](Self::max_conns_per_host), and lifts the idle limit per host and
+    /// This sets [`max_conns_per_host`](Self::max_conns_per_host), and lifts any idle limit per host and
     /// the default limit across hosts. If you talk to an unbounded number of hosts, also set
     /// [`max_idle_conns`](Self::max_idle_conns). A value that you set before this call is raised to `size` if
     /// it is lower.
     #[must_use]
     pub fn pool_size(mut self, size: usize) -> Self {
-        let own_idle_max = self.settings.pool.max_idle.filter(|_| self.has_own_idle_max);
+        let own_idle_max = self.settings.pool.max_idle.filter(|_| self.settings.pool.is_max_idle_fixed);
         self.settings.pool.max_idle = own_idle_max.map(|max| max.max(size));
         self.max_conns_per_host(size).max_idle_conns_per_host(MaxIdlePerHost::Unlimited)
     }
@@ -238,13 +234,11 @@ impl Builder {
     }
 
     /// Limits how many dials to one host may continue after their request was canceled or received another
-    /// connection. Further ones are aborted, and count as failed dials. `None`, the default, means no limit,
-    /// as in Go.
+    /// connection. Further ones are aborted, and count as failed dials. Default:
+    /// [`limits::MAX_ABANDONED_DIALS_PER_HOST`].
     ///
-    /// Without this limit or [`max_conns_per_host`](Self::max_conns_per_host), each request to a host whose
-    /// dials hang leaves a socket behind until [`dial_timeout`](Self::dial_timeout). Unlike a connection
-    /// limit, this one never queues a request. [`limits::SUGGESTED_ABANDONED_DIALS_PER_HOST`] suits most
-    /// clients.
+    /// With `None`, as in Go, each request to a host whose dials hang leaves a socket behind until
+    /// [`dial_timeout`](Self::dial_timeout). Unlike a connection limit, this one never queues a request.
     #[must_use]
     pub fn max_abandoned_dials_per_host(mut self, max: impl Into<Option<usize>>) -> Self {
         self.settings.pool.abandoned_dials_max = max.into();
@@ -402,7 +396,7 @@ impl Builder {
     }
 
     /// Sends a URL's `user:password@` as Basic authentication, like Go's `Client`, unless the request has an
-    /// `Authorization` header. Default: off, like Go's `Transport`; the first such URL then logs a warning.
+    /// `Authorization` header. Default: on. Turn it off if untrusted users choose the URLs.
     #[must_use]
     pub fn url_credentials(mut self, is_enabled: bool) -> Self {
         self.settings.sends_url_credentials = is_enabled;
@@ -418,7 +412,7 @@ impl Builder {
             None => SocketDial::Tcp(Arc::new(tcp)),
         };
         let tls = self.tls.unwrap_or_else(|| trusting(self.authorities.into_roots()));
-        let dialer = Dialer::new(dial, self.dial_tls, &tls, self.settings.protocols, self.proxy);
+        let dialer = Dialer::new(dial, self.dial_tls, &tls, self.settings.protocols, self.proxies);
         Transport { shared: TransportInner::new(self.settings, dialer, self.runtime) }
     }
 }

@@ -96,7 +96,7 @@ pub(super) fn fail(
     // The attempt may have consumed a previously unread body stream.
     let is_intact = is_retryable && prepared.body.can_be_sent_again();
     let may_retry = is_intact && is_safe && error.kind() == ErrorKind::ClosedByPeer;
-    Failure { error: error.with_target(&conn.info.key).having_sent(has_sent), may_retry, is_refused }
+    Failure { error: error.with_target(&conn.info.key).with_sent_bytes(has_sent), may_retry, is_refused }
 }
 
 fn close_cause(error: &Error) -> CloseCause {

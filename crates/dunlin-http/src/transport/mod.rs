@@ -55,7 +55,7 @@ pub use self::prepared::CancelOn;
 /// use dunlin_http::{RequestBody, Transport};
 /// use http_body_util::BodyExt;
 ///
-/// let transport = Transport::builder().pool_size(16).build();
+/// let transport = Transport::default();
 /// let request = http::Request::get("http://127.0.0.1:8080/").body(RequestBody::empty())?;
 /// let response = transport.round_trip(request).await?;
 /// println!("{}", response.status());
@@ -262,7 +262,7 @@ impl Transport {
     pub fn key(&self, uri: &Uri) -> Result<ConnKey, Error> {
         let missing = Error::new(ErrorKind::InvalidRequest(InvalidRequest::Host));
         let key = ConnKey::of(uri).ok_or(missing)?;
-        Ok(match self.shared.dialer.proxy.route(uri, &key)? {
+        Ok(match self.shared.dialer.route(&key)? {
             Some(route) => {
                 let is_shared = route.takes_requests_for(key.scheme());
                 key.through(&route.uri, is_shared)

@@ -71,7 +71,7 @@ impl<'a> PreparedRequest<'a> {
         let connect = connect_target(head, &key).map_err(invalid)?;
 
         userinfo::authorize(head, settings);
-        let proxy = dialer.proxy.route(&head.uri, &key)?.map(|route| (route, key.clone()));
+        let proxy = dialer.route(&key)?.map(|route| (route, key.clone()));
         if let Some((route, _)) = &proxy {
             key = route_through_proxy(head, key, route);
         }

@@ -156,6 +156,13 @@ async fn dials_of_canceled_requests_pile_up_only_to_their_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn abandoned_dials_are_bounded_by_default() {
+    let transport = delayed(0, SLOW).2.build();
+    abandon_requests(&transport).await;
+    assert_eq!(total(&transport).dialing, 16);
+}
+
+#[tokio::test(start_paused = true)]
 async fn oldest_abandoned_dials_complete_and_make_room_for_others() {
     let (_net, _begun, builder) = delayed(0, SLOW);
     let transport = builder.max_abandoned_dials_per_host(2).build();

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use dunlin_http::dial::{Connection, DialContext};
 use dunlin_http::layer::{DeadlineLayer, RetryPolicy};
-use dunlin_http::{Error, ErrorKind, RequestBody, ResponseBody, RoundTripper, TimeoutKind, Transport};
+use dunlin_http::{
+    BoxRoundTripper, Error, ErrorKind, RequestBody, ResponseBody, RoundTripper, TimeoutKind, Transport,
+};
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use tokio::time::{Instant, sleep};
@@ -14,7 +16,7 @@ use tower::retry::RetryLayer;
 use tower::{Layer, Service, ServiceExt};
 
 use crate::bodies::{Wanted, fed};
-use crate::support::{OK, URL, get, net, numbered, post, read, total};
+use crate::support::{OK, URL, get, net, numbered, post, read, settle, total};
 
 #[tokio::test(start_paused = true)]
 async fn transport_is_a_service_that_is_always_ready() {
@@ -155,4 +157,35 @@ async fn transport_can_be_replaced_in_tests() {
     assert!(response.body().conn().is_none());
     assert_eq!(read(response).await.unwrap(), "/path");
     played.close_idle();
+}
+
+/// Fails before or after the response's headers, depending on the path.
+struct Broken;
+
+impl RoundTripper for Broken {
+    async fn round_trip(&self, request: Request<RequestBody>) -> Result<Response<ResponseBody>, Error> {
+        if request.uri().path() == "/dial" {
+            return Err(Error::new(ErrorKind::Dial).with_source("no route"));
+        }
+        let cut = Error::new(ErrorKind::ClosedByPeer).with_sent_bytes(true);
+        let frames = futures_util::stream::iter([Ok(http_body::Frame::data("half".into())), Err(cut)]);
+        Ok(Response::new(ResponseBody::wrap(http_body_util::StreamBody::new(frames))))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn boxed_round_trippers_of_different_types_respond_and_fail() {
+    let (net, builder) = numbered();
+    let [real, played, broken] =
+        [BoxRoundTripper::new(builder.build()), BoxRoundTripper::new(Played), BoxRoundTripper::new(Broken)];
+    assert_eq!(read(played.round_trip(get("http://host.test/a")).await.unwrap()).await.unwrap(), "/a");
+    assert_eq!(read(real.round_trip(get(URL)).await.unwrap()).await.unwrap(), "0");
+    real.clone().close_idle();
+    settle().await;
+    assert_eq!(net.open(), 0);
+
+    let error = broken.round_trip(get("http://host.test/dial")).await.unwrap_err();
+    assert_eq!((error.is_connect(), error.has_sent_bytes()), (true, false));
+    let error = read(broken.round_trip(get(URL)).await.unwrap()).await.unwrap_err();
+    assert_eq!((error.kind(), error.has_sent_bytes()), (ErrorKind::ClosedByPeer, true));
 }

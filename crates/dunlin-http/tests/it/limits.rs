@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use dunlin_http::limits::{IDLE_CONN_TIMEOUT, MAX_IDLE_CONNS};
 use dunlin_http::{CancelOn, CloseCause, MaxIdlePerHost, Protocols};
 use futures_util::future::join_all;
 use http::{Response, StatusCode};
@@ -17,9 +18,37 @@ use crate::support::{
 };
 
 #[tokio::test(start_paused = true)]
-async fn third_idle_connection_to_a_host_is_closed_by_default() {
-    let (net, builder) = slow();
+async fn bursts_of_any_size_reuse_their_connections_by_default() {
+    for burst_len in [3, 32, 500] {
+        let (net, builder) = slow();
+        let transport = builder.build();
+        for _ in 0..5 {
+            fetch_all(&transport, &vec!["http://host.test/1"; burst_len]).await;
+            settle().await;
+        }
+        assert_eq!(net.dials(), burst_len);
+
+        sleep(IDLE_CONN_TIMEOUT).await;
+        settle().await;
+        assert_eq!(net.open(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn crawler_keeps_a_bounded_number_of_connections_by_default() {
+    let (net, builder) = numbered();
     let transport = builder.build();
+    for host in 0..300 {
+        fetch(&transport, &format!("http://host-{host}.test/")).await.unwrap();
+        settle().await;
+    }
+    assert_eq!(net.open(), MAX_IDLE_CONNS + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connection_over_the_limit_of_its_host_is_closed() {
+    let (net, builder) = slow();
+    let transport = builder.max_idle_conns_per_host(2).build();
     fetch_all(&transport, &["http://host.test/1"; 3]).await;
     settle().await;
     let stats = total(&transport);

@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{fetch, get, post, read, total};
+use crate::support::{fetch, fetch_all, get, post, read, total};
 use crate::tracing::Told;
 
 /// Responds with the client's address and the length of the request body.
@@ -47,6 +47,21 @@ async fn server() -> (SocketAddr, Arc<AtomicUsize>) {
         }
     });
     (addr, accepted)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn twenty_bursts_close_no_connection_by_default() {
+    let (addr, _) = server().await;
+    let url = format!("http://{addr}/");
+    let transport = Transport::default();
+    for _ in 0..20 {
+        fetch_all(&transport, &[url.as_str(); 32]).await;
+    }
+
+    // A request may dial while the spare dials of the previous burst are still running.
+    let stats = total(&transport);
+    assert!(stats.idle + stats.dialing <= 32 + 16, "{stats:?}");
+    assert_eq!(stats.idle as u64, stats.opened, "{stats:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

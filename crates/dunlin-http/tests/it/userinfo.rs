@@ -13,13 +13,16 @@ fn echo() -> Builder {
 }
 
 #[tokio::test(start_paused = true)]
-async fn url_credentials_are_not_sent_by_default() {
-    assert_eq!(fetch(&echo().build(), "http://ann:secret@host.test/").await.unwrap(), "none");
+async fn url_credentials_are_not_sent_if_disabled() {
+    assert_eq!(
+        fetch(&echo().url_credentials(false).build(), "http://ann:secret@host.test/").await.unwrap(),
+        "none"
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn url_credentials_are_decoded_and_apply_only_to_their_request() {
-    let transport = echo().url_credentials(true).build();
+    let transport = echo().build();
     for (url, expected) in [
         ("http://ann:secret@host.test/", "Basic YW5uOnNlY3JldA=="),
         ("http://ann@host.test/", "Basic YW5uOg=="),
@@ -32,7 +35,7 @@ async fn url_credentials_are_decoded_and_apply_only_to_their_request() {
 
 #[tokio::test(start_paused = true)]
 async fn authorization_header_takes_precedence_over_url_credentials() {
-    let transport = echo().url_credentials(true).build();
+    let transport = echo().build();
     let mut request = get("http://ann:secret@host.test/");
     request.headers_mut().insert("authorization", "Bearer token".parse().unwrap());
     assert_eq!(read(transport.round_trip(request).await.unwrap()).await.unwrap(), "Bearer token");

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fault::{Rejection, ScriptError};
-use crate::limits::{AUTH_CALLS_MAX, BODY_LEN_MAX, FETCH_TIME};
+use crate::limits::{BODY_LEN_MAX, FETCH_TIME};
 
 const AGENT: &str = concat!("dunlin/", env!("CARGO_PKG_VERSION"));
 const QUERY_ESCAPES: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>');
@@ -90,11 +90,7 @@ impl Http {
     }
 
     fn builder() -> Builder {
-        Transport::builder()
-            .max_idle_conns_per_host(AUTH_CALLS_MAX)
-            .max_abandoned_dials_per_host(dunlin_http::limits::SUGGESTED_ABANDONED_DIALS_PER_HOST)
-            .idle_conn_timeout(WEB_APP_IDLE_TIMEOUT)
-            .max_lifetime(WEB_APP_MAX_LIFETIME)
+        Transport::builder().idle_conn_timeout(WEB_APP_IDLE_TIMEOUT).max_lifetime(WEB_APP_MAX_LIFETIME)
     }
 
     pub(crate) async fn fetch(self, request: Request<RequestBody>) -> Result<Value, Rejection> {

@@ -16,6 +16,7 @@ pub(super) fn config() -> PoolConfig {
         keeps_alive: true,
         max_conns_per_host: None,
         max_idle: None,
+        is_max_idle_fixed: true,
         max_idle_per_host: MaxIdlePerHost::Unlimited,
         idle_timeout: None,
         reuse_order: ReuseOrder::NewestFirst,

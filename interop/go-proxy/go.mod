@@ -1,0 +1,3 @@
+module dunlin.interop/go-proxy
+
+go 1.24
