@@ -2,6 +2,8 @@
 //!
 //! Clients and checkers speak in the registry's commands and outcomes. `machine/library.rs` translates them.
 
+use std::path::Path;
+
 use bytes::Bytes;
 use dunlin_rafthost::entry::ApplyError;
 use dunlin_rafthost::machine::{Image as _, Machine as _};
@@ -58,7 +60,7 @@ impl Machine {
     pub(crate) fn from_image(subject: Subject, mut database: &[u8]) -> Result<Self, ImageError> {
         match subject {
             Subject::Registry => Store::from_image(&mut database).map(Self::Registry),
-            Subject::Library => Replicated::read_image(&mut database).map(Self::Library),
+            Subject::Library => Replicated::open(Path::new(""), Some(&mut database)).map(Self::Library),
         }
     }
 
@@ -66,7 +68,9 @@ impl Machine {
         let mut database = Vec::new();
         let written = match self {
             Self::Registry(store) => store.image().write(&mut database),
-            Self::Library(replicated) => replicated.image().write(&mut database),
+            Self::Library(replicated) => {
+                replicated.clone().image().expect("a clone isn't busy").write(&mut database)
+            }
         };
         written.expect("both states can be encoded");
         Image { applied: self.applied(), database: database.into() }

@@ -71,6 +71,13 @@ impl<O> Clients<O> {
         }
     }
 
+    /// Replaces the outcome of a client's command at this index, if that is still its last one.
+    pub fn set_outcome(&mut self, client: u64, index: u64, outcome: impl FnOnce() -> O) {
+        if let Some(last) = self.known.get_mut(&client).filter(|last| last.index == index) {
+            last.outcome = outcome();
+        }
+    }
+
     /// Stores a record. Past the limit, it evicts the least recently active client.
     pub fn insert(&mut self, client: u64, last: Last<O>) {
         let index = last.index;

@@ -35,7 +35,9 @@ impl Cures {
         Self { restore: restore.into(), ..self }
     }
 
-    pub(crate) fn replace(&self, id: u64) -> String {
+    /// The instruction for replacing a member.
+    #[must_use]
+    pub fn replace(&self, id: u64) -> String {
         (self.replace)(id)
     }
 

@@ -33,7 +33,7 @@ pub enum Effect<O> {
     Change(AppliedChange),
 }
 
-/// Why an entry could not be applied. Every member fails the same way, so the state machine cannot continue.
+/// Why an entry could not be applied. The state machine cannot continue.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ApplyError {
@@ -65,6 +65,14 @@ pub enum ApplyError {
         /// Index of the entry.
         index: LogIndex,
         /// What it can't read.
+        reason: String,
+    },
+    /// The state machine's storage failed.
+    #[error("cannot apply entry {index} to the store: {reason}")]
+    Store {
+        /// Index of the entry.
+        index: LogIndex,
+        /// What went wrong.
         reason: String,
     },
     /// The state machine panicked.
@@ -129,6 +137,20 @@ impl<M: Machine> ReadEntry<M> {
         }
     }
 
+    /// The entry's index and command, if it has one, for [`Machine::prepare`].
+    pub const fn command_mut(&mut self) -> Option<(LogIndex, &mut M::Command)> {
+        match &mut self.content {
+            Content::Command(command, _) => Some((self.index, command)),
+            Content::Nothing | Content::Change(_) => None,
+        }
+    }
+
+    /// Lets the machine prepare the next entries together.
+    pub(crate) fn prepare(upcoming: &mut [Self], machine: &mut M) -> Result<(), ApplyError> {
+        let Some(index) = upcoming.first().map(|entry| entry.index) else { return Ok(()) };
+        catch_panic(index, || machine.prepare(upcoming))?
+    }
+
     /// Whether the entry can change the machine's roster.
     pub(crate) const fn affects_roster(&self) -> bool {
         matches!(self.content, Content::Change(_) | Content::Command(_, Some(_)))
@@ -139,7 +161,9 @@ impl<M: Machine> ReadEntry<M> {
     /// # Errors
     ///
     /// [`ApplyError`], after which the machine must not be used.
-    pub fn apply(self, machine: &mut M) -> Result<Effect<M::Outcome>, ApplyError> {
+    pub fn apply(mut self, machine: &mut M) -> Result<Effect<M::Outcome>, ApplyError> {
+        Self::prepare(std::slice::from_mut(&mut self), machine)?;
+
         let index = self.index;
         match self.content {
             Content::Nothing => {

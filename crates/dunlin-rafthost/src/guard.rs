@@ -109,14 +109,15 @@ impl GuardError {
 /// start.
 fn is_damage(error: &StartError) -> bool {
     match error {
-        StartError::Log(LogError::Damaged { .. }) => true,
-        StartError::Snapshot { source, .. } => match source {
+        StartError::Log(LogError::Damaged { .. }) | StartError::StateWithoutLog { .. } => true,
+        StartError::Snapshot { source, .. } | StartError::State { source, .. } => match source {
             ImageError::Read(error) => error.kind() == std::io::ErrorKind::NotFound,
-            ImageError::Version { .. } | ImageError::State { .. } => false,
+            ImageError::Version { .. } | ImageError::State { .. } | ImageError::Store { .. } => false,
             ImageError::CutShort { .. }
             | ImageError::RecordTooLong { .. }
             | ImageError::Record { .. }
             | ImageError::Checksum
+            | ImageError::StoreBehind { .. }
             | ImageError::Trailing => true,
         },
         _ => false,

@@ -68,6 +68,12 @@ impl<M: Machine> Handle<M> {
         self.shared.state.subscribe()
     }
 
+    /// Last applied index. It includes every request that has completed on this member.
+    #[must_use]
+    pub fn applied(&self) -> u64 {
+        self.shared.state.borrow().applied
+    }
+
     /// Subscribes to the reason why this member may be missing the group's changes.
     #[must_use]
     pub fn stall(&self) -> watch::Receiver<Option<String>> {
@@ -109,6 +115,11 @@ impl<M: Machine> Handle<M> {
         self.shared.machine.try_read()
     }
 
+    /// Locks the state machine for a change that no reader can see, such as taking an image. This blocks.
+    pub fn change_machine<R>(&self, change: impl FnOnce(&mut M) -> R) -> R {
+        self.shared.change_machine(change)
+    }
+
     /// Reads this member's state machine, which may be behind the group.
     ///
     /// # Errors
@@ -145,6 +156,15 @@ impl<M: Machine> Handle<M> {
     /// Stops this member with a fatal error. Its [`Health`](crate::node::Health) reports the reason.
     pub fn fail(&self, why: impl Into<String>) {
         self.shared.fail(why.into());
+    }
+
+    /// Like [`fail`](Self::fail), and the member won't restart from its directory.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the directory may be marked while the member still runs.
+    pub async fn retire(&self, why: String) {
+        self.shared.retire(why).await;
     }
 
     /// Waits until this member stops.

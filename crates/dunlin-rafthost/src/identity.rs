@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 
 use dunlin_rafthttp::{GroupId, MemberId};
 
+use crate::log::create_dir_durably;
+
 /// Name of the file.
 const FILE_NAME: &str = "identity";
 
@@ -135,7 +137,7 @@ impl DirectoryIdentity {
     pub fn write(&self, dir: &Path) -> Result<(), IdentityError> {
         let path = dir.join(FILE_NAME);
         let write = || {
-            fs::create_dir_all(dir)?;
+            create_dir_durably(dir)?;
             let unfinished = path.with_extension("new");
             let mut file = File::create(&unfinished)?;
             file.write_all(self.to_text().as_bytes())?;

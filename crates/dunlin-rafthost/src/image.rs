@@ -112,6 +112,20 @@ pub enum ImageError {
         /// What it can't read.
         reason: String,
     },
+    /// The state machine's storage failed.
+    #[error("cannot open the store: {reason}")]
+    Store {
+        /// What went wrong.
+        reason: String,
+    },
+    /// The state machine's storage has lost entries that it had made durable.
+    #[error("the store ends at entry {found}, although it had synced entry {synced}")]
+    StoreBehind {
+        /// Its last entry.
+        found: u64,
+        /// The last entry according to the image.
+        synced: u64,
+    },
 }
 
 /// The point in a state machine's history that an image shows.

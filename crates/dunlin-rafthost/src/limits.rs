@@ -72,6 +72,13 @@ pub const SNAPSHOTS_KEPT: usize = 2;
 /// log from outgrowing the state, and snapshots from costing more to write than the log.
 pub const SNAPSHOT_LOG_LEN_MIN: u64 = 64 * 1024 * 1024;
 
+/// The number of entries between two snapshots is multiplied by the state's size in these units, so that a
+/// write's share of a snapshot doesn't grow with the state.
+pub const SNAPSHOT_STATE_UNIT: u64 = 8 * 1024 * 1024;
+
+/// How many times its usual length a leader's log may grow while a follower catches up.
+pub const SNAPSHOT_DELAY_FACTOR: u64 = 8;
+
 /// Free space in bytes that a snapshot reserves for concurrent log writes. A small snapshot reserves a
 /// quarter of its own size instead.
 pub const SNAPSHOT_RESERVE_LEN: u64 = 64 * 1024 * 1024;

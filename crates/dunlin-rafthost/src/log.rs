@@ -32,7 +32,7 @@ mod types;
 use std::collections::VecDeque;
 use std::io;
 
-pub use disk::{DirectoryError, Disk, Fate, FsDisk, MemDisk, Unsynced};
+pub use disk::{DirectoryError, Disk, Fate, FsDisk, MemDisk, Unsynced, create_dir_durably};
 pub use error::{BatchError, Damage, LogError, Step};
 pub use types::{Batch, Identity, LogConfig, Recovered};
 

@@ -1,19 +1,20 @@
 //! The traits that put a state machine on the host. They deal in bytes, and leave the formats to the machine.
 
 use std::io::{self, Read, Write};
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_rafthttp::raftpb::LogIndex;
 
 use crate::driver::RequestId;
-use crate::entry::ApplyError;
+use crate::entry::{ApplyError, ReadEntry};
 use crate::image::ImageError;
 use crate::node::{NodeConfig, State};
 use crate::roster::Roster;
 
 /// The replicated state of a group. Machines that apply the same entries must reach the same state.
-pub trait Machine: AsRef<Roster> + Default + Send + Sync + 'static {
+pub trait Machine: AsRef<Roster> + Sized + Send + Sync + 'static {
     /// A decoded command.
     type Command;
     /// What the proposer of a command receives.
@@ -26,12 +27,33 @@ pub trait Machine: AsRef<Roster> + Default + Send + Sync + 'static {
     /// Whether the leader adds its time to each command, as [`entry`](crate::entry) describes.
     const IS_TIMED: bool;
 
+    /// Whether it keeps its state in the folder that [`open`](Self::open) receives. Its own images then only
+    /// refer to that state, and [`export`](Self::export) adds it for other members.
+    const IS_ON_DISK: bool = false;
+
+    /// Creates the machine from an image, or else as it is before the first entry. `dir` may not exist yet.
+    ///
+    /// # Errors
+    ///
+    /// [`ImageError`] for the first problem found.
+    fn open(dir: &Path, image: Option<&mut impl Read>) -> Result<Self, ImageError>;
+
     /// Decodes the data of the entry at `index`.
     ///
     /// # Errors
     ///
     /// [`ApplyError`], which stops the member.
     fn decode(index: LogIndex, data: &Bytes) -> Result<Decoded<Self::Command>, ApplyError>;
+
+    /// Lets the machine work on several entries at once. It is called at least once before the first of them
+    /// is applied, and no reader sees the machine before the last one is.
+    ///
+    /// # Errors
+    ///
+    /// [`ApplyError`], which stops the member.
+    fn prepare(&mut self, _upcoming: &mut [ReadEntry<Self>]) -> Result<(), ApplyError> {
+        Ok(())
+    }
 
     /// Applies the command of the next entry.
     fn apply(&mut self, index: LogIndex, command: Self::Command) -> Self::Outcome;
@@ -54,15 +76,24 @@ pub trait Machine: AsRef<Roster> + Default + Send + Sync + 'static {
         None
     }
 
-    /// Captures the current state. Another thread writes the image while this machine continues.
-    fn image(&self) -> Self::Image;
+    /// Captures the current state. Another thread writes the image while this machine continues. Returns
+    /// `None` if that isn't possible right now.
+    fn image(&mut self) -> Option<Self::Image>;
 
-    /// Restores a machine from an image.
+    /// Captures the state [on disk](Self::IS_ON_DISK).
     ///
     /// # Errors
     ///
-    /// [`ImageError`] for the first problem found.
-    fn read_image(input: &mut impl Read) -> Result<Self, ImageError>;
+    /// If the state can't be read.
+    fn export(&self) -> io::Result<Export> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Deletes what older machines have left in its folder. It is called once no restart needs that.
+    fn remove_unused(&self) {}
+
+    /// Releases its files, because the member has stopped.
+    fn close(&mut self) {}
 
     /// Checks that an image is intact without keeping its contents, and returns its last applied index.
     ///
@@ -71,6 +102,9 @@ pub trait Machine: AsRef<Roster> + Default + Send + Sync + 'static {
     /// [`ImageError`] for the first problem found.
     fn check_image(input: &mut impl Read) -> Result<LogIndex, ImageError>;
 }
+
+/// Reads one of a machine's own images, and writes it with the captured state, which may be newer.
+pub type Export = Box<dyn FnOnce(&mut dyn Read, &mut dyn Write) -> io::Result<()> + Send>;
 
 /// A command, and what the host needs to know about it.
 #[derive(Debug)]
@@ -108,8 +142,13 @@ pub trait Image: Send + 'static {
     /// # Errors
     ///
     /// [`ImageError`] if a member couldn't restart from the image.
-    fn verify(_input: &mut impl Read) -> Result<(), ImageError> {
+    fn verify(&self, _input: &mut impl Read) -> Result<(), ImageError> {
         Ok(())
+    }
+
+    /// Switches to a simpler encoding after a failed [`verify`](Self::verify). Returns whether there is one.
+    fn simplify(&self) -> bool {
+        false
     }
 }
 
@@ -143,4 +182,7 @@ pub trait Observer<M: Machine>: Send + Sync + 'static {
 
     /// Called after each synced write to the log.
     fn handle_sync(&self, _took: Duration) {}
+
+    /// Called after each snapshot that the member has written.
+    fn handle_snapshot(&self, _took: Duration) {}
 }

@@ -13,7 +13,7 @@
 //! - Snapshots: `node/schedule.rs` decides when one is due, `node/snapshotting.rs` takes it,
 //!   `node/snapshots.rs` manages the files, and `node/transfer.rs` sends them.
 //! - Directories: `node/restart.rs` reads which member a directory belongs to, and `node/outdated.rs` marks a
-//!   directory as unsafe to restart from.
+//!   directory as unsafe to restart from. `node/restore.rs` writes a new group's first directory.
 //!
 //! Invariants: a command is only acknowledged after a quorum has synced it; a message is only sent once
 //! everything it depends on is durable; if the disk fails or the core panics, the member stops and all
@@ -46,6 +46,7 @@ mod applier;
 mod duties;
 mod outdated;
 mod restart;
+mod restore;
 mod run;
 mod schedule;
 mod shared;
@@ -60,10 +61,12 @@ mod waiting;
 mod writer;
 
 pub use self::restart::{FoundVoter, ReplayError, replay};
+pub use self::restore::{NewGroup, RestoreError, Target};
 pub(crate) use self::run::Input;
 pub(crate) use self::shared::Shared;
 use self::sink::Sink;
-pub use self::snapshots::{Snapshots, WriteError};
+use self::snapshots::Snapshots;
+pub use self::snapshots::{WriteError, write_backup};
 pub use self::state::{Health, State};
 pub(crate) use self::waiting::Done;
 pub use self::waiting::NodeError;
@@ -84,7 +87,8 @@ pub struct NodeConfig {
     pub tick: Duration,
     /// Seed for election timeouts.
     pub seed: u64,
-    /// Number of applied entries after which a snapshot is taken.
+    /// Number of applied entries after which a snapshot is taken. For a large state, it counts once per
+    /// [`SNAPSHOT_STATE_UNIT`](crate::limits::SNAPSHOT_STATE_UNIT).
     pub snapshot_entries: u64,
     /// A snapshot is taken after this many bytes of applied entries, or the state's size if that is larger.
     pub snapshot_log_len_min: u64,
@@ -178,6 +182,20 @@ pub enum StartError {
         /// The underlying error.
         source: ImageError,
     },
+    /// The state machine's folder can't be used.
+    #[error("cannot use {path}", path = path.display())]
+    State {
+        /// The folder.
+        path: PathBuf,
+        /// The underlying error.
+        source: ImageError,
+    },
+    /// The state machine's folder has outlived its log, so it may belong to another group.
+    #[error("{path} exists, but the log beside it is missing", path = path.display())]
+    StateWithoutLog {
+        /// The folder.
+        path: PathBuf,
+    },
     /// The recovered state is inconsistent.
     #[error("cannot start the Raft core from the recovered state")]
     Core(#[from] CoreError),
@@ -217,7 +235,9 @@ impl<M: Machine> Node<M> {
         let (log, recovered) = open_log(config, begin)?;
         let mut snapshots = Snapshots::open(&snapshot_dir(&config.dir), recovered.snapshot.index)
             .map_err(|source| StartError::Directory { path: config.dir.clone(), source })?;
-        let machine: M = snapshots.load(recovered.snapshot.index)?;
+        let mut machine: M = snapshots.load(recovered.snapshot.index, &state_dir(&config.dir))?;
+        snapshots.slim(&mut machine);
+        machine.remove_unused();
         let core = MemberCore::new(CoreConfig::new(config.id.0, config.seed), recovered.clone())?;
         let driver = Driver::new(core, &recovered.snapshot, fastrand::u64(..));
 
@@ -317,6 +337,10 @@ impl<M: Machine> Drop for Node<M> {
 
 /// Opens the log. When bootstrapping a group, a new log starts with the founding entries.
 fn open_log(config: &NodeConfig, begin: &Begin) -> Result<(Log<FsDisk>, Recovered), StartError> {
+    if state_dir(&config.dir).exists() && FoundVoter::ids(&config.dir)?.is_none() {
+        return Err(StartError::StateWithoutLog { path: state_dir(&config.dir) });
+    }
+
     let disk = match (restart::open_disk(&config.dir)?, begin) {
         (Some(disk), Begin::Bootstrap(_) | Begin::Join(_)) => disk,
         (Some(disk), Begin::Restart) if Log::identity(&disk)?.is_some() => disk,
@@ -351,6 +375,11 @@ pub fn log_dir(dir: &Path) -> PathBuf {
 #[must_use]
 pub fn snapshot_dir(dir: &Path) -> PathBuf {
     dir.join("snapshots")
+}
+
+/// The folder of a state machine [on disk](Machine::IS_ON_DISK) in a member's directory.
+fn state_dir(dir: &Path) -> PathBuf {
+    dir.join("state")
 }
 
 /// Adds the roster's members as peers, falling back to the caller's list if it has none.

@@ -1,6 +1,7 @@
 //! The store as a state machine of the Raft host: how it decodes and applies entries, and takes snapshots.
 
 use std::io::{self, Read, Write};
+use std::path::Path;
 
 use bytes::Bytes;
 use dunlin_rafthost::driver::AppliedChange;
@@ -47,6 +48,10 @@ impl Machine for Store {
 
     const IS_TIMED: bool = false;
 
+    fn open(_: &Path, image: Option<&mut impl Read>) -> Result<Self, ImageError> {
+        image.map_or_else(|| Ok(Self::new()), Self::from_image)
+    }
+
     fn decode(index: LogIndex, data: &Bytes) -> Result<Decoded<Command>, ApplyError> {
         let mut command =
             Command::decode(data.clone()).map_err(|source| ApplyError::Command { index, source })?;
@@ -79,12 +84,8 @@ impl Machine for Store {
         self.removes_many(command.operation.as_ref()?).then(|| self.clone())
     }
 
-    fn image(&self) -> Image {
-        Self::image(self)
-    }
-
-    fn read_image(input: &mut impl Read) -> Result<Self, ImageError> {
-        Self::from_image(input)
+    fn image(&mut self) -> Option<Image> {
+        Some(Self::image(self))
     }
 
     fn check_image(input: &mut impl Read) -> Result<LogIndex, ImageError> {

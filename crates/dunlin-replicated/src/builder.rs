@@ -3,21 +3,22 @@
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dunlin_files::chain;
 use dunlin_net::is_public;
 use dunlin_rafthost::Cures;
 use dunlin_rafthost::guard::{Settings, host_and_port};
-use dunlin_rafthost::node::{Begin, NodeConfig};
+use dunlin_rafthost::node::{Begin, NodeConfig, RestoreError, Target};
 use dunlin_rafthost::roster::Member;
 use dunlin_rafthttp::{ClusterId, MemberId, PeerTls, PeerUrls};
 use tokio::net::TcpListener;
 
+use crate::backend::Replicable;
 use crate::error::{Error, Result};
 use crate::group::Group;
-use crate::state_machine::StateMachine;
+use crate::replicated::Replicated;
 use crate::supervisor::{Setup, Supervisor};
 use crate::tls::TlsFiles;
 
@@ -56,7 +57,7 @@ enum Security {
     Files(TlsFiles),
 }
 
-impl<S: StateMachine> Builder<S> {
+impl<S: Replicable> Builder<S> {
     pub(crate) fn new(id: u64, url: &str, dir: PathBuf) -> Self {
         let replace = |id| {
             format!(
@@ -70,13 +71,15 @@ impl<S: StateMachine> Builder<S> {
             listen: Listen::AtUrl,
             security: None,
             has_moved: false,
-            cures: Cures::default().with_replace(replace),
+            cures: Cures::default()
+                .with_replace(replace)
+                .with_restore("found a group from it with `Builder::restore_directory`"),
             state: PhantomData,
         }
     }
 
     /// Sets the IDs and URLs of the members that the group begins with. Every founder needs the same list,
-    /// and keeps it when the members change later.
+    /// and keeps it when the members change later. The group is founded only once all of them run.
     ///
     /// A member that isn't in the list joins a running group, once that [adds](Group::add_member) it. It
     /// needs no list at all.
@@ -153,13 +156,69 @@ impl<S: StateMachine> Builder<S> {
         self
     }
 
-    /// Sets the number of log entries between two snapshots. Fewer make a restart faster, and more suit a
-    /// large state. A snapshot is also due once the log is larger than both 64 MiB and the state. Default:
-    /// 50,000.
+    /// Sets the number of log entries between two snapshots. Fewer make a restart faster. For a state in
+    /// memory, it counts once per 8 MiB. A snapshot is also due once the log is larger than both 64 MiB and such
+    /// a state. Default: 50,000.
     pub fn snapshot_entries(mut self, entries: u64) -> Self {
         self.config.snapshot_entries = entries;
         self.config.snapshot_tail = entries / 10;
         self
+    }
+
+    /// Founds a new group from a [backup](Group::backup), by writing this founder's directory, which must be
+    /// empty. Do that once, on one founder. Then [start](Self::start) all founders, the others with empty
+    /// directories. This blocks.
+    ///
+    /// The new group's indexes and times are above all that the old one has issued, and the old members can't
+    /// join it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Rejected`] with the cause. The directory is then unchanged.
+    pub fn restore_backup(&self, file: impl AsRef<Path>) -> Result<()> {
+        self.restore(|target| target.restore_backup(file.as_ref(), Replicated::<S>::into_new_group))
+    }
+
+    /// Like [`restore_backup`](Self::restore_backup), from the directory of a stopped member, after its group
+    /// has lost its quorum for good. It includes commands that were never confirmed.
+    ///
+    /// `dir` can be this founder's own directory. Its previous files then move to the subfolder
+    /// `before-restore`.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Rejected`] with the cause. The directories are then unchanged.
+    pub fn restore_directory(&self, dir: impl AsRef<Path>) -> Result<()> {
+        self.restore(|target| target.restore_voter(dir.as_ref(), Replicated::<S>::into_new_group).map(drop))
+    }
+
+    fn restore(&self, restore: impl FnOnce(Target<'_>) -> Result<(), RestoreError>) -> Result<()> {
+        let NodeConfig { id, cluster, dir, .. } = &self.config;
+        let rejected = |reason| {
+            Error::Rejected(format!("cannot restore member {} in {}: {reason}", id.0, dir.display()))
+        };
+
+        let Begin::Bootstrap(members) = self.begin().map_err(rejected)?.1 else {
+            return Err(rejected("it isn't among the `founders` of the new group".to_owned()));
+        };
+        restore(Target { id: *id, cluster: *cluster, dir, members: &members })
+            .map_err(|error| rejected(chain(&error)))
+    }
+
+    /// Returns this member's record, and how it starts with an empty directory.
+    fn begin(&self) -> Result<(Member, Begin), String> {
+        let has_tls = match self.security {
+            None => {
+                return Err("choose `tls_files` or `tls`, or `plain_text` on a trusted network".to_owned());
+            }
+            Some(Security::PlainText) => false,
+            Some(Security::Tls(_) | Security::Files(_)) => true,
+        };
+
+        let me = member(self.config.id.0, &self.url, has_tls)?;
+        let founders = self.founders.iter().map(|(id, url)| member(*id, url, has_tls));
+        let begin = begin(&me, founders.collect::<Result<_, _>>()?)?;
+        Ok((me, begin))
     }
 
     /// Starts the member on the current tokio runtime: from its directory if that has data, and otherwise as
@@ -188,21 +247,17 @@ impl<S: StateMachine> Builder<S> {
     }
 
     async fn into_setup(self) -> Result<Setup, String> {
-        let Self { mut config, url, founders, listen, security, has_moved, cures, .. } = self;
+        let begin = self.begin();
+        let Self { mut config, url, listen, security, has_moved, cures, .. } = self;
         let tls = match security {
-            None => {
-                return Err("choose `tls_files` or `tls`, or `plain_text` on a trusted network".to_owned());
-            }
-            Some(Security::PlainText) => None,
+            None | Some(Security::PlainText) => None,
             Some(Security::Tls(tls)) => Some(tls),
             Some(Security::Files(files)) => Some(files.read().map_err(|error| chain(&*error))?),
         };
         if config.tick < TICK_MIN {
             return Err(format!("the tick must be at least {TICK_MIN:?}"));
         }
-        let me = member(config.id.0, &url, tls.is_some())?;
-        let founders = founders.iter().map(|(id, url)| member(*id, url, tls.is_some()));
-        let begin = begin(&me, founders.collect::<Result<_, _>>()?)?;
+        let (me, begin) = begin?;
         config.urls = me.urls;
 
         let listener = listen.bind(host_and_port(url.trim())).await?;

@@ -2,84 +2,121 @@
 //!
 //! Unlike JSON, it stores any map key and any float. The names let a later version add or reorder fields.
 //!
-//! serde skips fields that it doesn't know, so an older version would apply half of a newer one's command,
-//! and silently diverge. [`decode`] therefore encodes its result again, and fails if anything is missing from
-//! that. `codec/loss.rs` compares the two.
+//! - `codec/digest.rs` summarizes a value. Equal digests before and after a round trip show that it survives.
+//! - `codec/loss.rs` compares two encodings. serde skips fields that it doesn't know, so an older version
+//!   would apply half of a newer one's command. [`decode`] therefore encodes its result again, and fails if
+//!   anything is missing from that.
 
+mod digest;
 mod loss;
 #[cfg(test)]
 mod tests;
 
 use std::io::{self, Write};
 
+use rmp_serde::config::BytesMode;
 use rmp_serde::{Deserializer, Serializer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::digest::{Digest, Shape};
+
+/// Why a value isn't the same after a round trip.
+pub(crate) const CHANGED: &str =
+    "it would decode as another value, as `Some(None)`, `Some(())` and an ambiguous `untagged` enum do";
+
+/// How a sequence of bytes, such as a `Vec<u8>`, is stored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Format {
+    /// As an array of integers. Any type and any version reads this.
+    #[default]
+    Plain = 1,
+    /// As bytes. serde can't read those as a sequence inside a tagged enum or a flattened field.
+    Binary = 2,
+}
+
+impl Format {
+    /// Reads a format's number, which is omitted for the first one.
+    pub(crate) fn of_number(number: Option<u32>) -> Result<Self, String> {
+        match number {
+            None | Some(1) => Ok(Self::Plain),
+            Some(2) => Ok(Self::Binary),
+            Some(number) => Err(format!("it has format {number}, from a newer version of dunlin-replicated")),
+        }
+    }
+
+    pub(crate) fn number(self) -> Option<u32> {
+        (self != Self::Plain).then_some(self as u32)
+    }
+}
+
 /// Encodes a value into `output`. The error is for operators.
-pub(crate) fn write(value: &impl Serialize, output: impl Write) -> Result<(), String> {
+pub(crate) fn write(value: &impl Serialize, format: Format, output: impl Write) -> Result<(), String> {
+    let mode = match format {
+        Format::Plain => BytesMode::Normal,
+        Format::Binary => BytesMode::ForceIterables,
+    };
     // In tagged enums and flattened fields, serde reads only the human-readable form of types like `IpAddr`.
-    let mut serializer = Serializer::new(output).with_struct_map().with_human_readable();
+    let mut serializer = Serializer::new(output).with_struct_map().with_human_readable().with_bytes(mode);
     value.serialize(&mut serializer).map_err(|error| dunlin_files::chain(&error))
 }
 
 /// Encodes a value, unless that takes more than `len_max` bytes.
-pub(crate) fn encode(value: &impl Serialize, len_max: usize) -> Result<Vec<u8>, String> {
+pub(crate) fn encode(value: &impl Serialize, format: Format, len_max: usize) -> Result<Vec<u8>, String> {
     let mut output = Limited { bytes: Vec::with_capacity(64), len_max, is_full: false };
-    match write(value, &mut output) {
+    match write(value, format, &mut output) {
         Ok(()) => Ok(output.bytes),
         Err(_) if output.is_full => Err(format!("it is over the limit of {len_max} bytes")),
         Err(reason) => Err(reason),
     }
 }
 
-/// Decodes a value, and checks that it has kept everything in `bytes`.
-pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
-    let value = T::deserialize(&mut deserializer).map_err(|error| error.to_string())?;
+/// Encodes a value that has this digest, and checks that it decodes unchanged. Returns the format too, which is
+/// [`Format::Plain`] unless `wanted` works and makes a difference.
+pub(crate) fn encode_exactly<T: Serialize + DeserializeOwned>(
+    value: &T,
+    digest: &Digest,
+    wanted: Format,
+    len_max: usize,
+) -> Result<(Vec<u8>, Format), String> {
+    let attempt = |format| {
+        let encoded = encode(value, format, len_max)?;
+        let decoded: T =
+            decode(&encoded, format).map_err(|reason| format!("it would not decode: {reason}"))?;
+        if digest.matches(&decoded)? { Ok((encoded, format)) } else { Err(CHANGED.to_owned()) }
+    };
 
-    let mut original = Fingerprint::default();
-    original.add(bytes);
-    if Fingerprint::of(&value)? != original {
-        loss::check(bytes, &encode(&value, usize::MAX)?)?;
+    if wanted == Format::Binary
+        && digest.has_bytes()
+        && let Ok(encoded) = attempt(Format::Binary)
+    {
+        return Ok(encoded);
+    }
+    attempt(Format::Plain)
+}
+
+/// Decodes a value, and checks that it has kept everything in `bytes`.
+pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], format: Format) -> Result<T, String> {
+    decode_state(bytes, format, None)
+}
+
+/// Like [`decode`]. If the result has the writer's `checksum`, it may also have dropped fields that were empty,
+/// so a rollback survives a field that no command has set yet.
+pub(crate) fn decode_state<T: Serialize + DeserializeOwned>(
+    bytes: &[u8],
+    format: Format,
+    checksum: Option<u64>,
+) -> Result<T, String> {
+    let value = decode_unchecked(bytes)?;
+    if checksum.is_none() || checksum != Some(Digest::of_state(&value)?.content()) {
+        loss::check(bytes, &encode(&value, format, usize::MAX)?)?;
     }
     Ok(value)
 }
 
-/// Identifies an encoding regardless of its order, which differs between two equal `HashMap`s.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fingerprint {
-    /// Length of the encoding in bytes.
-    pub(crate) len: u64,
-    sum: u64,
-}
-
-impl Fingerprint {
-    pub(crate) fn of(value: &impl Serialize) -> Result<Self, String> {
-        let mut fingerprint = Self::default();
-        write(value, &mut fingerprint)?;
-        Ok(fingerprint)
-    }
-
-    pub(crate) fn add(&mut self, bytes: &[u8]) {
-        self.len += bytes.len() as u64;
-        for byte in bytes {
-            // Scatter each byte, so that different bytes don't add up to the same sum.
-            let scattered = (u64::from(*byte) + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-            self.sum = self.sum.wrapping_add((scattered ^ (scattered >> 29)).wrapping_mul(scattered));
-        }
-    }
-}
-
-impl Write for Fingerprint {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.add(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+pub(crate) fn decode_unchecked<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
+    T::deserialize(&mut deserializer).map_err(|error| error.to_string())
 }
 
 /// A buffer that stops an encoding once it is too long.

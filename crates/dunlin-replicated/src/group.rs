@@ -1,8 +1,12 @@
 //! [`Group`]: a handle to a member, with its reads and its life cycle.
 //!
 //! - `group/commands.rs`: proposals, and what became of one that failed.
+//!   `group/admission.rs`: whether all members can read one.
+//! - `group/backup.rs`: backups.
 //! - `group/members.rs`: membership changes, and the checks before them.
 
+mod admission;
+mod backup;
 mod commands;
 mod members;
 
@@ -19,8 +23,11 @@ use dunlin_rafthost::numbers::Numbers;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use self::admission::Probes;
+use crate::backend::Replicable;
 use crate::builder::Builder;
 use crate::error::{Error, Result};
+use crate::events::Subscription;
 use crate::replicated::Replicated;
 use crate::state_machine::StateMachine;
 use crate::status::{Health, Status};
@@ -32,20 +39,20 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 /// A handle to this process's member of a group. Every method works on any member.
 ///
 /// Clones share the member. Dropping the last one stops it in the background.
-#[derive(Clone)]
-pub struct Group<S: StateMachine> {
+pub struct Group<S: Replicable> {
     member: Arc<Member<S>>,
     timeout: Duration,
 }
 
-struct Member<S: StateMachine> {
+struct Member<S: Replicable> {
     supervisor: Supervisor<S>,
     numbers: Numbers,
+    probes: Probes,
     /// Whether a quorum has confirmed this member's state since it started.
     has_caught_up: AtomicBool,
 }
 
-impl<S: StateMachine> Group<S> {
+impl<S: Replicable> Group<S> {
     /// Configures the member with this ID, which is never reused. The others reach it at `url`, such as
     /// `http://10.0.0.1:7001`. It keeps its log and snapshots in `dir`, which is created if necessary.
     pub fn builder(id: u64, url: &str, dir: impl Into<PathBuf>) -> Builder<S> {
@@ -53,8 +60,12 @@ impl<S: StateMachine> Group<S> {
     }
 
     pub(crate) fn new(supervisor: Supervisor<S>) -> Self {
-        let member =
-            Member { supervisor, numbers: Numbers::default(), has_caught_up: AtomicBool::new(false) };
+        let member = Member {
+            supervisor,
+            numbers: Numbers::default(),
+            probes: Probes::default(),
+            has_caught_up: AtomicBool::new(false),
+        };
         Self { member: Arc::new(member), timeout: REQUEST_TIMEOUT }
     }
 
@@ -75,9 +86,11 @@ impl<S: StateMachine> Group<S> {
     /// # Cancel safety
     ///
     /// Safe to cancel.
-    pub async fn read<R>(&self, look: impl FnOnce(&S) -> R) -> Result<R> {
+    pub async fn read<R>(&self, look: impl FnOnce(&S::State) -> R) -> Result<R> {
         let running = self.caught_up("read", self.deadline()).await?;
-        self.look(&running, look).await
+        let found = self.look(&running, look).await?;
+        self.member.supervisor.include_applied(&running);
+        Ok(found)
     }
 
     /// Reads this member's state without asking the others, so it works without a quorum and can be stale.
@@ -91,14 +104,16 @@ impl<S: StateMachine> Group<S> {
     /// # Cancel safety
     ///
     /// Safe to cancel.
-    pub async fn read_stale<R>(&self, look: impl FnOnce(&S) -> R) -> Result<R> {
-        let running = self.once_caught_up().await?;
+    pub async fn read_stale<R>(&self, look: impl FnOnce(&S::State) -> R) -> Result<R> {
+        let running = self.once_caught_up("read", self.deadline()).await?;
         self.look(&running, look).await
     }
 
     /// Waits until `find` returns a value, without a timeout. It sees this member's state as
     /// [`read_stale`](Self::read_stale) does: now, and whenever commands have been applied. Several commands
     /// can pass between two calls, so wait for a state and not for an event.
+    ///
+    /// Every waiter runs after every batch of commands. For many waiters, [`subscribe`](Self::subscribe).
     ///
     /// # Errors
     ///
@@ -107,9 +122,9 @@ impl<S: StateMachine> Group<S> {
     /// # Cancel safety
     ///
     /// Safe to cancel.
-    pub async fn wait_for<R>(&self, mut find: impl FnMut(&S) -> Option<R>) -> Result<R> {
+    pub async fn wait_for<R>(&self, mut find: impl FnMut(&S::State) -> Option<R>) -> Result<R> {
         let running = loop {
-            match self.once_caught_up().await {
+            match self.once_caught_up("read", self.deadline()).await {
                 Err(Error::Unavailable(_)) => sleep(CATCH_UP_PAUSE).await,
                 running => break running?,
             }
@@ -126,11 +141,27 @@ impl<S: StateMachine> Group<S> {
         }
     }
 
+    /// Subscribes to the events of a topic that commands [emit](crate::Entry::emit). It receives those of all
+    /// commands that this member applies from now on, so subscribe before you propose or read.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`read_stale`](Self::read_stale).
+    ///
+    /// # Cancel safety
+    ///
+    /// Safe to cancel.
+    pub async fn subscribe<E: Clone + 'static>(&self, topic: impl Into<String>) -> Result<Subscription<E>> {
+        let topic = topic.into();
+        let running = self.once_caught_up("subscribe", self.deadline()).await?;
+        running.handle.observer().topics.subscribe(topic)
+    }
+
     /// Subscribes to this member's status. Use `borrow` for the current one, and `wait_for` to follow an
     /// election or a new member.
     #[must_use]
     pub fn status(&self) -> watch::Receiver<Status> {
-        self.member.supervisor.status.clone()
+        self.member.supervisor.status.subscribe()
     }
 
     /// Waits until this member has stopped, and returns the cause. A program should exit then.
@@ -151,20 +182,6 @@ impl<S: StateMachine> Group<S> {
     pub async fn stop(&self) {
         self.member.supervisor.stop();
         self.stopped().await;
-    }
-
-    /// Reads the state in a stopped member's directory, to salvage it after the group has lost most of its
-    /// directories. It may lack the last commands, or include some that were never confirmed. This blocks.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Rejected`] if the directory is empty, damaged or in use.
-    pub fn read_directory(dir: impl AsRef<Path>) -> Result<S> {
-        let dir = dir.as_ref();
-        match replay::<Replicated<S>>(dir) {
-            Ok((replicated, _log)) => Ok(replicated.into_state()),
-            Err(error) => Err(Error::Rejected(format!("cannot read {}: {}", dir.display(), chain(&error)))),
-        }
     }
 
     fn deadline(&self) -> Instant {
@@ -195,21 +212,22 @@ impl<S: StateMachine> Group<S> {
         Ok(running)
     }
 
-    async fn once_caught_up(&self) -> Result<Running<S>> {
+    async fn once_caught_up(&self, operation: &str, deadline: Instant) -> Result<Running<S>> {
         match self.member.has_caught_up.load(Ordering::Acquire) {
-            true => self.member.supervisor.running().await,
-            false => self.caught_up("read", self.deadline()).await,
+            true => self.running(operation, deadline).await,
+            false => self.caught_up(operation, deadline).await,
         }
     }
 
-    async fn look<R>(&self, running: &Running<S>, look: impl FnOnce(&S) -> R) -> Result<R> {
+    async fn look<R>(&self, running: &Running<S>, look: impl FnOnce(&S::State) -> R) -> Result<R> {
         let handle = &running.handle;
         let mut unlocked = None;
         while handle.check_running().is_ok() {
             // A command that fails stops the member before it releases the lock, so check again.
             if let Some(replicated) = handle.try_machine().filter(|_| handle.check_running().is_ok()) {
                 drop(unlocked);
-                return Ok(look(replicated.state()));
+                let Some(state) = replicated.view() else { break };
+                return Ok(look(state));
             }
             match &mut unlocked {
                 None => unlocked = Some(handle.observer().unlocked.subscribe()),
@@ -259,7 +277,29 @@ impl<S: StateMachine> Group<S> {
     }
 }
 
-impl<S: StateMachine> fmt::Debug for Group<S> {
+impl<S: StateMachine> Group<S> {
+    /// Reads the state in a stopped member's directory, to inspect it.
+    /// It may lack the last commands, or include some that were never confirmed. This blocks.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Rejected`] if the directory is empty, damaged or in use.
+    pub fn read_directory(dir: impl AsRef<Path>) -> Result<S> {
+        let dir = dir.as_ref();
+        match replay::<Replicated<S>>(dir) {
+            Ok((replicated, _log)) => Ok(replicated.into_state()),
+            Err(error) => Err(Error::Rejected(format!("cannot read {}: {}", dir.display(), chain(&error)))),
+        }
+    }
+}
+
+impl<S: Replicable> Clone for Group<S> {
+    fn clone(&self) -> Self {
+        self.with_timeout(self.timeout)
+    }
+}
+
+impl<S: Replicable> fmt::Debug for Group<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Group")
             .field("status", &*self.member.supervisor.status.borrow())

@@ -1,4 +1,4 @@
-//! [`StateMachine`]: the one trait that a program implements.
+//! [`StateMachine`]: the trait that a program implements for a state in memory.
 
 use std::time::SystemTime;
 
@@ -7,9 +7,11 @@ use serde::de::DeserializeOwned;
 
 /// State that every member of a group holds in memory, and that only commands change.
 ///
-/// A new group starts from `Default`. For a snapshot, a member clones the state, and serializes the clone on
-/// another thread. **Later commands must not change that clone**, so share no `Mutex`, `RwLock` or atomic
-/// through an `Arc`. To make the clone cheap, use a persistent collection, or an `Arc` with `Arc::make_mut`.
+/// A new group starts from `Default`. For a snapshot or a checksum, a member clones the state, and serializes
+/// the clone on another thread. **Later commands must not change that clone**, so share no `Mutex`, `RwLock`
+/// or atomic through an `Arc`. If cloning is slow, the member keeps the clone, and applies each command to both.
+///
+/// For a state that doesn't fit in memory, implement [`Store`](crate::Store) instead.
 pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// A change to the state, usually an enum.
     type Command: Serialize + DeserializeOwned + Send;
@@ -22,8 +24,12 @@ pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + 
     /// after a restart.
     ///
     /// **It must be deterministic**: no clock, randomness or I/O, and nothing that depends on the order of a
-    /// `HashMap`. A panic stops the member, and therefore all of them.
+    /// `HashMap`. A member whose state differs from the majority's stops. A panic stops all of them.
     fn apply(&mut self, command: Self::Command, entry: Entry) -> Self::Output;
+
+    /// Rebuilds what serde doesn't store, such as an index in a `#[serde(skip)]` field. It is called after the
+    /// state has been loaded from a snapshot or a backup.
+    fn after_load(&mut self) {}
 }
 
 /// A command's place in the log. It is the same on every member.
@@ -42,5 +48,13 @@ impl Entry {
     #[must_use]
     pub const fn new(index: u64, time: SystemTime) -> Self {
         Self { index, time }
+    }
+
+    /// Sends an event to this member's [subscribers](crate::Group::subscribe) of a topic, once the command is
+    /// applied. Every member applies the command, so every member emits it.
+    ///
+    /// Call it on the thread that runs `apply`. In a test, [`emitted_by`](crate::emitted_by) collects events.
+    pub fn emit<E: Clone + Send + Sync + 'static>(self, topic: impl Into<String>, event: E) {
+        crate::events::emit(self.index, topic.into(), event);
     }
 }

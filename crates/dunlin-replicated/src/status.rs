@@ -6,6 +6,8 @@ use dunlin_rafthost::node::{self, State};
 use dunlin_rafthost::roster::{self, Roster};
 use serde::Serialize;
 
+use crate::versions::Versions;
+
 /// One member's view. It needs no quorum, and can therefore be stale.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -21,7 +23,7 @@ pub struct Status {
     pub term: u64,
     /// Last index that is known to be committed.
     pub committed: u64,
-    /// Last index that this member has applied.
+    /// Last index that this member has applied. It includes every command that has completed on this member.
     pub applied: u64,
     /// The members by ID, including this one.
     pub members: BTreeMap<u64, Member>,
@@ -39,7 +41,8 @@ pub enum Health {
     Healthy,
     /// Its directory is empty, and it waits for other members.
     Waiting(String),
-    /// It runs, but has no leader, is too far behind to serve reads, or can't write its log or a snapshot.
+    /// It runs, but has no leader, is too far behind to serve reads, can't write its log or a snapshot, or
+    /// has another state than other members while no majority agrees.
     Degraded(String),
     /// It has stopped.
     Stopped(String),
@@ -57,6 +60,8 @@ pub struct Member {
     pub is_connected: bool,
     /// Last index that it has acknowledged. Only the leader knows this.
     pub replicated: Option<u64>,
+    /// A hash of the executable that it last started with. All are equal once a rollout is complete.
+    pub build: Option<String>,
 }
 
 /// Whether a member counts toward the quorum.
@@ -98,12 +103,12 @@ impl Status {
         }
     }
 
-    /// The status of a running member. `stall` is why it may be missing the group's changes.
+    /// The status of a running member. `concern` is a problem that its state doesn't show.
     pub(crate) fn running(
         id: u64,
         state: &State,
-        stall: Option<String>,
-        roster: &Roster,
+        concern: Option<String>,
+        (roster, versions): (&Roster, &Versions),
         is_connected: impl Fn(u64) -> bool,
     ) -> Self {
         let leader = Some(state.leader).filter(|leader| *leader != 0);
@@ -114,13 +119,15 @@ impl Status {
         let no_leader = leader.is_none().then(|| "it knows no leader".to_owned());
         let behind =
             state.overdue_index.map(|index| format!("it is behind, and hasn't applied entry {index} yet"));
-        let trouble = disk_full.or(no_leader).or(stall).or(behind).or_else(|| state.snapshot_failure.clone());
+        let trouble =
+            disk_full.or(no_leader).or(concern).or(behind).or_else(|| state.snapshot_failure.clone());
 
         let describe = |member: &roster::Member| Member {
             url: member.urls.first().cloned().unwrap_or_default(),
             role: Role::of(member),
             is_connected: member.id == id || is_connected(member.id),
             replicated: state.progress.iter().find(|known| known.id == member.id).map(|known| known.matched),
+            build: versions.builds.get(&member.id).map(|build| format!("{build:016x}")),
         };
         Self {
             id,

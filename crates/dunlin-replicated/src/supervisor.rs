@@ -8,11 +8,14 @@ use dunlin_rafthost::{Cures, DirectoryIdentity, Handle, Node};
 use dunlin_rafthttp::{MemberId, PeerTls, Transport};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
+use crate::audit::Finding;
+use crate::backend::Replicable;
+use crate::duties;
 use crate::error::{Error, Result};
-use crate::replicated::Replicated;
-use crate::state_machine::StateMachine;
+use crate::replicated::{Replicated, takes_binary};
 use crate::status::{Health, Status};
 
 /// Everything that a member starts with.
@@ -24,7 +27,7 @@ pub(crate) struct Setup {
     pub(crate) tls: Option<PeerTls>,
 }
 
-enum Phase<S: StateMachine> {
+enum Phase<S: Replicable> {
     Starting,
     /// It has an empty directory, and needs other members.
     Waiting,
@@ -33,21 +36,22 @@ enum Phase<S: StateMachine> {
 }
 
 /// A member whose Raft has started.
-#[derive(Clone)]
-pub(crate) struct Running<S: StateMachine> {
+pub(crate) struct Running<S: Replicable> {
     pub(crate) handle: Handle<Replicated<S>>,
     pub(crate) transport: Transport,
     pub(crate) has_tls: bool,
+    /// See [`crate::versions`].
+    pub(crate) build: u64,
 }
 
 /// Controls the task. Dropping it stops the member.
-pub(crate) struct Supervisor<S: StateMachine> {
+pub(crate) struct Supervisor<S: Replicable> {
     phase: watch::Receiver<Phase<S>>,
-    pub(crate) status: watch::Receiver<Status>,
+    pub(crate) status: watch::Sender<Status>,
     stop: CancellationToken,
 }
 
-impl<S: StateMachine> Supervisor<S> {
+impl<S: Replicable> Supervisor<S> {
     /// Starts a member in a new task. `context` begins the error if that fails.
     pub(crate) fn spawn(setup: Setup, context: String) -> Self {
         let task = Task {
@@ -56,7 +60,7 @@ impl<S: StateMachine> Supervisor<S> {
             stop: CancellationToken::new(),
         };
         let supervisor =
-            Self { phase: task.phase.subscribe(), status: task.status.subscribe(), stop: task.stop.clone() };
+            Self { phase: task.phase.subscribe(), status: task.status.clone(), stop: task.stop.clone() };
         tokio::spawn(task.run(setup, context));
         supervisor
     }
@@ -88,6 +92,23 @@ impl<S: StateMachine> Supervisor<S> {
         self.wait_for(stopped).await.unwrap_or_else(|error| error)
     }
 
+    /// Makes the status include what the member has applied. Its subscribers are only woken with the next tick.
+    pub(crate) fn include_applied(&self, running: &Running<S>) {
+        let applied = running.handle.applied();
+        if self.status.borrow().applied < applied {
+            self.status.send_if_modified(|status| {
+                status.applied = status.applied.max(applied);
+                status.committed = status.committed.max(applied);
+                false
+            });
+        }
+    }
+
+    /// Makes the whole status current.
+    pub(crate) fn refresh(&self, running: &Running<S>) {
+        running.publish(&self.status, false);
+    }
+
     pub(crate) fn stop(&self) {
         self.stop.cancel();
     }
@@ -107,13 +128,13 @@ impl<S: StateMachine> Supervisor<S> {
     }
 }
 
-impl<S: StateMachine> Drop for Supervisor<S> {
+impl<S: Replicable> Drop for Supervisor<S> {
     fn drop(&mut self) {
         self.stop();
     }
 }
 
-struct Task<S: StateMachine> {
+struct Task<S: Replicable> {
     phase: watch::Sender<Phase<S>>,
     status: watch::Sender<Status>,
     stop: CancellationToken,
@@ -123,15 +144,24 @@ fn stopped_by_program() -> Error {
     Error::Stopped("this member was stopped".to_owned())
 }
 
-impl<S: StateMachine> Task<S> {
+impl<S: Replicable> Task<S> {
     async fn run(self, setup: Setup, context: String) {
         let has_tls = setup.tls.is_some();
         let cures = setup.cures.clone();
         // A successor's ID is only in its directory.
         let known = DirectoryIdentity::read(&setup.config.dir).ok().flatten();
         let id = known.map_or(setup.settings.id, |known| known.member.0);
+        let build = spawn_blocking(duties::build_of::<S>);
         let error = match self.start(setup).await {
-            Ok(Some(node)) => self.supervise(node, has_tls).await,
+            Ok(Some(node)) => {
+                let running = Running {
+                    handle: node.handle(),
+                    transport: node.transport().clone(),
+                    has_tls,
+                    build: build.await.unwrap_or_default(),
+                };
+                self.supervise(node, running, &cures).await
+            }
             Ok(None) => stopped_by_program(),
             Err(GuardError::Refused(refusal @ Refusal::OtherAddress { .. })) => Error::Stopped(format!(
                 "{context}: {refusal}; if the member has moved, start it once with `Builder::moved`"
@@ -153,7 +183,8 @@ impl<S: StateMachine> Task<S> {
             None => builder.plain_text(),
         };
         let on_wait = |survey: &Survey| {
-            self.publish(Status::waiting(settings.id, survey.explain(&settings)));
+            let status = Status::waiting(settings.id, survey.explain(&settings));
+            self.status.send_if_modified(|known| std::mem::replace(known, status) != *known);
             self.phase.send_if_modified(|phase| {
                 matches!(std::mem::replace(phase, Phase::Waiting), Phase::Starting)
             });
@@ -164,50 +195,113 @@ impl<S: StateMachine> Task<S> {
     }
 
     /// Runs until the member has stopped, and returns why.
-    async fn supervise(&self, node: Node<Replicated<S>>, has_tls: bool) -> Error {
-        let running = Running { handle: node.handle(), transport: node.transport().clone(), has_tls };
-        let handle = running.handle.clone();
-        let (mut states, mut rosters) = (handle.state(), handle.roster_changes());
-        self.publish(running.status());
+    async fn supervise(&self, node: Node<Replicated<S>>, running: Running<S>, cures: &Cures) -> Error {
+        let handle = &running.handle;
+        let duties = tokio::spawn(duties::run(handle.clone(), running.build));
+        running.publish(&self.status, true);
         self.phase.send_replace(Phase::Running(running.clone()));
 
-        // Connections come and go without a change of the state.
-        let mut refresh = tokio::time::interval(STATUS_REFRESH);
-        loop {
-            tokio::select! {
-                () = self.stop.cancelled() => break,
-                () = handle.stopped() => break,
-                Ok(()) = states.changed() => {}
-                Ok(()) = rosters.changed() => {}
-                _ = refresh.tick() => {}
-            }
-            self.publish(running.status());
-        }
-
+        self.follow(&running, cures).await;
         node.stop().await;
-        let health = states.borrow().health.clone();
-        match health {
+        duties.await.ok();
+
+        let health = handle.state().borrow().health.clone();
+        let cause = match health {
             _ if handle.is_removed() => Error::Removed,
             node::Health::Stopped(Some(cause)) => {
                 Error::Stopped(format!("member {} has stopped: {cause}", handle.id().0))
             }
             _ => stopped_by_program(),
-        }
+        };
+        handle.observer().topics.close(cause.clone());
+        cause
     }
 
-    fn publish(&self, status: Status) {
-        self.status.send_if_modified(|known| std::mem::replace(known, status) != *known);
+    /// Keeps the status current until the member has to stop.
+    async fn follow(&self, running: &Running<S>, cures: &Cures) {
+        let handle = &running.handle;
+        let mut states = handle.state();
+        let mut rosters = handle.roster_changes();
+        let mut readers = handle.observer().readers.subscribe();
+        let mut findings = handle.observer().finding.subscribe();
+        // Connections come and go without a change of the state.
+        let mut refresh = tokio::time::interval(STATUS_REFRESH);
+
+        let mut was_disputed = false;
+        let mut announced = 0;
+        loop {
+            tokio::select! {
+                () = self.stop.cancelled() => return,
+                () = handle.stopped() => return,
+                Ok(()) = states.changed() => {}
+                Ok(()) = rosters.changed() => {}
+                Ok(()) = readers.changed() => {}
+                Ok(()) = findings.changed() => {}
+                _ = refresh.tick() => {}
+            }
+
+            let finding = findings.borrow().clone();
+            let is_disputed = matches!(finding, Finding::Disputed(_));
+            if is_disputed != std::mem::replace(&mut was_disputed, is_disputed) {
+                metrics::gauge!("dunlin_replicated_is_disputed").set(f64::from(u8::from(is_disputed)));
+                if let Finding::Disputed(reason) = &finding {
+                    tracing::error!(member = handle.id().0, reason, "the members' states have diverged");
+                }
+            }
+            if let Finding::Odd(reason) = finding {
+                let cure = cures.replace(handle.id().0);
+                return handle
+                    .retire(format!("{reason}; {DIVERGENCE_CAUSES}; once that is fixed, {cure}"))
+                    .await;
+            }
+
+            // Requests raise the applied index without waking the subscribers.
+            let applied = handle.applied();
+            running.publish(&self.status, std::mem::replace(&mut announced, applied) != applied);
+        }
     }
 }
 
 /// The longest time for which a status can miss a lost connection.
 const STATUS_REFRESH: std::time::Duration = std::time::Duration::from_secs(1);
 
-impl<S: StateMachine> Running<S> {
+const DIVERGENCE_CAUSES: &str =
+    "`apply` isn't deterministic, has changed in this version, or reads data that isn't stored";
+
+impl<S: Replicable> Running<S> {
+    /// Whether all members can read a command in format 2.
+    pub(crate) fn takes_binary(&self) -> bool {
+        takes_binary(&self.handle.roster(), &self.handle.observer().readers.borrow().versions)
+    }
+
+    /// Updates a status, and wakes its subscribers if it has changed or `wakes` is set.
+    fn publish(&self, status: &watch::Sender<Status>, wakes: bool) {
+        status.send_if_modified(|known| {
+            // This is computed under the lock, so that it never replaces a newer status.
+            let is_stopped = matches!(known.health, Health::Stopped(_));
+            !is_stopped && (std::mem::replace(known, self.status()) != *known || wakes)
+        });
+    }
+
     fn status(&self) -> Status {
+        let observer = self.handle.observer();
         let state = self.handle.state().borrow().clone();
-        let stall = self.handle.stall().borrow().clone();
+        let dispute = match &*observer.finding.borrow() {
+            Finding::Agreed => None,
+            Finding::Disputed(reason) | Finding::Odd(reason) => {
+                Some(format!("{reason}; {DIVERGENCE_CAUSES}"))
+            }
+        };
+        let concern = dispute.or_else(|| self.handle.stall().borrow().clone());
+
+        let versions = observer.readers.borrow().versions.clone();
         let is_connected = |id| self.transport.active_since(MemberId(id)).is_some();
-        Status::running(self.handle.id().0, &state, stall, &self.handle.roster(), is_connected)
+        Status::running(self.handle.id().0, &state, concern, (&self.handle.roster(), &versions), is_connected)
+    }
+}
+
+impl<S: Replicable> Clone for Running<S> {
+    fn clone(&self) -> Self {
+        Self { handle: self.handle.clone(), transport: self.transport.clone(), ..*self }
     }
 }

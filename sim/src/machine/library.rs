@@ -12,7 +12,7 @@ use dunlin_registry::AppliedEntry;
 use dunlin_registry::store::{
     Answer, Answered, Command, Compared, KeyValue, Operation, StoreError, Txn, TxnAnswer, TxnStep,
 };
-use dunlin_replicated::internals::{Envelope, Outcome, Replicated};
+use dunlin_replicated::internals::{Envelope, Outcome, Proposed, Replicated};
 use dunlin_replicated::{Entry, StateMachine};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
@@ -107,8 +107,11 @@ fn write_of(operation: &Operation) -> Option<Write> {
 
 pub(super) fn encode(command: &Command) -> Bytes {
     let write = command.operation.as_ref().and_then(write_of);
-    let write = write.map(|write| Envelope::encode_command(&write).expect("a write survives serde"));
-    Envelope::seal((command.client, command.sequence), command.request, write)
+    // The seeds mix both formats of bytes.
+    let propose =
+        |write| Proposed::new(&write, || command.sequence.is_multiple_of(2)).expect("a write survives serde");
+    let envelope = write.map_or_else(Envelope::default, |write| propose(write).envelope());
+    envelope.seal((command.client, command.sequence), command.request)
 }
 
 pub(super) fn apply(

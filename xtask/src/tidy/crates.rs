@@ -35,7 +35,7 @@ const ARROWS: [Arrows; 48] = [
     ),
     Arrows::of(
         "dunlin-replicated",
-        &["dunlin-files", "dunlin-net", "dunlin-rafthost", "dunlin-rafthttp"],
+        &["dunlin-files", "dunlin-lock", "dunlin-net", "dunlin-rafthost", "dunlin-rafthttp"],
         &[],
     ),
     // Its tests use its own feature `conformance`.

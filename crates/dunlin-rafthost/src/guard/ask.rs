@@ -194,6 +194,7 @@ pub async fn ask_until_decided<P: Peers>(
         (id, client, reply)
     };
     let is_founder = |id: u64| settings.voters.iter().any(|voter| voter.id == id);
+    let knows_peers = !is_joining && settings.voters.len() > 1;
     let mut asking = FuturesUnordered::new();
     let mut survey = Survey::default();
     let mut has_waited = false;
@@ -213,6 +214,8 @@ pub async fn ask_until_decided<P: Peers>(
             // Only a member of a running group calls without being a founder.
             Decision::Bootstrap if !survey.silent().into_iter().all(is_founder) => {}
             refused @ Decision::Refuse(_) => return Ok(refused),
+            // The founders have shown it the running group.
+            joining @ Decision::Join(_) if knows_peers => return Ok(joining),
             decision if has_heard_all || patience.listen.is_zero() => return Ok(decision),
             _ => {}
         }
@@ -220,7 +223,7 @@ pub async fn ask_until_decided<P: Peers>(
             return Ok(as_configured(settings));
         }
 
-        if has_heard_all {
+        if has_heard_all || (knows_peers && survey.is_complete()) {
             on_wait(&survey);
         }
         if has_waited && !had_waited {

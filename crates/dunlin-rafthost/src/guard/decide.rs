@@ -4,8 +4,8 @@
 //! old ID: entries that it acknowledged could be missing on every quorum. It therefore first queries the
 //! other voters, which know every member that was ever started.
 //!
-//! Invariants: a voter never starts under a previously used ID; a new group is bootstrapped only if a quorum
-//! has responded and no responding voter has a group.
+//! Invariants: a voter never starts under a previously used ID; a new group is bootstrapped only if all founders
+//! have responded and none has a group. A quorum isn't enough: it may be the founders that lost their data.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +115,7 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: boo
     let Some(latest) = by(VoterState::InGroup).max_by_key(|status| status.applied) else {
         return match was_started(me.id, answers) {
             true => Decision::Refuse(Refusal::InUse { id: me.id }),
-            false => begin(me, answers, new, has_waited),
+            false => begin(me, answers),
         };
     };
 
@@ -166,16 +166,12 @@ fn has_table(status: &Report, me: Newcomer<'_>) -> bool {
 }
 
 /// Handles the case in which no responding voter has a group.
-fn begin(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, new: usize, has_waited: bool) -> Decision {
+fn begin(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>) -> Decision {
     let other = answers.iter().find(|(_, status)| !has_table(status, me));
     if let (Some((other, _)), false) = (other, me.is_joining) {
         return Decision::Refuse(Refusal::OtherTable { other: *other });
     }
-    let voters = me.voters.len();
-    let have_all = new + 1 >= voters;
-    let have_quorum = new + 1 > voters / 2;
-    match me.is_joining {
-        false if have_all || (have_quorum && has_waited) => Decision::Bootstrap,
-        true | false => Decision::Wait,
-    }
+
+    let has_responded = |voter: &Member| voter.id == me.id || answers.contains_key(&voter.id);
+    if !me.is_joining && me.voters.iter().all(has_responded) { Decision::Bootstrap } else { Decision::Wait }
 }

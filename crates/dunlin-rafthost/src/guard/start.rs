@@ -127,9 +127,8 @@ async fn wait_for_others(
 ) -> Result<Option<Joined>, GuardError> {
     let report = settings.waiting_report().encode_to_vec().into();
     let transport = Aborting(builder.start(Waiting(report)).map_err(StartError::from)?);
-    // The founders vouch for each other. A lone one, or a member that joins, needs a response from its group.
-    let knows_peers = !settings.is_joining && settings.voters.len() > 1;
-    let listen = if knows_peers { Duration::ZERO } else { tick.saturating_mul(LISTEN_TICKS) };
+    // Members that were added later may be all that is left of a group, and only their calls reveal them.
+    let listen = tick.saturating_mul(LISTEN_TICKS);
     let patience = Patience { listen, limit: None, waits_to_be_added: true };
 
     let asking = async {

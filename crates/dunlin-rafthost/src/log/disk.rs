@@ -12,7 +12,7 @@ mod mem;
 
 use std::io;
 
-pub use fs::{DirectoryError, FsDisk};
+pub use fs::{DirectoryError, FsDisk, create_dir_durably};
 pub use mem::{Fate, MemDisk, Unsynced};
 
 /// One flat directory of files that are appended to. All calls block.

@@ -1,7 +1,7 @@
 //! The thread that applies committed entries to the state machine, and completes the requests that wait for
 //! them.
 //!
-//! No other thread modifies the machine. Readers wait for at most [`ENTRIES_AT_A_TIME`] entries. A slow
+//! No other thread modifies the machine's state. Readers wait for at most [`ENTRIES_AT_A_TIME`] entries. A slow
 //! command doesn't block them at all if the machine offers [a copy](Machine::copy_for) to apply it to.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::schedule;
 use super::snapshots::Snapshots;
-use super::{Done, Shared};
+use super::{Done, Shared, state_dir};
 use crate::driver::{AppliedChange, RequestId};
 use crate::entry::{self, Effect, ReadEntry};
 use crate::image::ImageError;
@@ -45,8 +45,8 @@ pub(super) enum Applied<I> {
         /// Length of the state in bytes.
         state_len: u64,
     },
-    /// The image that was requested.
-    Image(I),
+    /// The image that was requested, unless the machine is busy.
+    Image(Option<I>),
     /// The machine was replaced by this snapshot.
     Installed(SnapshotMetadata),
     /// The machine failed permanently. No more results follow.
@@ -72,6 +72,8 @@ pub(super) struct Applier<M: Machine> {
 
 /// Effects of applied entries that haven't been published yet.
 struct Unpublished<M: Machine> {
+    /// Last applied index.
+    index: LogIndex,
     done: Vec<(RequestId, Done<M::Outcome>)>,
     /// The machine's roster, if it may have changed.
     roster: Option<Roster>,
@@ -83,13 +85,18 @@ struct Unpublished<M: Machine> {
 const ENTRIES_AT_A_TIME: usize = 64;
 
 impl<M: Machine> Applier<M> {
-    /// Runs until the queue is closed or an entry cannot be applied.
-    pub(super) fn run(self, mut jobs: mpsc::Receiver<Job>, applied: &mpsc::Sender<Applied<M::Image>>) {
+    /// Runs until the queue is closed or an entry cannot be applied, and then closes the machine.
+    pub(super) fn run(self, jobs: mpsc::Receiver<Job>, applied: &mpsc::Sender<Applied<M::Image>>) {
+        self.work(jobs, applied);
+        self.shared.machine.write().close();
+    }
+
+    fn work(&self, mut jobs: mpsc::Receiver<Job>, applied: &mpsc::Sender<Applied<M::Image>>) {
         while let Some(job) = jobs.blocking_recv() {
             let done = match job {
                 Job::Entries(entries) => self.apply(&entries),
                 Job::Install(snapshot) => self.install(snapshot),
-                Job::Image => Ok(Applied::Image(self.shared.machine.read().image())),
+                Job::Image => Ok(Applied::Image(self.shared.change_machine(M::image))),
             };
             let done = done.unwrap_or_else(Applied::Failed);
             let is_over = matches!(done, Applied::Failed(_));
@@ -116,7 +123,13 @@ impl<M: Machine> Applier<M> {
         let read: Vec<ReadEntry<M>> = entries.iter().map(ReadEntry::read).collect::<Result<_, _>>()?;
 
         let mut machine = self.shared.machine.write();
-        for entry in read {
+        let mut upcoming = read.into_iter();
+        loop {
+            // A panic may leave the machine half changed, so stop the member before a reader gets the lock.
+            let fail = |error: &entry::ApplyError| self.shared.fail(chain(error));
+            ReadEntry::prepare(upcoming.as_mut_slice(), &mut machine).inspect_err(fail)?;
+            let Some(entry) = upcoming.next() else { break };
+
             if let Some(copy) = entry.command().and_then(|command| machine.copy_for(command)) {
                 drop(machine);
                 self.publish(unpublished);
@@ -126,8 +139,7 @@ impl<M: Machine> Applier<M> {
             }
 
             let (request, affects_roster) = (entry.request(), entry.affects_roster());
-            // A panic may leave the machine half changed, so stop the member before a reader gets the lock.
-            let effect = entry.apply(&mut machine).inspect_err(|error| self.shared.fail(chain(error)))?;
+            let effect = entry.apply(&mut machine).inspect_err(fail)?;
             if affects_roster {
                 unpublished.roster = Some(M::as_ref(&machine).clone());
             }
@@ -163,6 +175,8 @@ impl<M: Machine> Applier<M> {
         if let Some(roster) = unpublished.roster.take() {
             self.shared.set_roster(roster);
         }
+        self.shared.set_applied(unpublished.index);
+
         let mut waiting = self.shared.waiting.lock();
         for (request, done) in unpublished.done.drain(..) {
             waiting.complete(request, done);
@@ -171,9 +185,12 @@ impl<M: Machine> Applier<M> {
 
     fn install(&self, snapshot: SnapshotMetadata) -> Result<Applied<M::Image>, ApplyError> {
         let index = snapshot.index;
-        let installed: M =
-            self.snapshots.read(index).map_err(|source| ApplyError::Install { index, source })?;
+        let installed = self.snapshots.read(index, &state_dir(&self.shared.dir));
+        let mut installed: M = installed.map_err(|source| ApplyError::Install { index, source })?;
+        self.snapshots.slim(&mut installed);
+
         let mut unpublished = Unpublished::<M>::new();
+        unpublished.index = index;
         unpublished.roster = Some(installed.as_ref().clone());
 
         let mut machine = self.shared.machine.write();
@@ -184,17 +201,19 @@ impl<M: Machine> Applier<M> {
 
         self.publish(&mut unpublished);
         drop(before);
+        self.shared.machine.read().remove_unused();
         Ok(Applied::Installed(snapshot))
     }
 }
 
 impl<M: Machine> Unpublished<M> {
     fn new() -> Self {
-        Self { done: Vec::new(), roster: None, changes: Vec::new(), observed: Default::default() }
+        Self { index: 0, done: Vec::new(), roster: None, changes: Vec::new(), observed: Default::default() }
     }
 
     /// Adds the effect of an entry; `machine` is the state after it.
     fn take(&mut self, request: RequestId, effect: Effect<M::Outcome>, machine: &M, observer: &M::Observer) {
+        self.index = machine.applied();
         let done = match effect {
             Effect::Nothing => return,
             Effect::Command(outcome) => {

@@ -1,5 +1,5 @@
 //! The `outdated` marker file, which keeps a member from restarting after it has detected a stale directory
-//! copy.
+//! copy, or a state that differs from its group's.
 //!
 //! Without it, a supervisor would restart the member, which could then vote before receiving the proof again.
 //! Older versions ignore the file.

@@ -5,12 +5,13 @@
 //! committed changes after it. The commit of each such change is synced, so the result includes every change
 //! the member had applied.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use dunlin_rafthttp::{ClusterId, MemberId};
 
 use super::snapshots::Snapshots;
-use super::{NodeConfig, StartError, log_dir, snapshot_dir};
+use super::{NodeConfig, StartError, log_dir, snapshot_dir, state_dir};
 use crate::consensus::change_of;
 use crate::entry::{ApplyError, ReadEntry};
 use crate::log::{FsDisk, Identity, Log, LogConfig};
@@ -138,11 +139,27 @@ pub enum ReplayError {
 /// # Errors
 ///
 /// [`ReplayError`].
+///
+/// # Panics
+///
+/// If the machine is [on disk](Machine::IS_ON_DISK).
 pub fn replay<M: Machine>(dir: &Path) -> Result<(M, Log<FsDisk>), ReplayError> {
+    assert!(!M::IS_ON_DISK, "a replay must not change the directory");
+    replay_into(dir, &state_dir(dir), || Ok(()))
+}
+
+/// Like [`replay`], with this folder for the machine. `prepare` runs once the directory is locked.
+pub(super) fn replay_into<M: Machine>(
+    dir: &Path,
+    state_dir: &Path,
+    prepare: impl FnOnce() -> io::Result<()>,
+) -> Result<(M, Log<FsDisk>), ReplayError> {
     let disk = open_disk(dir)?.ok_or(ReplayError::Empty)?;
     let identity = Log::identity(&disk).map_err(StartError::from)?.ok_or(ReplayError::Empty)?;
     let (log, recovered) = Log::open(disk, identity, LogConfig::default()).map_err(StartError::from)?;
-    let mut machine = Snapshots::existing(&snapshot_dir(dir)).load(recovered.snapshot.index)?;
+    prepare().map_err(|source| StartError::Directory { path: state_dir.to_owned(), source })?;
+
+    let mut machine = Snapshots::existing(&snapshot_dir(dir)).load(recovered.snapshot.index, state_dir)?;
     for entry in &recovered.entries {
         ReadEntry::read(entry)?.apply(&mut machine)?;
     }

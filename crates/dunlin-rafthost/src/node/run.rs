@@ -13,9 +13,9 @@ mod publish;
 mod results;
 mod tick;
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,7 +25,7 @@ use dunlin_files::chain;
 use dunlin_rafthttp::Transport;
 use dunlin_rafthttp::raftpb::Message;
 use tokio::sync::mpsc;
-use tokio::task::{spawn_blocking, yield_now};
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::TaskTracker;
 
@@ -39,7 +39,7 @@ use super::step::Unwritten;
 use super::ticks::Ticks;
 use super::transfer::Outcomes;
 use super::writer::{Writer, Written};
-use super::{Done, NodeConfig, NodeError, Shared, outdated};
+use super::{Done, NodeConfig, NodeError, Shared};
 use crate::consensus::MemberCore;
 use crate::cures::Cures;
 use crate::driver::{Driver, OldCopy, RequestId, Stall, WriteJob};
@@ -65,9 +65,8 @@ pub(super) struct Runner<M: Machine> {
     pub(super) transport: Transport,
     pub(super) snapshots: Snapshots,
     pub(super) outcomes: Outcomes,
-    dir: PathBuf,
     ticks: Ticks,
-    snapshot_tail: u64,
+    pub(super) snapshot_tail: u64,
     cures: Cures,
     /// The tasks that a stop waits for.
     pub(super) tasks: TaskTracker,
@@ -90,7 +89,11 @@ pub(super) struct Runner<M: Machine> {
     pub(super) is_behind: bool,
     /// Last applied index at the previous tick.
     applied_at_tick: u64,
+    /// Last applied index for which the state's subscribers were woken.
+    announced_applied: Cell<u64>,
     sync_took: Duration,
+    /// Size of the log on disk, in bytes.
+    log_len: u64,
     health: Health,
     /// The stall that was last published.
     stall: Option<Stall>,
@@ -121,6 +124,7 @@ impl<M: Machine> Runner<M> {
         // The result queues have capacity for every job in progress, so the threads never block on this task.
         let (to_write, jobs) = mpsc::channel(STEPS_MAX);
         let (tell_written, written) = mpsc::channel(2 * STEPS_MAX);
+        let log_len = log.len_bytes();
         let writer = Writer::new(log, jobs, tell_written);
         tasks.spawn_blocking(move || writer.run());
 
@@ -137,7 +141,6 @@ impl<M: Machine> Runner<M> {
             transport,
             snapshots,
             outcomes: Outcomes::default(),
-            dir: config.dir.clone(),
             ticks: Ticks::new(Instant::now(), config.tick),
             snapshot_tail: config.snapshot_tail,
             cures,
@@ -155,7 +158,9 @@ impl<M: Machine> Runner<M> {
             admitted_len: 0,
             is_behind: false,
             applied_at_tick: 0,
+            announced_applied: Cell::new(0),
             sync_took: Duration::ZERO,
+            log_len,
             health: Health::Running,
             stall: None,
             schedule: Schedule::new(config.snapshot_entries, config.snapshot_log_len_min),
@@ -263,13 +268,8 @@ impl<M: Machine> Runner<M> {
     async fn retire(&mut self, old_copy: OldCopy) -> End {
         self.transport.abort();
 
-        let dir = self.dir.clone();
         let why = old_copy.explain(&self.cures);
-        let reason = why.clone();
-        let marked = spawn_blocking(move || outdated::mark(&dir, &reason)).await;
-        if let Ok(Err(error)) = marked {
-            tracing::error!(member = %self.shared.id.0, %error, "cannot mark the directory as outdated");
-        }
+        self.shared.retire(why.clone()).await;
         End::Failed(why)
     }
 

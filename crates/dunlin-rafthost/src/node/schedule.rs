@@ -1,14 +1,14 @@
 //! Decides when a snapshot is due: after enough entries or bytes, and after a backoff following a failure.
 //!
 //! Uses no clock or disk. Invariant: unless snapshots fail, the log since the last snapshot is bounded by a
-//! minimum size or the state's size, whichever is larger, plus whatever is applied while a snapshot is being
+//! multiple of a minimum size or the state's size, whichever is larger, plus whatever is applied while a snapshot is being
 //! written.
 
 use std::time::Instant;
 
 use dunlin_net::Backoff;
 
-use crate::limits::{SNAPSHOT_PAUSE_MAX, SNAPSHOT_PAUSE_MIN};
+use crate::limits::{SNAPSHOT_DELAY_FACTOR, SNAPSHOT_PAUSE_MAX, SNAPSHOT_PAUSE_MIN, SNAPSHOT_STATE_UNIT};
 
 /// Counts of applied entries, and the time of the next attempt.
 #[derive(Debug)]
@@ -37,8 +37,8 @@ pub(super) struct Applied {
 }
 
 impl Schedule {
-    /// A snapshot is due after `entries_max` entries, or once the entries' size reaches both `len_min` and
-    /// the state's size.
+    /// A snapshot is due after `entries_max` entries for each [`SNAPSHOT_STATE_UNIT`] of the state, or once
+    /// the entries' size reaches both `len_min` and the state's size.
     pub(super) fn new(entries_max: u64, len_min: u64) -> Self {
         let since = Applied::default();
         let in_work = Applied::default();
@@ -55,10 +55,20 @@ impl Schedule {
 
     /// Whether a snapshot is due.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        let len_max = if self.len_min > self.state_len { self.len_min } else { self.state_len };
-        let is_long = self.since.count >= self.entries_max || self.since.len >= len_max;
         // Regardless of the limits, there must be something new to snapshot.
-        self.since.count > 0 && is_long && self.may_try(now)
+        self.since.count > 0 && self.is_long(1) && self.may_try(now)
+    }
+
+    /// Whether a snapshot may no longer wait for a follower that is catching up.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.is_long(SNAPSHOT_DELAY_FACTOR)
+    }
+
+    /// Whether the log has reached this multiple of a limit.
+    fn is_long(&self, factor: u64) -> bool {
+        let count_max = self.entries_max.saturating_mul((self.state_len / SNAPSHOT_STATE_UNIT).max(1));
+        let len_max = self.len_min.saturating_mul(factor).max(self.state_len);
+        self.since.count >= count_max.saturating_mul(factor) || self.since.len >= len_max
     }
 
     /// Whether a snapshot would free more log space than it uses. On a full disk, such a snapshot is taken
@@ -119,6 +129,18 @@ mod tests {
         assert!(!schedule.is_due(now), "the state is longer than that");
         schedule.handle_applied(applied(100, 72 * MIB), 200 * MIB);
         assert!(schedule.is_due(now));
+    }
+
+    #[test]
+    fn a_large_state_waits_for_more_entries() {
+        let now = Instant::now();
+        let mut schedule = Schedule::new(1_000, 64 * MIB);
+        schedule.handle_applied(applied(9_999, MIB), 80 * MIB);
+        assert!(!schedule.is_due(now));
+        schedule.handle_applied(applied(1, 0), 80 * MIB);
+        assert!(schedule.is_due(now) && !schedule.is_overdue());
+        schedule.handle_applied(applied(70_000, 0), 80 * MIB);
+        assert!(schedule.is_overdue());
     }
 
     #[test]

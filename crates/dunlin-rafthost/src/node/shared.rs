@@ -1,6 +1,7 @@
 //! The state that a member's task, its threads and its handles share.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -10,7 +11,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::waiting::Waiting;
-use super::{Health, Input, NodeConfig, State};
+use super::{Health, Input, NodeConfig, State, outdated};
 use crate::consensus::Recovered;
 use crate::limits::HAND_OVER_TIMEOUT;
 use crate::machine::{Machine, Observer as _};
@@ -21,7 +22,8 @@ use crate::roster::{Claim, Directory, Roster};
 pub(crate) struct Shared<M: Machine> {
     pub(crate) id: MemberId,
     pub(crate) cluster: ClusterId,
-    /// Only the applier thread modifies it.
+    pub(crate) dir: PathBuf,
+    /// Only the applier thread modifies its state.
     pub(crate) machine: RwLock<M>,
     pub(crate) observer: M::Observer,
     /// A copy for ticks and Raft messages, which must not wait for a slow command.
@@ -66,6 +68,7 @@ impl<M: Machine> Shared<M> {
         Self {
             id: config.id,
             cluster: config.cluster,
+            dir: config.dir.clone(),
             observer: M::Observer::new(&machine, config),
             installed: AtomicU64::new(0),
             group: AtomicU64::new(roster.group().map_or(0, GroupId::get)),
@@ -97,6 +100,33 @@ impl<M: Machine> Shared<M> {
         *self.roster.lock() = roster;
         self.group.store(group, Ordering::Relaxed);
         self.identity_changes.send_modify(|count| *count += 1);
+    }
+
+    /// Locks the machine for a change that no reader can see, such as taking an image.
+    pub(crate) fn change_machine<R>(&self, change: impl FnOnce(&mut M) -> R) -> R {
+        let result = change(&mut self.machine.write());
+        self.observer.publish(Default::default());
+        result
+    }
+
+    /// Makes the state include an applied index at once. Its subscribers are only woken with the next tick.
+    pub(super) fn set_applied(&self, index: u64) {
+        self.state.send_if_modified(|state| {
+            state.applied = state.applied.max(index);
+            state.committed = state.committed.max(index);
+            false
+        });
+    }
+
+    /// Stops the member with a fatal error, and keeps it from restarting.
+    pub(crate) async fn retire(&self, why: String) {
+        let dir = self.dir.clone();
+        let reason = why.clone();
+        let marked = tokio::task::spawn_blocking(move || outdated::mark(&dir, &reason)).await;
+        if let Ok(Err(error)) = marked {
+            tracing::error!(member = %self.id.0, %error, "cannot mark the directory as outdated");
+        }
+        self.fail(why);
     }
 
     /// If `leader` leads, begins a transfer with this input, and waits briefly for its end.

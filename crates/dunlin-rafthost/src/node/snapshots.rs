@@ -7,17 +7,19 @@
 //! Invariant: writing a snapshot leaves free space on the disk for the log.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use dunlin_files::chain;
 use dunlin_rafthttp::{free_space, snapshot_file_name};
 use tokio_util::sync::CancellationToken;
 
 use super::StartError;
 use crate::image::{ImageError, read_roster};
 use crate::limits::{SNAPSHOT_PIECE_LEN, SNAPSHOT_RESERVE_LEN, SNAPSHOTS_KEPT};
+use crate::log::create_dir_durably;
 use crate::machine::{Image, Machine};
 use crate::roster::Roster;
 use dunlin_rafthttp::raftpb::LogIndex;
@@ -27,13 +29,13 @@ const UNFINISHED: [&str; 2] = ["new", "tmp"];
 
 /// The snapshot directory.
 #[derive(Debug, Clone)]
-pub struct Snapshots {
+pub(super) struct Snapshots {
     dir: Arc<Path>,
     /// Index of the snapshot that the log starts from.
     in_force: Arc<AtomicU64>,
     /// Returns the free space on the disk of a directory.
     room: fn(&Path) -> io::Result<u64>,
-    /// Ends a write, so that a stopped member leaves its directory alone.
+    /// Ends a read or a write, so that a stopped member leaves its directory alone.
     pub(super) stop: CancellationToken,
 }
 
@@ -59,16 +61,8 @@ pub enum WriteError {
 impl Snapshots {
     /// Opens the directory, creating it if necessary. `in_force` is the index of the snapshot that the log
     /// starts from. Removes incomplete files and snapshots that were never marked in the log.
-    ///
-    /// # Errors
-    ///
-    /// If the directory can't be created or cleaned up.
-    pub fn open(dir: &Path, in_force: u64) -> io::Result<Self> {
-        let mut builder = fs::DirBuilder::new();
-        // Snapshots hold the same data as the log, which only its owner can read.
-        #[cfg(unix)]
-        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.recursive(true).create(dir)?;
+    pub(super) fn open(dir: &Path, in_force: u64) -> io::Result<Self> {
+        create_dir_durably(dir)?;
 
         let newest = snapshot_file_name(in_force);
         for entry in fs::read_dir(dir)? {
@@ -103,18 +97,32 @@ impl Snapshots {
         self.dir.join(snapshot_file_name(index))
     }
 
-    /// Reads the state machine in a snapshot; index 0 is an empty one.
-    pub(super) fn load<M: Machine>(&self, index: LogIndex) -> Result<M, StartError> {
-        if index == 0 {
-            return Ok(M::default());
-        }
-        self.read(index).map_err(|source| StartError::Snapshot { path: self.path(index), source })
+    /// Reads the state machine in a snapshot; index 0 is an empty one. `state_dir` is its own folder.
+    pub(super) fn load<M: Machine>(&self, index: LogIndex, state_dir: &Path) -> Result<M, StartError> {
+        let loaded =
+            if index == 0 { M::open(state_dir, None::<&mut File>) } else { self.read(index, state_dir) };
+        loaded.map_err(|source| match source {
+            ImageError::Store { .. } | ImageError::StoreBehind { .. } => {
+                StartError::State { path: state_dir.to_owned(), source }
+            }
+            source => StartError::Snapshot { path: self.path(index), source },
+        })
     }
 
-    pub(super) fn read<M: Machine>(&self, index: LogIndex) -> Result<M, ImageError> {
-        let machine = M::read_image(&mut self.reader(index)?)?;
+    pub(super) fn read<M: Machine>(&self, index: LogIndex, state_dir: &Path) -> Result<M, ImageError> {
+        let machine = M::open(state_dir, Some(&mut self.reader(index)?))?;
         // Raft knows the snapshot by the index in its file name.
         if machine.applied() == index { Ok(machine) } else { Err(ImageError::Checksum) }
+    }
+
+    /// Replaces the snapshot that a machine on disk has just loaded by one that only refers to its state.
+    pub(super) fn slim<M: Machine>(&self, machine: &mut M) {
+        if M::IS_ON_DISK
+            && machine.applied() > 0
+            && let Some(Err(error)) = machine.image().map(|image| self.write(&image))
+        {
+            tracing::warn!(error = chain(&error), "cannot free the space of a snapshot that was loaded");
+        }
     }
 
     /// Reads only a snapshot's members and identities. The rest of the file isn't verified until the member
@@ -140,17 +148,13 @@ impl Snapshots {
         checked
     }
 
-    fn reader(&self, index: LogIndex) -> Result<BufReader<File>, ImageError> {
+    pub(super) fn reader(&self, index: LogIndex) -> Result<impl Read + use<>, ImageError> {
         let file = File::open(self.path(index)).map_err(ImageError::Read)?;
-        Ok(BufReader::with_capacity(64 * 1024, file))
+        Ok(BufReader::with_capacity(64 * 1024, Input { file, snapshots: self.clone() }))
     }
 
     /// Writes a snapshot. When this returns, the file is durable under its final name, or removed.
-    ///
-    /// # Errors
-    ///
-    /// [`WriteError`].
-    pub fn write<I: Image>(&self, image: &I) -> Result<(), WriteError> {
+    pub(super) fn write(&self, image: &impl Image) -> Result<(), WriteError> {
         let needed = image.encoded_len()?;
         if self.check_room(needed, needed).is_err() {
             // Free the previous snapshot. It is only kept in case a follower is receiving it, and that
@@ -160,17 +164,39 @@ impl Snapshots {
         }
 
         let path = self.path(image.applied());
-        let mut unfinished = Unfinished(Some(path.with_extension("new")));
-        let Some(unfinished_path) = &unfinished.0 else { return Ok(()) };
-        let file = File::create(unfinished_path)?;
-        let mut output = Output { file, snapshots: self, needed, written: 0, piece: 0, failure: None };
-        image.write(&mut output).map_err(|error| output.failure.take().unwrap_or_else(|| error.into()))?;
-        output.file.sync_all()?;
+        self.write_through(image, needed, Unfinished(Some(path.with_extension("new"))), &path)
+    }
 
-        I::verify(&mut BufReader::new(File::open(unfinished_path)?)).map_err(WriteError::Unreadable)?;
+    /// Writes and verifies an image of `needed` bytes, and then gives the file its final name.
+    fn write_through(
+        &self,
+        image: &impl Image,
+        needed: u64,
+        mut unfinished: Unfinished,
+        path: &Path,
+    ) -> Result<(), WriteError> {
+        let Some(unfinished_path) = &unfinished.0 else { return Ok(()) };
+        loop {
+            let mut options = File::options();
+            #[cfg(unix)]
+            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+            let file = options.write(true).create(true).truncate(true).open(unfinished_path)?;
+
+            let mut output = Output { file, snapshots: self, needed, written: 0, piece: 0, failure: None };
+            image
+                .write(&mut output)
+                .map_err(|error| output.failure.take().unwrap_or_else(|| error.into()))?;
+            output.file.sync_all()?;
+
+            match image.verify(&mut BufReader::new(File::open(unfinished_path)?)) {
+                Ok(()) => break,
+                Err(_) if image.simplify() => {}
+                Err(error) => return Err(WriteError::Unreadable(error)),
+            }
+        }
         self.check_running()?;
 
-        fs::rename(unfinished_path, &path)?;
+        fs::rename(unfinished_path, path)?;
         unfinished.0 = None;
         Ok(File::open(&self.dir)?.sync_all()?)
     }
@@ -206,6 +232,35 @@ impl Snapshots {
         names.sort_unstable();
         let gone = names.len().saturating_sub(count);
         names.iter().take(gone).try_for_each(|name| fs::remove_file(self.dir.join(name)))
+    }
+}
+
+/// Writes an image to a file anywhere, as carefully as a snapshot. An existing file is replaced only on success.
+///
+/// # Errors
+///
+/// [`WriteError`].
+pub fn write_backup(image: &impl Image, path: &Path) -> Result<(), WriteError> {
+    let path = std::path::absolute(path)?;
+    let folder = Snapshots::existing(path.parent().unwrap_or(&path));
+    let needed = image.encoded_len()?;
+    folder.check_room(needed, needed)?;
+
+    let mut unfinished = path.clone().into_os_string();
+    unfinished.push(format!(".{:08x}.new", fastrand::u32(..)));
+    folder.write_through(image, needed, Unfinished(Some(unfinished.into())), &path)
+}
+
+/// A snapshot file whose reading ends when the member stops.
+struct Input {
+    file: File,
+    snapshots: Snapshots,
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.snapshots.check_running()?;
+        self.file.read(buffer)
     }
 }
 

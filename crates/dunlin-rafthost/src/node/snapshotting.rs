@@ -7,13 +7,14 @@
 use std::time::Instant;
 
 use dunlin_files::chain;
+use dunlin_rafthttp::MemberId;
+use dunlin_rafthttp::raftpb::LogIndex;
 
 use super::applier;
 use super::run::Runner;
 use super::snapshots::WriteError;
 use crate::driver::WriteJob;
-use crate::machine::{Image as _, Machine};
-use dunlin_rafthttp::raftpb::LogIndex;
+use crate::machine::{Image as _, Machine, Observer as _};
 
 /// Progress of the current snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,11 +36,20 @@ impl<M: Machine> Runner<M> {
     /// Requests an image if a snapshot is due, or if a follower needs one.
     pub(super) fn snapshot_if_due(&mut self, is_wanted: bool) {
         let now = Instant::now();
-        let is_time = self.schedule.is_due(now) || (is_wanted && self.schedule.may_try(now));
+        let is_due = self.schedule.is_due(now) && (self.schedule.is_overdue() || !self.feeds_follower());
+        let is_time = is_due || (is_wanted && self.schedule.may_try(now));
         if self.snapshot_phase == SnapshotPhase::Idle && is_time {
             self.snapshot_phase = SnapshotPhase::Writing;
             self.apply(applier::Job::Image);
         }
+    }
+
+    /// Whether this leader's log holds entries that a connected follower still needs, and that a snapshot would
+    /// discard. A follower that is loading a large snapshot would otherwise need one after another.
+    fn feeds_follower(&self) -> bool {
+        let kept_from = self.driver.applied().saturating_sub(self.snapshot_tail);
+        let is_connected = |id| self.transport.active_since(MemberId(id)).is_some();
+        self.driver.progress().iter().any(|other| other.matched < kept_from && is_connected(other.id))
     }
 
     /// Writes an image to a file, in a blocking task.
@@ -47,8 +57,15 @@ impl<M: Machine> Runner<M> {
         self.schedule.handle_begun();
         let snapshots = self.snapshots.clone();
         let tell = self.tell_snapshot_written.clone();
+        let shared = self.shared.clone();
         self.tasks.spawn_blocking(move || {
+            let begin = Instant::now();
             let snapshot_written = snapshots.write(&image).map(|()| image.applied());
+            drop(image);
+            if snapshot_written.is_ok() {
+                shared.observer.handle_snapshot(begin.elapsed());
+            }
+
             // The receiver is dropped when the member stops.
             tell.blocking_send(snapshot_written).ok();
         });

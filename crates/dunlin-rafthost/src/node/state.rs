@@ -34,12 +34,14 @@ pub struct State {
     pub is_voter: bool,
     /// Last index that is known to be committed.
     pub committed: u64,
-    /// Last applied index.
+    /// Last applied index. It includes every command whose outcome this member has returned.
     pub applied: u64,
     /// A committed index that a read has needed for 20 ticks, and that is still not applied.
     pub overdue_index: Option<u64>,
     /// Duration of the last log write including its sync, or of the write in progress if that is longer.
     pub sync_took: Duration,
+    /// Size of the log on disk, in bytes.
+    pub log_len: u64,
     /// Progress of all members. Empty unless this member is the leader.
     pub progress: Vec<Progress>,
     /// When each peer last contacted this member, by ID. Accurate to a few seconds.
@@ -64,6 +66,7 @@ impl Default for State {
             applied: 0,
             overdue_index: None,
             sync_took: Duration::ZERO,
+            log_len: 0,
             progress: Vec::new(),
             heard: Vec::new(),
             received_from: Vec::new(),

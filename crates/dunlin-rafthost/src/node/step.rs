@@ -122,7 +122,7 @@ impl<M: Machine> Runner<M> {
 
         self.send(step.messages);
         for message in step.snapshots {
-            self.outcomes.send(message, &self.transport, &self.snapshots);
+            self.send_snapshot(message);
         }
 
         self.release_reads(step.reads);

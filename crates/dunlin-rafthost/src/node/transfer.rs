@@ -4,15 +4,25 @@
 //! bypass the member's inbox, which may be full, and a transfer that ends without a result counts as failed.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::io;
+use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 
+use dunlin_files::chain;
 use dunlin_lock::Mutex;
 use dunlin_rafthttp::raftpb::Message;
 use dunlin_rafthttp::{Snapshot, Transport};
 use tokio::fs::File;
+use tokio::io::{AsyncRead, AsyncWriteExt, DuplexStream};
 
-use super::snapshots::Snapshots;
+use super::run::Runner;
+use crate::machine::Machine;
+
+/// How many bytes of a streamed state may wait for the network.
+const PIPE_LEN: usize = 1024 * 1024;
+
+type Database = Pin<Box<dyn AsyncRead + Send>>;
 
 /// Outcomes not yet reported to the core: whether each peer's last snapshot arrived.
 #[derive(Debug, Clone, Default)]
@@ -25,29 +35,69 @@ struct OutcomeGuard {
     has_arrived: bool,
 }
 
+/// Lets a thread of the blocking pool write to a pipe that a task reads.
+struct BlockingPipe(DuplexStream);
+
 impl Outcomes {
     /// Takes the outcomes since the last call.
     pub(super) fn take(&self) -> BTreeMap<u64, bool> {
         std::mem::take(&mut *self.0.lock())
     }
 
-    /// Sends a snapshot in a separate task.
-    pub(super) fn send(&self, message: Message, transport: &Transport, snapshots: &Snapshots) {
-        let path = snapshots.path(message.snapshot.metadata.index);
+    /// Sends a snapshot in a separate task. `database` returns its contents and their length.
+    fn send(
+        &self,
+        message: Message,
+        transport: &Transport,
+        database: impl Future<Output = io::Result<(Database, u64)>> + Send + 'static,
+    ) {
         let mut outcome = OutcomeGuard { outcomes: self.clone(), to: message.to, has_arrived: false };
         let transport = transport.clone();
         tokio::spawn(async move {
-            match open(&path).await {
-                Ok((file, database_len)) => {
-                    let snapshot = Snapshot { message, database: Box::pin(file), database_len };
-                    outcome.has_arrived = transport.send_snapshot(snapshot).await;
+            match database.await {
+                Ok((database, database_len)) => {
+                    outcome.has_arrived =
+                        transport.send_snapshot(Snapshot { message, database, database_len }).await;
                 }
                 Err(error) => {
-                    tracing::error!(%error, path = %path.display(), "cannot open a snapshot to send it");
+                    let index = message.snapshot.metadata.index;
+                    tracing::error!(%error, index, "cannot open a snapshot to send it");
                 }
             }
             drop(outcome);
         });
+    }
+}
+
+impl<M: Machine> Runner<M> {
+    /// Sends a snapshot's file. A state on disk is streamed into it on the way.
+    pub(super) fn send_snapshot(&self, message: Message) {
+        let index = message.snapshot.metadata.index;
+        if !M::IS_ON_DISK {
+            self.outcomes.send(message, &self.transport, open(self.snapshots.path(index)));
+            return;
+        }
+
+        let (database, pipe) = tokio::io::duplex(PIPE_LEN);
+        let shared = self.shared.clone();
+        let snapshots = self.snapshots.clone();
+        self.tasks.spawn_blocking(move || {
+            let export = || {
+                let mut image = snapshots.reader(index).map_err(|error| io::Error::other(chain(&error)))?;
+                let export = shared.machine.read().export()?;
+                export(&mut image, &mut BlockingPipe(pipe))
+            };
+            // The peer rejects an image without its trailer.
+            if let Err(error) = export() {
+                tracing::warn!(%error, index, "cannot stream the state to a member");
+            }
+        });
+        let database: Database = Box::pin(database);
+        self.outcomes.send(
+            message,
+            &self.transport,
+            std::future::ready(Ok((database, Snapshot::UNKNOWN_LEN))),
+        );
     }
 }
 
@@ -58,10 +108,20 @@ impl Drop for OutcomeGuard {
     }
 }
 
-async fn open(path: &Path) -> std::io::Result<(File, u64)> {
+impl io::Write for BlockingPipe {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        tokio::runtime::Handle::current().block_on(self.0.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+async fn open(path: PathBuf) -> io::Result<(Database, u64)> {
     let file = File::open(path).await?;
     let len = file.metadata().await?.len();
-    Ok((file, len))
+    Ok((Box::pin(file), len))
 }
 
 #[cfg(test)]
@@ -70,6 +130,7 @@ mod tests {
     use dunlin_rafthttp::{ClusterId, MemberId, ProcessError, Raft, SnapshotStatus};
 
     use super::*;
+    use crate::node::snapshots::Snapshots;
 
     struct IgnoringRaft;
 
@@ -99,7 +160,7 @@ mod tests {
         for (to, index) in [(2, 5), (3, 6)] {
             let mut message = Message { msg_type: MessageType::Snap.into(), to, ..Message::default() };
             message.snapshot.metadata.index = index;
-            outcomes.send(message, &transport, &snapshots);
+            outcomes.send(message, &transport, open(snapshots.path(index)));
         }
         let mut known = BTreeMap::new();
         while known.len() < 2 {

@@ -25,6 +25,8 @@ pub(super) enum Written {
         number: u64,
         /// Duration of the write, if data had to be written.
         took: Option<Duration>,
+        /// Size of the log on disk, in bytes.
+        log_len: u64,
     },
     /// This snapshot's mark is durable, and the log has been compacted.
     Marked(SnapshotMetadata),
@@ -86,7 +88,7 @@ impl<D: Disk> Writer<D> {
         }
 
         match snapshot.filter(|_| is_mark) {
-            None => self.send(Written::Persisted { number, took }),
+            None => self.send(Written::Persisted { number, took, log_len: self.log.len_bytes() }),
             Some(snapshot) => self.compact(snapshot),
         }
     }

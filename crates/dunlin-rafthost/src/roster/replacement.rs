@@ -33,7 +33,7 @@ fn replacement(roster: &Roster, id: u64, urls: Vec<String>) -> Result<Replacemen
         return Err(MemberError::Unknown { id });
     }
 
-    let place = Some(roster.directory(id).place).filter(|place| *place != 0).unwrap_or(id);
+    let place = roster.place_of(id);
     let is_there = lost.is_some();
     let others = roster.directories().filter(|known| known.place == place && known.member != id);
     if let Some(known) = others.max_by_key(|known| known.member) {
@@ -62,6 +62,12 @@ fn replacement(roster: &Roster, id: u64, urls: Vec<String>) -> Result<Replacemen
 }
 
 impl Roster {
+    /// The ID in a member's configuration, which is its first predecessor's if it has any.
+    #[must_use]
+    pub fn place_of(&self, id: u64) -> u64 {
+        Some(self.directory(id).place).filter(|place| *place != 0).unwrap_or(id)
+    }
+
     /// Returns the ID of a lost member's successor, and the changes that are still missing to replace it.
     /// The successor has the given URLs, or else those of the lost member.
     ///

@@ -36,6 +36,11 @@ pub struct Snapshot {
     pub database_len: u64,
 }
 
+impl Snapshot {
+    /// A `database_len` that isn't checked. The receiver must then be able to tell an incomplete database.
+    pub const UNKNOWN_LEN: u64 = u64::MAX;
+}
+
 impl std::fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Snapshot")
@@ -49,7 +54,7 @@ impl std::fmt::Debug for Snapshot {
 struct SnapshotUpload {
     head: Option<Bytes>,
     database: Pin<Box<dyn AsyncRead + Send>>,
-    length: SnapshotBody,
+    length: Option<SnapshotBody>,
     buffer: Vec<u8>,
     throttle: Option<Arc<Mutex<Throttle>>>,
     /// The chunk to send once `pause` elapses.
@@ -70,7 +75,7 @@ impl SnapshotUpload {
         Self {
             head: Some(head),
             database,
-            length: SnapshotBody::new(database_len),
+            length: (database_len != Snapshot::UNKNOWN_LEN).then(|| SnapshotBody::new(database_len)),
             buffer: vec![0; piece_len],
             throttle,
             chunk: None,
@@ -105,8 +110,11 @@ impl Body for SnapshotUpload {
                 return Poll::Ready(Some(Err(error.into())));
             }
             let read = buffer.filled();
-            let checked =
-                if read.is_empty() { this.length.handle_end() } else { this.length.handle_bytes(read) };
+            let checked = match &mut this.length {
+                None => Ok(()),
+                Some(length) if read.is_empty() => length.handle_end(),
+                Some(length) => length.handle_bytes(read),
+            };
             match checked {
                 Err(error) => return Poll::Ready(Some(Err(error.into()))),
                 Ok(()) if read.is_empty() => return Poll::Ready(None),

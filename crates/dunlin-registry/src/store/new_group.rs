@@ -5,30 +5,21 @@
 //! assigned.
 
 use bytes::Bytes;
-use dunlin_rafthttp::GroupId;
+use dunlin_rafthost::node::NewGroup;
 
 use super::client::Clients;
 use super::command::LeaseRevoke;
 use super::history::History;
-use super::{LeaseStatus, Member, Roster, Store};
-
-/// How far a restore advances revisions and indexes: three years' worth at 10,000 writes per second. Even
-/// after thousands of restores, JavaScript can still represent them exactly.
-pub(crate) const RESTORE_JUMP: u64 = 1_000_000_000_000;
-
-/// Number of terms that a restore skips, which is more elections than any group holds. A voter with an empty
-/// directory still accepts the term after thousands of restores.
-const RESTORE_TERMS: u64 = 1_000_000;
+use super::{LeaseStatus, Store};
 
 impl Store {
-    /// Turns the store into the initial state of a group with the given identity and members, none of which
-    /// has started. Keys keep their revisions and leases. Leases with a key matching `is_of_process` are
+    /// Turns the store into the initial state of a new group.
+    /// Keys keep their revisions and leases. Leases with a key matching `is_of_process` are
     /// revoked, since they belong to the old cluster's processes. Returns `None` if the counters are close to
     /// overflowing, which doesn't happen in practice.
     pub(crate) fn into_new_group(
         mut self,
-        group: GroupId,
-        members: &[Member],
+        group: NewGroup,
         is_of_process: impl Fn(&Bytes) -> bool,
     ) -> Option<Self> {
         let holds_one = |look: &LeaseStatus| self.leases.keys(look.id()).any(&is_of_process);
@@ -39,28 +30,24 @@ impl Store {
         // A client whose sequence number is ahead of the store would be rejected forever, whereas an unknown
         // client can start over.
         self.clients = Clients::default();
-        self.roster = Roster::of_new_group(group, members);
-        let far = |number: u64| number.checked_add(RESTORE_JUMP).filter(|number| *number <= FAR_MAX);
-        self.applied = far(self.applied)?;
-        self.revision = far(self.revision)?;
+        self.applied = group.advance(self.applied)?;
+        self.revision = group.advance(self.revision)?;
+        self.roster = group.roster;
         // Watches from before the restore end as compacted.
         self.history = History::after(self.revision);
         Some(self)
     }
-
-    /// The new group's first term. It exceeds all of the old group's terms, so a voter with an old directory
-    /// can't win an election.
-    pub(crate) const fn first_term(&self) -> u64 {
-        self.revision / RESTORE_JUMP * RESTORE_TERMS
-    }
 }
-
-/// Maximum revision and index after a restore.
-const FAR_MAX: u64 = 1 << 52;
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Command, Compacted, KeyRange, LeaseGrant, Operation, Put, StoreError};
+    use std::time::{Duration, UNIX_EPOCH};
+
+    use dunlin_rafthttp::GroupId;
+
+    use super::super::{
+        Command, Compacted, KeyRange, LeaseGrant, Member, Operation, Put, Roster, StoreError,
+    };
     use super::*;
 
     fn put(key: &str, lease: u64) -> Operation {
@@ -90,8 +77,9 @@ mod tests {
         GroupId::new(99).unwrap()
     }
 
-    fn member(id: u64) -> Member {
-        Member { id, ..Member::default() }
+    fn new_group(id: u64) -> NewGroup {
+        let roster = Roster::of_new_group(group(), &[Member { id, ..Member::default() }]);
+        NewGroup { roster, now: UNIX_EPOCH + Duration::from_secs(1_800_000_000) }
     }
 
     #[test]
@@ -99,7 +87,7 @@ mod tests {
         let before =
             store([grant(1), grant(2), put("nodes/a", 1), put("more", 1), put("lock", 2), put("key", 0)]);
         let entries = before.range(&KeyRange::all(), 0).entries;
-        let after = before.into_new_group(group(), &[member(4)], is_node).unwrap();
+        let after = before.into_new_group(new_group(4), is_node).unwrap();
         let kept = after.range(&KeyRange::all(), 0).entries;
         let kept_before: Vec<_> = entries.into_iter().filter(|entry| entry.lease != 1).collect();
         assert_eq!(kept, kept_before);
@@ -111,7 +99,7 @@ mod tests {
     #[test]
     fn numbers_of_the_old_group_are_not_reused() {
         let old = store([put("key", 0), put("key", 0)]);
-        let mut new = old.clone().into_new_group(group(), &[member(1)], is_node).unwrap();
+        let mut new = old.clone().into_new_group(new_group(1), is_node).unwrap();
         let seen = old.revision() + 500_000;
         assert!(
             matches!(new.events_since(seen, &KeyRange::all(), 9), Err(Compacted { .. })),
@@ -121,17 +109,17 @@ mod tests {
         let unnamed = Command { operation: Some(grant(0)), ..Command::default() };
         new.apply(index, &unnamed).unwrap();
         assert!(
-            new.leases().all(|look| look.lease > RESTORE_JUMP),
+            new.leases().all(|look| look.lease > 1_000_000_000_000),
             "the id of a lease is the index of its entry"
         );
-        let again = new.clone().into_new_group(group(), &[member(1)], is_node).unwrap();
-        assert!(0 < new.first_term() && new.first_term() < again.first_term());
+        let again = new.clone().into_new_group(new_group(1), is_node).unwrap();
+        assert!(new.applied() < again.applied());
         assert!(new.revision() < again.revision());
     }
 
     #[test]
     fn a_client_ahead_of_the_backup_can_start_again() {
-        let mut new = store([put("key", 0)]).into_new_group(group(), &[member(1)], is_node).unwrap();
+        let mut new = store([put("key", 0)]).into_new_group(new_group(1), is_node).unwrap();
         let ahead = Command { client: 7, sequence: 90, operation: Some(put("key", 0)), ..Command::default() };
         let refused = new.apply(new.applied() + 1, &ahead).unwrap_err();
         assert_eq!(refused, StoreError::ClientForgotten { client: 7 });
@@ -141,6 +129,6 @@ mod tests {
     fn numbers_near_the_end_of_their_range_are_rejected() {
         let mut store = Store::new();
         store.skip(u64::MAX - 5);
-        assert!(store.into_new_group(group(), &[member(1)], is_node).is_none());
+        assert!(store.into_new_group(new_group(1), is_node).is_none());
     }
 }

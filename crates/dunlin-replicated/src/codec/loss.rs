@@ -24,6 +24,11 @@ enum Token<'a> {
 
 /// Checks that `kept` has everything that is in `original`.
 pub(super) fn check(original: &[u8], kept: &[u8]) -> Result<(), String> {
+    // Two equal `HashMap`s have the same bytes in another order.
+    if original == kept || byte_counts(original) == byte_counts(kept) {
+        return Ok(());
+    }
+
     let mut counts: HashMap<Token<'_>, usize> = HashMap::new();
     for token in tokens(kept)? {
         *counts.entry(token).or_default() += 1;
@@ -37,6 +42,15 @@ pub(super) fn check(original: &[u8], kept: &[u8]) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+#[expect(clippy::indexing_slicing, reason = "each byte has a counter")]
+fn byte_counts(bytes: &[u8]) -> [usize; 256] {
+    let mut counts = [0; 256];
+    for byte in bytes {
+        counts[usize::from(*byte)] += 1;
+    }
+    counts
 }
 
 fn tokens(bytes: &[u8]) -> Result<Vec<Token<'_>>, String> {

@@ -1,6 +1,6 @@
 //! What survives a round trip, and which changes to a type a version can read.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::fmt::Debug;
 use std::net::IpAddr;
 
@@ -9,7 +9,7 @@ use serde::Deserialize;
 use super::*;
 
 fn convert<T: Serialize + DeserializeOwned>(value: &impl Serialize) -> Result<T, String> {
-    decode(&encode(value, usize::MAX).unwrap())
+    decode(&encode(value, Format::Plain, usize::MAX).unwrap(), Format::Plain)
 }
 
 fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
@@ -118,18 +118,196 @@ fn hash_maps_in_any_order_load_in_a_version_with_a_new_field() {
 #[test]
 fn random_bytes_never_panic() {
     let mut rng = fastrand::Rng::with_seed(1);
-    let valid = encode(&New::Pay { fee: Some(1), amount: 300 }, usize::MAX).unwrap();
+    let valid = encode(&New::Pay { fee: Some(1), amount: 300 }, Format::Plain, usize::MAX).unwrap();
     let mut decoded = 0;
     for _ in 0..5_000 {
         let mut bytes = valid.clone();
         bytes[rng.usize(..valid.len())] = rng.u8(..);
-        decoded += usize::from(decode::<New>(&bytes).is_ok());
+        decoded += usize::from(decode::<New>(&bytes, Format::Plain).is_ok());
     }
     assert!((1..2_500).contains(&decoded), "{decoded}");
 }
 
 #[test]
 fn a_value_over_the_limit_is_not_encoded() {
-    assert_eq!(encode(&"abc", 4).unwrap().len(), 4);
-    assert_eq!(encode(&"abcd", 4).unwrap_err(), "it is over the limit of 4 bytes");
+    assert_eq!(encode(&"abc", Format::Plain, 4).unwrap().len(), 4);
+    assert_eq!(encode(&"abcd", Format::Plain, 4).unwrap_err(), "it is over the limit of 4 bytes");
+}
+
+fn exactly<T: Serialize + DeserializeOwned>(value: &T) -> Result<(usize, Format), String> {
+    let (bytes, format) = encode_exactly(value, &Digest::of_command(value)?, Format::Binary, usize::MAX)?;
+    Ok((bytes.len(), format))
+}
+
+#[test]
+fn bytes_are_stored_as_bytes_where_serde_can_read_them() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Untagged {
+        Bytes(Vec<u8>),
+    }
+
+    assert_eq!(exactly(&vec![200_u8; 1_000]), Ok((1_003, Format::Binary)));
+    assert_eq!(exactly(&Untagged::Bytes(vec![200; 1_000])), Ok((2_003, Format::Plain)));
+    assert_eq!(exactly(&"no bytes".to_owned()), Ok((9, Format::Plain)));
+    assert_eq!(convert(&vec![200_u8; 3]), Ok(vec![200_u8; 3]), "format 1");
+}
+
+#[test]
+fn a_value_that_would_decode_as_another_is_not_encoded() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Ambiguous {
+        Small(u8),
+        Large(u64),
+    }
+
+    assert_eq!(exactly(&Some(None::<u8>)), Err(CHANGED.to_owned()));
+    assert_eq!(exactly(&[Some(())]), Err(CHANGED.to_owned()));
+    assert_eq!(exactly(&Ambiguous::Large(1)), Err(CHANGED.to_owned()));
+    assert!(exactly(&(Some(Some(0_u8)), Ambiguous::Large(300), f64::NAN)).is_ok());
+}
+
+fn sums(state: &impl Serialize) -> (u64, u64) {
+    let digest = Digest::of_state(state).unwrap();
+    (digest.content(), digest.order())
+}
+
+#[test]
+fn a_checksum_ignores_the_order_of_hashed_collections_and_notices_any_other_change() {
+    let sets = || (0..30_u8).map(|key| (key, (0..key).collect())).collect::<HashMap<u8, HashSet<u8>>>();
+    assert_eq!(sums(&sets()), sums(&sets()));
+    assert_eq!(sums(&sets().iter().collect::<Vec<_>>()), sums(&sets().iter().collect::<Vec<_>>()));
+
+    for (one, other) in
+        [(sums(&vec![1, 2]), sums(&vec![2, 1])), (sums(&VecDeque::from([1, 2])), sums(&vec![2, 1]))]
+    {
+        assert!(one.0 == other.0 && one.1 != other.1);
+    }
+
+    let different = [
+        sums(&BTreeMap::from([(1, 2), (3, 4)])),
+        sums(&BTreeMap::from([(1, 4), (3, 2)])),
+        sums(&BTreeMap::from([(1, 0)])),
+        sums(&BTreeMap::<u8, u8>::new()),
+        sums(&(0, 1)),
+        sums(&(1, 0)),
+        sums(&(-1, 0)),
+        sums(&(Some(0), 0, 1)),
+        sums(&(None::<u8>, 0, 1)),
+        sums(&vec![0, 0]),
+        sums(&vec![0]),
+        sums(&vec![1_u8, 2]),
+        sums(&vec![2_u8, 1]),
+        sums(&[vec!["a"], vec!["b", "c"]]),
+        sums(&[vec!["a", "b"], vec!["c"]]),
+    ];
+    assert_eq!(different.iter().map(|sums| sums.0).collect::<HashSet<_>>().len(), different.len());
+}
+
+/// Members of different releases compare these numbers. Never change them.
+#[test]
+fn a_checksum_is_the_same_in_every_release() {
+    let state =
+        (BTreeMap::from([("a", vec![New::Close, New::Pay { fee: Some(0), amount: 300 }])]), -1.5, vec![7_u8]);
+    let command = Digest::of_command(&state).unwrap();
+    assert_eq!(
+        (sums(&state), Digest::key_of(command.shape())),
+        ((11_989_230_381_206_311_258, 14_093_684_248_272_064_816), 5_193_072_192_375_820_717)
+    );
+}
+
+/// Two versions of one command, with every way in which the later one can outgrow the earlier.
+mod generations {
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    pub(super) enum Before {
+        Plain { count: u16, items: Vec<Old>, note: Option<String> },
+        Internal(InternalBefore),
+        Adjacent(AdjacentBefore),
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    pub(super) enum InternalBefore {
+        A { fee: Option<u8> },
+        B {},
+    }
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "t", content = "c")]
+    pub(super) enum AdjacentBefore {
+        A { fee: Option<u8> },
+        B {},
+    }
+
+    #[derive(Debug, Serialize)]
+    pub(super) enum After {
+        Plain { count: i64, items: Vec<New>, note: Option<String>, extra: Option<bool> },
+        Internal(InternalAfter),
+        Adjacent(AdjacentAfter),
+        Added,
+    }
+
+    #[derive(Debug, Serialize)]
+    #[serde(tag = "type")]
+    pub(super) enum InternalAfter {
+        A { fee: Option<u8> },
+        B { fee: Option<u8> },
+        C,
+    }
+
+    #[derive(Debug, Serialize)]
+    #[serde(tag = "t", content = "c")]
+    pub(super) enum AdjacentAfter {
+        A { fee: Option<u8> },
+        B { fee: Option<u8> },
+    }
+
+    pub(super) fn draw(rng: &mut fastrand::Rng) -> After {
+        let fee = rng.bool().then(|| rng.u8(..2));
+        match rng.u8(..12) {
+            0 => After::Added,
+            1 => After::Internal(InternalAfter::A { fee }),
+            2 => After::Internal(InternalAfter::B { fee }),
+            3 => After::Internal(InternalAfter::C),
+            4 => After::Adjacent(AdjacentAfter::A { fee }),
+            5 => After::Adjacent(AdjacentAfter::B { fee }),
+            _ => {
+                let item = |kind| match kind {
+                    0 => New::Close,
+                    1 => New::Pay { fee: Some(0), amount: 1 },
+                    _ => New::Pay { fee: None, amount: 1 },
+                };
+                After::Plain {
+                    count: [0, 5, 60_000, 70_000, -1][rng.usize(..5)],
+                    items: (0..rng.u8(..3)).map(|_| item(rng.u8(..8))).collect(),
+                    note: rng.bool().then(|| "x".repeat(rng.usize(..3))),
+                    extra: (rng.u8(..5) == 0).then_some(false),
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn an_older_version_reads_every_command_whose_features_it_has_read_before() {
+    for seed in 0..20 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut readable = Shape::new();
+        let mut unprobed = 0;
+        for _ in 0..300 {
+            let command = generations::draw(&mut rng);
+            let shape = Digest::of_command(&command).unwrap().into_shape();
+            let is_readable = convert::<generations::Before>(&command).is_ok();
+            if shape.is_subset(&readable) {
+                assert!(is_readable, "seed {seed}: {command:?}");
+                unprobed += 1;
+            } else if is_readable {
+                readable.extend(shape);
+            }
+        }
+        assert!(unprobed > 50, "seed {seed}: {unprobed}");
+    }
 }

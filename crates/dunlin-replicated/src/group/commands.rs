@@ -1,20 +1,19 @@
 //! Proposes commands. Each gets a client and a sequence number, so the host can repeat it until it is
 //! applied.
 
-use bytes::Bytes;
 use dunlin_rafthost::Handle;
 use dunlin_rafthost::node::NodeError;
 use dunlin_rafthost::numbers::{Fate, Numbered, NumberedError};
 use tokio::time::{Instant, timeout_at};
 
 use super::Group;
+use crate::backend::Replicable;
 use crate::error::{Error, Result};
-use crate::replicated::{Envelope, Outcome, Replicated};
-use crate::state_machine::StateMachine;
+use crate::replicated::{Envelope, Outcome, Proposed, Replicated};
 
 const OPERATION: &str = "commit the command";
 
-impl<S: StateMachine> Group<S> {
+impl<S: Replicable> Group<S> {
     /// Applies a command on all members, and returns its output once a majority has it on disk and this
     /// member has applied it.
     ///
@@ -24,21 +23,34 @@ impl<S: StateMachine> Group<S> {
     /// # Errors
     ///
     /// [`Error::had_no_effect`] tells whether the command is safe to propose again. A command is
-    /// [rejected](Error::Rejected) if it is over 8 MiB, or doesn't survive serde.
+    /// [rejected](Error::Rejected) if it is over 8 MiB, wouldn't decode as the same value, or a member runs a
+    /// version that can't read it.
     ///
     /// # Cancel safety
     ///
     /// Dropping the future leaves the outcome unknown.
     pub async fn propose(&self, command: S::Command) -> Result<S::Output> {
-        let rejected = |reason| Error::Rejected(format!("cannot store the command: {reason}"));
-        let command = Envelope::encode_command(&command).map_err(rejected)?;
+        let begin = Instant::now();
         let deadline = self.deadline();
-        let sender = Sender { handle: self.running(OPERATION, deadline).await?.handle, deadline };
+        // A member that is still reading its log has an outdated view of the others' versions.
+        let running = self.once_caught_up(OPERATION, deadline).await?;
 
-        let failure = match self.member.numbers.execute(&sender, command).await {
-            Ok(output) => return output.ok_or(Error::OutputLost),
-            Err(failure) => failure,
-        };
+        let proposed = Proposed::new(&command, || running.takes_binary());
+        let proposed =
+            proposed.map_err(|reason| Error::Rejected(format!("cannot store the command: {reason}")))?;
+        drop(command);
+        let features = running.admit(&proposed, &self.member.probes, deadline).await?;
+
+        let sender = Sender { handle: &running.handle, deadline };
+        let failure =
+            match self.member.numbers.execute(&sender, Envelope { features, ..proposed.envelope() }).await {
+                Ok(output) => {
+                    self.member.supervisor.include_applied(&running);
+                    metrics::histogram!("dunlin_replicated_commit_seconds").record(begin.elapsed());
+                    return output.ok_or(Error::OutputLost);
+                }
+                Err(failure) => failure,
+            };
         Err(match failure {
             Failure::Unproposed(error) => self.without_effect(OPERATION, error).await,
             Failure::Unknown(error) => self.with_unknown_outcome(OPERATION, error).await,
@@ -50,8 +62,8 @@ impl<S: StateMachine> Group<S> {
 }
 
 /// Sends the attempts of one command.
-struct Sender<S: StateMachine> {
-    handle: Handle<Replicated<S>>,
+struct Sender<'a, S: Replicable> {
+    handle: &'a Handle<Replicated<S>>,
     deadline: Instant,
 }
 
@@ -75,24 +87,24 @@ impl NumberedError for Failure {
     }
 }
 
-impl<S: StateMachine> Numbered for Sender<S> {
-    type Command = Bytes;
+impl<S: Replicable> Numbered for Sender<'_, S> {
+    type Command = Envelope;
     /// `None` if the command was applied, but its output is lost.
     type Output = Option<S::Output>;
     type Error = Failure;
 
     async fn begin(&self) -> Result<u64, Failure> {
         let registering =
-            self.handle.register_client(|client, request| Envelope::seal((client, 1), request, None));
+            self.handle.register_client(|client, request| Envelope::default().seal((client, 1), request));
         timeout_at(self.deadline, registering)
             .await
             .unwrap_or(Err(NodeError::Unproposed))
             .map_err(Failure::Unproposed)
     }
 
-    async fn send(&self, client: u64, sequence: u64, command: Bytes) -> Result<Self::Output, Failure> {
+    async fn send(&self, client: u64, sequence: u64, command: Envelope) -> Result<Self::Output, Failure> {
         let request = self.handle.next_request();
-        let data = Envelope::seal((client, sequence), request, Some(command));
+        let data = command.seal((client, sequence), request);
         let installed = self.handle.installed_count();
         match self.handle.propose_until(request, data, self.deadline).await {
             Ok(Outcome::Output(output)) => Ok(Some(output)),

@@ -4,9 +4,8 @@
 //! follower why it has rejected a change. So before a voter leaves, this member asks the remaining ones
 //! itself.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use bytes::Bytes;
+use dunlin_lock::Mutex;
 use dunlin_rafthost::driver::ChangeError;
 use dunlin_rafthost::guard::{Reply, ask_all};
 use dunlin_rafthost::limits::{CHANGE_QUORUM_WAIT, VOTER_ASK_PAUSE};
@@ -18,9 +17,9 @@ use prost::Message as _;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 
 use super::Group;
+use crate::backend::Replicable;
 use crate::builder::member;
 use crate::error::{Error, Result};
-use crate::state_machine::StateMachine;
 use crate::status::Role;
 use crate::supervisor::Running;
 
@@ -53,7 +52,7 @@ impl From<NodeError> for Setback {
     }
 }
 
-impl<S: StateMachine> Group<S> {
+impl<S: Replicable> Group<S> {
     /// Adds a member, which you can start before or after this call. It gets its vote only once it has caught
     /// up, so a wrong URL does no harm. [`status`](Self::status) shows when that has happened.
     ///
@@ -122,12 +121,19 @@ impl<S: StateMachine> Group<S> {
     ///
     /// Dropping the future leaves the outcome unknown.
     pub async fn replace_member(&self, id: u64) -> Result<u64> {
-        let has_begun = &AtomicBool::new(false);
+        // The successor and its place. Once the lost member is gone, the roster no longer links it to them.
+        let planned = &Mutex::new(None);
         let replace = |running: Running<S>, deadline| async move {
             if id == running.handle.id().0 {
                 return Err(Setback::Refused("a member can't replace itself; ask another one".to_owned()));
             }
             let roster = running.handle.roster();
+            if let Some((successor, place)) = *planned.lock()
+                && roster.is_removed(id)
+                && roster.directory(successor).place == place
+            {
+                return Ok(successor);
+            }
             if !roster.is_removed(id) {
                 running.prepare_to_remove(id, deadline).await?;
             }
@@ -135,14 +141,11 @@ impl<S: StateMachine> Group<S> {
             match roster.replacement(id, Vec::new(), wants_vote) {
                 Ok((successor, changes)) => {
                     let Some(change) = changes.into_iter().next() else { return Ok(successor) };
-                    has_begun.store(true, Ordering::Relaxed);
+                    *planned.lock() = Some((successor, roster.place_of(id)));
                     running.change(&roster, change).await.and(Err(Setback::Again))
                 }
-                Err(MemberError::Replaced { successor, .. }) if has_begun.load(Ordering::Relaxed) => {
-                    Ok(successor)
-                }
                 Err(MemberError::NoUrl { .. }) => {
-                    Err(Setback::Refused("it was removed; add a new member instead".to_owned()))
+                    Err(Setback::Refused("it was already removed; unless the status shows a successor at its URL, add a new member".to_owned()))
                 }
                 Err(error) => Err(Setback::Refused(error.to_string())),
             }
@@ -196,8 +199,11 @@ impl<S: StateMachine> Group<S> {
         loop {
             let error = match self.caught_up(operation, deadline).await {
                 Err(error) => error,
-                Ok(running) => match attempt(running, deadline).await {
-                    Ok(done) => return Ok(done),
+                Ok(running) => match attempt(running.clone(), deadline).await {
+                    Ok(done) => {
+                        self.member.supervisor.refresh(&running);
+                        return Ok(done);
+                    }
                     Err(Setback::Again | Setback::Failed(NodeError::NoLeader))
                         if Instant::now() < deadline =>
                     {
@@ -219,7 +225,7 @@ impl<S: StateMachine> Group<S> {
     }
 }
 
-impl<S: StateMachine> Running<S> {
+impl<S: Replicable> Running<S> {
     /// Makes a change that was planned with this roster. An election or another change cuts it short, because
     /// the leader may then have dropped it without telling this member.
     async fn change(&self, planned_with: &Roster, (change_type, id, context): Change) -> Result<(), Setback> {

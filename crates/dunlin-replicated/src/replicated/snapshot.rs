@@ -1,30 +1,35 @@
-//! The format of a snapshot.
+//! The format of a snapshot or a backup.
 //!
-//! Within the Raft host's framing come the time, each client's last output, and the program's state, cut into
-//! pieces. The state is written while it is being encoded, so its encoding is never in memory as a whole.
-//! Loading it does need that.
+//! Within the Raft host's framing come a header, each client's last output, and the program's state, cut into
+//! pieces. The state is written while it is being encoded. A member's own snapshot of a state on disk has no
+//! pieces.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::io::{self, Read, Write};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
-use dunlin_rafthost::clients::{Clients, Last};
+use bytes::{Buf as _, Bytes};
+use dunlin_rafthost::clients::Last;
 use dunlin_rafthost::image::{CHUNK_LEN, Decoder, Encoder, ImageError, Position};
 use dunlin_rafthost::machine::Image;
 use dunlin_rafthttp::raftpb::LogIndex;
 use prost::Message;
 
-use super::Replicated;
-use crate::codec::{self, Fingerprint};
-use crate::state_machine::StateMachine;
+use super::Ledger;
+use crate::backend::{Frozen, Location, Stored};
+use crate::codec::{Digest, Format};
+use crate::versions::Versions;
 
 /// A record. Its numbers differ from the registry's, so neither loads the other's snapshots.
 #[derive(Clone, PartialEq, Message)]
 struct Record {
     #[prost(oneof = "Content", tags = "8, 9, 10")]
     content: Option<Content>,
+    /// It shares the record of the time, because releases before 0.2.0 skip unknown fields but not records.
+    #[prost(message, optional, tag = "11")]
+    header: Option<Header>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -35,6 +40,20 @@ enum Content {
     Client(StoredClient),
     #[prost(bytes = "vec", tag = "10")]
     Piece(Vec<u8>),
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Header {
+    #[prost(uint32, optional, tag = "1")]
+    format: Option<u32>,
+    #[prost(fixed64, optional, tag = "2")]
+    checksum: Option<u64>,
+    #[prost(message, optional, tag = "3")]
+    location: Option<Location>,
+    #[prost(btree_map = "uint64, fixed64", tag = "4")]
+    builds: BTreeMap<u64, u64>,
+    #[prost(fixed64, repeated, tag = "5")]
+    accepted: Vec<u64>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -50,20 +69,63 @@ struct StoredClient {
 }
 
 /// A copy of the replicated state at one index.
-#[derive(Debug)]
-pub struct Snapshot<S> {
-    copy: Replicated<S>,
-    /// What the state looked like when it was measured.
-    measured: OnceLock<Fingerprint>,
+pub struct Snapshot<F> {
+    ledger: Ledger,
+    /// An error is reported when the snapshot is written.
+    state: Result<State<F>, String>,
+    /// The digest of a state in memory.
+    digest: OnceLock<Digest>,
 }
 
-impl<S: StateMachine> Snapshot<S> {
-    pub(super) const fn of(copy: Replicated<S>) -> Self {
-        Self { copy, measured: OnceLock::new() }
+/// What a snapshot has of the program's state.
+pub(super) enum State<F> {
+    Frozen(F),
+    OnDisk(Location),
+}
+
+impl<F: Frozen> Snapshot<F> {
+    pub(super) const fn new(ledger: Ledger, state: Result<State<F>, String>) -> Self {
+        Self { ledger, state, digest: OnceLock::new() }
+    }
+
+    fn state(&self) -> io::Result<&State<F>> {
+        self.state.as_ref().map_err(unsaved)
+    }
+
+    fn location(&self) -> io::Result<Option<Location>> {
+        Ok(match self.state()? {
+            State::Frozen(frozen) => {
+                frozen.store_applied().map(|applied| Location { generation: 0, applied })
+            }
+            State::OnDisk(location) => Some(*location),
+        })
+    }
+
+    /// Each record of a state on disk has its own digest instead.
+    fn digest(&self) -> io::Result<Option<&Digest>> {
+        let (State::Frozen(frozen), None) = (self.state()?, self.location()?) else { return Ok(None) };
+        if self.digest.get().is_none() {
+            self.digest.set(frozen.digest().map_err(unsaved)?).ok();
+        }
+        Ok(self.digest.get())
+    }
+
+    fn format(&self) -> Format {
+        let has_bytes = self.digest.get().is_none_or(Digest::has_bytes);
+        let is_binary =
+            has_bytes && self.ledger.takes_binary() && !self.ledger.local.is_plain.load(Ordering::Relaxed);
+        if is_binary { Format::Binary } else { Format::Plain }
+    }
+
+    fn header(&self) -> io::Result<Header> {
+        let checksum = self.digest()?.map(Digest::content);
+        let Versions { builds, accepted } = Versions::clone(&self.ledger.versions);
+        let accepted = accepted.into_iter().collect();
+        Ok(Header { format: self.format().number(), checksum, location: self.location()?, builds, accepted })
     }
 
     fn clients(&self) -> impl Iterator<Item = Content> {
-        self.copy.clients.iter().map(|(client, Last { sequence, index, outcome })| {
+        self.ledger.clients.iter().map(|(client, Last { sequence, index, outcome })| {
             Content::Client(StoredClient {
                 client,
                 sequence: *sequence,
@@ -74,45 +136,55 @@ impl<S: StateMachine> Snapshot<S> {
     }
 }
 
-impl<S: StateMachine> Image for Snapshot<S> {
+impl<F: Frozen> Image for Snapshot<F> {
     fn applied(&self) -> LogIndex {
-        self.copy.applied
+        self.ledger.applied
     }
 
     fn encoded_len(&self) -> io::Result<u64> {
-        let measured = caught(|| Fingerprint::of(&self.copy.state)).map_err(unserializable)?;
-        let state_len = self.measured.get_or_init(|| measured).len;
-        self.copy.snapshot_len.store(state_len, Ordering::Relaxed);
+        let state_len = self.digest()?.map_or(0, Digest::len);
+        self.ledger.local.state_len.store(state_len, Ordering::Relaxed);
         Ok(state_len + self.clients().map(|client| client.encoded_len() as u64).sum::<u64>())
     }
 
     fn write(&self, output: &mut impl Write) -> io::Result<()> {
-        let encoder = Encoder::new(Position { applied: self.copy.applied, revision: 0 }, &self.copy.roster);
-        let mut records = Records { encoder, output, piece: Vec::new(), state: Fingerprint::default() };
-        records.put(Content::Time(self.copy.time_us))?;
+        let position = Position { applied: self.ledger.applied, revision: 0 };
+        let mut encoder = Encoder::new(position, &self.ledger.roster);
+        encoder
+            .put(&Record { content: Some(Content::Time(self.ledger.time_us)), header: Some(self.header()?) });
+
+        let mut records = Records { encoder, output, piece: Vec::new() };
         self.clients().try_for_each(|client| records.put(client))?;
-        caught(|| codec::write(&self.copy.state, &mut records)).map_err(unserializable)?;
-        records.flush()?;
-        if self.measured.get().is_some_and(|measured| *measured != records.state) {
-            return Err(unserializable(
-                "its clone has changed, so clones must share a lock, a cell or an atomic",
-            ));
+        if let State::Frozen(frozen) = self.state()? {
+            frozen.write(self.format(), &mut records).map_err(unsaved)?;
+            records.flush()?;
         }
         records.output.write_all(&records.encoder.finish())
     }
 
-    fn verify(input: &mut impl Read) -> Result<(), ImageError> {
-        read::<S>(input).map(drop)
+    fn verify(&self, input: &mut impl Read) -> Result<(), ImageError> {
+        let verify = |stored: Stored<'_>| match (self.digest.get(), stored.contents) {
+            (Some(digest), Some(written)) => {
+                F::verify(digest, written).map_err(|reason| ImageError::State { reason })
+            }
+            _ => Ok(()),
+        };
+        read(input, verify).map(drop)
+    }
+
+    fn simplify(&self) -> bool {
+        self.format() == Format::Binary && !self.ledger.local.is_plain.swap(true, Ordering::Relaxed)
     }
 }
 
-/// Runs the program's serde code, whose panic must not go unreported with the thread that takes snapshots.
-fn caught<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err("its serde code panicked".to_owned()))
+impl<F> fmt::Debug for Snapshot<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Snapshot").field("applied", &self.ledger.applied).finish_non_exhaustive()
+    }
 }
 
-fn unserializable(reason: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("cannot serialize the state: {reason}"))
+fn unsaved(reason: impl fmt::Display) -> io::Error {
+    io::Error::other(format!("cannot save the state: {reason}"))
 }
 
 /// Writes records. The bytes that are written to it become the pieces of the state.
@@ -120,13 +192,11 @@ struct Records<'a, W> {
     encoder: Encoder,
     output: &'a mut W,
     piece: Vec<u8>,
-    /// All pieces so far.
-    state: Fingerprint,
 }
 
 impl<W: Write> Records<'_, W> {
     fn put(&mut self, content: Content) -> io::Result<()> {
-        self.encoder.put(&Record { content: Some(content) });
+        self.encoder.put(&Record { content: Some(content), header: None });
         self.encoder.take_chunk().map_or(Ok(()), |chunk| self.output.write_all(&chunk))
     }
 }
@@ -140,35 +210,87 @@ impl<W: Write> Write for Records<'_, W> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let piece = std::mem::take(&mut self.piece);
-        self.state.add(&piece);
+        let piece = std::mem::replace(&mut self.piece, Vec::with_capacity(CHUNK_LEN));
         self.put(Content::Piece(piece))
     }
 }
 
-pub(super) fn read<S: StateMachine>(input: &mut impl Read) -> Result<Replicated<S>, ImageError> {
+/// Reads a whole snapshot, and lets `open` read what it has of the state.
+pub(super) fn read<T>(
+    input: &mut impl Read,
+    open: impl FnOnce(Stored<'_>) -> Result<T, ImageError>,
+) -> Result<(Ledger, T), ImageError> {
     let mut decoder = Decoder::default();
-    let mut time_us = 0;
-    let mut clients = Clients::default();
-    let mut encoded = Vec::new();
-    while let Some(Record { content }) = decoder.read(input)? {
-        match content.ok_or_else(|| decoder.invalid())? {
-            Content::Time(time) => time_us = time,
-            Content::Client(StoredClient { client, sequence, index, output }) => {
-                clients.insert(client, Last { sequence, index, outcome: output });
+    let mut ledger = Ledger::default();
+    let mut header = Header::default();
+    let first_piece = loop {
+        let Some(record) = decoder.read::<Record>(input)? else { break None };
+        match record.content.ok_or_else(|| decoder.invalid())? {
+            Content::Time(time_us) => {
+                ledger.time_us = time_us;
+                header = record.header.unwrap_or_default();
             }
-            Content::Piece(piece) => encoded.extend(piece),
+            Content::Client(StoredClient { client, sequence, index, output }) => {
+                ledger.clients.insert(client, Last { sequence, index, outcome: output });
+            }
+            Content::Piece(piece) => break Some(piece),
         }
-    }
+    };
 
-    Ok(Replicated {
-        state: caught(|| codec::decode(&encoded)).map_err(|reason| ImageError::State { reason })?,
-        applied: decoder.position().applied,
-        time_us,
-        roster: decoder.roster().clone(),
-        clients,
-        snapshot_len: Arc::new((encoded.len() as u64).into()),
-    })
+    let Header { format, checksum, location, builds, accepted } = header;
+    ledger.applied = decoder.position().applied;
+    ledger.roster = decoder.roster().clone();
+    ledger.versions = Arc::new(Versions { builds, accepted: accepted.into_iter().collect() });
+
+    let has_pieces = first_piece.is_some();
+    let mut pieces =
+        Pieces { decoder, input, piece: first_piece.unwrap_or_default().into(), len: 0, failure: None };
+    let opened =
+        Format::of_number(format).map_err(|reason| ImageError::State { reason }).and_then(|format| {
+            let contents = has_pieces.then_some(&mut pieces as &mut dyn Read);
+            open(Stored { index: ledger.applied, format, checksum, location, contents })
+        });
+
+    // Damage anywhere in the file is the real cause of any other failure.
+    io::copy(&mut pieces, &mut io::sink()).ok();
+    if let Some(failure) = pieces.failure {
+        return Err(failure);
+    }
+    if location.is_none() {
+        ledger.local.state_len.store(pieces.len, Ordering::Relaxed);
+    }
+    Ok((ledger, opened?))
+}
+
+/// Reads the pieces of a state as one stream.
+struct Pieces<'a, R> {
+    decoder: Decoder,
+    input: &'a mut R,
+    /// The unread part of the current piece.
+    piece: Bytes,
+    /// Bytes that have been read.
+    len: u64,
+    failure: Option<ImageError>,
+}
+
+impl<R: Read> Read for Pieces<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() && self.failure.is_none() {
+            match self.decoder.read(self.input) {
+                Ok(None) => return Ok(0),
+                Ok(Some(Record { content: Some(Content::Piece(piece)), .. })) => self.piece = piece.into(),
+                Ok(Some(_)) => self.failure = Some(self.decoder.invalid()),
+                Err(error) => self.failure = Some(error),
+            }
+        }
+        if self.failure.is_some() {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+
+        let len = (&mut self.piece).reader().read(buffer)?;
+        self.len += len as u64;
+        Ok(len)
+    }
 }
 
 pub(super) fn check(input: &mut impl Read) -> Result<LogIndex, ImageError> {

@@ -1,7 +1,6 @@
 //! Applies entries without a group: retries, the time, and snapshots.
 
-use dunlin_rafthost::entry::{Effect, ReadEntry};
-use dunlin_rafthost::machine::Image as _;
+use dunlin_rafthost::entry::Effect;
 use dunlin_rafthttp::raftpb;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
@@ -25,13 +24,12 @@ impl StateMachine for Journal {
 }
 
 fn envelope((client, sequence): (u64, u64), line: &str, time_us: u64) -> Envelope {
-    let command = Some(Envelope::encode_command(&line.to_owned()).unwrap());
-    Envelope { client, sequence, command, time_us, ..Envelope::default() }
+    Envelope { client, sequence, time_us, ..Proposed::new(&line.to_owned(), || true).unwrap().envelope() }
 }
 
 fn apply(machine: &mut Replicated<Journal>, envelope: &Envelope) -> Result<Outcome<Journal>, ApplyError> {
     let data = envelope.encode_to_vec().into();
-    let entry = raftpb::Entry { index: machine.applied + 1, data, ..raftpb::Entry::default() };
+    let entry = raftpb::Entry { index: machine.applied() + 1, data, ..raftpb::Entry::default() };
     match ReadEntry::read(&entry)?.apply(machine)? {
         Effect::Command(outcome) => Ok(outcome),
         other => panic!("{other:?}"),
@@ -40,12 +38,16 @@ fn apply(machine: &mut Replicated<Journal>, envelope: &Envelope) -> Result<Outco
 
 fn image_of(machine: &Replicated<Journal>) -> Vec<u8> {
     let mut bytes = Vec::new();
-    machine.image().write(&mut bytes).unwrap();
+    machine.clone().image().unwrap().write(&mut bytes).unwrap();
     bytes
 }
 
 fn reloaded(machine: &Replicated<Journal>) -> Replicated<Journal> {
-    Replicated::read_image(&mut &image_of(machine)[..]).unwrap()
+    load(&image_of(machine)).unwrap()
+}
+
+fn load(mut image: &[u8]) -> Result<Replicated<Journal>, ImageError> {
+    Replicated::open(Path::new(""), Some(&mut image))
 }
 
 #[test]
@@ -58,7 +60,7 @@ fn a_retry_gets_the_first_output_also_after_a_snapshot() {
         assert_eq!(apply(&mut machine, &envelope((7, 1), "a", 0)).unwrap(), first);
         assert_eq!(apply(&mut machine, &envelope((7, 3), "c", 0)).unwrap(), Outcome::Gap(1));
         assert_eq!(apply(&mut machine, &envelope((9, 2), "d", 0)).unwrap(), Outcome::Forgotten);
-        assert_eq!(machine.state.0.len(), 2);
+        assert_eq!(machine.state().0.len(), 2);
     }
 }
 
@@ -68,7 +70,7 @@ fn a_large_output_reaches_its_proposer_but_not_a_retry() {
     let large = envelope((7, 1), &"x".repeat(REMEMBERED_ANSWER_LEN_MAX), 0);
     assert!(matches!(apply(&mut machine, &large).unwrap(), Outcome::Output(_)));
     assert_eq!(apply(&mut machine, &large).unwrap(), Outcome::NoOutput);
-    assert_eq!(machine.state.0.len(), 1);
+    assert_eq!(machine.state().0.len(), 1);
 }
 
 #[test]
@@ -78,15 +80,15 @@ fn the_time_never_goes_back_also_after_a_snapshot() {
     let mut machine = reloaded(&machine);
     apply(&mut machine, &envelope((7, 2), "b", 20)).unwrap();
     apply(&mut machine, &envelope((7, 3), "c", 60)).unwrap();
-    assert_eq!(machine.state.0.iter().map(|(_, time)| *time).collect::<Vec<_>>(), [50, 50, 60]);
+    assert_eq!(machine.state().0.iter().map(|(_, time)| *time).collect::<Vec<_>>(), [50, 50, 60]);
 }
 
 #[test]
 fn a_newer_format_and_a_panic_fail_with_their_index() {
     let mut machine = Replicated::default();
-    let newer = Envelope { format: Some(2), ..envelope((7, 1), "a", 0) };
+    let newer = Envelope { format: Some(3), ..envelope((7, 1), "a", 0) };
     let refused = apply(&mut machine, &newer).unwrap_err().to_string();
-    assert!(refused.contains("entry 1: it has format 2"), "{refused}");
+    assert!(refused.contains("entry 1: it has format 3"), "{refused}");
     let failed = apply(&mut machine, &envelope((7, 1), "panic", 0)).unwrap_err().to_string();
     assert!(failed.contains("panicked in entry 1") && failed.contains("as requested"), "{failed}");
 }
@@ -95,7 +97,7 @@ fn a_newer_format_and_a_panic_fail_with_their_index() {
 fn a_state_larger_than_a_record_survives_and_any_damage_is_found() {
     let mut machine = Replicated::default();
     apply(&mut machine, &envelope((7, 1), &"x".repeat(3 << 20), 5)).unwrap();
-    assert_eq!(reloaded(&machine).state, machine.state);
+    assert_eq!(reloaded(&machine).state(), machine.state());
 
     let mut machine = Replicated::default();
     apply(&mut machine, &envelope((7, 1), "a", 5)).unwrap();
@@ -105,7 +107,7 @@ fn a_state_larger_than_a_record_survives_and_any_damage_is_found() {
         let mut changed = image.clone();
         changed[place] ^= 4;
         for damaged in [&changed[..], &image[..place]] {
-            assert!(Replicated::<Journal>::read_image(&mut { damaged }).is_err(), "byte {place}");
+            assert!(load(damaged).is_err(), "byte {place}");
             assert!(Replicated::<Journal>::check_image(&mut { damaged }).is_err(), "byte {place}");
         }
     }
@@ -118,7 +120,7 @@ fn unhex(text: &str) -> Vec<u8> {
 
 /// Every later version must read these bytes. Never change them.
 #[test]
-fn format_1_of_entries_and_snapshots_is_read_and_written_unchanged() {
+fn format_1_of_entries_and_snapshots_is_read() {
     let entry = unhex("0807 1001 490900000000000000 5202a161 713200000000000000");
     let snapshot = unhex(
         "06000000 0a0408011001 \
@@ -132,24 +134,67 @@ fn format_1_of_entries_and_snapshots_is_read_and_written_unchanged() {
 
     let mut machine = Replicated::default();
     let output = apply(&mut machine, &Envelope::decode(&entry[..]).unwrap()).unwrap();
-    assert_eq!(image_of(&machine), snapshot);
-    let mut loaded = Replicated::<Journal>::read_image(&mut &snapshot[..]).unwrap();
-    assert_eq!((loaded.applied, loaded.time_us, &loaded.state.0), (1, 50, &vec![("a".to_owned(), 50)]));
+    let mut loaded = load(&snapshot).unwrap();
+    assert_eq!(
+        (loaded.applied(), loaded.ledger.time_us, &loaded.state().0),
+        (1, 50, &vec![("a".to_owned(), 50)])
+    );
     assert_eq!(apply(&mut loaded, &first).unwrap(), output);
+}
+
+/// Every later version must read these bytes. Never change them.
+#[test]
+fn format_2_of_entries_and_snapshots_is_read() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Blob(Vec<u8>);
+
+    impl StateMachine for Blob {
+        type Command = Vec<u8>;
+        type Output = ();
+
+        fn apply(&mut self, bytes: Vec<u8>, _: Entry) {
+            self.0.extend(bytes);
+        }
+    }
+
+    let announcement = unhex("1a0b 0801 110500000000000000 490900000000000000");
+    let command = unhex("0807 1001 490900000000000000 5204c402c8c9 5802 62080600000000000000");
+    let snapshot = unhex(
+        "06000000 0a0408011002 \
+         2d000000 410000000000000000 5a22 0802 11ec13e5ddb080cb68 220b0801110500000000000000 2a080600000000000000 \
+         0b000000 4a090807100118022201c0 \
+         06000000 5204c402c8c9 \
+         10000000 3a0e09040000000000000015ec86121d",
+    );
+
+    let mut machine = Replicated::<Blob>::default();
+    for (index, data) in (1..).zip([announcement, command]) {
+        let entry = raftpb::Entry { index, data: data.into(), ..raftpb::Entry::default() };
+        ReadEntry::read(&entry).unwrap().apply(&mut machine).unwrap();
+    }
+    let loaded = Replicated::<Blob>::open(Path::new(""), Some(&mut &snapshot[..])).unwrap();
+    for machine in [machine, loaded] {
+        assert_eq!(machine.state().0, [200, 201]);
+        assert_eq!(**machine.versions(), Versions { builds: [(1, 5)].into(), accepted: [6].into() });
+    }
 }
 
 #[test]
 fn a_clone_that_changes_while_it_is_written_is_no_snapshot() {
     /// Encodes differently each time, as a state does that later commands reach through an `Arc`.
     #[derive(Clone, Default, Deserialize)]
-    struct Shared {
-        #[serde(skip)]
-        count: Arc<AtomicU64>,
+    #[serde(from = "u64")]
+    struct Shared(Arc<AtomicU64>);
+
+    impl From<u64> for Shared {
+        fn from(count: u64) -> Self {
+            Self(Arc::new(count.into()))
+        }
     }
 
     impl Serialize for Shared {
         fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            serializer.serialize_u64(self.count.fetch_add(1, Ordering::Relaxed))
+            serializer.serialize_u64(self.0.fetch_add(1, Ordering::Relaxed))
         }
     }
 
@@ -160,7 +205,48 @@ fn a_clone_that_changes_while_it_is_written_is_no_snapshot() {
         fn apply(&mut self, (): (), _: Entry) {}
     }
 
-    let image = Replicated::<Shared>::default().image();
-    image.encoded_len().unwrap();
-    assert!(image.write(&mut Vec::new()).unwrap_err().to_string().contains("its clone has changed"));
+    let image = Replicated::<Shared>::default().image().unwrap();
+    let mut written = Vec::new();
+    image.write(&mut written).unwrap();
+    assert!(image.verify(&mut &written[..]).unwrap_err().to_string().contains("its clone has changed"));
+}
+
+#[test]
+fn a_state_that_is_slow_to_clone_is_cloned_only_once() {
+    static CLONES: AtomicU64 = AtomicU64::new(0);
+
+    #[derive(Default, Serialize, Deserialize)]
+    struct Slow(String);
+
+    impl Clone for Slow {
+        fn clone(&self) -> Self {
+            CLONES.fetch_add(1, Ordering::Relaxed);
+            std::thread::sleep(Duration::from_millis(3));
+            Self(self.0.clone())
+        }
+    }
+
+    impl StateMachine for Slow {
+        type Command = String;
+        type Output = ();
+
+        fn apply(&mut self, text: String, _: Entry) {
+            self.0 += &text;
+        }
+    }
+
+    let mut machine = Replicated::<Slow>::default();
+    let append = |machine: &mut Replicated<Slow>| {
+        let data = envelope((0, 0), &"x".repeat(300_000), 0).encode_to_vec().into();
+        let entry = raftpb::Entry { index: machine.applied() + 1, data, ..raftpb::Entry::default() };
+        ReadEntry::read(&entry).unwrap().apply(machine).unwrap();
+    };
+    for round in 0..3 {
+        append(&mut machine);
+        let image = machine.image().unwrap();
+        append(&mut machine);
+        assert!(machine.image().is_none(), "its twin is in use");
+        assert_eq!(image.encoded_len().unwrap() / 300_000, 2 * round + 1);
+    }
+    assert_eq!((machine.state().0.len(), CLONES.load(Ordering::Relaxed)), (1_800_000, 1));
 }

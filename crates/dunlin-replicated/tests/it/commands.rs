@@ -174,3 +174,15 @@ async fn a_reader_that_waits_for_a_slow_command_leaves_its_thread_to_other_tasks
     };
     assert_eq!(tokio::join!(member.propose(()), reading), (Ok(()), Ok(true)));
 }
+
+#[tokio::test]
+async fn the_status_includes_each_write_that_has_completed() {
+    let (_site, members) = Site::with_three().await;
+    for member in members.values() {
+        let status = member.status();
+        write(member, "a").await;
+        let seen = status.borrow().clone();
+        let index = member.read_stale(|journal| journal.0.last().unwrap().1).await.unwrap();
+        assert!(seen.applied >= index && seen.committed >= index, "{seen:?} after {index}");
+    }
+}

@@ -7,8 +7,8 @@ use std::time::Duration;
 use dunlin_replicated::{Error, Group, Health, Role, Status};
 
 use crate::site::{
-    BRIEF, Journal, Members, Site, failure, leader, lines, patiently, rejection, start, until, wait_role,
-    wait_status, write,
+    BRIEF, Journal, Members, Site, failure, leader, lines, patiently, rejection, start, stop_all, until,
+    wait_role, wait_status, write,
 };
 
 /// Makes a member listen for its group for as long as a busy machine may need.
@@ -21,12 +21,6 @@ fn copy(from: &Path, to: &Path) {
             true => copy(&entry.path(), &to.join(entry.file_name())),
             false => drop(fs::copy(entry.path(), to.join(entry.file_name())).unwrap()),
         }
-    }
-}
-
-async fn stop_all(members: &Members) {
-    for member in members.values() {
-        member.stop().await;
     }
 }
 
@@ -128,10 +122,14 @@ async fn is_recorded_after_a_write(members: &Members, id: u64) -> bool {
     if !reaches(&|status| status.members[&id].replicated >= Some(index)).await {
         return false;
     }
-    // The next entry after a write is the leader's record.
-    write(leader, "next").await;
-    let index = last_index().await;
-    let is_recorded = reaches(&|status| status.committed > index).await;
+    // The next entry after a write is the leader's record, or one of three announcements, or one of the four
+    // entries of a check. Between two checks, there is a record.
+    let mut is_recorded = true;
+    for _ in 0..12 {
+        write(leader, "next").await;
+        let index = last_index().await;
+        is_recorded &= reaches(&|status| status.committed > index).await;
+    }
     for member in members.values() {
         member.read(|_| ()).await.unwrap();
     }
@@ -205,10 +203,8 @@ async fn a_founder_waits_for_the_others_and_says_for_whom() {
     };
     assert!(reason.contains("cannot ask member 3"), "{reason}");
 
-    // A majority is enough, and the last founder joins later.
-    let _second: Group<Journal> = site.start(2).await;
+    let _others: Members = site.start_all(2..=3).await;
     assert_eq!(write(&first, "b").await, 1);
-    assert_eq!(lines(&site.start(3).await).await, ["b"]);
 }
 
 #[tokio::test]

@@ -6,8 +6,15 @@
 
 mod commands;
 mod directories;
+mod divergence;
+mod events;
+mod file_store;
 mod members;
+mod restores;
 mod settings;
 mod site;
 mod snapshots;
+mod stores;
 mod versions;
+
+use dunlin_replicated::{Entry, Store, StoreResult};

@@ -162,3 +162,15 @@ async fn a_replacement_beside_a_removal_says_whether_it_has_added_a_member() {
         Err(error) => assert!(!(error.had_no_effect() && has_successor), "{error}"),
     }
 }
+
+#[tokio::test]
+async fn a_successor_can_be_replaced_too() {
+    let (site, mut members) = Site::with_three().await;
+    for (lost, successor) in [(3, 4), (4, 5)] {
+        members[&3].stop().await;
+        site.empty(3);
+        assert_eq!(patiently(async || members[&1].replace_member(lost).await).await, successor);
+        members.insert(3, site.start(3).await);
+        wait_role(&members[&3], successor, Role::Voter).await;
+    }
+}

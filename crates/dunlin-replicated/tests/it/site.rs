@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use dunlin_replicated::{Builder, Entry, Error, Group, Result, Role, StateMachine, Status};
+use dunlin_replicated::{Builder, Entry, Error, Group, Replicable, Result, Role, StateMachine, Status};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::time::timeout;
@@ -87,21 +87,21 @@ impl Site {
     }
 
     /// Configures a member without its security. One that is no founder knows no other member.
-    pub(crate) fn bare<S: StateMachine>(&self, id: u64) -> Builder<S> {
+    pub(crate) fn bare<S: Replicable>(&self, id: u64) -> Builder<S> {
         let builder = Group::builder(id, &self.urls[&id], self.dir(id)).tick(TICK).snapshot_entries(20);
         if id <= self.founder_count { builder.founders(self.founders()) } else { builder }
     }
 
-    pub(crate) fn builder<S: StateMachine>(&self, id: u64) -> Builder<S> {
+    pub(crate) fn builder<S: Replicable>(&self, id: u64) -> Builder<S> {
         self.bare(id).plain_text()
     }
 
-    pub(crate) async fn start<S: StateMachine>(&self, id: u64) -> Group<S> {
+    pub(crate) async fn start<S: Replicable>(&self, id: u64) -> Group<S> {
         start(self.builder(id)).await
     }
 
     /// Starts members one after the other.
-    pub(crate) async fn start_all<S: StateMachine>(&self, ids: impl IntoIterator<Item = u64>) -> Members<S> {
+    pub(crate) async fn start_all<S: Replicable>(&self, ids: impl IntoIterator<Item = u64>) -> Members<S> {
         let mut members = Members::new();
         for id in ids {
             members.insert(id, self.start(id).await);
@@ -110,7 +110,7 @@ impl Site {
     }
 
     /// Waits until all members have the group's identity on disk, and know each other's directories.
-    pub(crate) async fn wait_recorded<S: StateMachine>(&self, members: &Members<S>) {
+    pub(crate) async fn wait_recorded<S: Replicable>(&self, members: &Members<S>) {
         for id in members.keys() {
             until(async || self.has_recorded(*id, members.len()).await).await;
         }
@@ -137,12 +137,18 @@ impl Site {
     }
 }
 
-pub(crate) async fn start<S: StateMachine>(builder: Builder<S>) -> Group<S> {
+pub(crate) async fn start<S: Replicable>(builder: Builder<S>) -> Group<S> {
     builder.start().await.unwrap().with_timeout(PATIENCE)
 }
 
+pub(crate) async fn stop_all<S: Replicable>(members: &Members<S>) {
+    for member in members.values() {
+        member.stop().await;
+    }
+}
+
 /// Why a member doesn't run, whether it finds that out during its start or later.
-pub(crate) async fn failure<S: StateMachine>(builder: Builder<S>) -> String {
+pub(crate) async fn failure<S: Replicable>(builder: Builder<S>) -> String {
     let failing = async {
         match builder.start().await {
             Ok(group) => group.stopped().await,
@@ -161,7 +167,7 @@ pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
     timeout(PATIENCE, waiting).await.unwrap();
 }
 
-pub(crate) async fn wait_status<S: StateMachine>(
+pub(crate) async fn wait_status<S: Replicable>(
     group: &Group<S>,
     holds: impl FnMut(&Status) -> bool,
 ) -> Status {
@@ -169,11 +175,11 @@ pub(crate) async fn wait_status<S: StateMachine>(
     timeout(PATIENCE, status.wait_for(holds)).await.unwrap().unwrap().clone()
 }
 
-pub(crate) async fn wait_role<S: StateMachine>(group: &Group<S>, id: u64, role: Role) {
+pub(crate) async fn wait_role<S: Replicable>(group: &Group<S>, id: u64, role: Role) {
     wait_status(group, |status| status.members.get(&id).is_some_and(|member| member.role == role)).await;
 }
 
-pub(crate) async fn leader<S: StateMachine>(group: &Group<S>) -> u64 {
+pub(crate) async fn leader<S: Replicable>(group: &Group<S>) -> u64 {
     wait_status(group, |status| status.leader.is_some()).await.leader.unwrap()
 }
 

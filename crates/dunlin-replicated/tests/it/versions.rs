@@ -1,9 +1,11 @@
 //! Members that run different versions of a program.
 
-use dunlin_replicated::{Entry, Group, Health, StateMachine};
+use std::collections::BTreeSet;
+
+use dunlin_replicated::{Entry, Error, Group, Health, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::site::{Members, Site, failure, rejection, wait_status};
+use crate::site::{BRIEF, Members, Site, failure, patiently, rejection, wait_status};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Old {
@@ -30,41 +32,99 @@ impl StateMachine for Old {
 struct New {
     total: u64,
     fees: Option<u64>,
+    #[serde(default)]
+    resets: u64,
 }
 
 #[derive(Serialize, Deserialize)]
 #[serde(tag = "type")]
 enum NewCommand {
     Add { amount: u64, fee: Option<u64> },
+    Reset,
 }
 
 impl StateMachine for New {
     type Command = NewCommand;
     type Output = u64;
 
-    fn apply(&mut self, NewCommand::Add { amount, fee }: NewCommand, _: Entry) -> u64 {
+    fn apply(&mut self, command: NewCommand, _: Entry) -> u64 {
+        let NewCommand::Add { amount, fee } = command else {
+            self.resets += 1;
+            return std::mem::take(&mut self.total);
+        };
         self.total += amount - fee.unwrap_or(0);
         self.fees = fee.map(|fee| fee + self.fees.unwrap_or(0)).or(self.fees);
         self.total
     }
 }
 
+/// Waits until a member knows that the three members run this many builds.
+async fn wait_builds<S: StateMachine>(member: &Group<S>, count: usize) {
+    wait_status(member, |status| {
+        let builds: Option<BTreeSet<_>> =
+            status.members.values().map(|member| member.build.as_ref()).collect();
+        status.members.len() == 3 && builds.is_some_and(|builds| builds.len() == count)
+    })
+    .await;
+}
+
 #[tokio::test]
-async fn an_old_member_follows_new_ones_until_a_command_uses_a_new_field() {
+async fn a_new_command_is_rejected_until_all_members_can_read_it() {
     let site = Site::new(3);
     let new: Members<New> = site.start_all(1..=2).await;
     let old: Group<Old> = site.start(3).await;
+    wait_builds(&new[&1], 2).await;
     assert_eq!(new[&1].propose(NewCommand::Add { amount: 5, fee: None }).await, Ok(5));
     assert_eq!(old.propose(OldCommand::Add { amount: 5 }).await, Ok(10));
 
-    assert_eq!(new[&1].propose(NewCommand::Add { amount: 5, fee: Some(1) }).await, Ok(14));
-    let cause = old.stopped().await.to_string();
-    assert!(
-        cause.contains("can't read the command in entry") && cause.ends_with("the field `fee`"),
-        "{cause}"
-    );
+    let with_fee = || NewCommand::Add { amount: 5, fee: Some(1) };
+    for (command, cause) in [(with_fee(), "the field `fee`"), (NewCommand::Reset, "unknown variant `Reset`")]
+    {
+        let reason = rejection(new[&1].propose(command).await);
+        assert!(
+            reason.contains("member 3 runs a version that can't read it") && reason.contains(cause),
+            "{reason}"
+        );
+    }
+    assert_eq!(old.read(|state| state.total).await, Ok(10));
+
+    old.stop().await;
     let upgraded: Group<New> = site.start(3).await;
+    wait_builds(&new[&1], 1).await;
+    assert_eq!(new[&1].propose(with_fee()).await, Ok(14));
     assert_eq!(upgraded.read(|state| (state.total, state.fees)).await, Ok((14, Some(1))));
+}
+
+#[tokio::test]
+async fn an_old_member_that_is_down_blocks_only_commands_of_a_new_kind() {
+    let site = Site::new(3);
+    let new: Members<New> = site.start_all(1..=2).await;
+    let old: Group<Old> = site.start(3).await;
+    wait_builds(&new[&1], 2).await;
+    old.propose(OldCommand::Add { amount: 5 }).await.unwrap();
+    old.stop().await;
+
+    assert_eq!(new[&1].read(|state| state.total).await, Ok(5));
+    assert_eq!(new[&1].propose(NewCommand::Add { amount: 5, fee: None }).await, Ok(10));
+    let Err(Error::Unavailable(reason)) = new[&1].with_timeout(BRIEF).propose(NewCommand::Reset).await else {
+        panic!()
+    };
+    assert!(reason.contains("the members [3] run another version"), "{reason}");
+
+    patiently(async || new[&1].remove_member(3).await).await;
+    assert_eq!(new[&1].propose(NewCommand::Reset).await, Ok(10));
+}
+
+#[tokio::test]
+async fn a_rollback_reads_snapshots_until_a_new_command_has_been_accepted() {
+    let site = Site::new(1);
+    let new: Group<New> = site.start(1).await;
+    let mut total = 0;
+    while site.snapshot_count(1) < 2 {
+        total = new.propose(NewCommand::Add { amount: 1, fee: None }).await.unwrap();
+    }
+    new.stop().await;
+    assert_eq!(site.start::<Old>(1).await.read(|state| state.total).await, Ok(total));
 }
 
 #[tokio::test]
@@ -123,4 +183,36 @@ async fn what_would_not_load_again_is_neither_logged_nor_used_as_a_snapshot() {
         .await;
     member.stop().await;
     assert_eq!(site.start::<Lossy>(1).await.read(|state| state.count).await, Ok(30));
+}
+
+/// Has bytes where serde reads them from a buffer of its own.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+enum Tagged {
+    #[default]
+    Empty,
+    Full {
+        bytes: Vec<u8>,
+    },
+}
+
+impl StateMachine for Tagged {
+    type Command = Self;
+    type Output = ();
+
+    fn apply(&mut self, command: Self, _: Entry) {
+        *self = command;
+    }
+}
+
+#[tokio::test]
+async fn bytes_in_a_tagged_enum_survive_the_log_and_a_snapshot() {
+    let site = Site::new(1);
+    let member: Group<Tagged> = site.start(1).await;
+    let full = Tagged::Full { bytes: vec![200; 50] };
+    while site.snapshot_count(1) < 2 {
+        member.propose(full.clone()).await.unwrap();
+    }
+    member.stop().await;
+    assert_eq!(site.start::<Tagged>(1).await.read(Tagged::clone).await, Ok(full));
 }

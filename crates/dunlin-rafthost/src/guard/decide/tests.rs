@@ -52,10 +52,11 @@ fn joined(id: u64, of: &Report) -> Decision {
 }
 
 #[test]
-fn a_new_group_begins_when_all_voters_have_answered_or_a_quorum_after_some_time() {
+fn a_new_group_begins_only_when_all_voters_have_responded() {
     assert_eq!(decide_for(2, &[], true), Decision::Wait);
     assert_eq!(decide_for(2, &[(1, waiting())], false), Decision::Wait);
-    assert_eq!(decide_for(2, &[(1, waiting())], true), Decision::Bootstrap);
+    assert_eq!(decide_for(2, &[(1, waiting())], true), Decision::Wait);
+    assert_eq!(decide_for(2, &[(1, begun())], true), Decision::Wait);
     assert_eq!(decide_for(2, &[(1, begun()), (3, waiting())], false), Decision::Bootstrap);
     let alone = members(&[1]);
     let me = Newcomer { id: 1, voters: &alone, is_joining: false, compares_urls: true };
@@ -161,7 +162,7 @@ fn founders_that_need_not_agree_on_urls_must_still_agree_on_ids() {
     let me = Newcomer { id: 2, voters: &voters, is_joining: false, compares_urls: false };
     let mut other = waiting();
     other.members[2].urls = vec!["http://three:7001".to_owned()];
-    assert_eq!(decide(me, &BTreeMap::from([(3, other.clone())]), true), Decision::Bootstrap);
+    assert_eq!(decide(me, &BTreeMap::from([(1, waiting()), (3, other.clone())]), true), Decision::Bootstrap);
     other.members[0].id = 9;
     let refused = Decision::Refuse(Refusal::OtherTable { other: 3 });
     assert_eq!(decide(me, &BTreeMap::from([(3, other)]), true), refused);

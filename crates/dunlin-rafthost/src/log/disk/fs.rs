@@ -155,7 +155,7 @@ impl FsDisk {
     /// [`DirectoryError`] if another process is using the directory or an I/O error occurs.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, DirectoryError> {
         let path = path.into();
-        make(&path).map_err(|source| DirectoryError::Create { path: path.clone(), source })?;
+        create_dir_durably(&path).map_err(|source| DirectoryError::Create { path: path.clone(), source })?;
         let lock_path = path.join(LOCK_NAME);
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(false);
@@ -272,21 +272,25 @@ impl Disk for FsDisk {
     }
 }
 
-fn make(path: &Path) -> io::Result<()> {
+/// Creates a directory and its missing parents for their owner alone, and makes each new name durable.
+///
+/// # Errors
+///
+/// If a directory can't be created or synced.
+pub fn create_dir_durably(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    create_dir_durably(parent)?;
+
     let mut builder = DirBuilder::new();
+    // Another process may be creating the same parent.
     builder.recursive(true);
     #[cfg(unix)]
     builder.mode(0o700);
     builder.create(path)?;
-    // The name of the new directory must be durable as well.
-    match path.parent() {
-        Some(parent) if parent.as_os_str().is_empty() => File::open(".")?.sync_all(),
-        Some(parent) => File::open(parent)?.sync_all(),
-        None => Ok(()),
-    }
+    File::open(parent)?.sync_all()
 }
 
 fn owner_only(options: &mut OpenOptions) {

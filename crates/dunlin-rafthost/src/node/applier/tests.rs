@@ -66,11 +66,11 @@ impl Machine for Counter {
         is_slow.then(|| self.clone())
     }
 
-    fn image(&self) -> Self {
-        self.clone()
+    fn image(&mut self) -> Option<Self> {
+        Some(self.clone())
     }
 
-    fn read_image(_: &mut impl Read) -> Result<Self, ImageError> {
+    fn open(_: &std::path::Path, _: Option<&mut impl Read>) -> Result<Self, ImageError> {
         Err(ImageError::Checksum)
     }
 
@@ -119,6 +119,7 @@ fn a_slow_command_delays_neither_readers_nor_the_outcomes_before_it() {
 
     barrier.wait();
     let seen = shared.machine.try_read().map(|counter| counter.applied);
+    assert_eq!(shared.state.borrow().applied, 1, "the state includes each outcome");
     let outcomes = (quick.try_recv().is_ok(), slow.try_recv().is_ok());
     barrier.wait();
     assert!(applying.join().unwrap());

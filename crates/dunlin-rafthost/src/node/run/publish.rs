@@ -15,7 +15,7 @@ impl<M: Machine> Runner<M> {
         }
 
         let member = self.shared.id.0;
-        let dir = self.dir.display();
+        let dir = self.shared.dir.display();
         if stall == Some(Stall::Disk) {
             tracing::warn!(%member, %dir, "the disk is stalled: a write to the Raft log is not finishing");
         } else if previous == Some(Stall::Disk) {
@@ -32,7 +32,7 @@ impl<M: Machine> Runner<M> {
 
     pub(in crate::node) fn publish_state(&self) {
         let status = self.driver.status();
-        let state = State {
+        let mut state = State {
             health: self.health.clone(),
             role: status.role,
             term: status.term,
@@ -42,6 +42,7 @@ impl<M: Machine> Runner<M> {
             applied: self.driver.applied(),
             overdue_index: self.driver.overdue_index(),
             sync_took: self.sync_took.max(self.ticks.period().saturating_mul(self.driver.write_ticks())),
+            log_len: self.log_len,
             progress: self.driver.progress(),
             heard: self.transport.last_contacts().into_iter().map(|(id, at)| (id.0, at)).collect(),
             received_from: self.transport.received_from().into_iter().map(|id| id.0).collect(),
@@ -49,7 +50,12 @@ impl<M: Machine> Runner<M> {
         };
 
         self.shared.state.send_if_modified(|known| {
-            let is_news = *known != state;
+            // The applier thread may be ahead of the driver.
+            state.applied = state.applied.max(known.applied);
+            state.committed = state.committed.max(state.applied);
+
+            let has_applied_more = self.announced_applied.replace(state.applied) != state.applied;
+            let is_news = has_applied_more || *known != state;
             if is_news {
                 self.shared.observer.handle_state(&state);
             }

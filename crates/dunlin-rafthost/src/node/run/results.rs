@@ -14,7 +14,8 @@ use crate::roster::Member;
 impl<M: Machine> Runner<M> {
     pub(super) fn handle_written(&mut self, written: Written) -> Result<(), End> {
         match written {
-            Written::Persisted { number, took } => {
+            Written::Persisted { number, took, log_len } => {
+                self.log_len = log_len;
                 if let Some(took) = took {
                     self.sync_took = took;
                     self.shared.observer.handle_sync(took);
@@ -65,7 +66,9 @@ impl<M: Machine> Runner<M> {
                     self.follow_members()?;
                 }
             }
-            Applied::Image(image) => self.write_snapshot(image),
+            Applied::Image(Some(image)) => self.write_snapshot(image),
+            // The snapshot stays due.
+            Applied::Image(None) => self.snapshot_phase = SnapshotPhase::Idle,
             Applied::Installed(snapshot) => {
                 let member = self.shared.id.0;
                 tracing::info!(%member, index = snapshot.index, "caught up by loading the leader's snapshot");

@@ -1,6 +1,10 @@
 //! Tests what restores read, write and reject.
 
-use dunlin_rafthttp::raftpb::Entry;
+use std::fs;
+
+use dunlin_rafthost::log::{Batch, FsDisk, Identity, Log, LogConfig};
+use dunlin_rafthost::node::{log_dir, replay};
+use dunlin_rafthttp::raftpb::{Entry, HardState};
 use prost::Message as _;
 
 use super::*;
@@ -36,7 +40,7 @@ fn restore(dir: &Path) -> Restore {
 }
 
 fn keys(dir: &Path) -> usize {
-    let (store, _) = read_voter(dir).unwrap();
+    let (store, _) = replay::<Store>(dir).unwrap();
     store.range(&KeyRange::all(), 0).entries.len()
 }
 
@@ -67,8 +71,8 @@ fn a_directory_is_rejected_only_if_it_contains_registry_files() {
     let dir = tempfile::tempdir().unwrap();
     let (file, target) = (dir.path().join("backup"), dir.path().join("target"));
     backup(&file);
-    fs::create_dir_all(target.join(LOST_AND_FOUND)).unwrap();
-    fs::create_dir_all(target.join(PREPARED).join("of a restore that did not end")).unwrap();
+    fs::create_dir_all(target.join("lost+found")).unwrap();
+    fs::create_dir_all(target.join("restoring").join("of a restore that did not end")).unwrap();
     restore(&target).from_backup(&file).unwrap();
     let refused = restore(&target).from_backup(&file).unwrap_err();
     assert!(matches!(refused, RestoreError::NotEmpty { .. }), "{refused:?}");

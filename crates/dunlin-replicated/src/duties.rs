@@ -1,0 +1,137 @@
+//! Proposes this member's notes: its build, its replies to probes, and its votes in checks.
+
+use std::any::type_name;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use dunlin_rafthost::Handle;
+use dunlin_rafthost::node::NodeError;
+use rapidhash::v3::rapidhash_v3;
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::audit::Vote;
+use crate::backend::{Frozen as _, Replicable};
+use crate::codec::Digest;
+use crate::observer::Queues;
+use crate::replicated::{Announcement, Check, Envelope, Note, Probe, Replicated, voters_of};
+use crate::versions::Reply;
+
+/// The pause between two announcements of a member.
+const ANNOUNCEMENT_PAUSE: Duration = Duration::from_millis(200);
+
+/// The longest reason in a reply, in bytes. serde's messages can quote a whole value.
+const REFUSAL_LEN_MAX: usize = 1_024;
+
+/// Identifies the code that reads a state's commands. This blocks while it reads the executable.
+pub(crate) fn build_of<S>() -> u64 {
+    /// An executable that can't be read is unlike any other, which only costs probes.
+    static EXECUTABLE: LazyLock<u64> =
+        LazyLock::new(|| hash_executable().unwrap_or_else(|_| fastrand::u64(..)));
+    *EXECUTABLE ^ rapidhash_v3(type_name::<S>().as_bytes())
+}
+
+fn hash_executable() -> io::Result<u64> {
+    let mut file = BufReader::with_capacity(256 * 1024, File::open(std::env::current_exe()?)?);
+    let mut hasher = crc32fast::Hasher::new();
+    let mut len = 0;
+    while let chunk @ [_, ..] = file.fill_buf()? {
+        hasher.update(chunk);
+        let chunk_len = chunk.len();
+        len += chunk_len as u64;
+        file.consume(chunk_len);
+    }
+    Ok((len << 32) | u64::from(hasher.finalize()))
+}
+
+/// Proposes a note, and waits until this member has applied it.
+pub(crate) async fn propose<S: Replicable>(
+    handle: &Handle<Replicated<S>>,
+    note: Note,
+) -> Result<(), NodeError> {
+    let request = handle.next_request();
+    let data = Envelope::of_note(note).seal((0, 0), request);
+    handle.with_deadline(handle.propose(request, data, true)).await.map(drop)
+}
+
+/// Runs until the member has stopped, and no check has its state open anymore.
+pub(crate) async fn run<S: Replicable>(handle: Handle<Replicated<S>>, build: u64) {
+    let Queues { checks, probes } = handle.observer().take_queues();
+    let responding = async {
+        tokio::select! {
+            () = handle.stopped() => {}
+            () = announce(&handle, build) => {}
+            () = reply(&handle, build, probes) => {}
+        }
+    };
+    tokio::join!(responding, vote(&handle, build, checks));
+}
+
+/// Announces the build at the start, and again whenever this member needs another check.
+async fn announce<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64) {
+    let note = Note::Announcement(Announcement { member: handle.id().0, build });
+    loop {
+        if propose(handle, note.clone()).await.is_ok() {
+            handle.observer().needs_check.notified().await;
+        }
+        sleep(ANNOUNCEMENT_PAUSE).await;
+    }
+}
+
+async fn reply<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64, mut probes: mpsc::Receiver<Probe>) {
+    while let Some(probe) = probes.recv().await {
+        if probe.build == build {
+            continue;
+        }
+
+        let refusal = catch_unwind(AssertUnwindSafe(|| probe.refusal::<S::Command>()));
+        let refusal = refusal.unwrap_or_else(|_| Some("its serde code panics".to_owned()));
+        let refusal = refusal.map(|reason| reason.chars().take(REFUSAL_LEN_MAX).collect());
+        // The proposer asks again if this is lost.
+        propose(handle, Note::Reply(Reply { build, shape: probe.shape, refusal })).await.ok();
+    }
+}
+
+async fn vote<S: Replicable>(
+    handle: &Handle<Replicated<S>>,
+    build: u64,
+    mut checks: mpsc::Receiver<Check<S>>,
+) {
+    let observer = handle.observer();
+    loop {
+        let check = tokio::select! {
+            biased;
+            () = handle.stopped() => return,
+            Some(check) = checks.recv() => check,
+        };
+
+        let index = check.index;
+        let digest = match spawn_blocking(move || digest_of(check)).await {
+            Ok(Ok(digest)) => digest,
+            Ok(Err(reason)) if handle.check_running().is_ok() => {
+                tracing::error!(index, reason, "cannot compute the state's checksum");
+                continue;
+            }
+            Ok(Err(_)) | Err(_) => return,
+        };
+        observer.set_state_len(digest.len());
+
+        let vote = Vote::new(index, handle.id().0, build, &digest);
+        let finding = observer.audit.lock().handle_vote(vote, &voters_of(&handle.roster()));
+        observer.report(finding);
+        if propose(handle, Note::Vote(vote)).await.is_err() {
+            observer.needs_check.notify_one();
+        }
+    }
+}
+
+/// Consumes the whole check, whose turn lasts as long as its state is frozen.
+fn digest_of<S: Replicable>(check: Check<S>) -> Result<Digest, String> {
+    let digest = check.state.as_ref().map_err(String::clone)?.digest();
+    drop(check);
+    digest
+}

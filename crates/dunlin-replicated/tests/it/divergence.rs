@@ -1,0 +1,113 @@
+//! Members whose states differ, and data that serde doesn't store.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use dunlin_replicated::{Entry, Group, Health, StateMachine};
+use serde::{Deserialize, Serialize};
+
+use crate::site::{Members, Site, failure, rejection, wait_status};
+
+/// Adds each amount, times `FACTOR`.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Sum<const FACTOR: u64>(u64);
+
+impl<const FACTOR: u64> StateMachine for Sum<FACTOR> {
+    type Command = u64;
+    type Output = ();
+
+    fn apply(&mut self, amount: u64, _: Entry) {
+        self.0 += amount * FACTOR;
+    }
+}
+
+#[tokio::test]
+async fn the_odd_member_stops_for_good_and_the_others_continue() {
+    let site = Site::new(3);
+    let right: Members<Sum<1>> = site.start_all(1..=2).await;
+    let odd: Group<Sum<2>> = site.start(3).await;
+    right[&1].propose(5).await.unwrap();
+
+    let cause = odd.stopped().await.to_string();
+    assert!(
+        cause.contains("differs from that of the members [1, 2]") && cause.contains("replace member 3"),
+        "{cause}"
+    );
+    assert!(odd.read_stale(|_| ()).await.is_err());
+    assert!(failure::<Sum<1>>(site.builder(3)).await.contains("differs from that of the members"));
+
+    right[&2].propose(1).await.unwrap();
+    wait_status(&right[&1], |status| status.health == Health::Healthy).await;
+    assert_eq!(right[&1].read(|sum| sum.0).await, Ok(6));
+}
+
+#[tokio::test]
+async fn without_a_majority_all_members_say_that_they_differ() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Random(u64);
+
+    impl StateMachine for Random {
+        type Command = ();
+        type Output = ();
+
+        fn apply(&mut self, (): (), _: Entry) {
+            static NEXT: AtomicU64 = AtomicU64::new(1);
+            self.0 = NEXT.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    let site = Site::new(3);
+    let members: Members<Random> = site.start_all(1..=3).await;
+    members[&1].propose(()).await.unwrap();
+    for member in members.values() {
+        let says_so = |health: &Health| matches!(health, Health::Degraded(reason) if reason.contains("no majority agrees"));
+        wait_status(member, |status| says_so(&status.health)).await;
+    }
+}
+
+/// Jobs by ID, and an index of them that isn't stored.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Jobs {
+    all: HashMap<u64, HashSet<String>>,
+    #[serde(skip)]
+    by_tag: BTreeMap<String, u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Tag {
+    job: u64,
+    #[expect(clippy::option_option, reason = "it is the usual way to clear a field")]
+    tag: Option<Option<String>>,
+}
+
+impl StateMachine for Jobs {
+    type Command = Tag;
+    type Output = ();
+
+    fn apply(&mut self, Tag { job, tag }: Tag, _: Entry) {
+        let tag = tag.flatten().unwrap_or_default();
+        self.all.entry(job).or_default().insert(tag.clone());
+        self.by_tag.insert(tag, job);
+    }
+
+    fn after_load(&mut self) {
+        let tags = self.all.iter().flat_map(|(job, tags)| tags.iter().map(|tag| (tag.clone(), *job)));
+        self.by_tag = tags.collect();
+    }
+}
+
+#[tokio::test]
+async fn a_hook_rebuilds_an_index_and_a_command_that_would_change_is_rejected() {
+    let site = Site::new(1);
+    let member: Group<Jobs> = site.start(1).await;
+    let reason = rejection(member.propose(Tag { job: 1, tag: Some(None) }).await);
+    assert!(reason.starts_with("cannot store the command: it would decode as another value"), "{reason}");
+
+    let mut count = 0;
+    while site.snapshot_count(1) < 2 {
+        member.propose(Tag { job: count % 3, tag: Some(Some(count.to_string())) }).await.unwrap();
+        count += 1;
+    }
+    member.stop().await;
+    assert_eq!(site.start::<Jobs>(1).await.read(|jobs| jobs.by_tag.len() as u64).await, Ok(count));
+}
