@@ -54,6 +54,9 @@ pub struct Report {
     /// 99th percentile of that time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p99_us: Option<f64>,
+    /// The longest time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_us: Option<f64>,
     /// Requests without a response, or missing deliveries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost: Option<u64>,
@@ -155,11 +158,12 @@ impl Report {
         Some(float(cpu_ns) / 1000.0 / float(ops))
     }
 
-    /// Sets median and 99th percentile from a histogram of nanoseconds.
+    /// Sets the median, the 99th percentile and the maximum from a histogram of nanoseconds.
     pub fn set_times(&mut self, times_ns: &Histogram<u64>) {
         if !times_ns.is_empty() {
             self.p50_us = Some(float(times_ns.value_at_quantile(0.5)) / 1000.0);
             self.p99_us = Some(float(times_ns.value_at_quantile(0.99)) / 1000.0);
+            self.max_us = Some(float(times_ns.max()) / 1000.0);
         }
     }
 }

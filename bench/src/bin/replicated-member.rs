@@ -9,6 +9,7 @@ use bytes::Bytes;
 use clap::Parser;
 use dunlin_bench::serve;
 use dunlin_replicated::{Entry, Group, StateMachine};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -17,6 +18,8 @@ use hyper_util::rt::TokioIo;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::runtime::Builder;
+
+const FILL_CONCURRENCY: usize = 2_000;
 
 #[derive(Debug, Parser)]
 struct Arguments {
@@ -32,6 +35,9 @@ struct Arguments {
     /// Directory of its log.
     #[arg(long, default_value = "data")]
     dir: PathBuf,
+    /// Number of keys with 256 bytes each that the store has before it serves clients.
+    #[arg(long, default_value_t = 0)]
+    fill: usize,
 }
 
 #[derive(Default, Clone, Serialize, Deserialize)]
@@ -61,9 +67,18 @@ fn main() -> Result<()> {
         .block_on(run(arguments))
 }
 
-async fn run(Arguments { id, cluster, port, dir }: Arguments) -> Result<()> {
+async fn run(Arguments { id, cluster, port, dir, fill }: Arguments) -> Result<()> {
     let (_, url) = (1..).zip(&cluster).find(|(other, _)| *other == id).context("no member has this ID")?;
     let group = Group::builder(id, url, dir).founders((1..).zip(&cluster)).plain_text().start().await?;
+    if id == 1 {
+        let put =
+            |number| group.propose(Put { key: format!("/filler/key-{number}"), value: "v".repeat(256) });
+        stream::iter(0..fill).map(put).buffer_unordered(FILL_CONCURRENCY).try_collect::<()>().await?;
+    }
+    if fill > 0 {
+        group.wait_for(|keys| (keys.0.len() >= fill).then_some(())).await?;
+    }
+
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;
     tokio::select! {
         served = accept(listener, &group) => served?,

@@ -67,9 +67,9 @@ impl Area for Registry {
 }
 
 /// Runs a trial's load against a group. `kind` selects the clients.
-pub(super) fn measure(
+pub(super) fn measure<S>(
     programs: &Programs,
-    trial: &Trial<()>,
+    trial: &Trial<S>,
     kind: &str,
     members: &[Server],
 ) -> Result<Reading> {
@@ -121,17 +121,17 @@ impl Member<'_> {
     }
 }
 
-pub(super) fn requests(name: &str, kind: &str, clients: usize, is_quick: bool) -> Trial<()> {
+pub(super) fn requests<S: Default>(name: &str, kind: &str, clients: usize, is_quick: bool) -> Trial<S> {
     let (duration, warm_up) = if is_quick { (1000, 500) } else { (4000, 1500) };
     let load =
         format!("--duration-ms {duration} --warm-up-ms {warm_up} requests --kind {kind} --clients {clients}");
     trial(name, &load)
 }
 
-fn trial(name: &str, load: &str) -> Trial<()> {
+fn trial<S: Default>(name: &str, load: &str) -> Trial<S> {
     let name = name.to_owned();
     Trial {
-        setting: (),
+        setting: S::default(),
         sides: vec![Side::Ours, Side::Etcd],
         load: words(load),
         figures: figures(&name, &[RATE, P50, P99, COST, LOST]),

@@ -2,6 +2,7 @@
 //! members each and their logs on the disk.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
@@ -11,11 +12,14 @@ use super::programs::Programs;
 use super::registry::{COST, MEMBERS, measure, requests};
 use super::results::Reading;
 use super::sides::Side;
-use super::trials::{LOST, Trial};
+use super::trials::{LOST, Metric, P99, RATE, Trial, figures, words};
 use crate::lab::free_addrs;
 
 /// Names a build of raftexample that responds to a `PUT` only after its commit. The original doesn't wait.
 const PEER_VARIABLE: &str = "DUNLIN_RAFTEXAMPLE";
+
+/// The slowest write, which includes any pause for a snapshot.
+const LONGEST: Metric = ("max_us", "us");
 
 #[derive(Debug)]
 pub(crate) struct Replicated;
@@ -29,7 +33,8 @@ fn raftexample() -> Result<PathBuf> {
 }
 
 impl Area for Replicated {
-    type Setting = ();
+    /// Number of keys that the store has before the load begins.
+    type Setting = usize;
     const NAME: &str = "replicated";
     const PEERS: &[Side] = &[Side::Raftexample];
     const BINARIES: &[&str] = &["registry-load", "replicated-member"];
@@ -38,19 +43,36 @@ impl Area for Replicated {
         bar(("replicated/", ""), LOST.0, Bound::Ours(0.0)),
     ];
 
-    fn trials(is_quick: bool) -> Vec<Trial<()>> {
+    fn trials(is_quick: bool) -> Vec<Trial<usize>> {
         let put = |clients| Trial {
             sides: vec![Side::Ours, Side::Raftexample],
             ..requests(&format!("replicated/put/{clients}"), "put", clients, is_quick)
         };
-        [1, 64].map(put).into()
+
+        // The load's own keys take about 1 MB. It runs long enough to include a snapshot of the large state.
+        let sized = |(megabytes, fill)| {
+            let name = format!("replicated/state/{megabytes}-mb");
+            let duration = if is_quick { 1_000 } else { 60_000 };
+            Trial {
+                setting: fill,
+                sides: vec![Side::Ours],
+                load: words(&format!(
+                    "--duration-ms {duration} --warm-up-ms 1500 requests --kind put --clients 32"
+                )),
+                figures: figures(&name, &[RATE, P99, LONGEST, COST, LOST]),
+                name,
+                runs: 3,
+                limit: Duration::from_secs(120),
+            }
+        };
+        [1, 64].map(put).into_iter().chain([(1, 0), (100, 360_000)].map(sized)).collect()
     }
 
     fn prepare(_programs: &Programs, side: Side) -> Result<()> {
         if side == Side::Raftexample { raftexample().map(drop) } else { Ok(()) }
     }
 
-    fn measure_once(programs: &Programs, trial: &Trial<()>, side: Side) -> Result<Reading> {
+    fn measure_once(programs: &Programs, trial: &Trial<usize>, side: Side) -> Result<Reading> {
         let addrs = free_addrs::<{ 2 * MEMBERS }>()?;
         let (peers, clients) = addrs.split_at(MEMBERS);
         let cluster: Vec<String> = peers.iter().map(|addr| format!("http://{addr}")).collect();
@@ -70,6 +92,9 @@ impl Area for Replicated {
                 "--port",
                 &client.port().to_string(),
             ]);
+            if side == Side::Ours {
+                command.args(["--fill", &trial.setting.to_string()]);
+            }
             members.push(programs.start_without_waiting(command, &name, *client)?);
         }
         measure(programs, trial, "http", &members)
