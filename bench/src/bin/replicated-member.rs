@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -71,6 +72,7 @@ async fn run(Arguments { id, cluster, port, dir, fill }: Arguments) -> Result<()
     let (_, url) = (1..).zip(&cluster).find(|(other, _)| *other == id).context("no member has this ID")?;
     let group = Group::builder(id, url, dir).founders((1..).zip(&cluster)).plain_text().start().await?;
     if id == 1 {
+        let group = group.with_timeout(Duration::from_secs(60));
         let put =
             |number| group.propose(Put { key: format!("/filler/key-{number}"), value: "v".repeat(256) });
         stream::iter(0..fill).map(put).buffer_unordered(FILL_CONCURRENCY).try_collect::<()>().await?;

@@ -120,7 +120,8 @@ fn judge(own: &Vote, votes: &BTreeMap<u64, Vote>, voters: &[u64]) -> Option<Find
     let reordered = members(&|vote| vote.content == own.content && vote.order != own.order);
     (!reordered.is_empty()).then(|| {
         Finding::Disputed(format!(
-            "a list in its state at entry {index} has another order than on the members {reordered:?}"
+            "a list in its state at entry {index} has another order than on the members {reordered:?} (sort any \
+             list that is made from a `HashMap` or a `HashSet`)"
         ))
     })
 }

@@ -19,7 +19,7 @@ use rmp_serde::{Deserializer, Serializer};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::digest::{Digest, Shape};
+pub(crate) use self::digest::{Digest, Shape, of_any_size};
 
 /// Why a value isn't the same after a round trip.
 pub(crate) const CHANGED: &str =

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::LazyLock;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin_rafthost::Handle;
@@ -23,6 +24,9 @@ use crate::versions::Reply;
 
 /// The pause between two announcements of a member.
 const ANNOUNCEMENT_PAUSE: Duration = Duration::from_millis(200);
+
+/// The most probes that share a reply.
+const REPLY_COUNT_MAX: usize = 1_024;
 
 /// The longest reason in a reply, in bytes. serde's messages can quote a whole value.
 const REFUSAL_LEN_MAX: usize = 1_024;
@@ -76,6 +80,7 @@ async fn announce<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64) {
     let note = Note::Announcement(Announcement { member: handle.id().0, build });
     loop {
         if propose(handle, note.clone()).await.is_ok() {
+            handle.observer().has_announced.store(true, Ordering::Relaxed);
             handle.observer().needs_check.notified().await;
         }
         sleep(ANNOUNCEMENT_PAUSE).await;
@@ -83,17 +88,30 @@ async fn announce<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64) {
 }
 
 async fn reply<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64, mut probes: mpsc::Receiver<Probe>) {
-    while let Some(probe) = probes.recv().await {
-        if probe.build == build {
+    let mut batch = Vec::new();
+    while probes.recv_many(&mut batch, REPLY_COUNT_MAX).await > 0 {
+        let mut reply = Reply { build, ..Reply::default() };
+        for probe in batch.drain(..).filter(|probe| probe.build != build) {
+            match refusal_of::<S>(&probe) {
+                None => reply.readable.push(probe.key),
+                Some(reason) => drop(reply.refusals.insert(probe.key, reason)),
+            }
+        }
+        if reply.readable.is_empty() && reply.refusals.is_empty() {
             continue;
         }
 
-        let refusal = catch_unwind(AssertUnwindSafe(|| probe.refusal::<S::Command>()));
-        let refusal = refusal.unwrap_or_else(|_| Some("its serde code panics".to_owned()));
-        let refusal = refusal.map(|reason| reason.chars().take(REFUSAL_LEN_MAX).collect());
-        // The proposer asks again if this is lost.
-        propose(handle, Note::Reply(Reply { build, shape: probe.shape, refusal })).await.ok();
+        // An announcement tells the others to ask again.
+        if propose(handle, Note::Reply(reply)).await.is_err() {
+            handle.observer().needs_check.notify_one();
+        }
     }
+}
+
+fn refusal_of<S: Replicable>(probe: &Probe) -> Option<String> {
+    let refusal = catch_unwind(AssertUnwindSafe(|| probe.refusal::<S::Command>()));
+    let reason = refusal.unwrap_or_else(|_| Some("its serde code panics".to_owned()))?;
+    Some(reason.chars().take(REFUSAL_LEN_MAX).collect())
 }
 
 async fn vote<S: Replicable>(

@@ -23,7 +23,6 @@ use dunlin_rafthost::numbers::Numbers;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use self::admission::Probes;
 use crate::backend::Replicable;
 use crate::builder::Builder;
 use crate::error::{Error, Result};
@@ -47,7 +46,6 @@ pub struct Group<S: Replicable> {
 struct Member<S: Replicable> {
     supervisor: Supervisor<S>,
     numbers: Numbers,
-    probes: Probes,
     /// Whether a quorum has confirmed this member's state since it started.
     has_caught_up: AtomicBool,
 }
@@ -60,12 +58,8 @@ impl<S: Replicable> Group<S> {
     }
 
     pub(crate) fn new(supervisor: Supervisor<S>) -> Self {
-        let member = Member {
-            supervisor,
-            numbers: Numbers::default(),
-            probes: Probes::default(),
-            has_caught_up: AtomicBool::new(false),
-        };
+        let member =
+            Member { supervisor, numbers: Numbers::default(), has_caught_up: AtomicBool::new(false) };
         Self { member: Arc::new(member), timeout: REQUEST_TIMEOUT }
     }
 

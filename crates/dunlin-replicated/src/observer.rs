@@ -2,6 +2,7 @@
 //! `versions.rs`, `audit.rs` and `duties.rs`, starts checks while it leads, and records metrics.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
@@ -29,8 +30,8 @@ const CHECK_TICKS_MIN: u32 = 10;
 /// Checks read at most this many bytes of the state per second on average, which takes about 1% of a core.
 const CHECK_RATE: u64 = 4 * 1024 * 1024;
 
-/// The most probes that wait for this member's reply. A proposer sends a dropped one again.
-const PROBES_MAX: usize = 64;
+/// The most probes that wait for this member's reply. They share the bytes of their entries.
+const PROBES_MAX: usize = 16_384;
 
 /// The part of a member that isn't replicated.
 pub struct Changes<S: Replicable> {
@@ -44,6 +45,9 @@ pub struct Changes<S: Replicable> {
     pub(crate) finding: watch::Sender<Finding>,
     /// Signals that this member has missed a check, or has loaded a state that none has covered.
     pub(crate) needs_check: Notify,
+    /// Whether this process has announced itself. It skips the checks before that, because their votes may be
+    /// from processes that have ended, and that had another `apply`.
+    pub(crate) has_announced: AtomicBool,
     checks: mpsc::Sender<Check<S>>,
     probes: mpsc::Sender<Probe>,
     queues: Mutex<Option<Queues<S>>>,
@@ -109,6 +113,7 @@ impl<S: Replicable> Changes<S> {
             Notice::CheckWanted => self.schedule.lock().is_wanted = true,
             Notice::Check(check) => {
                 self.schedule.lock().is_wanted = false;
+                let check = check.filter(|_| self.has_announced.load(Ordering::Relaxed));
                 if check.is_none_or(|check| self.checks.try_send(check).is_err()) {
                     self.needs_check.notify_one();
                 }
@@ -149,6 +154,7 @@ impl<S: Replicable> Observer<Replicated<S>> for Changes<S> {
             audit: Mutex::new(Audit::new(config.id.0)),
             finding: watch::Sender::new(Finding::Agreed),
             needs_check: Notify::new(),
+            has_announced: AtomicBool::new(false),
             checks,
             probes,
             queues: Mutex::new(Some(Queues { checks: queued_checks, probes: queued_probes })),

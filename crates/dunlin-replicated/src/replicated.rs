@@ -77,6 +77,8 @@ struct Local {
     state_len: AtomicU64,
     /// Whether the state doesn't load from [`Format::Binary`].
     is_plain: AtomicBool,
+    /// Whether this is a new group's first state. All members load it, so it may change on the way.
+    is_restored: bool,
 }
 
 /// What became of a command.
@@ -178,6 +180,7 @@ impl<S: Replicable> Replicated<S> {
             time_us: now_us.max(self.ledger.time_us.checked_add(1)?),
             roster: group.roster,
             versions: Arc::new(versions),
+            local: Arc::new(Local { is_restored: true, ..Local::default() }),
             ..Ledger::default()
         };
         Some(self)

@@ -1,21 +1,24 @@
 //! Decides whether every member can read a command. Pure.
 //!
 //! Each member announces its *build*, a hash of its executable. Members with the proposer's build can read
-//! whatever it can. Any other build is asked with a *probe*: an entry that carries the command as an example,
-//! which members only try to decode. Their reply holds for all commands of that [`Shape`].
+//! whatever it can. Any other build is asked with a *probe*: an entry that carries the command, which members only
+//! try to decode. Every command needs its own, because a type can refuse some texts or numbers.
+//!
+//! A member that is down or slow must not block what the group did before, so the group records the [`Shape`] of its
+//! commands.
 //!
 //! Invariant: a command with a shape that the group has never accepted waits for a reply from every other build.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use crate::codec::{Digest, Shape};
+use crate::codec::{Shape, of_any_size};
 
-/// The most features that are remembered as accepted or readable. Commands with others are probed more often.
+/// The most features that are remembered as accepted. Commands with others always wait for their replies.
 const FEATURES_MAX: usize = 16_384;
 
-/// The most refusals that are remembered.
-const REFUSALS_MAX: usize = 1_024;
+/// The most replies that are remembered. It is several times the pending commands of a member.
+const REPLIES_MAX: usize = 65_536;
 
 /// What the group has recorded. It is part of the replicated state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -32,31 +35,43 @@ impl Versions {
         self.accepted.len() < FEATURES_MAX && features.iter().any(|feature| !self.accepted.contains(feature))
     }
 
-    /// The features that a command's entry has to record.
-    pub(crate) fn news_in(&self, shape: &Shape) -> Vec<u64> {
-        shape.difference(&self.accepted).copied().collect()
+    /// Whether the group has accepted commands with all of these features.
+    pub(crate) fn is_usual(&self, shape: &Shape) -> bool {
+        let is_accepted = |feature| self.accepted.contains(&feature);
+        shape.iter().all(|&feature| is_accepted(feature) || is_accepted(of_any_size(feature)))
+    }
+
+    /// The features that the entry of a command from the build `own` has to record. If all members have that
+    /// build, they can also read its numbers in any other size.
+    pub(crate) fn news_in(&self, own: u64, shape: &Shape) -> Vec<u64> {
+        let is_uniform = self.builds.values().all(|build| *build == own);
+        let features = shape.iter().map(|&feature| if is_uniform { of_any_size(feature) } else { feature });
+        features.filter(|feature| !self.accepted.contains(feature)).collect()
     }
 }
 
-/// A build's reply to a probe.
+/// A build's reply to some probes, which it names by their keys.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Reply {
     #[prost(fixed64, tag = "1")]
     pub(crate) build: u64,
     #[prost(fixed64, repeated, tag = "2")]
-    pub(crate) shape: Vec<u64>,
-    /// Why it can't read the example.
-    #[prost(string, optional, tag = "3")]
-    pub(crate) refusal: Option<String>,
+    pub(crate) readable: Vec<u64>,
+    /// Why it can't read the others.
+    #[prost(btree_map = "fixed64, string", tag = "3")]
+    pub(crate) refusals: BTreeMap<u64, String>,
 }
 
 /// What one member knows of all builds. It can ask again, so the replies aren't stored.
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
     pub(crate) versions: Arc<Versions>,
-    readable: BTreeMap<u64, BTreeSet<u64>>,
-    /// The reasons, by build and [key](Digest::key_of) of the shape.
-    refusals: BTreeMap<(u64, u64), String>,
+    /// Whether a build has refused a probe, and why, by the build and the probe's key.
+    replies: HashMap<(u64, u64), Option<String>>,
+    /// The keys of `replies`, oldest first.
+    ages: VecDeque<(u64, u64)>,
+    /// Builds that have missed a probe's deadline, and haven't been heard from since.
+    silent: BTreeSet<u64>,
 }
 
 /// Whether a command may enter the log.
@@ -72,41 +87,47 @@ pub(crate) enum Verdict {
 }
 
 impl Readers {
+    /// Called after each announcement too, which may come from a member that has skipped a probe.
     pub(crate) fn handle_versions(&mut self, versions: Arc<Versions>) {
-        let is_running = |build: &u64| versions.builds.values().any(|other| other == build);
-        self.readable.retain(|build, _| is_running(build));
-        self.refusals.retain(|(build, _), _| is_running(build));
+        self.silent.clear();
         self.versions = versions;
     }
 
-    pub(crate) fn handle_reply(&mut self, Reply { build, shape, refusal }: Reply) {
-        let Some(reason) = refusal else {
-            let readable = self.readable.entry(build).or_default();
-            if readable.len() > FEATURES_MAX {
-                readable.clear();
-            }
-            readable.extend(shape);
-            return;
-        };
+    pub(crate) fn handle_reply(&mut self, Reply { build, readable, refusals }: Reply) {
+        self.silent.remove(&build);
 
-        if self.refusals.len() >= REFUSALS_MAX {
-            self.refusals.clear();
+        let refusals = refusals.into_iter().map(|(key, reason)| (key, Some(reason)));
+        for (key, refusal) in readable.into_iter().map(|key| (key, None)).chain(refusals) {
+            if self.replies.insert((build, key), refusal).is_none() {
+                self.ages.push_back((build, key));
+            }
         }
-        self.refusals.insert((build, Digest::key_of(&shape.into_iter().collect())), reason);
+
+        let excess = self.ages.len().saturating_sub(REPLIES_MAX);
+        for oldest in self.ages.drain(..excess) {
+            self.replies.remove(&oldest);
+        }
     }
 
-    /// Judges a command from a member with the build `own`. `is_member` is only called for other builds.
-    pub(crate) fn judge(&self, own: u64, shape: &Shape, is_member: impl Fn(u64) -> bool) -> Verdict {
+    pub(crate) fn handle_silence(&mut self, members: &[u64]) {
+        self.silent.extend(members.iter().filter_map(|member| self.versions.builds.get(member)));
+    }
+
+    pub(crate) fn is_silent(&self, member: u64) -> bool {
+        self.versions.builds.get(&member).is_some_and(|build| self.silent.contains(build))
+    }
+
+    /// Judges a command from a member with the build `own`. The closures are only called for other builds.
+    pub(crate) fn judge(&self, own: u64, key: impl Fn() -> u64, is_member: impl Fn(u64) -> bool) -> Verdict {
         let mut unknown = Vec::new();
         for (&member, &build) in &self.versions.builds {
             if build == own || !is_member(member) {
                 continue;
             }
-            if let Some(reason) = self.refusals.get(&(build, Digest::key_of(shape))) {
-                return Verdict::Refused { member, reason: reason.clone() };
-            }
-            if !self.readable.get(&build).is_some_and(|readable| shape.is_subset(readable)) {
-                unknown.push(member);
+            match self.replies.get(&(build, key())) {
+                Some(Some(reason)) => return Verdict::Refused { member, reason: reason.clone() },
+                Some(None) => {}
+                None => unknown.push(member),
             }
         }
         if unknown.is_empty() { Verdict::Readable } else { Verdict::Unknown(unknown) }
@@ -116,6 +137,7 @@ impl Readers {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::codec::Digest;
 
     fn readers(builds: [(u64, u64); 3]) -> Readers {
         let mut readers = Readers::default();
@@ -126,19 +148,32 @@ mod tests {
     #[test]
     fn only_other_builds_of_current_members_are_asked() {
         let readers = readers([(1, 10), (2, 10), (3, 20)]);
-        assert_eq!(readers.judge(10, &[5].into(), |_| true), Verdict::Unknown(vec![3]));
-        assert_eq!(readers.judge(10, &[5].into(), |member| member != 3), Verdict::Readable);
+        assert_eq!(readers.judge(10, || 5, |_| true), Verdict::Unknown(vec![3]));
+        assert_eq!(readers.judge(10, || 5, |member| member != 3), Verdict::Readable);
     }
 
     #[test]
-    fn a_reply_holds_for_all_members_with_its_build_and_only_for_its_features() {
+    fn a_reply_holds_for_all_members_with_its_build_and_only_for_its_commands() {
         let mut readers = readers([(1, 10), (2, 20), (3, 20)]);
-        readers.handle_reply(Reply { build: 20, shape: vec![5, 6], refusal: None });
-        readers.handle_reply(Reply { build: 20, shape: vec![5, 7], refusal: Some("no".to_owned()) });
+        readers.handle_silence(&[2]);
+        assert!(readers.is_silent(3));
+        readers.handle_reply(Reply { build: 20, readable: vec![5], refusals: [(7, "no".to_owned())].into() });
+        assert!(!readers.is_silent(3));
 
-        let judge = |shape: &[u64]| readers.judge(10, &shape.iter().copied().collect(), |_| true);
-        assert_eq!(judge(&[5]), Verdict::Readable);
-        assert_eq!(judge(&[5, 7]), Verdict::Refused { member: 2, reason: "no".to_owned() });
-        assert_eq!(judge(&[5, 8]), Verdict::Unknown(vec![2, 3]));
+        let judge = |key| readers.judge(10, || key, |_| true);
+        assert_eq!(judge(5), Verdict::Readable);
+        assert_eq!(judge(7), Verdict::Refused { member: 2, reason: "no".to_owned() });
+        assert_eq!(judge(8), Verdict::Unknown(vec![2, 3]));
+    }
+
+    #[test]
+    fn a_larger_number_is_usual_only_if_all_members_had_its_type() {
+        let shape = |number: i64| Digest::of_command(&number).unwrap().into_shape();
+        for (other_build, is_usual) in [(10, true), (20, false)] {
+            let mut versions = Versions { builds: [(1, 10), (2, other_build)].into(), ..Versions::default() };
+            versions.accepted.extend(versions.news_in(10, &shape(255)));
+            assert!(versions.is_usual(&shape(254)));
+            assert_eq!([256, -1].map(|number| versions.is_usual(&shape(number))), [is_usual; 2]);
+        }
     }
 }

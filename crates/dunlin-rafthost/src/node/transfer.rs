@@ -84,7 +84,13 @@ impl<M: Machine> Runner<M> {
         self.tasks.spawn_blocking(move || {
             let export = || {
                 let mut image = snapshots.reader(index).map_err(|error| io::Error::other(chain(&error)))?;
-                let export = shared.machine.read().export()?;
+                let machine = shared.machine.read();
+                // A member can be elected while it still loads this snapshot, and has only its previous state.
+                if machine.applied() < index {
+                    return Err(io::Error::other("this member is still loading it"));
+                }
+                let export = machine.export()?;
+                drop(machine);
                 export(&mut image, &mut BlockingPipe(pipe))
             };
             // The peer rejects an image without its trailer.

@@ -167,14 +167,19 @@ fn check_applied(store: &impl Store, expected: u64) -> Result<(), String> {
 
 /// Builds a generation from its records, unless that has been done before.
 fn import<T: Store>(folder: &Path, records: &mut dyn Read, applied: u64) -> Result<(), ImageError> {
-    if folder.exists() {
+    let failed = |reason| ImageError::Store { reason };
+    // A repeated transfer of a snapshot can have later records than the one that was imported.
+    if folder.exists() && call(|| T::open(folder)?.applied()).map_err(failed)? >= applied {
         return Ok(());
     }
 
     let unfinished = folder.with_extension("new");
-    let failed = |reason| ImageError::Store { reason };
     let create = || {
         if unfinished.exists() {
+            fs::remove_dir_all(&unfinished)?;
+        }
+        if folder.exists() {
+            fs::rename(folder, &unfinished)?;
             fs::remove_dir_all(&unfinished)?;
         }
         create_dir_durably(&unfinished)?;

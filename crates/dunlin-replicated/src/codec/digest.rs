@@ -20,6 +20,14 @@ const RECENT_LEN: usize = 32;
 /// together with its place in the value. It doesn't depend on other content, such as texts or lengths.
 pub(crate) type Shape = BTreeSet<u64>;
 
+/// The bits of a feature that tell an integer's sign and size. They are zero for any other value.
+const SIZE_BITS: u64 = 0xf;
+
+/// Returns the feature that stands for all sizes of an integer.
+pub(crate) const fn of_any_size(feature: u64) -> u64 {
+    feature & !SIZE_BITS
+}
+
 /// The checksums and the shape of one or more values.
 #[derive(Debug, Clone)]
 pub struct Digest {
@@ -105,9 +113,15 @@ impl Digest {
         self.has_bytes
     }
 
+    fn add_feature(&mut self, hash: u64) {
+        self.add_sized_feature(hash, 0);
+    }
+
     #[expect(clippy::indexing_slicing, reason = "the index is a remainder of the length")]
-    fn add_feature(&mut self, feature: u64) {
-        let recent = &mut self.recent[usize::from(feature.to_le_bytes()[0]) % RECENT_LEN];
+    fn add_sized_feature(&mut self, hash: u64, size: u64) {
+        debug_assert!(size <= SIZE_BITS);
+        let feature = of_any_size(hash) | size;
+        let recent = &mut self.recent[usize::from((hash ^ size).to_le_bytes()[0]) % RECENT_LEN];
         if std::mem::replace(recent, feature) == feature {
             return;
         }

@@ -311,3 +311,20 @@ fn an_older_version_reads_every_command_whose_features_it_has_read_before() {
         assert!(unprobed > 50, "seed {seed}: {unprobed}");
     }
 }
+
+#[test]
+fn types_that_store_the_same_value_have_equal_checksums_or_different_shapes() {
+    struct Raw(Vec<u8>);
+
+    impl Serialize for Raw {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.serialize_bytes(&self.0)
+        }
+    }
+
+    for len in [0, 1, 255, 256, 70_000] {
+        assert_eq!(sums(&vec![7_u8; len]), sums(&Raw(vec![7; len])), "{len}");
+    }
+    assert_eq!(sums(&f64::NAN), sums(&-f64::NAN));
+    assert_ne!(Digest::of_state(&"a").unwrap().shape(), Digest::of_state(&Some("a")).unwrap().shape());
+}

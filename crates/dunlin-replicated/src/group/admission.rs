@@ -1,102 +1,88 @@
 //! Keeps a command out of the log until every member can read it. `versions.rs` explains the probes.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::cell::LazyCell;
 
-use dunlin_lock::Mutex;
+use dunlin_rafthost::node::NodeError;
 use dunlin_rafthttp::MemberId;
 use tokio::time::{Duration, Instant, timeout_at};
 
+use super::Group;
+use super::commands::OPERATION;
 use crate::backend::Replicable;
-use crate::codec::Digest;
 use crate::duties;
 use crate::error::{Error, Result};
 use crate::replicated::Proposed;
 use crate::supervisor::Running;
-use crate::versions::{Verdict, Versions};
+use crate::versions::{Readers, Verdict};
 
 /// How long a probe waits for its replies. After that, a command of a kind that the group has accepted before
 /// goes ahead, and any other is probed again.
 const PROBE_TIME: Duration = Duration::from_millis(500);
 
-/// The most shapes whose last probe is remembered.
-const PROBED_MAX: usize = 4_096;
-
-/// When this member last probed each shape, so that concurrent commands share a probe.
-#[derive(Default)]
-pub(super) struct Probes(Mutex<Probed>);
-
-#[derive(Default)]
-struct Probed {
-    /// Another build needs new probes.
-    versions: Arc<Versions>,
-    at: HashMap<u64, Instant>,
+/// The members whose replies a command waits for.
+struct Awaited {
+    members: Vec<u64>,
+    /// Whether the command may go ahead without them.
+    is_usual: bool,
 }
 
-impl Probes {
-    /// Returns when the probe of a shape ends, and whether the caller has to send it.
-    fn begin(&self, versions: &Arc<Versions>, key: u64, may_repeat: bool) -> (Instant, bool) {
-        let mut probed = self.0.lock();
-        if probed.versions.builds != versions.builds || probed.at.len() >= PROBED_MAX {
-            *probed = Probed { versions: versions.clone(), at: HashMap::new() };
+impl<S: Replicable> Group<S> {
+    /// Waits until the command may enter the log. Returns the features that its entry has to record.
+    pub(super) async fn admit(
+        &self,
+        running: &Running<S>,
+        command: &Proposed,
+        deadline: Instant,
+    ) -> Result<Vec<u64>> {
+        let observer = running.handle.observer();
+        let mut readers = observer.readers.subscribe();
+        let mut probe_end = None;
+        loop {
+            let Some(awaited) = running.awaited(&readers.borrow_and_update(), command)? else { break };
+
+            let now = Instant::now();
+            match probe_end {
+                Some(end) if now < end => drop(timeout_at(end, readers.changed()).await),
+                Some(_) if awaited.is_usual => {
+                    observer.readers.send_modify(|readers| readers.handle_silence(&awaited.members));
+                    break;
+                }
+                Some(_) if now + PROBE_TIME >= deadline => return Err(unconfirmed(&awaited.members)),
+                _ => probe_end = Some(self.probe(running, command, deadline).await?),
+            }
+        }
+        Ok(readers.borrow().versions.news_in(running.build, &command.shape))
+    }
+
+    /// Commits a probe, and returns when its replies are due. That leaves the command half of its time.
+    async fn probe(&self, running: &Running<S>, command: &Proposed, deadline: Instant) -> Result<Instant> {
+        let proposing = duties::propose(&running.handle, command.probe(running.build));
+        if let Err(error) = timeout_at(deadline, proposing).await.unwrap_or(Err(NodeError::Unproposed)) {
+            return Err(self.without_effect(OPERATION, error).await);
         }
 
         let now = Instant::now();
-        match probed.at.get(&key).map(|at| *at + PROBE_TIME) {
-            Some(end) if now < end || !may_repeat => (end, false),
-            _ => {
-                probed.at.insert(key, now);
-                (now + PROBE_TIME, true)
-            }
-        }
+        Ok(now + PROBE_TIME.min(deadline.saturating_duration_since(now) / 2))
     }
 }
 
 impl<S: Replicable> Running<S> {
-    /// Waits until the command may enter the log. Returns the features that its entry has to record.
-    pub(super) async fn admit(
-        &self,
-        command: &Proposed,
-        probes: &Probes,
-        deadline: Instant,
-    ) -> Result<Vec<u64>> {
-        let mut readers = self.handle.observer().readers.subscribe();
-        loop {
-            let is_member = |id| id != self.handle.id().0 && self.handle.roster().member(id).is_some();
-            let (verdict, versions) = {
-                let readers = readers.borrow_and_update();
-                (readers.judge(self.build, &command.shape, is_member), readers.versions.clone())
-            };
-            let news = versions.news_in(&command.shape);
-            let silent = match verdict {
-                Verdict::Readable => return Ok(news),
-                Verdict::Refused { member, reason } => return Err(refused(member, &reason)),
-                Verdict::Unknown(silent) => silent,
-            };
+    /// Returns `None` if the command may enter the log.
+    fn awaited(&self, readers: &Readers, command: &Proposed) -> Result<Option<Awaited>> {
+        let key = LazyCell::new(|| command.key());
+        let is_member = |id| id != self.handle.id().0 && self.handle.roster().member(id).is_some();
+        let mut members = match readers.judge(self.build, || *key, is_member) {
+            Verdict::Readable => return Ok(None),
+            Verdict::Refused { member, reason } => return Err(refused(member, &reason)),
+            Verdict::Unknown(members) => members,
+        };
 
-            // A member that is down must not block what the group did before.
-            let is_usual = news.is_empty();
-            let is_connected = |id: &u64| self.transport.active_since(MemberId(*id)).is_some();
-            if is_usual && !silent.iter().any(is_connected) {
-                return Ok(news);
-            }
-
-            let (end, is_sender) = probes.begin(&versions, Digest::key_of(&command.shape), !is_usual);
-            if is_usual && Instant::now() >= end.min(deadline) {
-                return Ok(news);
-            }
-            if Instant::now() >= deadline || self.handle.check_running().is_err() {
-                return Err(unconfirmed(&silent));
-            }
-
-            let replied = async {
-                if is_sender {
-                    duties::propose(&self.handle, command.probe(self.build)).await.ok();
-                }
-                readers.changed().await
-            };
-            timeout_at(end.min(deadline), replied).await.ok();
+        let is_usual = readers.versions.is_usual(&command.shape);
+        if is_usual {
+            members
+                .retain(|&id| !readers.is_silent(id) && self.transport.active_since(MemberId(id)).is_some());
         }
+        Ok((!members.is_empty()).then_some(Awaited { members, is_usual }))
     }
 }
 

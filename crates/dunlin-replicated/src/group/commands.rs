@@ -11,7 +11,7 @@ use crate::backend::Replicable;
 use crate::error::{Error, Result};
 use crate::replicated::{Envelope, Outcome, Proposed, Replicated};
 
-const OPERATION: &str = "commit the command";
+pub(super) const OPERATION: &str = "commit the command";
 
 impl<S: Replicable> Group<S> {
     /// Applies a command on all members, and returns its output once a majority has it on disk and this
@@ -39,7 +39,7 @@ impl<S: Replicable> Group<S> {
         let proposed =
             proposed.map_err(|reason| Error::Rejected(format!("cannot store the command: {reason}")))?;
         drop(command);
-        let features = running.admit(&proposed, &self.member.probes, deadline).await?;
+        let features = self.admit(&running, &proposed, deadline).await?;
 
         let sender = Sender { handle: &running.handle, deadline };
         let failure =

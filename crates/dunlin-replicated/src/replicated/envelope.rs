@@ -8,6 +8,7 @@ use dunlin_rafthost::limits::COMMAND_LEN_MAX;
 use dunlin_rafthost::machine::Decoded;
 use dunlin_rafthttp::raftpb::LogIndex;
 use prost::Message;
+use rapidhash::v3::rapidhash_v3;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -75,18 +76,19 @@ pub struct Probe {
     /// The build that asks.
     #[prost(fixed64, tag = "1")]
     pub(crate) build: u64,
-    #[prost(fixed64, repeated, tag = "2")]
-    pub(crate) shape: Vec<u64>,
+    /// Identifies the command in replies.
+    #[prost(fixed64, tag = "2")]
+    pub(crate) key: u64,
     #[prost(bytes = "bytes", tag = "3")]
-    example: Bytes,
+    command: Bytes,
     #[prost(uint32, optional, tag = "4")]
     format: Option<u32>,
 }
 
 impl Probe {
-    /// Returns why this program can't read the example, if it can't.
+    /// Returns why this program can't read the command, if it can't.
     pub(crate) fn refusal<C: Serialize + DeserializeOwned>(&self) -> Option<String> {
-        Format::of_number(self.format).and_then(|format| codec::decode::<C>(&self.example, format)).err()
+        Format::of_number(self.format).and_then(|format| codec::decode::<C>(&self.command, format)).err()
     }
 }
 
@@ -130,8 +132,12 @@ impl Proposed {
 
     pub(crate) fn probe(&self, build: u64) -> Note {
         let Encoded { bytes, format } = self.encoded.clone();
-        let shape = self.shape.iter().copied().collect();
-        Note::Probe(Probe { build, shape, example: bytes, format: format.number() })
+        Note::Probe(Probe { build, key: self.key(), command: bytes, format: format.number() })
+    }
+
+    /// Identifies the command in probes.
+    pub(crate) fn key(&self) -> u64 {
+        rapidhash_v3(&self.encoded.bytes) ^ self.encoded.format as u64
     }
 }
 

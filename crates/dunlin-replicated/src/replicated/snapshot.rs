@@ -19,7 +19,7 @@ use prost::Message;
 
 use super::Ledger;
 use crate::backend::{Frozen, Location, Stored};
-use crate::codec::{Digest, Format};
+use crate::codec::{CHANGED, Digest, Format};
 use crate::versions::Versions;
 
 /// A record. Its numbers differ from the registry's, so neither loads the other's snapshots.
@@ -164,9 +164,13 @@ impl<F: Frozen> Image for Snapshot<F> {
 
     fn verify(&self, input: &mut impl Read) -> Result<(), ImageError> {
         let verify = |stored: Stored<'_>| match (self.digest.get(), stored.contents) {
-            (Some(digest), Some(written)) => {
-                F::verify(digest, written).map_err(|reason| ImageError::State { reason })
-            }
+            (Some(digest), Some(written)) => match F::verify(digest, written) {
+                Err(reason) if self.ledger.local.is_restored && reason.starts_with(CHANGED) => {
+                    tracing::warn!(reason, "the restored state is not exactly the old one");
+                    Ok(())
+                }
+                verified => verified.map_err(|reason| ImageError::State { reason }),
+            },
             _ => Ok(()),
         };
         read(input, verify).map(drop)

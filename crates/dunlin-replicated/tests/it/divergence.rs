@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use dunlin_replicated::{Entry, Group, Health, StateMachine};
 use serde::{Deserialize, Serialize};
 
-use crate::site::{Members, Site, failure, rejection, wait_status};
+use crate::site::{Members, Site, failure, rejection, start, stop_all, until, wait_status};
 
 /// Adds each amount, times `FACTOR`.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -65,6 +65,36 @@ async fn without_a_majority_all_members_say_that_they_differ() {
     }
 }
 
+/// Starts three members that keep their whole log, and waits until a check has followed a command.
+async fn start_and_check<S: StateMachine<Command = u64>>(site: &Site) -> Members<S> {
+    let mut members = Members::new();
+    for id in 1..=3 {
+        members.insert(id, start(site.builder(id).snapshot_entries(50_000)).await);
+    }
+    for member in members.values() {
+        member.propose(1).await.unwrap();
+    }
+
+    // The log ends with the votes, and then stays the same.
+    let mut unchanged = (0, 0);
+    until(async || {
+        let applied = members[&1].status().borrow().applied;
+        unchanged = (applied, if applied == unchanged.0 { unchanged.1 + 1 } else { 0 });
+        unchanged.1 == 30
+    })
+    .await;
+    members
+}
+
+#[tokio::test]
+async fn the_votes_of_processes_that_have_ended_stop_no_member() {
+    let site = Site::new(3);
+    stop_all(&start_and_check::<Sum<1>>(&site).await).await;
+    for member in start_and_check::<Sum<2>>(&site).await.values() {
+        assert_eq!(member.read(|sum| sum.0).await, Ok(12));
+    }
+}
+
 /// Jobs by ID, and an index of them that isn't stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Jobs {
@@ -110,4 +140,28 @@ async fn a_hook_rebuilds_an_index_and_a_command_that_would_change_is_rejected() 
     }
     member.stop().await;
     assert_eq!(site.start::<Jobs>(1).await.read(|jobs| jobs.by_tag.len() as u64).await, Ok(count));
+}
+
+#[tokio::test]
+async fn a_state_that_no_snapshot_holds_exactly_is_still_restored() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Marked(u64, Option<()>);
+
+    impl StateMachine for Marked {
+        type Command = u64;
+        type Output = ();
+
+        fn apply(&mut self, number: u64, _: Entry) {
+            *self = Self(number, Some(()));
+        }
+    }
+
+    let site = Site::new(1);
+    let member: Group<Marked> = site.start(1).await;
+    member.propose(7).await.unwrap();
+    assert!(rejection(member.backup(site.dir(8)).await).contains("would decode as another value"));
+    member.stop().await;
+
+    site.builder::<Marked>(1).restore_directory(site.dir(1)).unwrap();
+    assert_eq!(site.start::<Marked>(1).await.read(|state| (state.0, state.1)).await, Ok((7, None)));
 }

@@ -1,8 +1,10 @@
 //! Members that run different versions of a program.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
 
 use dunlin_replicated::{Entry, Error, Group, Health, StateMachine};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::site::{BRIEF, Members, Site, failure, patiently, rejection, wait_status};
@@ -93,6 +95,39 @@ async fn a_new_command_is_rejected_until_all_members_can_read_it() {
     wait_builds(&new[&1], 1).await;
     assert_eq!(new[&1].propose(with_fee()).await, Ok(14));
     assert_eq!(upgraded.read(|state| (state.total, state.fees)).await, Ok((14, Some(1))));
+}
+
+#[tokio::test]
+async fn a_value_that_only_a_newer_type_holds_is_rejected_and_blocks_no_other() {
+    #[derive(Clone, Serialize, Deserialize)]
+    struct Addresses<A>(Vec<A>);
+
+    impl<A> Default for Addresses<A> {
+        fn default() -> Self {
+            Self(Vec::new())
+        }
+    }
+
+    impl<A: Clone + Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine for Addresses<A> {
+        type Command = A;
+        type Output = ();
+
+        fn apply(&mut self, address: A, _: Entry) {
+            self.0.push(address);
+        }
+    }
+
+    let site = Site::new(3);
+    let old: Members<Addresses<Ipv4Addr>> = site.start_all(1..=2).await;
+    let new: Group<Addresses<IpAddr>> = site.start(3).await;
+    wait_builds(&new, 2).await;
+
+    // Until a text has been accepted, the verdicts don't depend on how quickly the old members reply.
+    let reason = rejection(new.propose("::1".parse().unwrap()).await);
+    assert!(reason.contains("runs a version that can't read it"), "{reason}");
+    new.propose("10.0.0.1".parse().unwrap()).await.unwrap();
+    rejection(new.propose("::1".parse().unwrap()).await);
+    assert_eq!(old[&1].read(|addresses| addresses.0.len()).await, Ok(1));
 }
 
 #[tokio::test]

@@ -98,6 +98,17 @@ fn is_ordered<I: IntoIterator>() -> bool {
     is_list && type_name::<I::Item>().rfind('&') == Some(0)
 }
 
+/// Returns the bytes in their MessagePack encoding, so that all types for bytes have the same digest.
+fn without_header(encoded: &[u8]) -> &[u8] {
+    match encoded {
+        [0x90, bytes @ ..]
+        | [0xc4, _, bytes @ ..]
+        | [0xc5, _, _, bytes @ ..]
+        | [0xc6, _, _, _, _, bytes @ ..]
+        | bytes => bytes,
+    }
+}
+
 pub(super) struct Walker<'a> {
     pub(super) digest: &'a mut Digest,
     pub(super) place: Place,
@@ -106,9 +117,13 @@ pub(super) struct Walker<'a> {
 impl<'a> Walker<'a> {
     /// Finishes a value without parts. `class` tells apart the values that an older type may not hold.
     fn leaf(self, content: u64, class: u64, is_empty: bool) -> Part {
+        self.sized_leaf(content, (class, 0), is_empty)
+    }
+
+    fn sized_leaf(self, content: u64, (class, size): (u64, u64), is_empty: bool) -> Part {
         self.digest.len += 1;
         if self.digest.is_of_command || !is_empty {
-            self.digest.add_feature(mix(self.place.path, class));
+            self.digest.add_sized_feature(mix(self.place.path, class), size);
         }
         Part::new(content, if is_empty { Fill::Empty } else { Fill::Full })
     }
@@ -118,9 +133,10 @@ impl<'a> Walker<'a> {
         let len = (u128::BITS - magnitude.leading_zeros()).div_ceil(8).next_power_of_two();
         self.digest.len += u64::from(len);
 
-        let class = ((kind as u64) << 16) | ((declared as u64) << 8) | u64::from(len);
+        let class = ((Kind::Unsigned as u64) << 16) | declared as u64;
+        let size = len.ilog2() + if matches!(kind, Kind::Negative) { 8 } else { 1 };
         let content = hash(kind, &magnitude.to_le_bytes());
-        self.leaf(content, class, magnitude == 0)
+        self.sized_leaf(content, (class, size.into()), magnitude == 0)
     }
 
     fn unsigned(self, value: u128, declared: usize) -> Part {
@@ -136,7 +152,9 @@ impl<'a> Walker<'a> {
     fn float(self, value: f64, declared: usize) -> Part {
         self.digest.len += declared as u64;
         let class = ((Kind::Float as u64) << 16) | declared as u64;
-        self.leaf(mix(Kind::Float as u64, value.to_bits()), class, value.to_bits() == 0)
+        // Processors differ in the bits of a NaN.
+        let bits = if value.is_nan() { u64::MAX } else { value.to_bits() };
+        self.leaf(mix(Kind::Float as u64, bits), class, bits == 0)
     }
 
     fn block(self, kind: Kind, bytes: &[u8], is_empty: bool) -> Part {
@@ -229,6 +247,7 @@ impl<'a> Serializer for Walker<'a> {
     }
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<Part, Error> {
+        self.digest.add_feature(mix(self.place.path, Kind::Some as u64));
         Ok(value.serialize(self)?.inside(Kind::Some as u64))
     }
 
@@ -274,8 +293,7 @@ impl<'a> Serializer for Walker<'a> {
                 rmp_serde::Serializer::new(&mut encoded)
                     .with_bytes(BytesMode::ForceIterables)
                     .collect_seq(items)?;
-                let is_empty = matches!(encoded[..], [0x90] | [0xc4, 0]);
-                return Ok(self.block(Kind::Bytes, &encoded, is_empty));
+                return self.serialize_bytes(without_header(&encoded));
             }
         }
 
