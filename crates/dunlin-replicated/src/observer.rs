@@ -106,7 +106,7 @@ impl<S: Replicable> Changes<S> {
         match notice {
             Notice::Events(events) => self.topics.deliver(events),
             Notice::Versions(versions) => {
-                self.readers.send_modify(|readers| readers.handle_versions(versions))
+                self.readers.send_modify(|readers| readers.handle_versions(versions));
             }
             Notice::Reply(reply) => self.readers.send_modify(|readers| readers.handle_reply(reply)),
             Notice::Probe(probe) => drop(self.probes.try_send(probe)),

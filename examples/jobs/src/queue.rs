@@ -130,7 +130,7 @@ fn insert(transaction: &WriteTransaction, row: &Row) -> StoreResult<()> {
         Row::Ready(job) => drop(transaction.open_table(READY)?.insert(job.id, &*job.body)?),
         Row::Idle(worker) => drop(transaction.open_table(IDLE)?.insert(&**worker, ())?),
         Row::Taken(worker, job) => {
-            drop(transaction.open_table(TAKEN)?.insert(&**worker, (job.id, &*job.body))?)
+            drop(transaction.open_table(TAKEN)?.insert(&**worker, (job.id, &*job.body))?);
         }
     }
     Ok(())

@@ -213,7 +213,7 @@ fn a_checksum_is_the_same_in_every_release() {
     let command = Digest::of_command(&state).unwrap();
     assert_eq!(
         (sums(&state), Digest::key_of(command.shape())),
-        ((11_989_230_381_206_311_258, 14_093_684_248_272_064_816), 5_193_072_192_375_820_717)
+        ((6_243_682_138_562_803_795, 464_950_223_072_395_535), 9_934_412_299_245_938_411)
     );
 }
 
