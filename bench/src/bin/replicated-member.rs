@@ -70,7 +70,8 @@ fn main() -> Result<()> {
 
 async fn run(Arguments { id, cluster, port, dir, fill }: Arguments) -> Result<()> {
     let (_, url) = (1..).zip(&cluster).find(|(other, _)| *other == id).context("no member has this ID")?;
-    let group = Group::builder(id, url, dir).founders((1..).zip(&cluster)).plain_text().start().await?;
+    let group =
+        Group::<Keys>::builder(id, url, dir).founders((1..).zip(&cluster)).plain_text().start().await?;
     if id == 1 {
         let group = group.with_timeout(Duration::from_secs(60));
         let put =
