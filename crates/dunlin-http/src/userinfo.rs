@@ -1,4 +1,5 @@
-//! Credentials in a request's URL (`user:password@`). They are sent as Basic authentication, as by Go's `Client`.
+//! Credentials in a request's URL (`user:password@`). They are sent as Basic authentication, as by Go's
+//! `Client`.
 //!
 //! Invariant: they are never logged, and never replace the request's own `Authorization` header.
 

@@ -72,7 +72,7 @@ pub enum ApplyError {
     Store {
         /// Index of the entry.
         index: LogIndex,
-        /// What went wrong.
+        /// The store's own error.
         reason: String,
     },
     /// The state machine panicked.

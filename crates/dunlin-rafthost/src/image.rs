@@ -115,7 +115,7 @@ pub enum ImageError {
     /// The state machine's storage failed.
     #[error("cannot open the store: {reason}")]
     Store {
-        /// What went wrong.
+        /// The store's own error.
         reason: String,
     },
     /// The state machine's storage has lost entries that it had made durable.

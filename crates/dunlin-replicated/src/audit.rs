@@ -1,9 +1,10 @@
 //! Decides whether this member's state agrees with its group's. Pure.
 //!
-//! After commands, the leader puts a *check* into the log. Each member computes a checksum of its state at that
-//! entry, and proposes it as its *vote*. So every member sees every vote, and judges only itself.
+//! After commands, the leader puts a *check* into the log. Each member computes a checksum of its state at
+//! that entry, and proposes it as its *vote*. So every member sees every vote, and judges only itself.
 //!
-//! Invariant: a member is found odd only if most voters agree with each other, so stopping it costs no quorum.
+//! Invariant: a member is found odd only if most voters agree with each other, so stopping it costs no
+//! quorum.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +73,7 @@ impl Audit {
         if vote.member == self.id { None } else { self.handle_vote(vote, voters) }
     }
 
-    /// Handles any vote, and returns what is now known, unless a later check has been judged.
+    /// Handles any vote, and returns what is now known, unless a later check has a finding.
     pub(crate) fn handle_vote(&mut self, vote: Vote, voters: &[u64]) -> Option<Finding> {
         let votes = self.checks.entry(vote.index).or_default();
         votes.insert(vote.member, vote);

@@ -23,11 +23,11 @@ use crate::store::{OnDisk, Store};
 /// What a [`Group`](crate::Group) can replicate: any [`StateMachine`], or [`OnDisk`] of any [`Store`]. Don't
 /// implement it yourself.
 pub trait Replicable: 'static {
-    /// What a read sees.
+    /// The argument of a read's closure.
     type State;
-    /// What [`Group::propose`](crate::Group::propose) takes.
+    /// The argument of [`Group::propose`](crate::Group::propose).
     type Command: Serialize + DeserializeOwned + Send;
-    /// What it returns.
+    /// The result of a command.
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
     /// How a member keeps the state.

@@ -157,8 +157,8 @@ impl<S: Replicable> Builder<S> {
     }
 
     /// Sets the number of log entries between two snapshots. Fewer make a restart faster. For a state in
-    /// memory, it counts once per 8 MiB. A snapshot is also due once the log is larger than both 64 MiB and such
-    /// a state. Default: 50,000.
+    /// memory, it counts once per 8 MiB. A snapshot is also due once the log is larger than both 64 MiB and
+    /// such a state. Default: 50,000.
     pub fn snapshot_entries(mut self, entries: u64) -> Self {
         self.config.snapshot_entries = entries;
         self.config.snapshot_tail = entries / 10;

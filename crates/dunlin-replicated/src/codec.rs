@@ -71,8 +71,8 @@ pub(crate) fn encode(value: &impl Serialize, format: Format, len_max: usize) -> 
     }
 }
 
-/// Encodes a value that has this digest, and checks that it decodes unchanged. Returns the format too, which is
-/// [`Format::Plain`] unless `wanted` works and makes a difference.
+/// Encodes a value that has this digest, and checks that it decodes unchanged. Returns the format too, which
+/// is [`Format::Plain`] unless `wanted` works and makes a difference.
 pub(crate) fn encode_exactly<T: Serialize + DeserializeOwned>(
     value: &T,
     digest: &Digest,
@@ -100,8 +100,8 @@ pub(crate) fn decode<T: Serialize + DeserializeOwned>(bytes: &[u8], format: Form
     decode_state(bytes, format, None)
 }
 
-/// Like [`decode`]. If the result has the writer's `checksum`, it may also have dropped fields that were empty,
-/// so a rollback survives a field that no command has set yet.
+/// Like [`decode`]. If the result has the writer's `checksum`, it may also have dropped fields that were
+/// empty, so a rollback survives a field that no command has set yet.
 pub(crate) fn decode_state<T: Serialize + DeserializeOwned>(
     bytes: &[u8],
     format: Format,

@@ -20,8 +20,8 @@ pub enum Error {
     /// of up to 16 KiB.
     #[error("the command took effect, but its output is no longer available")]
     OutputLost,
-    /// A subscriber has missed events, because it fell behind or this member loaded a snapshot. Read the state
-    /// to catch up. The subscription continues.
+    /// A subscriber has missed events, because it fell behind or this member loaded a snapshot. Read the
+    /// state to catch up. The subscription continues.
     #[error("the subscriber has missed events")]
     EventsMissed,
     /// This member has stopped, or could not start. The request had no effect.

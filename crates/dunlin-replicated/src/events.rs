@@ -15,7 +15,8 @@ use tokio::sync::Notify;
 
 use crate::error::{Error, Result};
 
-/// The most events that wait for one subscriber. Beyond that, reading the state is the quicker way to catch up.
+/// The most events that wait for one subscriber. Beyond that, reading the state is the quicker way to catch
+/// up.
 const QUEUED_MAX: usize = 65_536;
 
 thread_local! {

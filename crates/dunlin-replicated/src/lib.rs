@@ -4,8 +4,8 @@
 //!
 //! # Source files
 //!
-//! - `state_machine.rs`, `store.rs`: the two traits that you can implement. `backend.rs` and its folder: how a
-//!   member keeps each kind. `codec.rs`: how their types are stored and compared.
+//! - `state_machine.rs`, `store.rs`: the two traits that you can implement. `backend.rs` and its folder: how
+//!   a member keeps each kind. `codec.rs`: how their types are stored and compared.
 //! - `replicated.rs` and its folder: your state with the members, the clients and the time, as a state
 //!   machine of the Raft host, `dunlin-rafthost`.
 //! - Pure: `versions.rs` decides whether all members can read a command, and `audit.rs` whether their states

@@ -275,7 +275,8 @@ impl<S: Replicable> Machine for Replicated<S> {
     }
 
     /// Applies the next commands to the program's state, and leaves each outcome in its entry. A batch ends
-    /// before a note, which may need the state at its index, and before a retry, which needs an earlier output.
+    /// before a note, which may need the state at its index, and before a retry, which needs an earlier
+    /// output.
     fn prepare(&mut self, upcoming: &mut [ReadEntry<Self>]) -> Result<(), ApplyError> {
         let count_max = if Self::IS_ON_DISK { upcoming.len() } else { 1 };
         let commands = upcoming.iter_mut().take(count_max).map_while(ReadEntry::command_mut);

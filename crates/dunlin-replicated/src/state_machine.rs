@@ -9,7 +9,8 @@ use serde::de::DeserializeOwned;
 ///
 /// A new group starts from `Default`. For a snapshot or a checksum, a member clones the state, and serializes
 /// the clone on another thread. **Later commands must not change that clone**, so share no `Mutex`, `RwLock`
-/// or atomic through an `Arc`. If cloning is slow, the member keeps the clone, and applies each command to both.
+/// or atomic through an `Arc`. If cloning is slow, the member keeps the clone, and applies each command to
+/// both.
 ///
 /// For a state that doesn't fit in memory, implement [`Store`](crate::Store) instead.
 pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
@@ -27,8 +28,8 @@ pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + 
     /// `HashMap`. A member whose state differs from the majority's stops. A panic stops all of them.
     fn apply(&mut self, command: Self::Command, entry: Entry) -> Self::Output;
 
-    /// Rebuilds what serde doesn't store, such as an index in a `#[serde(skip)]` field. It is called after the
-    /// state has been loaded from a snapshot or a backup.
+    /// Rebuilds what serde doesn't store, such as an index in a `#[serde(skip)]` field. It is called after
+    /// the state has been loaded from a snapshot or a backup.
     fn after_load(&mut self) {}
 }
 

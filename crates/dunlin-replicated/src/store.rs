@@ -11,8 +11,8 @@ use crate::state_machine::Entry;
 /// The result of a [`Store`]'s methods.
 pub type StoreResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// State that every member keeps in a database of its own, such as SQLite or an embedded key-value store. Run it
-/// as a `Group<OnDisk<YourStore>>`.
+/// State that every member keeps in a database of its own, such as SQLite or an embedded key-value store. Run
+/// it as a `Group<OnDisk<YourStore>>`.
 ///
 /// The library never holds the whole state in memory. It moves and compares it as a stream of
 /// [records](Self::Record).
@@ -26,8 +26,8 @@ pub trait Store: Sized + Send + Sync + 'static {
 
     /// A piece of the state of up to 64 MiB, such as a key with its value, or a row.
     ///
-    /// Members with the same state must export the same records, in any order. So export your data, and not the
-    /// database's files.
+    /// Members with the same state must export the same records, in any order. So export your data, and not
+    /// the database's files.
     type Record: Serialize + DeserializeOwned;
 
     /// A view of the store at one moment, such as a read transaction.
@@ -48,15 +48,15 @@ pub trait Store: Sized + Send + Sync + 'static {
     /// Any error keeps the member from starting.
     fn applied(&self) -> StoreResult<u64>;
 
-    /// Applies commands in order, and returns one output for each. **Store `applied` in the same transaction**,
-    /// so that a restart continues after it. The transaction needn't be synced.
+    /// Applies commands in order, and returns one output for each. **Store `applied` in the same
+    /// transaction**, so that a restart continues after it. The transaction needn't be synced.
     ///
     /// **It must be deterministic**, like [`StateMachine::apply`](crate::StateMachine::apply), however the
     /// commands are divided into batches.
     ///
     /// # Errors
     ///
-    /// Any error stops this member, so return one only if the store fails. Refuse a command with its output.
+    /// Any error stops this member, so return one only if the store fails. Reject a command with its output.
     fn apply(&mut self, batch: Vec<(Self::Command, Entry)>, applied: u64) -> StoreResult<Vec<Self::Output>>;
 
     /// Makes all transactions so far survive a power cut. The member then discards its log up to here.
@@ -83,8 +83,8 @@ pub trait Store: Sized + Send + Sync + 'static {
         write: impl FnMut(Self::Record) -> StoreResult<()>,
     ) -> StoreResult<()>;
 
-    /// Adds the next records of an export to a new store, and stores `applied`. It is called at least once. The
-    /// store is used only once all records are there.
+    /// Adds the next records of an export to a new store, and stores `applied`. It is called at least once.
+    /// The store is used only once all records are there.
     ///
     /// # Errors
     ///

@@ -92,7 +92,8 @@ impl<S: Replicable> Supervisor<S> {
         self.wait_for(stopped).await.unwrap_or_else(|error| error)
     }
 
-    /// Makes the status include what the member has applied. Its subscribers are only woken with the next tick.
+    /// Makes the status include what the member has applied. Its subscribers are only woken with the next
+    /// tick.
     pub(crate) fn include_applied(&self, running: &Running<S>) {
         let applied = running.handle.applied();
         if self.status.borrow().applied < applied {

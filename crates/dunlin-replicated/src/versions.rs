@@ -1,13 +1,14 @@
 //! Decides whether every member can read a command. Pure.
 //!
 //! Each member announces its *build*, a hash of its executable. Members with the proposer's build can read
-//! whatever it can. Any other build is asked with a *probe*: an entry that carries the command, which members only
-//! try to decode. Every command needs its own, because a type can refuse some texts or numbers.
+//! whatever it can. Any other build is asked with a *probe*: an entry that carries the command, which members
+//! only try to decode. Every command needs its own, because a type can reject some texts or numbers.
 //!
-//! A member that is down or slow must not block what the group did before, so the group records the [`Shape`] of its
-//! commands.
+//! A member that is down or slow must not block what the group did before, so the group records the [`Shape`]
+//! of its commands.
 //!
-//! Invariant: a command with a shape that the group has never accepted waits for a reply from every other build.
+//! Invariant: a command with a shape that the group has never accepted waits for a reply from every other
+//! build.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -70,7 +71,7 @@ pub(crate) struct Readers {
     replies: HashMap<(u64, u64), Option<String>>,
     /// The keys of `replies`, oldest first.
     ages: VecDeque<(u64, u64)>,
-    /// Builds that have missed a probe's deadline, and haven't been heard from since.
+    /// Builds that have missed a probe's deadline, and have been silent since.
     silent: BTreeSet<u64>,
 }
 

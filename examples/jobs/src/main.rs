@@ -1,5 +1,5 @@
-//! A replicated job queue on disk, whose workers wait without polling. `docs/replicated-stores.md` shows how to
-//! run it.
+//! A replicated job queue on disk, whose workers wait without polling. `docs/replicated-stores.md` shows how
+//! to run it.
 
 mod queue;
 

@@ -1,5 +1,5 @@
-//! The list of hosts that bypass a proxy, as Go reads `NO_PROXY`. hyper-util's list follows curl instead, which
-//! ignores ports and reads a leading dot differently.
+//! The list of hosts that bypass a proxy, as Go reads `NO_PROXY`. hyper-util's list follows curl instead,
+//! which ignores ports and reads a leading dot differently.
 
 use std::net::IpAddr;
 

@@ -4,8 +4,9 @@
 //! old ID: entries that it acknowledged could be missing on every quorum. It therefore first queries the
 //! other voters, which know every member that was ever started.
 //!
-//! Invariants: a voter never starts under a previously used ID; a new group is bootstrapped only if all founders
-//! have responded and none has a group. A quorum isn't enough: it may be the founders that lost their data.
+//! Invariants: a voter never starts under a previously used ID; a new group is bootstrapped only if all
+//! founders have responded and none has a group. A quorum isn't enough: it may be the founders that lost
+//! their data.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
 //! The thread that applies committed entries to the state machine, and completes the requests that wait for
 //! them.
 //!
-//! No other thread modifies the machine's state. Readers wait for at most [`ENTRIES_AT_A_TIME`] entries. A slow
-//! command doesn't block them at all if the machine offers [a copy](Machine::copy_for) to apply it to.
+//! No other thread modifies the machine's state. Readers wait for at most [`ENTRIES_AT_A_TIME`] entries. A
+//! slow command doesn't block them at all if the machine offers [a copy](Machine::copy_for) to apply it to.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

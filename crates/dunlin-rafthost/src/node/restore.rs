@@ -146,7 +146,8 @@ pub enum RestoreError {
 }
 
 impl Target<'_> {
-    /// Restores a backup. `renew` gives the machine the new roster and [advances](NewGroup::advance) its index.
+    /// Restores a backup. `renew` gives the machine the new roster and [advances](NewGroup::advance) its
+    /// index.
     ///
     /// # Errors
     ///
@@ -296,8 +297,8 @@ fn read_backup<M: Machine>(file: &Path, state_dir: &Path) -> Result<M, ImageErro
     if rest == 0 { Ok(machine) } else { Err(ImageError::Trailing) }
 }
 
-/// Replays a stopped voter's entire log, on a copy of its state if that is on disk. The returned log keeps the
-/// directory locked.
+/// Replays a stopped voter's entire log, on a copy of its state if that is on disk. The returned log keeps
+/// the directory locked.
 fn read_voter<M: Machine>(dir: &Path, copy: &Path) -> Result<(M, Log<FsDisk>), RestoreError> {
     let original = state_dir(dir);
     let copy_state = || if original.exists() { copy_folder(&original, copy) } else { Ok(()) };

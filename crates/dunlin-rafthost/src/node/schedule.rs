@@ -1,8 +1,8 @@
 //! Decides when a snapshot is due: after enough entries or bytes, and after a backoff following a failure.
 //!
 //! Uses no clock or disk. Invariant: unless snapshots fail, the log since the last snapshot is bounded by a
-//! multiple of a minimum size or the state's size, whichever is larger, plus whatever is applied while a snapshot is being
-//! written.
+//! multiple of a minimum size or the state's size, whichever is larger, plus whatever is applied while a
+//! snapshot is being written.
 
 use std::time::Instant;
 

@@ -235,7 +235,8 @@ impl Snapshots {
     }
 }
 
-/// Writes an image to a file anywhere, as carefully as a snapshot. An existing file is replaced only on success.
+/// Writes an image to a file anywhere, as carefully as a snapshot. An existing file is replaced only on
+/// success.
 ///
 /// # Errors
 ///

@@ -44,8 +44,8 @@ impl<M: Machine> Runner<M> {
         }
     }
 
-    /// Whether this leader's log holds entries that a connected follower still needs, and that a snapshot would
-    /// discard. A follower that is loading a large snapshot would otherwise need one after another.
+    /// Whether this leader's log holds entries that a connected follower still needs, and that a snapshot
+    /// would discard. A follower that is loading a large snapshot would otherwise need one after another.
     fn feeds_follower(&self) -> bool {
         let kept_from = self.driver.applied().saturating_sub(self.snapshot_tail);
         let is_connected = |id| self.transport.active_since(MemberId(id)).is_some();

@@ -85,7 +85,8 @@ impl<M: Machine> Runner<M> {
             let export = || {
                 let mut image = snapshots.reader(index).map_err(|error| io::Error::other(chain(&error)))?;
                 let machine = shared.machine.read();
-                // A member can be elected while it still loads this snapshot, and has only its previous state.
+                // A member can be elected while it still loads this snapshot, and has only its previous
+                // state.
                 if machine.applied() < index {
                     return Err(io::Error::other("this member is still loading it"));
                 }

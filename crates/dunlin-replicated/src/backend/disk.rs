@@ -1,8 +1,9 @@
 //! A state in a program's own [`Store`].
 //!
-//! The member's snapshots only say where the store is and how far it was synced. So the store is usually ahead
-//! of them, and skips the commands that it already has when the log is replayed. An export adds the records to a
-//! snapshot. They are imported into a new folder, a *generation*, while the previous one still serves reads.
+//! The member's snapshots only say where the store is and how far it was synced. So the store is usually
+//! ahead of them, and skips the commands that it already has when the log is replayed. An export adds the
+//! records to a snapshot. They are imported into a new folder, a *generation*, while the previous one still
+//! serves reads.
 //!
 //! Invariant: a generation's folder gets its name only once all of its records are durable.
 

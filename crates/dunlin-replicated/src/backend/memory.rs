@@ -1,8 +1,9 @@
 //! A state in memory.
 //!
-//! A snapshot or a checksum needs a copy that stands still. Cloning a large state would pause commands, so such a
-//! state has a *twin* that applies the same commands. To freeze the state, the two swap: the twin takes over,
-//! and the original catches up once it is released. So what is saved and compared is what has served requests.
+//! A snapshot or a checksum needs a copy that stands still. Cloning a large state would pause commands, so
+//! such a state has a *twin* that applies the same commands. To freeze the state, the two swap: the twin
+//! takes over, and the original catches up once it is released. So what is saved and compared is what has
+//! served requests.
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};

@@ -1,6 +1,7 @@
 //! Summarizes any value that serde can store, without encoding it. `digest/walker.rs` visits its parts.
 //!
-//! Members compare these numbers across builds, and snapshots store them, so their definition must not change.
+//! Members compare these numbers across builds, and snapshots store them, so their definition must not
+//! change.
 
 mod walker;
 
@@ -13,7 +14,7 @@ use self::walker::{Place, Walker};
 /// The most features in a shape. Only a value with a free structure, such as JSON, has more.
 const FEATURES_MAX: usize = 4_096;
 
-/// Number of features that are remembered to skip their repetitions quickly.
+/// Number of features that are remembered to skip duplicates quickly.
 const RECENT_LEN: usize = 32;
 
 /// What a program must understand to read a value: a hash for each variant, set of fields and size of number,

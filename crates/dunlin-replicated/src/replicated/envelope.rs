@@ -1,4 +1,5 @@
-//! The format of a log entry: a program's command or a member's note, and the fields that the Raft host defines.
+//! The format of a log entry: a program's command or a member's note, and the fields that the Raft host
+//! defines.
 //!
 //! Releases before 0.2.0 see a note as an entry without a command.
 

@@ -1,5 +1,5 @@
-//! Three members follow one log at their own pace, with a state in memory or on disk. A seed decides when they
-//! take snapshots, lose power, load each other's snapshots, vote in checks, diverge, and are restored.
+//! Three members follow one log at their own pace, with a state in memory or on disk. A seed decides when
+//! they take snapshots, lose power, load each other's snapshots, vote in checks, diverge, and are restored.
 //!
 //! The Raft host's own simulation shows that they get the same log.
 
