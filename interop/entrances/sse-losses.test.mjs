@@ -22,9 +22,6 @@ stored = true
 [clients.login]
 url = "${site}/login"
 secret_file = "dunlin.secret"
-
-[store]
-directory = "saved"
 `;
 
 const recipe = blocksOf("sse.md", "js").find((block) => block.includes("DefaultChatTransport"));

@@ -36,7 +36,7 @@ export class Deployment extends Launcher {
     }
     if (id === 0) return { config: "dunlin.toml", listeners: ["clients", "admin"], settings };
     settings["cluster.voter.dir"] = join(this.data, "data", `node-${id}`);
-    settings["store.postgres_url"] ??= this.#databaseUrl;
+    if (existsSync(join(this.folder, "cluster/postgres.sh"))) settings["store.postgres_url"] ??= this.#databaseUrl;
     for (const voter of NODES) settings[`cluster.voters.${voter}`] = `http://${this.address(voter, "cluster")}`;
     return { config: `cluster/node-${id}.toml`, listeners: ["clients", "admin", "cluster"], settings };
   };
