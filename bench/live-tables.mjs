@@ -1,7 +1,7 @@
 // live-tables.mjs: what a live table costs its writer, and how long a bulk update delays another tenant's items.
 // It starts the PostgreSQL that `pg_config` names, and one node. CPU times come from Linux's /proc.
 //
-// Usage: node --experimental-websocket bench/live-tables.mjs DUNLIN LOGS
+// Usage: node bench/live-tables.mjs DUNLIN LOGS
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { setTimeout as sleep } from "node:timers/promises";

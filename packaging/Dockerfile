@@ -6,7 +6,7 @@
 #
 # For your own program in this workspace: --build-arg PACKAGE=my-server --build-arg BINARY=my-server
 
-FROM rust:1.89-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # BuildKit sets this, but only if it has no default here.
 ARG TARGETARCH
 ARG PACKAGE=dunlin-cli

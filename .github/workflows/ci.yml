@@ -22,7 +22,7 @@ jobs:
       matrix:
         # Steps that need the same build share a runner. The step `publish` checks that none is missing.
         include:
-          - { name: tests, steps: "test node:oldest node:newest" }
+          - { name: tests, steps: "test node" }
           - { name: slow-tests, steps: "slow_tests web_client" }
           - { name: lints, steps: "lint programs" }
           - { name: style, steps: "format languages book tidy" }

@@ -12,7 +12,7 @@ permissions:
 concurrency: release-${{ github.event_name }}-${{ github.ref }}
 
 env:
-  RUSTUP_TOOLCHAIN: "1.95"
+  RUSTUP_TOOLCHAIN: "1.100"
   TAG_OR_DRY_RUN: ${{ github.event_name == 'push' && github.ref_name || '--dry-run' }}
   REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
 
@@ -36,7 +36,7 @@ jobs:
       - uses: actions/setup-go@v6
         if: runner.os == 'Linux'
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - name: Install the C compiler for musl, and nfpm
         if: runner.os == 'Linux'

@@ -25,7 +25,7 @@ jobs:
     timeout-minutes: 120
     env:
       # Pinned, because a newer Clippy's lints would fail unrelated pull requests.
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
       # The steps build in the checkout, whose target directory is cached.
       DUNLIN_CI_CACHE: "off"
       DUNLIN_CI_STRICT: "1"
@@ -46,11 +46,11 @@ jobs:
           save-if: ${{ inputs.saves-cache }}
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none

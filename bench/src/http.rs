@@ -103,6 +103,7 @@ impl CertificateFiles {
     fn server(&self, protocol: Protocol) -> Result<Arc<ServerConfig>> {
         let chain = vec![CertificateDer::from_pem_file(&self.cert).context("no certificate")?];
         let key = PrivateKeyDer::from_pem_file(&self.key).context("no key")?;
+        #[expect(deprecated, reason = "all of dunlin uses ring")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         let mut config = config.with_no_client_auth().with_single_cert(chain, key)?;

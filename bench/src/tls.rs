@@ -20,6 +20,7 @@ pub fn trust(certificate: Option<&Path>) -> Result<ClientConfig> {
     if let Some(path) = certificate {
         roots.add(CertificateDer::from_pem_file(path).context("no certificate")?)?;
     }
+    #[expect(deprecated, reason = "all of dunlin uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     Ok(config.with_root_certificates(roots).with_no_client_auth())

@@ -139,7 +139,7 @@ await withPlayground("chat", { program: chat, cwd: chatFolder, flags: ["-c", "du
     const head = `import { connect } from "${library}";\nimport type { Api } from "./api.js";\nconst client = await connect<Api>("${url}").ready();`;
     writeFileSync(join(folder, "call.mts"), `${head}\n${call}\nconsole.log(response.join());\nclient.close();\n`);
     run("tsc", "--strict", "--skipLibCheck", "--target", "es2022", "--module", "preserve", "--moduleResolution", "bundler", "call.mts");
-    match(run("node", "--experimental-websocket", "--no-warnings", "call.mjs"), /ann,bob/);
+    match(run("node", "call.mjs"), /ann,bob/);
     match(run("sh", "-c", `dunlin() { "$0" "$@"; }; ${await copied(page, "dunlin client")}`, dunlin), /"bob"/);
     strictEqual(await copied(page, "C#"), 'var response = await client.Chat.JoinAsync(new Join { Room = "pond", Name = "ann" });');
   });

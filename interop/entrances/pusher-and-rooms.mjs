@@ -1,6 +1,6 @@
 // pusher-and-rooms.mjs: Pusher's libraries and resuming players of the game share three nodes behind nginx.
 //
-// Usage: node --experimental-websocket pusher-and-rooms.mjs FOLDER PROGRAM
+// Usage: node pusher-and-rooms.mjs FOLDER PROGRAM
 // The project is that of `dunlin new --game`, built with the feature `pusher`.
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";

@@ -1,6 +1,6 @@
 module dunlin.interop/go-nano
 
-go 1.24
+go 1.27.0
 
 require github.com/lonng/nano v0.5.0
 

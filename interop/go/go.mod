@@ -1,6 +1,6 @@
 module dunlin.interop/go
 
-go 1.24
+go 1.27.0
 
 require (
 	github.com/golang/protobuf v1.3.1

@@ -1,6 +1,6 @@
 // chat.mjs: plays the chats that `dunlin new --http` has made, then makes calls with pauses in which a server closes idle connections.
 //
-// Usage: node --experimental-websocket chat.mjs CALLS NAME=HOST...
+// Usage: node chat.mjs CALLS NAME=HOST...
 //
 // Each host has a node on port 3250 and its application on port 8000. REVOKED is a secret that the applications must not accept.
 import assert from "node:assert/strict";

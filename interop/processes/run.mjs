@@ -1,9 +1,9 @@
 // run.mjs: runs projects of `dunlin new`, unchanged, as equal nodes behind a balancer, through the events of a scenario.
 //
-// Usage: node --experimental-websocket run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...
+// Usage: node run.mjs LOGS SCENARIO:WORKLOAD:FOLDER:PROGRAM...
 //        node run.mjs LOGS faults:CASES:PROGRAM[:CLIENTS]    CASES is `all`, or names from faults.mjs separated by commas
-//        node --experimental-websocket run.mjs LOGS (crashes | gathering | scripts):game:FOLDER:PROGRAM
-//        node --experimental-websocket run.mjs LOGS liveness:REGISTRY:CELLS:PROGRAM    CELLS is `all`, or names from liveness.mjs
+//        node run.mjs LOGS (crashes | gathering | scripts):game:FOLDER:PROGRAM
+//        node run.mjs LOGS liveness:REGISTRY:CELLS:PROGRAM    CELLS is `all`, or names from liveness.mjs
 // The projects run one after another. One line is printed for each claim, and the exit code is 0 if all hold. LOGS gets the logs of the nodes, and after
 // a failure the records of the visitors.
 import assert from "node:assert/strict";
@@ -131,7 +131,7 @@ async function run(logs, { name, scenario, createWorkload, folder, program }) {
 const [logs, ...rest] = process.argv.slice(2);
 const jobs = rest.flatMap((argument) => parse(logs, argument));
 if (jobs.length === 0) {
-  console.error("usage: node --experimental-websocket run.mjs LOGS (SCENARIO:WORKLOAD:FOLDER:PROGRAM | faults:CASES:PROGRAM[:CLIENTS] | liveness:REGISTRY:CELLS:PROGRAM)...");
+  console.error("usage: node run.mjs LOGS (SCENARIO:WORKLOAD:FOLDER:PROGRAM | faults:CASES:PROGRAM[:CLIENTS] | liveness:REGISTRY:CELLS:PROGRAM)...");
   process.exit(2);
 }
 const needsSandbox = jobs.some((job) => job.needsSandbox);

@@ -38,7 +38,7 @@ for (const [how, prefix] of Object.entries(STARTS)) {
     for (const [signal, outcome] of [["SIGINT", 0], ["SIGTERM", 0], ["SIGKILL", "SIGKILL"]]) {
       await launcher.start(0);
       const { child, ended } = launcher.process(0);
-      assert.equal(readlinkSync(`/proc/${child.pid}/exe`), process.execve || prefix.length === 0 ? binary : process.execPath);
+      assert.equal(readlinkSync(`/proc/${child.pid}/exe`), binary);
       launcher.signal(0, "SIGHUP");
       // A terminal signals the whole group.
       process.kill(-child.pid, signal);
@@ -73,7 +73,7 @@ test("the binary receives NODE_OPTIONS unchanged, and no variable of the launche
   }
 });
 
-test("a variable whose name the shell would drop reaches the binary", { skip: !process.execve }, () => {
+test("a variable whose name the shell would drop reaches the binary", () => {
   const variables = { "DUNLIN_CHANNELS__team-chat__ALLOW": "it's $wrong", NODE_OPTIONS: "--require ./missing.cjs" };
   const expected = run(binary, ["check-config"], variables);
   assert.match(expected.stderr, /team-chat/);

@@ -3,15 +3,8 @@
 //
 // Invariants: the binary receives each signal once, because a second Ctrl-C aborts a graceful shutdown. It
 // never outlives the launcher.
-const { spawn } = require("node:child_process");
 const { readFileSync } = require("node:fs");
 const { dirname, join } = require("node:path");
-
-/** @type {NodeJS.Signals[]} */
-const FORWARDED_SIGNALS = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGWINCH"];
-
-/** Runs its arguments, and kills their process group when the launcher's end of descriptor 3 closes. */
-const GUARD = '(read -r _ <&3; kill -KILL 0) >/dev/null 2>&1 & exec "$0" "$@" 3<&-';
 
 /** Carries variables from the shell to `launch`, as JSON. */
 const CARRIED = "dunlin_carried";
@@ -44,22 +37,6 @@ Binaries exist only for Linux and macOS, on x64 and arm64.`);
   return join(dirname(manifest), "dunlin");
 }
 
-/** For Node before 22.15, which can't replace its process. @param {string[]} command */
-function runAsChild(command) {
-  // In its own session, the binary receives the terminal's signals only through the launcher.
-  const child = spawn("/bin/sh", ["-c", GUARD, ...command], { detached: true, stdio: [0, 1, 2, "pipe"] });
-  for (const signal of FORWARDED_SIGNALS) process.on(signal, () => child.kill(signal));
-
-  child.on("error", (error) => fail(error.message));
-  child.on("exit", (code, signal) => {
-    if (signal) {
-      process.removeAllListeners(signal);
-      process.kill(process.pid, signal);
-    }
-    process.exit(code ?? 1);
-  });
-}
-
 /**
  * Returns the command with which the launcher's shell replaces itself.
  * @param {string} shell Its process ID.
@@ -69,7 +46,7 @@ function shellCommand(shell) {
   const binary = locateBinary();
   const original = originalEnvironment(shell);
   const dropped = original.filter(([name]) => !(name in process.env));
-  if (dropped.length === 0 || !("execve" in process)) return `exec ${quote(binary)} "$@"`;
+  if (dropped.length === 0) return `exec ${quote(binary)} "$@"`;
 
   // dash drops variables with names such as DUNLIN_CHANNELS__team-chat__ALLOW, and only Node can restore them.
   const carried = [...dropped, ...original.filter(([name]) => name === "NODE_OPTIONS")];
@@ -96,8 +73,8 @@ function launch() {
   delete process.env[CARRIED];
 
   const command = [locateBinary(), ...process.argv.slice(2)];
-  if ("execve" in process && typeof process.execve === "function") process.execve(command[0], command, process.env);
-  else runAsChild(command);
+  // Only Windows lacks it.
+  process.execve?.(command[0], command, process.env);
 }
 
 module.exports = { launch, shellCommand };

@@ -15,7 +15,6 @@ mod game;
 mod haproxy;
 mod http;
 mod nginx;
-mod node_js;
 mod nodes;
 mod postgres;
 mod programs;

@@ -1,3 +1,3 @@
 module dunlin.bench/go-http
 
-go 1.24
+go 1.27.0

@@ -130,7 +130,7 @@ fn trusting(path: &Path) -> Result<ClientConfig, AdminError> {
     if roots.add_parsable_certificates(found).0 == 0 {
         return Err(FileError::new(path, Reason::InvalidCertificate { position: 1 }).into());
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let versions = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let versions = versions.expect("ring supports the default versions of TLS");
     Ok(versions.with_root_certificates(roots).with_no_client_auth())

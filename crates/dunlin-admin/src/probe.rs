@@ -134,7 +134,7 @@ impl AdminConfig {
 /// A client that accepts only the certificate in these files.
 fn pinned(files: &TlsFiles) -> Result<ClientConfig, FileError> {
     let certificate = certificates(&files.certificate)?.into_iter().next();
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = dunlin_files::crypto_provider();
     let algorithms = provider.signature_verification_algorithms;
     let versions =
         ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();

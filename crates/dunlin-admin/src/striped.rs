@@ -179,17 +179,20 @@ impl Recorder for StripedRecorder {
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
         self.striped
             .series(key)
-            .map_or_else(|| self.others.register_counter(key, metadata), Counter::from_arc)
+            .map_or_else(|| self.others.register_counter(key, metadata), |series| Counter::from_arc(series))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
-        self.striped.series(key).map_or_else(|| self.others.register_gauge(key, metadata), Gauge::from_arc)
+        self.striped
+            .series(key)
+            .map_or_else(|| self.others.register_gauge(key, metadata), |series| Gauge::from_arc(series))
     }
 
     fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
-        self.striped
-            .series(key)
-            .map_or_else(|| self.others.register_histogram(key, metadata), Histogram::from_arc)
+        self.striped.series(key).map_or_else(
+            || self.others.register_histogram(key, metadata),
+            |series| Histogram::from_arc(series),
+        )
     }
 }
 

@@ -41,7 +41,7 @@ pub(crate) fn tls(settings: &HttpService) -> Result<ClientConfig, SetupError> {
         Some(path) => drop(trust(&mut roots, path)?),
         None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(SetupError::TlsSetup)?.with_root_certificates(roots);
     match &settings.identity {

@@ -33,7 +33,6 @@ use crate::cli::{Cli, Command, Tool};
 use crate::cluster::Query;
 
 /// Runs the `dunlin` binary, whose nodes have no services.
-#[must_use]
 pub fn main() -> ExitCode {
     if let Some(commit) = option_env!("DUNLIN_CLONE_COMMIT") {
         dunlin_admin::set_commit(commit);

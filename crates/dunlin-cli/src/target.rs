@@ -70,7 +70,7 @@ impl Target {
         if let Some(path) = &self.tls_authority {
             trust(&mut roots, path)?;
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(dunlin_files::crypto_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .context("cannot configure TLS")?

@@ -51,6 +51,7 @@ fn with_public_roots(extra: &[CertificateDer<'static>]) -> Result<TlsConfig, rus
         roots.add(root.clone())?;
     }
     // Explicit, because rustls cannot choose if the program contains several providers.
+    #[expect(deprecated, reason = "all of dunlin uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

@@ -17,7 +17,6 @@ use dunlin_files::{
 use dunlin_rafthttp::PeerTls;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -202,7 +201,7 @@ impl Configs {
 
         let own = UsedCertificate::of_chain("cluster", &config.certificate, &certificates);
         let used = own.into_iter().chain(authority).collect();
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(dunlin_files::crypto_provider());
 
         // A certificate that already has a warning, such as an expired one, is not checked further.
         if warnings.is_empty() {
@@ -252,7 +251,7 @@ fn refusal(
     name: &ServerName<'_>,
 ) -> Result<Option<rustls::Error>, TlsError> {
     let Some((own, issuers)) = certificates.split_first() else { return Ok(None) };
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let now = UnixTime::now();
     let nodes = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
     let dialers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build()?;

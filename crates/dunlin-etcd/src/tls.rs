@@ -74,7 +74,7 @@ impl EtcdTls {
         let authorities = trust(&mut roots, &self.authority)?;
         let authority = UsedCertificate::of_authorities("etcd-authority", &self.authority, &authorities);
         let mut certificates = Vec::from_iter(authority);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(dunlin_files::crypto_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);

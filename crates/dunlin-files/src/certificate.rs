@@ -4,7 +4,6 @@
 use std::time::SystemTime;
 
 use humantime::parse_rfc3339;
-use rustls::crypto::ring::default_provider;
 use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer};
 
 use crate::der::{Element, Reader, tag};
@@ -151,7 +150,7 @@ impl<'a> Certificate<'a> {
 
     /// Returns whether this certificate's key signed `certificate`, or `None` if rustls can't check.
     fn has_signed(&self, certificate: &Certificate<'_>) -> Option<bool> {
-        let supported = default_provider().signature_verification_algorithms.all;
+        let supported = crate::crypto_provider().signature_verification_algorithms.all;
         let mut usable = supported.iter().filter(|algorithm| {
             *algorithm.public_key_alg_id() == *self.key_algorithm
                 && *algorithm.signature_alg_id() == *certificate.signature_algorithm

@@ -20,6 +20,7 @@
 mod authorities;
 mod certificate;
 mod credentials;
+mod crypto;
 mod der;
 mod error;
 mod from_files;
@@ -35,6 +36,7 @@ pub use certificate::{
     Validity, common_name, is_signed_by, key_of_version_1, may_be_signed_by, unsupported_key, validity,
 };
 pub use credentials::{CertificateWarning, Credentials, certificates, private_key};
+pub use crypto::crypto_provider;
 pub use error::{FileError, Reason, chain};
 pub use from_files::{FromFiles, LOOK_INTERVAL};
 pub use pem::{Section, sections};

@@ -184,7 +184,7 @@ fn check_secret(origin: &Path, secret: &str) -> Result<(), KeyError> {
 }
 
 fn secret_key(secret: &str) -> Key {
-    let key = DecodingKey::from_secret(secret.as_bytes());
+    let key = DecodingKey::from_secret(secret.as_bytes()).expect("`check_secret` rejects an empty secret");
     Key { name: None, algorithms: algorithms_for(&key), key }
 }
 

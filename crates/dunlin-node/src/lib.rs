@@ -73,7 +73,6 @@ struct Cli {
 
 /// Parses the command line, runs the command and returns the process exit code. Commands that start a node
 /// serve `app`.
-#[must_use]
 pub fn run(app: App) -> ExitCode {
     parse::<Cli>(None).command.run(app)
 }
@@ -86,7 +85,6 @@ pub fn run(app: App) -> ExitCode {
 /// dunlin_node::run_with_version(app, env!("CARGO_PKG_VERSION"))
 /// # }
 /// ```
-#[must_use]
 pub fn run_with_version(app: App, version: &str) -> ExitCode {
     match parse::<Cli>(Some(version)).command {
         #[cfg(feature = "gen")]

@@ -54,7 +54,7 @@ impl Postgres {
 async fn keep_looking(pool: Arc<Pool>, id: i64, name: String, is_in_cluster: bool) {
     let mut neighbors = BTreeMap::new();
     let mut statements = 0;
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         // A hosted database may sleep when it is idle, and an idle single server must let it.
         if round >= NEIGHBORS_FIRST_ROUNDS && !is_in_cluster && pool.statements() == statements {
             sleep(NEIGHBORS_EVERY).await;

@@ -80,7 +80,7 @@ pub(crate) struct Tls {
 
 impl Tls {
     pub(crate) fn new(settings: &TlsSettings) -> Result<Self, UrlError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(dunlin_files::crypto_provider());
         let verifier = Verifier::new(settings, provider.signature_verification_algorithms)?;
         let versions = [(&TLS12, settings.needs_1_3), (&TLS13, settings.excludes_1_3)];
         let versions: Vec<_> =

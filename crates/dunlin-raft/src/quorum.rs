@@ -22,7 +22,7 @@ pub(crate) enum VoteResult {
 /// result is `u64::MAX` if both are empty.
 pub(crate) fn committed(sets: [&[u64]; 2], matched: impl Fn(MemberId) -> LogIndex) -> LogIndex {
     let of_set = |voters: &[u64]| {
-        let mut indexes: SmallVec<[LogIndex; 8]> = voters.iter().map(|id| matched(MemberId(*id))).collect();
+        let mut indexes: SmallVec<LogIndex, 8> = voters.iter().map(|id| matched(MemberId(*id))).collect();
         indexes.sort_unstable();
         // The indexes at or after this position form a majority.
         indexes.get(voters.len().saturating_sub(1) / 2).copied().unwrap_or(u64::MAX)

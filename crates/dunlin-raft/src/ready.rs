@@ -62,7 +62,7 @@ pub struct Write {
 pub(crate) struct Outbox {
     pub(crate) messages: Vec<Message>,
     pub(crate) after_write: Vec<Message>,
-    pub(crate) own: SmallVec<[OwnResponse; 1]>,
+    pub(crate) own: SmallVec<OwnResponse, 1>,
     pub(crate) read_states: Vec<ReadState>,
 }
 
@@ -89,7 +89,7 @@ struct UnfinishedWrite {
     /// End of the log, if any of it was not durable.
     last: Option<EntryId>,
     snapshot_index: Option<u64>,
-    own: SmallVec<[OwnResponse; 1]>,
+    own: SmallVec<OwnResponse, 1>,
 }
 
 impl HandedOut {

@@ -8,7 +8,6 @@ use dunlin_files::{Credentials, trust};
 use dunlin_rafthttp::PeerTls;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -32,7 +31,7 @@ impl TlsFiles {
         let roots = Arc::new(roots);
         let Credentials { chain, key, .. } = Credentials::read(&certificate, &key, SystemTime::now())?;
 
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(dunlin_files::crypto_provider());
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
 

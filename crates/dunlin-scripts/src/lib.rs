@@ -73,7 +73,7 @@ pub struct ScriptOptions {
     pub root: Option<PathBuf>,
     /// A PEM file of certificate authorities that `fetch` trusts in addition to the public ones.
     pub authority: Option<PathBuf>,
-    /// The command that starts Node 22.15 or later, such as `["node", "--import", "tsx"]`. If it is empty,
+    /// The command that starts Node 26 or later, such as `["node", "--import", "tsx"]`. If it is empty,
     /// the rooms run on QuickJS.
     pub node: Vec<String>,
     /// The environment variables that Node doesn't inherit, in addition to `DUNLIN_*`.

@@ -205,8 +205,7 @@ pub(crate) fn push_ascii_json_string(text: &str, out: &mut Vec<u8>) {
 /// Whether any byte could begin a 4-byte sequence. Compares blocks as a whole, so that the compiler uses
 /// vector instructions.
 fn has_four_byte_lead(bytes: &[u8]) -> bool {
-    let blocks = bytes.chunks_exact(64);
-    let tail = blocks.remainder();
+    let (blocks, tail) = bytes.as_chunks::<64>();
     for block in blocks {
         if block.iter().fold(0, |max: u8, &byte| max.max(byte)) >= 0xF0 {
             return true;

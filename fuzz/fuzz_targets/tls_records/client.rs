@@ -6,7 +6,7 @@ use rustls::client::{ClientConnectionData, UnbufferedClientConnection};
 use rustls::crypto::cipher::{
     InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
 };
-use rustls::crypto::ring::{ALL_CIPHER_SUITES, default_provider};
+use rustls::crypto::ring::ALL_CIPHER_SUITES;
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::kernel::KernelConnection;
 use rustls::unbuffered::{ConnectionState, UnbufferedStatus};
@@ -117,7 +117,9 @@ fn with_short_lived_keys(suite: Suite) -> Suite {
 fn configs(suite: Suite) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
     let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let (certificate, key) = (signed.cert.der(), signed.signing_key.serialize_der().try_into().unwrap());
-    let provider = Arc::new(CryptoProvider { cipher_suites: vec![suite], ..default_provider() });
+    #[expect(deprecated, reason = "all of dunlin uses ring")]
+    let ring = rustls::crypto::ring::default_provider();
+    let provider = Arc::new(CryptoProvider { cipher_suites: vec![suite], ..ring });
     let server = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[suite.version()]);
     let mut server =
         server.unwrap().with_no_client_auth().with_single_cert(vec![certificate.clone()], key).unwrap();

@@ -174,7 +174,9 @@ impl<'a> Group<'a> {
             .args
             .get(2..)
             .unwrap_or_default()
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .map(|pair| ConfChangeSingle { change_type: number(&pair[0]), node_id: pair[1] })
             .collect();
         let mut data = BytesMut::new();

@@ -1,6 +1,6 @@
 module readers
 
-go 1.24
+go 1.27.0
 
 require (
 	github.com/r3labs/sse/v2 v2.10.0

@@ -47,7 +47,7 @@ async fn serve(client: &Client, rng: &mut Rng) {
     let mut subscriber: Option<(String, Option<u64>)> = None;
     // The last user whose removal from their diary has succeeded.
     let mut banned: Option<String> = None;
-    for number in 0_u64.. {
+    for number in 0..=u64::MAX {
         let letter = |to: &str, owner| Letter { to: to.to_owned(), text: secret(owner, number) };
         let next = (subscriber.is_none() || rng.bool()).then(|| format!("guest{number}"));
         if call(client, "Desk.change", &next).await {

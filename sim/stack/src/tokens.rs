@@ -33,8 +33,12 @@ pub(crate) fn issue(user: usize) -> String {
 pub(crate) fn issue_for(user: usize, lifetime: Duration) -> String {
     let expiry = (SystemTime::now() + lifetime).duration_since(UNIX_EPOCH).unwrap_or_default();
     let claims = json!({ "sub": uid(user), "exp": expiry.as_secs() });
-    jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(SECRET))
-        .expect("valid claims")
+    jsonwebtoken::encode(
+        &Header::default(),
+        &claims,
+        &EncodingKey::from_secret(SECRET).expect("the secret isn't empty"),
+    )
+    .expect("valid claims")
 }
 
 /// The check of tokens on a node.

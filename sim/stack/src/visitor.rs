@@ -36,7 +36,7 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
         return trace::note("parlor: a guest cannot connect".to_owned());
     };
     let visits = async {
-        for number in 0_u64.. {
+        for number in 0..=u64::MAX {
             let visit = timeout(PATIENCE, visit(number, (&player, &mut seated), &spectator, &mut rng)).await;
             let outcome = visit.unwrap_or_else(|_| Err("it has not ended".to_owned()));
             trace::observe(Observation::Parlor(InParlor::Visited(outcome)));

@@ -23,7 +23,7 @@ use super::programs::{Programs, run_load};
 use super::results::Reading;
 use super::sides::Side::{self, Centrifugo, Colyseus, Plain, SocketIo, Unconnected};
 use super::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
-use super::{Area, haproxy, node_js, postgres};
+use super::{Area, haproxy, postgres};
 
 const COST: Metric = ("server_cpu_us_per_op", "us");
 /// The resident memory of a server and its child processes.
@@ -175,12 +175,10 @@ impl Area for Game {
         };
         programs.require("all trials on one core", trials, is_pinned, |_| Cores::find().map(drop));
         let is_on_node = |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::OnNode(_)));
-        programs.require("the rooms on Node", trials, is_on_node, servers::install_rooms);
+        programs.require("the rooms on Node", trials, is_on_node, |_| servers::install_rooms());
         let is_halved =
             |trial: &Trial<Setting>| trial.setting.arena == Some(Layout::Capacity { is_halved: true });
         programs.require("the capacity of half a core", trials, is_halved, |_| capacity::check_priority());
-        let has_players = |trial: &Trial<Setting>| trial.setting.arena.is_some() && !is_pinned(trial);
-        programs.require("all trials with the real clients", trials, has_players, node_js::install);
         let has_balancer =
             |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::Restart | Layout::Crash));
         programs.require("the rolling restart and the crash", trials, has_balancer, |_| haproxy::install());

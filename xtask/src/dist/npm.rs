@@ -88,7 +88,7 @@ fn launcher_manifest() -> Manifest {
             "./dunlin": "./dunlin",
             "./package.json": "./package.json",
         },
-        "engines": { "node": ">=20" },
+        "engines": { "node": ">=26" },
     });
     Manifest::new(LAUNCHER.to_owned(), fields)
 }

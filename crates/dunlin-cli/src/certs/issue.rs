@@ -109,7 +109,7 @@ impl Authority {
     pub(super) fn check(&self, certificate: &CertificateDer<'_>, now: OffsetDateTime) -> Result<()> {
         let anchor = anchor_from_trusted_cert(&self.certificate).context("ca.pem is not a CA certificate")?;
         let now = SystemTime::from(now).duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms.all;
+        let algorithms = dunlin_files::crypto_provider().signature_verification_algorithms.all;
         let leaf = EndEntityCert::try_from(certificate).context("cannot parse the new certificate")?;
         leaf.verify_for_usage(
             algorithms,

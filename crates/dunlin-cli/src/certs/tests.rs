@@ -45,7 +45,7 @@ fn roots(dir: &Path) -> Arc<RootCertStore> {
 /// Performs an in-memory TLS handshake, either with a client certificate (as between nodes) or without (as
 /// with a gate).
 fn handshake(dir: &Path, server: &str, client: Option<&str>, name: &str) -> Result<(), rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let builder =
         ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     let builder = match client {

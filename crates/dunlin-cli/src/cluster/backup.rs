@@ -162,7 +162,7 @@ mod tests {
             panic!()
         };
         let mut out = Vec::new();
-        run(&reach::registry(&args.at)?, &args, &mut out).await?;
+        assert_eq!(run(&reach::registry(&args.at)?, &args, &mut out).await?, ExitCode::SUCCESS);
         Ok(String::from_utf8(out)?)
     }
 
@@ -206,7 +206,7 @@ mod tests {
             panic!()
         };
         let mut out = Vec::new();
-        restore(&args, &mut out).unwrap();
+        assert_eq!(restore(&args, &mut out).unwrap(), ExitCode::SUCCESS);
         let out = String::from_utf8(out).unwrap();
         assert!(out.ends_with("Next:\n  start voter 1\n"), "{out}");
         assert!(

@@ -318,7 +318,7 @@ mod tests {
         };
         let shown = async |json| {
             let mut out = Vec::new();
-            nodes(&registry, &args(json).unwrap(), &mut out).await.unwrap();
+            assert_eq!(nodes(&registry, &args(json).unwrap(), &mut out).await.unwrap(), ExitCode::SUCCESS);
             String::from_utf8(out).unwrap()
         };
         assert_eq!(shown(false).await.lines().next(), Some("NAME     STATE  ROLES  URL  SERVICES"));

@@ -272,7 +272,7 @@ mod tests {
         let command = RoomsArgs::augment_args(clap::Command::new("rooms"));
         let args = RoomsArgs::from_arg_matches(&command.get_matches_from(line.split(' ')))?;
         let mut out = Vec::new();
-        run(registry, None, &args, &mut out).await?;
+        assert_eq!(run(registry, None, &args, &mut out).await?, ExitCode::SUCCESS);
         Ok(String::from_utf8(out)?)
     }
 

@@ -25,7 +25,7 @@ impl Engine {
 Then open http://127.0.0.1:3250/, and edit rooms.ts while you play."
             }
             Self::Node => {
-                "  npm install   install the tools; needs Node.js 22.15 or newer
+                "  npm install   install the tools; needs Node.js 26 or newer
   npm test      run the tests
   npm run dev   start the rooms, the page and the playground
 

@@ -40,7 +40,8 @@ pub(super) fn token(args: &TokenArgs) -> Result<String> {
     }
     if let Some(secret) = plain_secret(&args.key, &text)? {
         let header = Header { kid: args.kid.clone(), ..Header::new(Algorithm::HS256) };
-        let signed = encode(&header, &claims, &EncodingKey::from_secret(secret.as_bytes()));
+        let signed =
+            EncodingKey::from_secret(secret.as_bytes()).and_then(|key| encode(&header, &claims, &key));
         return signed
             .with_context(|| format!("cannot sign with the shared secret in {}", args.key.display()));
     }
@@ -80,8 +81,8 @@ fn with_key_set(args: &TokenArgs, text: &str, claims: &Map<String, Value>) -> Re
     };
     let algorithm = key.key_algorithm.and_then(|algorithm| algorithm.to_string().parse().ok());
     let header = Header { kid: key.key_id.clone(), ..Header::new(algorithm.unwrap_or(Algorithm::HS256)) };
-    let secret = EncodingKey::from_secret(&secret);
-    encode(&header, claims, &secret).with_context(|| format!("cannot sign with the shared secret in {path}"))
+    let signed = EncodingKey::from_secret(&secret).and_then(|key| encode(&header, claims, &key));
+    signed.with_context(|| format!("cannot sign with the shared secret in {path}"))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 # To keep the rooms when you replace the container, add `-v {{name}}:/app/data`.
 # First build the `dunlin` image in dunlin's repository: docker build -f packaging/Dockerfile -t dunlin .
 
-FROM node:24-slim AS build
+FROM node:26-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 COPY third-party third-party
@@ -10,7 +10,7 @@ RUN npm ci
 COPY . .
 RUN npm run build && npm ci --omit=dev && mkdir -p data
 
-FROM node:24-slim
+FROM node:26-slim
 COPY --from=dunlin /dunlin /usr/local/bin/dunlin
 COPY --from=build --chown=1000:1000 /app /app
 WORKDIR /app

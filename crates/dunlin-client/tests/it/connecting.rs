@@ -19,6 +19,7 @@ fn certificate(name: &str) -> (CertificateDer<'static>, Arc<rustls::ServerConfig
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(signing_key.serialize_der()));
+    #[expect(deprecated, reason = "all of dunlin uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

@@ -360,7 +360,7 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
     );
 
     link.sequence.sender().close();
-    *kept = Some(handler).filter(|_| link.sequence.can_resume());
+    *kept = link.sequence.can_resume().then_some(handler);
     // The next connection may run on a different runtime.
     settled(&*links.node.host).await;
 

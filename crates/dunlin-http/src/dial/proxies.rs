@@ -174,7 +174,7 @@ fn parse(url: &str) -> Result<Route, ProxyError> {
         return Err(ProxyError::Port);
     }
 
-    let matcher = Matcher::builder().all(url).build();
+    let matcher = Matcher::builder().all(url).build_lossy();
     Route::of(&matcher, &Uri::from_static(ANY_HOST)).ok_or(ProxyError::Malformed)
 }
 

@@ -21,6 +21,7 @@ pub(crate) fn public_authorities() -> RootCertStore {
 
 /// Builds a TLS configuration that trusts `roots` and has no client certificate.
 pub(crate) fn trusting(roots: RootCertStore) -> Arc<ClientConfig> {
+    #[expect(deprecated, reason = "all of dunlin uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

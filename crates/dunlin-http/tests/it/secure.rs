@@ -64,6 +64,7 @@ impl Authority {
 
     /// A client configuration that trusts this authority.
     pub(crate) fn client(&self, identity: Option<Identity>) -> Arc<ClientConfig> {
+        #[expect(deprecated, reason = "all of dunlin uses ring")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -78,6 +79,7 @@ impl Authority {
     /// Builds a server configuration with the given ALPN protocols. If `asks` is set, it requires a client
     /// certificate issued by this authority.
     pub(crate) fn server(&self, identity: Identity, protocols: &[&str], asks: bool) -> TlsAcceptor {
+        #[expect(deprecated, reason = "all of dunlin uses ring")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()

@@ -20,6 +20,7 @@ pub(crate) fn trust(alpn: &[&str]) -> (Arc<ClientConfig>, TlsAcceptor) {
     let key = rustls_pki_types::PrivateKeyDer::try_from(signing_key.serialize_der()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(cert.der().clone()).unwrap();
+    #[expect(deprecated, reason = "all of dunlin uses ring")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let client = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()

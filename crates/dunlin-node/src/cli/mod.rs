@@ -83,7 +83,6 @@ pub enum Command {
 
 impl Command {
     /// Runs the command and returns the process exit code. Commands that start a node serve `app`.
-    #[must_use]
     pub fn run(self, app: App) -> ExitCode {
         match self {
             Self::Serve(args) => {
@@ -172,7 +171,6 @@ pub fn block_on<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::R
 
 /// Runs a one-off command. Logs and any error go to stderr. The log level is `RUST_LOG`, falling back to
 /// `level`.
-#[must_use]
 pub fn run_once(level: &str, command: impl FnOnce() -> anyhow::Result<ExitCode>) -> ExitCode {
     let level = logs::from_environment().unwrap_or_else(|| level.to_owned());
     let log = match logs::init(Format::Human, &level, None) {

@@ -29,8 +29,6 @@ pub(super) fn is_reader_gone(error: &anyhow::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use anyhow::Context as _;
-
     use super::*;
 
     #[test]

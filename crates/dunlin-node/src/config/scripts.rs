@@ -16,7 +16,7 @@ use super::units::{Size, Time};
 pub struct ScriptsSection {
     /// TypeScript or JavaScript file that exports your `Room` classes. Requires the `scripts` feature.
     pub main: Option<PathBuf>,
-    /// Command that runs the rooms on Node 22.15 or later, such as `["node", "--import", "tsx"]`. By default,
+    /// Command that runs the rooms on Node 26 or later, such as `["node", "--import", "tsx"]`. By default,
     /// they run on the built-in QuickJS.
     #[serde(deserialize_with = "list")]
     pub node: Vec<String>,

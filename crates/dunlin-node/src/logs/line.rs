@@ -310,7 +310,7 @@ mod tests {
             let long = piece.repeat(100_000);
             let text = escaped(format_args!("{long}"));
             assert!(text.len() < LINE_LEN_MAX + 16, "it is not even kept");
-            let fields = vec![("a", text.clone().into()), ("b", text.clone().into()), ("c", 1.into())];
+            let fields = vec![("a", text.clone().into()), ("b", text.into()), ("c", 1.into())];
             let line = line(&long, fields);
             for written in [line.human(false, LINE_LEN_MAX), line.human(true, LINE_LEN_MAX), line.json()] {
                 assert!(written.len() <= LINE_LEN_MAX, "{} bytes", written.len());

@@ -73,8 +73,8 @@ pub(super) fn encode_frame(payload: &[u8], position: FramePosition, out: &mut Ve
 fn encode_header(len: u32, position: FramePosition, payload_crc: u32) -> [u8; FRAME_HEADER_LEN] {
     let mut header = [0; FRAME_HEADER_LEN];
     let (fields, crc) = header.split_at_mut(12);
-    for (space, field) in fields.chunks_exact_mut(4).zip([len, position.number, payload_crc]) {
-        space.copy_from_slice(&field.to_le_bytes());
+    for (space, field) in fields.as_chunks_mut().0.iter_mut().zip([len, position.number, payload_crc]) {
+        *space = field.to_le_bytes();
     }
     crc.copy_from_slice(&header_crc(position.seed, fields).to_le_bytes());
     header
@@ -228,7 +228,7 @@ impl Header {
         if u32::from_le_bytes(*crc.first_chunk()?) != header_crc(seed, fields) {
             return None;
         }
-        let mut fields = fields.chunks_exact(4).filter_map(|field| field.first_chunk().copied());
+        let mut fields = fields.as_chunks().0.iter().copied();
         let mut field = || fields.next().map(u32::from_le_bytes);
         let len = field()?;
         let number = field()?;

@@ -43,7 +43,7 @@ impl Authority {
     }
 
     fn configs(&self, name: &str) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(dunlin_files::crypto_provider());
         let mut roots = RootCertStore::empty();
         roots.add(self.certificate.clone()).unwrap();
         let roots = Arc::new(roots);

@@ -171,8 +171,8 @@ fn comparisons_match_their_names() {
     ];
     for (same, below, above) in rows {
         assert!(holds("a", Equal, same.clone()) && !holds("a", NotEqual, same.clone()), "{same:?}");
-        assert!(holds("a", Greater, below.clone()) && holds("a", NotEqual, below.clone()));
-        assert!(holds("a", Less, above.clone()) && !holds("a", Equal, above.clone()));
+        assert!(holds("a", Greater, below.clone()) && holds("a", NotEqual, below));
+        assert!(holds("a", Less, above.clone()) && !holds("a", Equal, above));
     }
     assert!(holds("b", Equal, Compared::Version(0)) && holds("b", Equal, Compared::CreateRevision(0)));
     assert!(!holds("b", NotEqual, Compared::Value("".into())), "no value is neither equal nor not");

@@ -43,7 +43,7 @@ impl Writers {
             let (registry, acknowledged) = (registry.clone(), Arc::<AtomicU64>::default());
             writers.acknowledged.push(acknowledged.clone());
             writers.tasks.spawn(async move {
-                for n in 0.. {
+                for n in 0..=u64::MAX {
                     registry.put(format!("{writer}/{n}"), vec![b'x'; 200], 0).await.unwrap();
                     acknowledged.store(n + 1, Ordering::Relaxed);
                 }

@@ -36,14 +36,13 @@ exports.boot = function (setup) {
     process.exit(1);
   }
 
-  const { registerHooks } = /** @type {import("./project.js").Modules} */ (require("module"));
-  if (!registerHooks) {
+  if (parseInt(process.versions.node) < 26) {
     fs.writeSync(setup.sockets.lifeline, `${JSON.stringify({ TooOld: process.version })}\n`);
     return;
   }
 
   const root = "dunlin:/";
-  const hooks = registerHooks({
+  const hooks = require("module").registerHooks({
     resolve(specifier, context, next) {
       const isRelative = specifier.startsWith(".") && String(context.parentURL).startsWith(root);
       const url = isRelative ? new URL(specifier, context.parentURL).href : specifier;

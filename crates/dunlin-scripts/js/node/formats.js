@@ -10,12 +10,6 @@ const { default: loadTypeScript } = await import(new URL("../../vendor/typescrip
 
 const COMMON_JS_NAMES = /\b(require|module|exports|__dirname|__filename)\b/;
 
-/** The first release of each line in which a `load` hook doesn't change how CommonJS is imported. */
-const FIXED_VERSIONS = new Map([[22, [22, 3]], [23, [Infinity, 0]], [24, [11, 1]], [25, [1, 0]]]);
-const [major, minor, patch] = process.versions.node.split(".").map((part) => parseInt(part));
-const [fixedMinor, fixedPatch] = FIXED_VERSIONS.get(major) ?? [0, 0];
-const hasLoadBugs = minor < fixedMinor || (minor === fixedMinor && patch < fixedPatch);
-
 /** The places of errors whose stacks lack them. @type {WeakMap<object, { url: string, line?: number }>} */
 export const origins = new WeakMap();
 
@@ -55,28 +49,14 @@ function textOf(file) {
 }
 
 /**
- * Compiles TypeScript as for QuickJS. Node's own stripping rejects enums, and Node 22.15 lacks it.
- * @type {import("./project.js").Hook}
+ * Compiles TypeScript as for QuickJS. Node's own stripping rejects enums.
+ * @type {import("node:module").LoadHookSync}
  */
 export function load(url, context, next) {
-  const needsWorkaround = hasLoadBugs && [...(context.conditions ?? [])].includes("import");
-  // Only this format makes those releases use the real `require`. The other one fails on cycles, and lacks a cache.
-  const commonJs = needsWorkaround ? "commonjs-sync" : "commonjs";
+  if (!isTypeScript(url)) return next(url, context);
 
-  if (isTypeScript(url)) {
-    const source = codeOf(url);
-    return { format: isCommonJs(fileURLToPath(url), source) ? commonJs : "module", source, shortCircuit: true };
-  }
-  if (!needsWorkaround) return next(url, context);
-
-  try {
-    const loaded = next(url, context);
-    return loaded.format === "commonjs" ? { ...loaded, format: commonJs } : loaded;
-  } catch (error) {
-    // They also reject their own result for CommonJS once a preload has called `module.register`.
-    if (/** @type {NodeJS.ErrnoException} */ (error).code !== "ERR_INVALID_RETURN_PROPERTY_VALUE") throw error;
-    return { format: commonJs, source: textOf(new URL(url)), shortCircuit: true };
-  }
+  const source = codeOf(url);
+  return { format: isCommonJs(fileURLToPath(url), source) ? "commonjs" : "module", source, shortCircuit: true };
 }
 
 /** @param {string} file @param {string} code */

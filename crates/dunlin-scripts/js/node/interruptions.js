@@ -138,8 +138,7 @@ function prepareNode() {
   const resource = executionAsyncResource();
   if ("_onImmediate" in resource) Object.assign(resource, { _destroyed: false, _onImmediate() {} });
 
-  // Any async hook turns on the checks that our flag has turned off, and they would end the process. On Node 22,
-  // `AsyncLocalStorage` is such a hook.
+  // Any async hook turns on the checks that our flag has turned off, and they would end the process.
   const { noDeprecation } = process;
   Reflect.set(process, "noDeprecation", true);
   try {

@@ -7,13 +7,6 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { codeOf, isModule, isTypeScript, load, origins, withOrigin } from "./formats.js";
 import { resolveApi, shareApi } from "./package.js";
 
-/**
- * `node:module` since Node 22.15.
- * @typedef {(name: string, context: { parentURL?: string, conditions?: Iterable<string> }, next: Function) => any} Hook
- * @typedef {typeof import("node:module") & { registerHooks(hooks: { resolve?: Hook, load?: Hook }): { deregister(): void } }} Modules
- */
-
-const { registerHooks } = /** @type {Modules} */ (module);
 const LOADER = /\b(tsx|ts-node|swc-node|oxc-node|jiti|tsimp)\b/;
 const STACK_LEN_MAX = 8192;
 
@@ -47,7 +40,7 @@ export async function importProject(entry) {
   if (isRequired || LOADER.test([process.env.NODE_OPTIONS, ...process.execArgv].join(" "))) loader = "project";
 
   shareApi(require.cache);
-  registerHooks({ resolve });
+  module.registerHooks({ resolve });
 
   try {
     if (isRequired) return exportsOf(require(entry));
@@ -113,7 +106,7 @@ function needsLoader(error) {
   return isJsx || (!isModule(entryPath) && EXPECTS_COMMON_JS.test(error.message));
 }
 
-/** @type {Hook} */
+/** @type {import("node:module").ResolveHookSync} */
 function resolve(specifier, context, next) {
   if (specifier === "dunlin") return resolveApi(context.conditions);
 
@@ -122,7 +115,7 @@ function resolve(specifier, context, next) {
     if (isOwn(resolved.url)) urls.add(resolved.url);
     if (!loader && isTypeScript(resolved.url)) {
       loader = "dunlin";
-      registerHooks({ load });
+      module.registerHooks({ load });
     }
     return resolved;
   } catch (error) {

@@ -134,7 +134,7 @@ trace(process, "dlopen", (_, file) => read(file));
 for (const name of ["spawn", "spawnSync", "execFile", "execFileSync", "exec", "execSync"]) trace(childProcess, name, spawn);
 Module.syncBuiltinESMExports();
 
-/** @type {import("./project.js").Hook} */
+/** @type {import("node:module").ResolveHookSync} */
 function resolve(specifier, context, next) {
   const resolved = next(specifier, context);
   attempt(() => {
@@ -147,7 +147,8 @@ function resolve(specifier, context, next) {
 
 // This also runs on the thread of `module.register`, where such a hook breaks all imports in older releases.
 const isLoaderThread = Reflect.get(require("node:worker_threads"), "isInternalThread");
-if (!isLoaderThread) /** @type {Partial<import("./project.js").Modules>} */ (Module).registerHooks?.({ resolve });
+// `boot.cjs` reports a Node that is too old to have it.
+if (!isLoaderThread) Module.registerHooks?.({ resolve });
 
 // Node itself, or a preload in NODE_OPTIONS, has read these already.
 attempt(() => {

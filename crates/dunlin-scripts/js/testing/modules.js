@@ -45,11 +45,7 @@ function forgetCommonJs() {
 
 /** @param {Load} load */
 async function importWithNewUrls(load) {
-  if (importCount === 0) {
-    const registerHooks = Reflect.get(Module, "registerHooks");
-    if (!registerHooks) throw new Error(`dunlin/testing needs Node 22.15 or later, but this is ${process.version}`);
-    registerHooks({ resolve });
-  }
+  if (importCount === 0) Module.registerHooks({ resolve });
 
   importCount++;
   isImporting = true;

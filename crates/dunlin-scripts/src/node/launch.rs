@@ -23,7 +23,7 @@ use super::relay::Relays;
 use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
-const INSTALL: &str = "install Node 22.15 or later from https://nodejs.org, or name one in `scripts.node`";
+const INSTALL: &str = "install Node 26 or later from https://nodejs.org, or name one in `scripts.node`";
 const FORM: &str =
     r#"The command must start Node itself, with flags only, as in ["node", "--import", "tsx"]"#;
 

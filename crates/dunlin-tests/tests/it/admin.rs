@@ -173,7 +173,7 @@ async fn with_tls_plain_text_is_refused_and_a_renewed_certificate_is_used() {
     let ask = async |trusted: &rustls_pki_types::CertificateDer<'static>, url: &str| {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(trusted.clone()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(dunlin_files::crypto_provider());
         let versions =
             rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = versions.unwrap().with_root_certificates(roots).with_no_client_auth();

@@ -220,7 +220,6 @@ impl Node {
 
     /// Lists the stored rooms whose latest load failed because this node can't read them: up to 1,000 per
     /// service, sorted by service and key. A room appears once a call or a deadline has tried to open it.
-    #[must_use]
     pub fn unreadable_rooms(&self) -> BoxFuture<'_, Vec<UnreadableRoom>> {
         Box::pin(self.services.rooms.unreadable())
     }
@@ -242,7 +241,6 @@ impl Node {
     /// # Cancel safety
     ///
     /// The room may still be released if you drop the future early.
-    #[must_use]
     pub fn release_room<'a>(
         &'a self,
         service: &'a str,
@@ -262,7 +260,6 @@ impl Node {
     /// # Cancel safety
     ///
     /// The room may still end if you drop the future early.
-    #[must_use]
     pub fn end_room<'a>(
         &'a self,
         service: &'a str,

@@ -105,7 +105,7 @@ impl<D: HasOwners> List<D> {
                 }
                 event = watch.next() => {
                     let event = event?;
-                    self.take_entry(Some(&event.entry).filter(|_| event.kind == EventKind::Put));
+                    self.take_entry((event.kind == EventKind::Put).then_some(&event.entry));
                 }
                 () = proposing, if due.is_some() => self.propose().await,
             }

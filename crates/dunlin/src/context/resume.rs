@@ -179,7 +179,7 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     pub(crate) fn new() -> Self {
-        let random = rustls::crypto::ring::default_provider().secure_random;
+        let random = dunlin_files::crypto_provider().secure_random;
         Self { random, process: fastrand::u64(1..) }
     }
 

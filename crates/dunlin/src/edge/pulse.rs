@@ -40,7 +40,7 @@ impl Pulse {
     pub(crate) fn check(&self) {
         let next = |count: u32| (count > 0).then(|| count.saturating_add(1));
         // The error means that the shard is not running.
-        self.checks.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).ok();
+        self.checks.try_update(Ordering::Relaxed, Ordering::Relaxed, next).ok();
     }
 
     /// Registers a shard that has stopped its tick, and returns whether it was checked since its last beat.

@@ -64,7 +64,7 @@ fn client_config(
 ) -> Arc<ClientConfig> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(trusted).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
     Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
 }

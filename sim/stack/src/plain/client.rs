@@ -165,7 +165,7 @@ impl Connection<'_> {
 
         let rooms = client.rooms();
         let mut position = 0;
-        for trip in 1.. {
+        for trip in 1..=u64::MAX {
             let room = &rooms[position % rooms.len()];
             client.record(Event::Departed { trip, room: room.clone() });
             if let Err(error) = self.make_trip(&Note::new(client.index, trip, room)).await {

@@ -12,13 +12,13 @@ use anyhow::{Context, Result};
 use super::on_node::{self, Load};
 use super::servers::Setup;
 use super::{COST, Setting, capacity};
+use crate::bench::haproxy;
 use crate::bench::nodes::{self, Node};
 use crate::bench::postgres::Postgres;
 use crate::bench::programs::{self, Programs, Server};
 use crate::bench::results::Reading;
 use crate::bench::sides::Side::{self, Colyseus, ColyseusBun, Ours, Plain, Scripted, Unconnected};
 use crate::bench::trials::{LOST, Metric, P50, P99, RATE, Trial, figures, words};
-use crate::bench::{haproxy, node_js};
 
 /// The CPU time of the process with the clients.
 pub(super) const CLIENT_COST: Metric = ("client_cpu_us_per_op", "us");
@@ -341,7 +341,7 @@ pub(super) fn script(
     trial: &Trial<Setting>,
     arguments: &[String],
 ) -> Command {
-    let mut command = programs.command(&node_js::binary(programs));
+    let mut command = programs.command("node".as_ref());
     command.arg(format!("bench/arena/{name}.mjs")).args(arguments).args(&trial.load);
     command
 }

@@ -12,7 +12,7 @@ use super::Setting;
 use crate::bench::channels::{KEY, write_keys};
 use crate::bench::programs::{Programs, Server};
 use crate::bench::sides::Side;
-use crate::bench::{bun, centrifugo, node_js, nodes};
+use crate::bench::{bun, centrifugo, nodes};
 use crate::lab::{free_addrs, install_npm, output, root};
 
 /// Builds or installs a side.
@@ -20,26 +20,22 @@ pub(super) fn prepare(programs: &Programs, side: Side) -> Result<()> {
     match side {
         Side::Bun => bun::install(programs),
         Side::Centrifugo => centrifugo::build(programs),
-        Side::OnNode => install_rooms(programs),
+        Side::OnNode => install_rooms(),
         Side::Colyseus => {
-            install_rooms(programs)?;
+            install_rooms()?;
             install_npm(&programs.peer_dir("colyseus-server"))
         }
         Side::ColyseusBun => {
             prepare(programs, Side::Colyseus)?;
             bun::install(programs)
         }
-        Side::SocketIo => {
-            node_js::install(programs)?;
-            install_npm(&programs.peer_dir("socket-io"))
-        }
+        Side::SocketIo => install_npm(&programs.peer_dir("socket-io")),
         _ => Ok(()),
     }
 }
 
-/// Installs Node, and the packages that the rooms of dunlin and Colyseus import.
-pub(super) fn install_rooms(programs: &Programs) -> Result<()> {
-    node_js::install(programs)?;
+/// Installs the packages that the rooms of dunlin and Colyseus import.
+pub(super) fn install_rooms() -> Result<()> {
     install_npm(&root()?.join("bench/arena"))
 }
 
@@ -59,7 +55,7 @@ pub(super) fn describe(programs: &Programs, side: Side) -> Result<Option<String>
 
 /// The program that runs a peer of [`node_package`].
 fn runtime(programs: &Programs, side: Side) -> PathBuf {
-    if side == Side::ColyseusBun { bun::binary(programs) } else { node_js::binary(programs) }
+    if side == Side::ColyseusBun { bun::binary(programs) } else { "node".into() }
 }
 
 /// Name of the side's protocol in the arguments of the load.
@@ -143,7 +139,7 @@ impl<'a> Setup<'a> {
         let server = if is_scripted { "script-server" } else { "game-server" };
         let mut command = nodes::serve(self.programs, server, &settings);
         if self.side == Side::OnNode {
-            command.arg("--rooms-on").arg(node_js::binary(self.programs)).env("NODE_ENV", "production");
+            command.arg("--rooms-on").arg("node").env("NODE_ENV", "production");
         }
         Ok(command)
     }

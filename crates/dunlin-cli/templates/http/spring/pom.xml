@@ -10,7 +10,7 @@
   <artifactId>{{name}}</artifactId>
   <version>0.1.0</version>
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
   </properties>
   <dependencies>
     <dependency>

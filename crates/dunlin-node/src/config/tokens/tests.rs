@@ -75,7 +75,7 @@ fn shape_of(provider: &str) -> (Algorithm, Value, &'static str) {
 /// Writes the key that verifies tokens, and returns the one that signs them.
 fn write_key(algorithm: Algorithm, path: &Path) -> EncodingKey {
     let (public, private) = match algorithm {
-        Algorithm::HS256 => ("s".repeat(40), EncodingKey::from_secret(&[b's'; 40])),
+        Algorithm::HS256 => ("s".repeat(40), EncodingKey::from_secret(&[b's'; 40]).unwrap()),
         Algorithm::ES256 => {
             let pair = KeyPair::generate().unwrap();
             (pair.public_key_pem(), EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).unwrap())

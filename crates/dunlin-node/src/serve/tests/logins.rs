@@ -45,7 +45,7 @@ fn key_set() -> Value {
 
 fn token(client_id: &str) -> Value {
     let claims = json!({ "sub": "ann", "exp": u32::MAX, "client_id": client_id });
-    json!({ "token": jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(&[0; 32])).unwrap() })
+    json!({ "token": jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(&[0; 32]).unwrap()).unwrap() })
 }
 
 /// Three nodes that are gates and voters, with these extra settings.

@@ -28,8 +28,7 @@ pub(super) fn wait_for_exit(pid: &Value) {
 
 #[test]
 fn a_command_that_is_not_node_is_reported() {
-    let cases =
-        [("no-such-node", "it was not found; install Node 22.15"), ("false", "it ended during startup")];
+    let cases = [("no-such-node", "it was not found; install Node 26"), ("false", "it ended during startup")];
     for (program, wanted) in cases {
         let error =
             Project::new("").load_with(|options| options.node = vec![program.to_owned()]).unwrap_err();
@@ -39,12 +38,12 @@ fn a_command_that_is_not_node_is_reported() {
 
 #[test]
 #[ignore = "needs Node: runs in CI"]
-fn a_node_without_module_hooks_is_reported_as_too_old() {
+fn an_older_node_is_reported_as_too_old() {
     let project = Project::new("");
-    project.write("old.cjs", "delete require('module').registerHooks");
+    project.write("old.cjs", "Object.defineProperty(process.versions, 'node', { value: '24.11.1' })");
     let flag = format!("--require={}/game/old.cjs", project.0.path().display());
     let error = project.load_with(|options| options.node.push(flag)).unwrap_err().to_string();
-    assert!(error.contains(": it is v2") && error.contains("; install Node 22.15"), "{error}");
+    assert!(error.contains(": it is v2") && error.contains("; install Node 26"), "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -97,7 +97,7 @@ fn with_certificate(name: &str, issuer: &Issuer<'_, KeyPair>, trusted: Certifica
     let certificate = params.signed_by(&key, issuer).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(trusted).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let config = rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.unwrap().with_root_certificates(roots).with_client_auth_cert(
         vec![certificate.der().clone()],

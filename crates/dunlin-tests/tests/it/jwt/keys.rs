@@ -67,7 +67,7 @@ async fn a_key_set_is_used_by_key_ids_and_purpose_and_secrets_only_if_configured
     let app = app(&jwt);
     let sign = |name: &str, secret: &[u8]| {
         let header = Header { kid: Some(name.to_owned()), ..Header::new(jsonwebtoken::Algorithm::HS256) };
-        jsonwebtoken::encode(&header, &claims(), &EncodingKey::from_secret(secret)).unwrap()
+        jsonwebtoken::encode(&header, &claims(), &EncodingKey::from_secret(secret).unwrap()).unwrap()
     };
     let secret: Vec<u8> = (0..32).collect();
     assert!(connect(&app, json!({ "token": sign("sig", &secret) })).await.is_ok());
@@ -167,7 +167,8 @@ async fn a_line_of_text_is_a_shared_secret_only_if_no_other_algorithm_is_accepte
     let secret = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456=";
     let header = Header { kid: Some("any".to_owned()), ..Header::new(jsonwebtoken::Algorithm::HS256) };
     let token =
-        jsonwebtoken::encode(&header, &claims(), &EncodingKey::from_secret(secret.as_bytes())).unwrap();
+        jsonwebtoken::encode(&header, &claims(), &EncodingKey::from_secret(secret.as_bytes()).unwrap())
+            .unwrap();
     let build = |text: &str, algorithms: &[Algorithm]| {
         fs::write(&file, text).unwrap();
         JwtAuth::builder(file.path()).algorithms(algorithms.iter().copied()).audience("game").build()

@@ -97,7 +97,7 @@ async fn a_token_does_not_choose_the_algorithm_of_its_verification() {
     let folder = Folder::of(&rsa);
     let header = |algorithm| Header { kid: Some("k1".to_owned()), ..Header::new(algorithm) };
     // Signed with the public key as the shared secret.
-    let public = EncodingKey::from_secret(rsa.public_pem.as_bytes());
+    let public = EncodingKey::from_secret(rsa.public_pem.as_bytes()).unwrap();
     let confused = jsonwebtoken::encode(&header(jsonwebtoken::Algorithm::HS256), &claims(), &public).unwrap();
     let (_, rest) =
         rsa.sign(&claims()).split_once('.').map(|(head, rest)| (head.to_owned(), rest.to_owned())).unwrap();

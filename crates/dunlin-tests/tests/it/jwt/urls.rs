@@ -219,7 +219,7 @@ async fn while_the_issuer_hangs_at_the_start_logins_get_503_and_the_keys_are_fet
 async fn certificates_by_key_id_are_fetched_over_tls_only_from_a_trusted_server() {
     let server = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let key = server.signing_key.serialize_der().try_into().unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let config = config.with_no_client_auth().with_single_cert(vec![server.cert.der().clone()], key).unwrap();
     let issuer = Issuer::start(Some(config)).await;

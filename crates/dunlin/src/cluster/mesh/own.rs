@@ -43,7 +43,7 @@ impl Mesh {
         targets.retain(|target| target.takes_calls(avoided));
         let policy = if call.key.is_some() { Policy::Hash } else { Policy::Sticky };
         // Without a key, prefer this node if it serves the route.
-        let preferred = Some(self.id()).filter(|_| call.key.is_none());
+        let preferred = call.key.is_none().then(|| self.id());
         Target::choose(self, targets, policy, preferred, call.key).ok_or_else(unreached)
     }
 }

@@ -3,14 +3,14 @@
 //! A key only selects nodes and journal entries. Recipients are always found by their names.
 
 use ring::digest::{Context, SHA256};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use crate::group::Groups;
 use crate::reach::Recipients;
 use crate::session::SessionId;
 
 pub(super) type Key = u64;
-pub(super) type Keys = SmallVec<[Key; 2]>;
+pub(super) type Keys = SmallVec<Key, 2>;
 
 /// Addresses all clients. A node that serves clients subscribes to it, and so receives all direct pushes.
 pub(super) const CLIENTS: Key = 0;
@@ -33,10 +33,10 @@ pub(super) fn of_recipients(groups: &Groups, to: &Recipients) -> Keys {
         None => of_group(name),
     };
     match to {
-        Recipients::All => smallvec![CLIENTS],
+        Recipients::All => SmallVec::from([CLIENTS]),
         Recipients::Group(_) | Recipients::Groups(_) => to.groups().iter().map(of_name).collect(),
         Recipients::Users(uids) => uids.iter().map(|uid| of_user(uid)).collect(),
-        Recipients::Session(id) => smallvec![of_session(*id)],
+        Recipients::Session(id) => SmallVec::from([of_session(*id)]),
     }
 }
 

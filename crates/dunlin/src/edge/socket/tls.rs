@@ -216,7 +216,7 @@ fn load_config(
     })?;
     let certificate = UsedCertificate::of_chain("clients", &files.certificate, &chain);
     let certificate_error = |source| TlsError::Certificate { path: files.certificate.clone(), source };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(dunlin_files::crypto_provider());
     let builder = ServerConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(certificate_error)?;

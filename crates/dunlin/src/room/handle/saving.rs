@@ -61,7 +61,6 @@ impl Room {
     /// # Cancel safety
     ///
     /// The room is saved even if the future is dropped.
-    #[must_use]
     pub fn save(&self) -> BoxFuture<'static, bool> {
         let mut locked = self.lock();
         if !self.is_saved() || locked.life.has_ended() {

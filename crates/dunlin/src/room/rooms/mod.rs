@@ -195,7 +195,6 @@ impl Cluster {
     /// # Errors
     ///
     /// Code 503 if the store fails, or if the node isn't running.
-    #[must_use]
     pub fn stored_room_keys<'a>(&'a self, service: &'a str) -> BoxFuture<'a, Result<Vec<String>>> {
         Box::pin(async move {
             let Some(storage) = self.app()?.own_routes()?.parts().rooms.storage.clone() else {

@@ -10,7 +10,7 @@ use super::openings::RecentOpenings;
 #[derive(Debug)]
 pub(crate) struct SessionRooms<R> {
     /// Every call reads this, and most sessions are in one room.
-    rooms: SmallVec<[(Arc<str>, R); 1]>,
+    rooms: SmallVec<(Arc<str>, R), 1>,
     /// The room of each application service that the session left last. Its `#[left]` may still be running.
     departures: Vec<(Arc<str>, R)>,
     pub(in crate::room) opened: RecentOpenings,

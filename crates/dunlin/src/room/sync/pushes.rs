@@ -64,7 +64,7 @@ struct Diff {
 struct Content {
     /// A patch's time since the previous push, or `None` for a snapshot.
     distance: Option<NonZeroU64>,
-    operations: SmallVec<[usize; 4]>,
+    operations: SmallVec<usize, 4>,
 }
 
 pub(super) struct Pushes<'a, M> {
@@ -72,7 +72,7 @@ pub(super) struct Pushes<'a, M> {
     time: u64,
     member_count: usize,
     /// The distinct operations on whole parts, each with the name of its part.
-    operations: SmallVec<[Bytes; 1]>,
+    operations: SmallVec<Bytes, 1>,
     by_bytes: SmallMap<Bytes, usize>,
     by_change: SmallMap<Change, Diff>,
     /// The push for each content; `None` if it is too long.

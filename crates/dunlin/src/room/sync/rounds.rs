@@ -41,7 +41,7 @@ pub(super) enum Reach {
 }
 
 /// One member's value of each part. Most rooms have a single part.
-type Values = SmallVec<[Encoded; 1]>;
+type Values = SmallVec<Encoded, 1>;
 
 pub(super) type Failure = (Cow<'static, str>, PartError);
 
@@ -235,7 +235,7 @@ impl<M: Clone> Rounds<M> {
     }
 
     pub(super) fn due(&self) -> Option<u64> {
-        Some(self.needed_from?.max(self.allowed_from?)).filter(|_| !self.members.is_empty())
+        (!self.members.is_empty()).then_some(self.needed_from?.max(self.allowed_from?))
     }
 
     /// Runs a round. The caller must send its pushes before those of the next round.

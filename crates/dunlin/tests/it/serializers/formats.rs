@@ -46,7 +46,7 @@ impl Serializer for Postcard {
     }
 
     fn serialize(&self, value: &dyn Serialize, out: &mut Vec<u8>) -> Result<(), Error> {
-        out.extend(postcard::to_extend(value, Vec::new()).map_err(Error::custom)?);
+        postcard::to_extend(value, out).map_err(Error::custom)?;
         Ok(())
     }
 

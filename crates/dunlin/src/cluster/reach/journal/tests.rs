@@ -1,13 +1,13 @@
 //! What the journal can still tell about a push.
 
-use smallvec::smallvec;
+use smallvec::SmallVec;
 
 use super::*;
 
 fn add(journal: &mut Journal, now: Instant, key: Key, len: usize) {
     let frame =
         Broadcast { number: journal.last_number() + 1, body: vec![0; len].into(), ..Broadcast::default() };
-    journal.add(now, smallvec![key], frame);
+    journal.add(now, SmallVec::from([key]), frame);
 }
 
 fn numbers_after(journal: &Journal, number: u64) -> Vec<u64> {

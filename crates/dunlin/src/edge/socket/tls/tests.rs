@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use rustls::crypto::cipher::{
     InboundOpaqueMessage, MessageDecrypter, MessageEncrypter, OutboundPlainMessage,
 };
-use rustls::crypto::ring::{ALL_CIPHER_SUITES, cipher_suite, default_provider};
+use rustls::crypto::ring::{ALL_CIPHER_SUITES, cipher_suite};
 use rustls::crypto::{CipherSuiteCommon, CryptoProvider};
 use rustls::{
     AlertDescription, ClientConfig, ClientConnection, ContentType, Error, ExtractedSecrets, ProtocolVersion,
@@ -100,7 +100,8 @@ impl Pair {
     fn new(suite: Suite, record_len_max: Option<usize>) -> Self {
         let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         let key = PrivateKeyDer::try_from(signed.signing_key.serialize_der()).unwrap();
-        let provider = Arc::new(CryptoProvider { cipher_suites: vec![suite], ..default_provider() });
+        let provider =
+            Arc::new(CryptoProvider { cipher_suites: vec![suite], ..dunlin_files::crypto_provider() });
         let server = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[suite.version()]);
         let mut server = server
             .unwrap()
@@ -110,7 +111,7 @@ impl Pair {
         server.enable_secret_extraction = true;
         let mut roots = RootCertStore::empty();
         roots.add(signed.cert.der().clone()).unwrap();
-        let client = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+        let client = ClientConfig::builder_with_provider(Arc::new(dunlin_files::crypto_provider()))
             .with_safe_default_protocol_versions();
         let mut client = client.unwrap().with_root_certificates(roots).with_no_client_auth();
         (client.enable_secret_extraction, client.max_fragment_size) = (true, record_len_max);

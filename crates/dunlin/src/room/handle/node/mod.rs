@@ -225,7 +225,7 @@ impl AppContext {
         }
         let view = &self.own_routes()?.parts().rooms.raised_view;
         // An error means that the view is already high enough.
-        view.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |view| raise.number(view)).ok();
+        view.try_update(Ordering::Relaxed, Ordering::Relaxed, |view| raise.number(view)).ok();
         Ok(())
     }
 }
