@@ -57,7 +57,7 @@ def wait(what: str, is_done: Callable[[], object]) -> None:
         time.sleep(0.05)
 
 
-def spawn(name: str, command: list[str], user: str | None = None) -> "subprocess.Popen[bytes]":
+def spawn(name: str, command: list[str], user: str | None = None) -> subprocess.Popen[bytes]:
     with open(work / f"{name}.log", "ab") as log:
         environment = {"PATH": os.environ["PATH"]}
         process = subprocess.Popen(command, stdout=log, stderr=log, cwd=work, user=user, env=environment)

@@ -5,10 +5,10 @@ import re
 import shutil
 import subprocess
 import tempfile
+import tomllib
 import unittest
 from pathlib import Path
 
-import tomllib
 import yaml
 
 from api_server import Object, serve

@@ -86,8 +86,10 @@ export class Sequence {
   /** Checks, once no request is pending, that no backend has skipped, repeated or reordered one. */
   checkOrder() {
     for (const { responses } of this.#states.values()) {
+      /** @type {number | null} */
       let last = null;
       for (const [number, previous] of [...responses].sort(([one], [other]) => one - other)) {
+        /** @type {boolean} */
         const followsFailure = previous !== null && previous > (last ?? 0) && previous < number && this.#unconfirmed.has(previous);
         assert(previous === last || followsFailure, `request ${number} was handled after request ${previous} instead of ${last}`);
         last = number;

@@ -30,7 +30,7 @@ export function tcpTransport(nextHost, guard, hidesAway = false) {
 
     constructor() {
       this.#socket.on("connect", () => this.onopen?.({}));
-      this.#socket.on("data", (data) => {
+      this.#socket.on("data", (/** @type {Buffer} */ data) => {
         guard(() => this.#reader.read(data).forEach((packet) => this.#watch(packet)));
         this.onmessage?.({ data });
       });

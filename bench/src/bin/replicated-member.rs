@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -22,6 +23,12 @@ use tokio::runtime::Builder;
 
 const FILL_CONCURRENCY: usize = 2_000;
 
+/// The timeout of the requests before the load, which wait for the group's first leader.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Whether writes emit events, which raftexample doesn't.
+static HAS_WAITERS: AtomicBool = AtomicBool::new(false);
+
 #[derive(Debug, Parser)]
 struct Arguments {
     /// ID of the member: its position in the list, starting from 1.
@@ -39,6 +46,9 @@ struct Arguments {
     /// Number of keys with 256 bytes each that the store has before it serves clients.
     #[arg(long, default_value_t = 0)]
     fill: usize,
+    /// Number of tasks that each wait for the changes of one key of the load.
+    #[arg(long, default_value_t = 0)]
+    waiters: usize,
 }
 
 #[derive(Default, Clone, Serialize, Deserialize)]
@@ -54,13 +64,17 @@ impl StateMachine for Keys {
     type Command = Put;
     type Output = ();
 
-    fn apply(&mut self, Put { key, value }: Put, _: Entry) {
+    fn apply(&mut self, Put { key, value }: Put, entry: Entry) {
+        if HAS_WAITERS.load(Ordering::Relaxed) {
+            entry.emit(&key, ());
+        }
         self.0.insert(key, value);
     }
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
+    HAS_WAITERS.store(arguments.waiters > 0, Ordering::Relaxed);
     Builder::new_multi_thread()
         .worker_threads(serve::workers())
         .enable_all()
@@ -68,18 +82,24 @@ fn main() -> Result<()> {
         .block_on(run(arguments))
 }
 
-async fn run(Arguments { id, cluster, port, dir, fill }: Arguments) -> Result<()> {
+async fn run(Arguments { id, cluster, port, dir, fill, waiters }: Arguments) -> Result<()> {
     let (_, url) = (1..).zip(&cluster).find(|(other, _)| *other == id).context("no member has this ID")?;
     let group =
         Group::<Keys>::builder(id, url, dir).founders((1..).zip(&cluster)).plain_text().start().await?;
     if id == 1 {
-        let group = group.with_timeout(Duration::from_secs(60));
+        let group = group.with_timeout(PATIENCE);
         let put =
             |number| group.propose(Put { key: format!("/filler/key-{number}"), value: "v".repeat(256) });
         stream::iter(0..fill).map(put).buffer_unordered(FILL_CONCURRENCY).try_collect::<()>().await?;
     }
     if fill > 0 {
         group.wait_for(|keys| (keys.0.len() >= fill).then_some(())).await?;
+    }
+
+    for number in 0..waiters {
+        let key = format!("/client-{}/key-{}", number / 100, number % 100);
+        let mut changes = group.with_timeout(PATIENCE).subscribe::<()>(key).await?;
+        tokio::spawn(async move { while changes.next().await.is_ok() {} });
     }
 
     let listener = TcpListener::bind(("127.0.0.1", port)).await?;

@@ -10,10 +10,12 @@
 //! Invariant: a command with a shape that the group has never accepted waits for a reply from every other
 //! build.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
 use crate::codec::{Shape, of_any_size};
+use crate::replicated::Proposed;
 
 /// The most features that are remembered as accepted. Commands with others always wait for their replies.
 const FEATURES_MAX: usize = 16_384;
@@ -83,8 +85,21 @@ pub(crate) enum Verdict {
         member: u64,
         reason: String,
     },
-    /// The builds of these members haven't replied.
-    Unknown(Vec<u64>),
+    /// It waits for the replies of these members.
+    Awaited {
+        members: Vec<u64>,
+        /// Whether it may go ahead once they are overdue.
+        is_usual: bool,
+    },
+}
+
+/// How the proposer stands with a member that has announced a build.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Contact {
+    /// It was removed, or is the proposer itself.
+    Needless,
+    Connected,
+    Disconnected,
 }
 
 impl Readers {
@@ -114,26 +129,30 @@ impl Readers {
         self.silent.extend(members.iter().filter_map(|member| self.versions.builds.get(member)));
     }
 
-    pub(crate) fn is_silent(&self, member: u64) -> bool {
-        self.versions.builds.get(&member).is_some_and(|build| self.silent.contains(build))
-    }
+    /// Decides on a command from a member with the build `own`. `contact` is only called for other builds.
+    pub(crate) fn judge(&self, own: u64, command: &Proposed, contact: impl Fn(u64) -> Contact) -> Verdict {
+        let key = LazyCell::new(|| command.key());
+        let is_usual = LazyCell::new(|| self.versions.is_usual(&command.shape));
 
-    /// Judges a command from a member with the build `own`. The closures are only called for other builds.
-    pub(crate) fn judge(&self, own: u64, key: impl Fn() -> u64, is_member: impl Fn(u64) -> bool) -> Verdict {
-        let mut unknown = Vec::new();
-        for (&member, &build) in &self.versions.builds {
-            if build == own || !is_member(member) {
-                continue;
-            }
-            match self.replies.get(&(build, key())) {
+        let mut members = Vec::new();
+        for (&member, &build) in self.versions.builds.iter().filter(|(_, build)| **build != own) {
+            let is_responsive = match contact(member) {
+                Contact::Needless => continue,
+                Contact::Connected => !self.silent.contains(&build),
+                Contact::Disconnected => false,
+            };
+            match self.replies.get(&(build, *key)) {
                 Some(Some(reason)) => return Verdict::Refused { member, reason: reason.clone() },
-                Some(None) => {}
-                None => unknown.push(member),
+                None if is_responsive || !*is_usual => members.push(member),
+                Some(None) | None => {}
             }
         }
-        if unknown.is_empty() { Verdict::Readable } else { Verdict::Unknown(unknown) }
+        if members.is_empty() { Verdict::Readable } else { Verdict::Awaited { members, is_usual: *is_usual } }
     }
 }
+
+#[cfg(test)]
+mod simulation;
 
 #[cfg(test)]
 mod tests {
@@ -146,25 +165,46 @@ mod tests {
         readers
     }
 
+    fn command(text: &str) -> Proposed {
+        Proposed::new(&text.to_owned(), || true).unwrap()
+    }
+
+    fn awaited(members: &[u64], is_usual: bool) -> Verdict {
+        Verdict::Awaited { members: members.to_vec(), is_usual }
+    }
+
     #[test]
     fn only_other_builds_of_current_members_are_asked() {
         let readers = readers([(1, 10), (2, 10), (3, 20)]);
-        assert_eq!(readers.judge(10, || 5, |_| true), Verdict::Unknown(vec![3]));
-        assert_eq!(readers.judge(10, || 5, |member| member != 3), Verdict::Readable);
+        assert_eq!(readers.judge(10, &command("a"), |_| Contact::Disconnected), awaited(&[3], false));
+        assert_eq!(readers.judge(10, &command("a"), |_| Contact::Needless), Verdict::Readable);
     }
 
     #[test]
     fn a_reply_holds_for_all_members_with_its_build_and_only_for_its_commands() {
         let mut readers = readers([(1, 10), (2, 20), (3, 20)]);
-        readers.handle_silence(&[2]);
-        assert!(readers.is_silent(3));
-        readers.handle_reply(Reply { build: 20, readable: vec![5], refusals: [(7, "no".to_owned())].into() });
-        assert!(!readers.is_silent(3));
+        let refusals = [(command("b").key(), "no".to_owned())].into();
+        readers.handle_reply(Reply { build: 20, readable: vec![command("a").key()], refusals });
 
-        let judge = |key| readers.judge(10, || key, |_| true);
-        assert_eq!(judge(5), Verdict::Readable);
-        assert_eq!(judge(7), Verdict::Refused { member: 2, reason: "no".to_owned() });
-        assert_eq!(judge(8), Verdict::Unknown(vec![2, 3]));
+        let judge = |text| readers.judge(10, &command(text), |_| Contact::Connected);
+        assert_eq!(judge("a"), Verdict::Readable);
+        assert_eq!(judge("b"), Verdict::Refused { member: 2, reason: "no".to_owned() });
+        assert_eq!(judge("c"), awaited(&[2, 3], false));
+    }
+
+    #[test]
+    fn a_usual_command_waits_only_for_a_member_that_replies() {
+        let mut readers = Readers::default();
+        let versions = Versions { builds: [(1, 10), (2, 20)].into(), accepted: command("a").shape };
+        readers.handle_versions(Arc::new(versions));
+        let judge = |readers: &Readers, contact| readers.judge(10, &command("b"), |_| contact);
+        assert_eq!(judge(&readers, Contact::Connected), awaited(&[2], true));
+        assert_eq!(judge(&readers, Contact::Disconnected), Verdict::Readable);
+
+        readers.handle_silence(&[2]);
+        assert_eq!(judge(&readers, Contact::Connected), Verdict::Readable);
+        readers.handle_reply(Reply { build: 20, ..Reply::default() });
+        assert_eq!(judge(&readers, Contact::Connected), awaited(&[2], true));
     }
 
     #[test]

@@ -33,8 +33,8 @@ fn raftexample() -> Result<PathBuf> {
 }
 
 impl Area for Replicated {
-    /// Number of keys that the store has before the load begins.
-    type Setting = usize;
+    /// Further arguments of dunlin's members.
+    type Setting = &'static str;
     const NAME: &str = "replicated";
     const PEERS: &[Side] = &[Side::Raftexample];
     const BINARIES: &[&str] = &["registry-load", "replicated-member"];
@@ -43,18 +43,18 @@ impl Area for Replicated {
         bar(("replicated/", ""), LOST.0, Bound::Ours(0.0)),
     ];
 
-    fn trials(is_quick: bool) -> Vec<Trial<usize>> {
+    fn trials(is_quick: bool) -> Vec<Trial<Self::Setting>> {
         let put = |clients| Trial {
             sides: vec![Side::Ours, Side::Raftexample],
             ..requests(&format!("replicated/put/{clients}"), "put", clients, is_quick)
         };
 
         // The load's own keys take about 1 MB. It runs long enough to include a snapshot of the large state.
-        let sized = |(megabytes, fill)| {
+        let sized = |(megabytes, setting)| {
             let name = format!("replicated/state/{megabytes}-mb");
             let duration = if is_quick { 1_000 } else { 60_000 };
             Trial {
-                setting: fill,
+                setting,
                 sides: vec![Side::Ours],
                 load: words(&format!(
                     "--duration-ms {duration} --warm-up-ms 1500 requests --kind put --clients 32"
@@ -65,14 +65,23 @@ impl Area for Replicated {
                 limit: Duration::from_secs(120),
             }
         };
-        [1, 64].map(put).into_iter().chain([(1, 0), (100, 360_000)].map(sized)).collect()
+        let awaited = |(count, setting)| Trial {
+            setting,
+            sides: vec![Side::Ours],
+            ..requests(&format!("replicated/waiters/{count}"), "put", 64, is_quick)
+        };
+
+        let mut trials = Vec::from([1, 64].map(put));
+        trials.extend([(1, ""), (100, "--fill 360000")].map(sized));
+        trials.extend([(1, "--waiters 1"), (10_000, "--waiters 10000")].map(awaited));
+        trials
     }
 
     fn prepare(_programs: &Programs, side: Side) -> Result<()> {
         if side == Side::Raftexample { raftexample().map(drop) } else { Ok(()) }
     }
 
-    fn measure_once(programs: &Programs, trial: &Trial<usize>, side: Side) -> Result<Reading> {
+    fn measure_once(programs: &Programs, trial: &Trial<Self::Setting>, side: Side) -> Result<Reading> {
         let addrs = free_addrs::<{ 2 * MEMBERS }>()?;
         let (peers, clients) = addrs.split_at(MEMBERS);
         let cluster: Vec<String> = peers.iter().map(|addr| format!("http://{addr}")).collect();
@@ -93,7 +102,7 @@ impl Area for Replicated {
                 &client.port().to_string(),
             ]);
             if side == Side::Ours {
-                command.args(["--fill", &trial.setting.to_string()]);
+                command.args(words(trial.setting));
             }
             members.push(programs.start_without_waiting(command, &name, *client)?);
         }

@@ -56,6 +56,7 @@ pub(crate) struct Link {
     probe_answered_at: Mutex<Option<Instant>>,
     announced: Mutex<Announced>,
     clashes: LogLimit,
+    drops: LogLimit,
     pub(crate) failed_snapshots: LogLimit,
     wakers: [AtomicWaker; 2],
 }
@@ -130,6 +131,7 @@ impl Link {
             probe_answered_at: Mutex::default(),
             announced: Mutex::default(),
             clashes: LogLimit::default(),
+            drops: LogLimit::default(),
             failed_snapshots: LogLimit::default(),
             wakers: [AtomicWaker::new(), AtomicWaker::new()],
         })
@@ -161,7 +163,9 @@ impl Link {
             Outcome::Discarded => {}
             Outcome::Dropped(error, reports) => {
                 self.traffic.not_sent();
-                tracing::warn!(peer = %Logged(self.id), %error, "dropped an outgoing Raft message");
+                if let Some(left_out) = self.drops.admit() {
+                    tracing::warn!(peer = %Logged(self.id), %error, left_out, "dropped an outgoing Raft message");
+                }
                 self.report(&reports);
             }
         }

@@ -1,7 +1,5 @@
 //! Keeps a command out of the log until every member can read it. `versions.rs` explains the probes.
 
-use std::cell::LazyCell;
-
 use dunlin_rafthost::node::NodeError;
 use dunlin_rafthttp::MemberId;
 use tokio::time::{Duration, Instant, timeout_at};
@@ -13,18 +11,11 @@ use crate::duties;
 use crate::error::{Error, Result};
 use crate::replicated::Proposed;
 use crate::supervisor::Running;
-use crate::versions::{Readers, Verdict};
+use crate::versions::{Contact, Verdict};
 
 /// How long a probe waits for its replies. After that, a command of a kind that the group has accepted before
 /// goes ahead, and any other is probed again.
 const PROBE_TIME: Duration = Duration::from_millis(500);
-
-/// The members whose replies a command waits for.
-struct Awaited {
-    members: Vec<u64>,
-    /// Whether the command may go ahead without them.
-    is_usual: bool,
-}
 
 impl<S: Replicable> Group<S> {
     /// Waits until the command may enter the log. Returns the features that its entry has to record.
@@ -38,16 +29,21 @@ impl<S: Replicable> Group<S> {
         let mut readers = observer.readers.subscribe();
         let mut probe_end = None;
         loop {
-            let Some(awaited) = running.awaited(&readers.borrow_and_update(), command)? else { break };
+            let verdict = readers.borrow_and_update().judge(running.build, command, |id| running.contact(id));
+            let (members, is_usual) = match verdict {
+                Verdict::Readable => break,
+                Verdict::Refused { member, reason } => return Err(refused(member, &reason)),
+                Verdict::Awaited { members, is_usual } => (members, is_usual),
+            };
 
             let now = Instant::now();
             match probe_end {
                 Some(end) if now < end => drop(timeout_at(end, readers.changed()).await),
-                Some(_) if awaited.is_usual => {
-                    observer.readers.send_modify(|readers| readers.handle_silence(&awaited.members));
+                Some(_) if is_usual => {
+                    observer.readers.send_modify(|readers| readers.handle_silence(&members));
                     break;
                 }
-                Some(_) if now + PROBE_TIME >= deadline => return Err(unconfirmed(&awaited.members)),
+                Some(_) if now + PROBE_TIME >= deadline => return Err(unconfirmed(&members)),
                 _ => probe_end = Some(self.probe(running, command, deadline).await?),
             }
         }
@@ -67,22 +63,14 @@ impl<S: Replicable> Group<S> {
 }
 
 impl<S: Replicable> Running<S> {
-    /// Returns `None` if the command may enter the log.
-    fn awaited(&self, readers: &Readers, command: &Proposed) -> Result<Option<Awaited>> {
-        let key = LazyCell::new(|| command.key());
-        let is_member = |id| id != self.handle.id().0 && self.handle.roster().member(id).is_some();
-        let mut members = match readers.judge(self.build, || *key, is_member) {
-            Verdict::Readable => return Ok(None),
-            Verdict::Refused { member, reason } => return Err(refused(member, &reason)),
-            Verdict::Unknown(members) => members,
-        };
-
-        let is_usual = readers.versions.is_usual(&command.shape);
-        if is_usual {
-            members
-                .retain(|&id| !readers.is_silent(id) && self.transport.active_since(MemberId(id)).is_some());
+    fn contact(&self, id: u64) -> Contact {
+        if id == self.handle.id().0 || self.handle.roster().member(id).is_none() {
+            Contact::Needless
+        } else if self.transport.active_since(MemberId(id)).is_some() {
+            Contact::Connected
+        } else {
+            Contact::Disconnected
         }
-        Ok((!members.is_empty()).then_some(Awaited { members, is_usual }))
     }
 }
 

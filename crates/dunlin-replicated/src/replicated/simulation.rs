@@ -313,3 +313,20 @@ fn both_kinds_of_state_survive_many_seeds() {
     simulate_all::<Heavy>(3..20);
     simulate_all::<OnDisk<FileStore>>(5..60);
 }
+
+#[test]
+fn a_repeated_transfer_with_later_records_replaces_an_unused_import() {
+    type Files = OnDisk<FileStore>;
+    let root = tempfile::tempdir().unwrap();
+    let empty = Replicated::<Files>::open(&root.path().join("empty"), None::<&mut &[u8]>).unwrap();
+    let mut world = World::found(empty, root.path(), Rng::with_seed(1), Rows::new());
+
+    // Each import ends like a crash before its snapshot is in use.
+    for _ in 0..2 {
+        world.propose();
+        world.apply(0, usize::MAX, false);
+        let sent = world.members[0].to_send();
+        let imported = Replicated::<Files>::open(&root.path().join("late"), Some(&mut &sent[..])).unwrap();
+        assert_eq!(imported.view().unwrap().rows, world.model);
+    }
+}

@@ -1,11 +1,14 @@
 //! A state on disk.
 
 use std::fs;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use dunlin_replicated::{Error, Group, OnDisk, Role};
+use dunlin_replicated::{Entry, Error, Group, OnDisk, Role, Store, StoreResult};
 
-use crate::file_store::{FileStore, Rows, cut_power};
-use crate::site::{Members, Site, failure, stop_all, wait_role};
+use crate::file_store::{Append, FileStore, Rows, cut_power};
+use crate::site::{Members, Site, failure, stop_all, until, wait_role, wait_status};
 
 type Files = OnDisk<FileStore>;
 
@@ -129,4 +132,78 @@ async fn a_failing_store_stops_its_member_with_the_cause() {
     let member: Group<Files> = site.start(1).await;
     assert!(matches!(member.propose((1, b"fail".to_vec())).await, Err(Error::OutcomeUnknown(_))));
     assert!(member.stopped().await.to_string().ends_with("to the store: disk on fire"));
+}
+
+static IS_IMPORTING: AtomicBool = AtomicBool::new(false);
+static MAY_IMPORT: AtomicBool = AtomicBool::new(false);
+
+/// Member 4's import waits for `MAY_IMPORT`, as a large store's takes minutes.
+struct SlowStore {
+    files: FileStore,
+    is_slow: bool,
+}
+
+impl Store for SlowStore {
+    type Command = Append;
+    type Output = usize;
+    type Record = Append;
+    type Snapshot = Rows;
+
+    fn open(dir: &Path) -> StoreResult<Self> {
+        Ok(Self { files: FileStore::open(dir)?, is_slow: dir.parent().unwrap().ends_with("4/state") })
+    }
+
+    fn applied(&self) -> StoreResult<u64> {
+        self.files.applied()
+    }
+
+    fn apply(&mut self, batch: Vec<(Append, Entry)>, applied: u64) -> StoreResult<Vec<usize>> {
+        self.files.apply(batch, applied)
+    }
+
+    fn sync(&mut self) -> StoreResult<()> {
+        self.files.sync()
+    }
+
+    fn snapshot(&self) -> StoreResult<Rows> {
+        self.files.snapshot()
+    }
+
+    fn export(rows: &Rows, write: impl FnMut(Append) -> StoreResult<()>) -> StoreResult<()> {
+        FileStore::export(rows, write)
+    }
+
+    fn import(&mut self, records: Vec<Append>, applied: u64) -> StoreResult<()> {
+        let begin = std::time::Instant::now();
+        while self.is_slow && !MAY_IMPORT.load(Ordering::Relaxed) && begin.elapsed() < crate::site::PATIENCE {
+            IS_IMPORTING.store(true, Ordering::Relaxed);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        self.files.import(records, applied)
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_is_still_importing_does_not_send_its_previous_store() {
+    let site = Site::new(5);
+    let members: Members<OnDisk<SlowStore>> = site.start_all(1..=5).await;
+    members[&1].propose((1, vec![0])).await.unwrap();
+    site.wait_recorded(&members).await;
+    members[&4].stop().await;
+    members[&5].stop().await;
+    for _ in 1..100 {
+        members[&1].propose((1, vec![0])).await.unwrap();
+    }
+
+    let _importing: Group<OnDisk<SlowStore>> = site.start(4).await;
+    until(async || IS_IMPORTING.load(Ordering::Relaxed)).await;
+    until(async || members[&1].transfer_leadership(4).await.is_ok()).await;
+    let late: Group<OnDisk<SlowStore>> = site.start(5).await;
+    wait_status(&late, |status| status.leader.is_some()).await;
+
+    let count = |store: &SlowStore| store.files.rows.get(&1).map(Vec::len);
+    let early = late.with_timeout(Duration::from_secs(2)).read(count).await;
+    MAY_IMPORT.store(true, Ordering::Relaxed);
+    assert!(matches!(early, Ok(Some(100)) | Err(Error::Unavailable(_))), "{early:?}");
+    assert_eq!(late.read(count).await, Ok(Some(100)));
 }

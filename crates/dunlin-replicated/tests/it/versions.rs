@@ -163,6 +163,21 @@ async fn a_rollback_reads_snapshots_until_a_new_command_has_been_accepted() {
 }
 
 #[tokio::test]
+async fn a_late_rollback_stops_at_the_new_command_and_names_its_field() {
+    let site = Site::new(1);
+    let new: Group<New> = site.start(1).await;
+    new.propose(NewCommand::Add { amount: 5, fee: Some(1) }).await.unwrap();
+    new.stop().await;
+
+    let cause = failure::<Old>(site.builder(1)).await;
+    assert!(
+        cause.contains("can't read the command in entry") && cause.ends_with("the field `fee`"),
+        "{cause}"
+    );
+    assert_eq!(site.start::<New>(1).await.read(|state| state.total).await, Ok(4));
+}
+
+#[tokio::test]
 async fn an_old_member_stops_at_a_snapshot_with_a_new_field() {
     let site = Site::new(1);
     let new: Group<New> = site.start(1).await;

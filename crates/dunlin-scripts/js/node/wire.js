@@ -82,6 +82,7 @@ export function connect(sockets, receive, onClose) {
     willFlush = true;
     receive(batch);
     endBatch();
+    return true;
   };
   const options = { fd: sockets.jobs, onread: { buffer: received, callback } };
   const socket = new net.Socket(options);

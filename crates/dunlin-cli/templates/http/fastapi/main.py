@@ -1,7 +1,7 @@
 """A chat. dunlin forwards each client call as an HTTP request and applies your reply."""
 
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 from uuid import uuid4
 
 from fastapi import APIRouter, Depends, FastAPI, HTTPException, Request
@@ -10,10 +10,8 @@ from pydantic import BaseModel, Field
 
 import dunlin
 
-Body = TypeVar("Body")
 
-
-class Call(BaseModel, Generic[Body]):
+class Call[Body](BaseModel):
     uid: str | None
     attributes: dict[str, Any]
     body: Body

@@ -1,7 +1,7 @@
 """Builds signed requests like the node's, for tests."""
 
 import json
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 import dunlin
 
@@ -9,7 +9,7 @@ import dunlin
 def signed(body: object, **session: object) -> tuple[str, dict[str, str]]:
     """Returns a call's content and headers, with the fields that the app reads."""
     content = json.dumps({"session": "1", "uid": None, "attributes": {}, "body": body, **session})
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     return content, {
         "content-type": "application/json",
         "webhook-id": "call_1",
