@@ -95,7 +95,12 @@ impl CertificateFiles {
     ///
     /// When a file cannot be written.
     pub fn make(&self) -> Result<()> {
-        let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned(), "localhost".to_owned()])?;
+        let signing_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+        let names = ["127.0.0.1".to_owned(), "localhost".to_owned()];
+        let made = rcgen::CertifiedKey {
+            cert: rcgen::CertificateParams::new(names)?.self_signed(&signing_key)?,
+            signing_key,
+        };
         write(&self.cert, &made.cert.pem())?;
         write(&self.key, &made.signing_key.serialize_pem())
     }

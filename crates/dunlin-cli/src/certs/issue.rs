@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, UnixTime};
@@ -53,7 +53,7 @@ pub(super) struct Authority {
 impl Authority {
     /// Creates a CA.
     pub(super) fn new(now: OffsetDateTime) -> Result<Self> {
-        let key = KeyPair::generate().context("cannot create a key")?;
+        let key = new_key()?;
         let mut params = authority_params();
         (params.not_before, params.not_after) = validity(now, AUTHORITY_DAYS);
         let certificate = params.self_signed(&key).context("cannot create the CA")?;
@@ -99,7 +99,7 @@ impl Authority {
             Purpose::Gate => vec![ExtendedKeyUsagePurpose::ServerAuth],
         };
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().context("cannot create a key")?;
+        let key = new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).context("cannot sign the certificate")?;
         self.check(certificate.der(), now)?;
         Ok(Pair { certificate: certificate.pem(), key: key.serialize_pem() })
@@ -147,4 +147,9 @@ fn validity(now: OffsetDateTime, days: u16) -> (OffsetDateTime, OffsetDateTime) 
 fn is_name(name: &str) -> bool {
     let name = name.strip_prefix("*.").unwrap_or(name);
     rustls_pki_types::ServerName::try_from(name).is_ok()
+}
+
+/// A handshake with P-256 is several times faster than with the library's default, P-384.
+fn new_key() -> Result<KeyPair> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).context("cannot create a key")
 }

@@ -77,7 +77,7 @@ fn write_key(algorithm: Algorithm, path: &Path) -> EncodingKey {
     let (public, private) = match algorithm {
         Algorithm::HS256 => ("s".repeat(40), EncodingKey::from_secret(&[b's'; 40]).unwrap()),
         Algorithm::ES256 => {
-            let pair = KeyPair::generate().unwrap();
+            let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             (pair.public_key_pem(), EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).unwrap())
         }
         _ => {
