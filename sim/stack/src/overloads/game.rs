@@ -139,7 +139,7 @@ impl Player {
             client.sync("Match.join", &format!("match-{}", self.user / 2)).starts_over();
 
         let mut previous = None;
-        for number in 0..=u64::MAX {
+        for number in 0..=u32::MAX {
             sleep(MOVE_INTERVAL).await;
             self.read_status(&room);
             if room.is_live() && self.make_move(&client, Move { number, previous }).await {
