@@ -1,8 +1,8 @@
 // overload.mjs: offers a node more rooms than its core or its memory can hold, in Rust, on QuickJS and on Node.
 // It also replaces one of two full nodes while a crowd is waiting.
 //
-// Usage: node overload.mjs LOGS DUNLIN PROGRAM, where PROGRAM is built from overload.rs. Needs PostgreSQL, two cores
-// and Node 22: version 26 does not start within these data limits, so it runs only the test of a fresh process.
+// Usage: node overload.mjs LOGS DUNLIN PROGRAM, where PROGRAM is built from overload.rs.
+// Needs PostgreSQL and two cores.
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { loadavg } from "node:os";
@@ -50,13 +50,17 @@ const QUICKJS = { "scripts.main": "rooms.ts" };
 const NODE = { ...QUICKJS, "scripts.node": process.execPath };
 /** @type {Limit} */
 const DATA = { kind: "data", megabytes: 256, afterCrash: 190 };
+/** V8 reserves this many megabytes for code, which count toward a data limit. */
+const RESERVED = 512;
+/** @type {Limit} */
+const NODE_DATA = { kind: "data", megabytes: DATA.megabytes + RESERVED, afterCrash: DATA.afterCrash + RESERVED };
 /** @type {Limit} */
 const HEAP = { kind: "heap", megabytes: 128, afterCrash: 64 };
 /** @type {Engine[]} */
 const ENGINES = [
   { name: "rust", program, settings: {}, limits: [{ ...DATA, afterCrash: 160 }] },
   { name: "quickjs", program: dunlin, settings: QUICKJS, limits: [DATA] },
-  { name: "node", program: dunlin, settings: NODE, limits: [DATA, HEAP] },
+  { name: "node", program: dunlin, settings: NODE, limits: [NODE_DATA, HEAP] },
 ];
 
 /** The node under test, named `host`, and its clients. */

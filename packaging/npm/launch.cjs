@@ -73,8 +73,8 @@ function launch() {
   delete process.env[CARRIED];
 
   const command = [locateBinary(), ...process.argv.slice(2)];
-  // Only Windows lacks it.
-  process.execve?.(command[0], command, process.env);
+  if (!process.execve) fail(`it needs Node 26 or later, but this is ${process.version}`);
+  process.execve(command[0], command, process.env);
 }
 
 module.exports = { launch, shellCommand };

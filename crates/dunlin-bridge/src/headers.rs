@@ -71,7 +71,7 @@ fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> Result<(), SetupE
     if RESERVED.contains(&header.as_str()) {
         return Err(invalid(name, "the node sets this header itself"));
     }
-    let value = HeaderValue::try_from(value.trim());
+    let value = HeaderValue::from_bytes(value.trim().as_bytes());
     let mut value = value.map_err(|_| invalid(name, "its value contains a control character"))?;
     value.set_sensitive(true);
     headers.insert(header, value).map_or(Ok(()), |_| Err(invalid(name, "it is set twice")))
@@ -101,6 +101,11 @@ mod tests {
         for file in ["Bearer hunter2", "\u{feff}Bearer hunter2\r\n", "# of the proxy\n\n Bearer hunter2 \n"] {
             assert_eq!(read(&[], file).unwrap()["x-token"], "Bearer hunter2", "{file:?}");
         }
+    }
+
+    #[test]
+    fn value_may_have_any_letters() {
+        assert_eq!(read(&[("x-site", "Zürich")], "a").unwrap()["x-site"].as_bytes(), "Zürich".as_bytes());
     }
 
     #[test]

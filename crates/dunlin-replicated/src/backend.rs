@@ -65,9 +65,9 @@ pub trait Backend: Sized + Send + Sync + 'static {
     /// Returns `None` once it is closed.
     fn state(&self) -> Option<&Self::State>;
 
-    /// Whether the state already includes the command at this index, or a later one.
-    fn has_applied(&self, _index: u64) -> bool {
-        false
+    /// Index of the last command that a store on disk has, which can be ahead of the log's replay.
+    fn stored_index(&self) -> u64 {
+        0
     }
 
     fn apply(&mut self, batch: Vec<Step<Self::Command>>) -> Result<Vec<Self::Output>, String>;

@@ -78,8 +78,18 @@ pub(crate) async fn run<S: Replicable>(handle: Handle<Replicated<S>>, build: u64
 /// Announces the build at the start, and again whenever this member needs another check.
 async fn announce<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64) {
     let note = Note::Announcement(Announcement { member: handle.id().0, build });
+    let reader = handle.clone();
+    let stored =
+        spawn_blocking(move || reader.change_machine(|machine| machine.stored_index())).await.unwrap_or(0);
     loop {
         if propose(handle, note.clone()).await.is_ok() {
+            // The store's commands were committed before this announcement.
+            if stored >= handle.applied() {
+                return handle.fail(format!(
+                    "its store claims to have entry {stored}, which the group has never committed; the store was \
+                     changed, or is another group's, so replace this member"
+                ));
+            }
             handle.observer().has_announced.store(true, Ordering::Relaxed);
             handle.observer().needs_check.notified().await;
         }

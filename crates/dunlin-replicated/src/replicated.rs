@@ -156,6 +156,10 @@ impl<S: Replicable> Replicated<S> {
         self.backend.state()
     }
 
+    pub(crate) fn stored_index(&self) -> u64 {
+        self.backend.stored_index()
+    }
+
     pub(crate) const fn versions(&self) -> &Arc<Versions> {
         &self.ledger.versions
     }
@@ -217,7 +221,7 @@ impl<S: Replicable> Replicated<S> {
             self.notify(Notice::Versions(self.ledger.versions.clone()));
         }
 
-        let (command, encoded) = opened.command.take().filter(|_| !self.backend.has_applied(index))?;
+        let (command, encoded) = opened.command.take().filter(|_| index > self.stored_index())?;
         let entry = Entry::new(index, UNIX_EPOCH + Duration::from_micros(self.ledger.time_us));
         Some(Step { command, encoded, entry })
     }
@@ -246,7 +250,7 @@ impl<S: Replicable> Replicated<S> {
 
     fn begin_check(&mut self, index: LogIndex) -> Option<Check<S>> {
         let is_checking = Arc::strong_count(&self.checking) > 1;
-        if is_checking || self.backend.has_applied(index) {
+        if is_checking || index <= self.stored_index() {
             return None;
         }
         Some(Check { index, state: self.backend.freeze()?, _turn: self.checking.clone() })

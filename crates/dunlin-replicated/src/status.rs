@@ -119,8 +119,14 @@ impl Status {
         let no_leader = leader.is_none().then(|| "it knows no leader".to_owned());
         let behind =
             state.overdue_index.map(|index| format!("it is behind, and hasn't applied entry {index} yet"));
-        let trouble =
-            disk_full.or(no_leader).or(concern).or(behind).or_else(|| state.snapshot_failure.clone());
+        let is_new =
+            roster.member(id).is_none().then(|| "it is still receiving its group's state".to_owned());
+        let trouble = disk_full
+            .or(no_leader)
+            .or(is_new)
+            .or(concern)
+            .or(behind)
+            .or_else(|| state.snapshot_failure.clone());
 
         let describe = |member: &roster::Member| Member {
             url: member.urls.first().cloned().unwrap_or_default(),

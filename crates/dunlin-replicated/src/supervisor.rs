@@ -9,6 +9,7 @@ use dunlin_rafthttp::{MemberId, PeerTls, Transport};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
+use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::audit::Finding;
@@ -228,7 +229,7 @@ impl<S: Replicable> Task<S> {
         // Connections come and go without a change of the state.
         let mut refresh = tokio::time::interval(STATUS_REFRESH);
 
-        let mut was_disputed = false;
+        let mut dispute = Dispute::default();
         let mut announced = 0;
         loop {
             tokio::select! {
@@ -242,13 +243,7 @@ impl<S: Replicable> Task<S> {
             }
 
             let finding = findings.borrow().clone();
-            let is_disputed = matches!(finding, Finding::Disputed(_));
-            if is_disputed != std::mem::replace(&mut was_disputed, is_disputed) {
-                metrics::gauge!("dunlin_replicated_is_disputed").set(f64::from(u8::from(is_disputed)));
-                if let Finding::Disputed(reason) = &finding {
-                    tracing::error!(member = handle.id().0, reason, "the members' states have diverged");
-                }
-            }
+            dispute.report(handle.id().0, &finding);
             if let Finding::Odd(reason) = finding {
                 let cure = cures.replace(handle.id().0);
                 return handle
@@ -264,7 +259,7 @@ impl<S: Replicable> Task<S> {
 }
 
 /// The longest time for which a status can miss a lost connection.
-const STATUS_REFRESH: std::time::Duration = std::time::Duration::from_secs(1);
+const STATUS_REFRESH: Duration = Duration::from_secs(1);
 
 const DIVERGENCE_CAUSES: &str =
     "`apply` isn't deterministic, has changed in this version, or reads data that isn't stored";
@@ -304,5 +299,30 @@ impl<S: Replicable> Running<S> {
 impl<S: Replicable> Clone for Running<S> {
     fn clone(&self) -> Self {
         Self { handle: self.handle.clone(), transport: self.transport.clone(), ..*self }
+    }
+}
+
+/// A dispute usually ends with the next vote, so it is only reported to alerts once it has lasted this long.
+const DISPUTE_TIME: Duration = Duration::from_secs(2);
+
+/// Reports a lasting dispute in the log and in a metric.
+#[derive(Default)]
+struct Dispute {
+    since: Option<Instant>,
+    is_reported: bool,
+}
+
+impl Dispute {
+    fn report(&mut self, member: u64, finding: &Finding) {
+        match finding {
+            Finding::Disputed(reason) => {
+                let has_lasted = self.since.get_or_insert_with(Instant::now).elapsed() >= DISPUTE_TIME;
+                if has_lasted && !std::mem::replace(&mut self.is_reported, true) {
+                    tracing::error!(member, reason, "the members' states have diverged");
+                }
+            }
+            Finding::Agreed | Finding::Odd(_) => *self = Self::default(),
+        }
+        metrics::gauge!("dunlin_replicated_is_disputed").set(f64::from(u8::from(self.is_reported)));
     }
 }

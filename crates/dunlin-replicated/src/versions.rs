@@ -7,15 +7,19 @@
 //! A member that is down or slow must not block what the group did before, so the group records the [`Shape`]
 //! of its commands.
 //!
-//! Invariant: a command with a shape that the group has never accepted waits for a reply from every other
-//! build.
+//! Invariants: a command with a shape that the group has never accepted waits for a reply from every other
+//! build; any other waits until a quorum can read it.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use crate::codec::{Shape, of_any_size};
 use crate::replicated::Proposed;
+
+/// A build that hasn't replied for this long is silent, and usual commands stop waiting for it.
+pub(crate) const PROBE_TIME: Duration = Duration::from_millis(500);
 
 /// The most features that are remembered as accepted. Commands with others always wait for their replies.
 const FEATURES_MAX: usize = 16_384;
@@ -73,7 +77,9 @@ pub(crate) struct Readers {
     replies: HashMap<(u64, u64), Option<String>>,
     /// The keys of `replies`, oldest first.
     ages: VecDeque<(u64, u64)>,
-    /// Builds that have missed a probe's deadline, and have been silent since.
+    /// Since when each build has owed this member a reply.
+    asked: BTreeMap<u64, Instant>,
+    /// The builds that have owed it for [`PROBE_TIME`].
     silent: BTreeSet<u64>,
 }
 
@@ -86,11 +92,7 @@ pub(crate) enum Verdict {
         reason: String,
     },
     /// It waits for the replies of these members.
-    Awaited {
-        members: Vec<u64>,
-        /// Whether it may go ahead once they are overdue.
-        is_usual: bool,
-    },
+    Awaited(Vec<u64>),
 }
 
 /// How the proposer stands with a member that has announced a build.
@@ -105,11 +107,13 @@ pub(crate) enum Contact {
 impl Readers {
     /// Called after each announcement too, which may come from a member that has skipped a probe.
     pub(crate) fn handle_versions(&mut self, versions: Arc<Versions>) {
+        self.asked.clear();
         self.silent.clear();
         self.versions = versions;
     }
 
     pub(crate) fn handle_reply(&mut self, Reply { build, readable, refusals }: Reply) {
+        self.asked.remove(&build);
         self.silent.remove(&build);
 
         let refusals = refusals.into_iter().map(|(key, reason)| (key, Some(reason)));
@@ -125,29 +129,57 @@ impl Readers {
         }
     }
 
-    pub(crate) fn handle_silence(&mut self, members: &[u64]) {
-        self.silent.extend(members.iter().filter_map(|member| self.versions.builds.get(member)));
-    }
-
-    /// Decides on a command from a member with the build `own`. `contact` is only called for other builds.
-    pub(crate) fn judge(&self, own: u64, command: &Proposed, contact: impl Fn(u64) -> Contact) -> Verdict {
-        let key = LazyCell::new(|| command.key());
-        let is_usual = LazyCell::new(|| self.versions.is_usual(&command.shape));
-
-        let mut members = Vec::new();
-        for (&member, &build) in self.versions.builds.iter().filter(|(_, build)| **build != own) {
-            let is_responsive = match contact(member) {
-                Contact::Needless => continue,
-                Contact::Connected => !self.silent.contains(&build),
-                Contact::Disconnected => false,
-            };
-            match self.replies.get(&(build, *key)) {
-                Some(Some(reason)) => return Verdict::Refused { member, reason: reason.clone() },
-                None if is_responsive || !*is_usual => members.push(member),
-                Some(None) | None => {}
+    /// Handles a probe of this member, once it has applied it. So it has seen all earlier replies, and its own
+    /// backlog never passes for another build's silence.
+    pub(crate) fn handle_probed(&mut self, own: u64, key: u64, now: Instant) {
+        for &build in self.versions.builds.values() {
+            if build == own || self.replies.contains_key(&(build, key)) {
+                continue;
+            }
+            if now >= *self.asked.entry(build).or_insert(now) + PROBE_TIME {
+                self.silent.insert(build);
             }
         }
-        if members.is_empty() { Verdict::Readable } else { Verdict::Awaited { members, is_usual: *is_usual } }
+    }
+
+    /// Decides on a command from a member with the build `own`. The closures are only called while builds differ.
+    pub(crate) fn judge(
+        &self,
+        own: u64,
+        command: &Proposed,
+        contact: impl Fn(u64) -> Contact,
+        voters: impl FnOnce() -> Vec<u64>,
+    ) -> Verdict {
+        let key = LazyCell::new(|| command.key());
+        let mut unconfirmed = Vec::new();
+        let mut is_reply_due = false;
+        for (&member, &build) in self.versions.builds.iter().filter(|(_, build)| **build != own) {
+            let contact = contact(member);
+            if contact == Contact::Needless {
+                continue;
+            }
+            match self.replies.get(&(build, *key)) {
+                Some(Some(reason)) => return Verdict::Refused { member, reason: reason.clone() },
+                Some(None) => {}
+                None => {
+                    unconfirmed.push(member);
+                    is_reply_due |= contact == Contact::Connected && !self.silent.contains(&build);
+                }
+            }
+        }
+        if unconfirmed.is_empty() {
+            return Verdict::Readable;
+        }
+
+        // If the commit needs one of these members, waiting for its reply costs no availability.
+        let voters = voters();
+        let has_quorum =
+            voters.iter().filter(|voter| !unconfirmed.contains(voter)).count() > voters.len() / 2;
+        if has_quorum && !is_reply_due && self.versions.is_usual(&command.shape) {
+            Verdict::Readable
+        } else {
+            Verdict::Awaited(unconfirmed)
+        }
     }
 }
 
@@ -169,15 +201,23 @@ mod tests {
         Proposed::new(&text.to_owned(), || true).unwrap()
     }
 
-    fn awaited(members: &[u64], is_usual: bool) -> Verdict {
-        Verdict::Awaited { members: members.to_vec(), is_usual }
+    /// Judges a command from the build 10, in a group of three voters.
+    fn judge(readers: &Readers, text: &str, contact: Contact) -> Verdict {
+        readers.judge(10, &command(text), |_| contact, || vec![1, 2, 3])
+    }
+
+    /// A group that has accepted texts.
+    fn used_to_texts(builds: [(u64, u64); 3]) -> Readers {
+        let mut readers = Readers::default();
+        readers.handle_versions(Arc::new(Versions { builds: builds.into(), accepted: command("a").shape }));
+        readers
     }
 
     #[test]
     fn only_other_builds_of_current_members_are_asked() {
         let readers = readers([(1, 10), (2, 10), (3, 20)]);
-        assert_eq!(readers.judge(10, &command("a"), |_| Contact::Disconnected), awaited(&[3], false));
-        assert_eq!(readers.judge(10, &command("a"), |_| Contact::Needless), Verdict::Readable);
+        assert_eq!(judge(&readers, "a", Contact::Disconnected), Verdict::Awaited(vec![3]));
+        assert_eq!(judge(&readers, "a", Contact::Needless), Verdict::Readable);
     }
 
     #[test]
@@ -186,25 +226,41 @@ mod tests {
         let refusals = [(command("b").key(), "no".to_owned())].into();
         readers.handle_reply(Reply { build: 20, readable: vec![command("a").key()], refusals });
 
-        let judge = |text| readers.judge(10, &command(text), |_| Contact::Connected);
+        let judge = |text| judge(&readers, text, Contact::Connected);
         assert_eq!(judge("a"), Verdict::Readable);
         assert_eq!(judge("b"), Verdict::Refused { member: 2, reason: "no".to_owned() });
-        assert_eq!(judge("c"), awaited(&[2, 3], false));
+        assert_eq!(judge("c"), Verdict::Awaited(vec![2, 3]));
     }
 
     #[test]
-    fn a_usual_command_waits_only_for_a_member_that_replies() {
-        let mut readers = Readers::default();
-        let versions = Versions { builds: [(1, 10), (2, 20)].into(), accepted: command("a").shape };
-        readers.handle_versions(Arc::new(versions));
-        let judge = |readers: &Readers, contact| readers.judge(10, &command("b"), |_| contact);
-        assert_eq!(judge(&readers, Contact::Connected), awaited(&[2], true));
-        assert_eq!(judge(&readers, Contact::Disconnected), Verdict::Readable);
+    fn a_usual_command_skips_a_minority_only_after_the_whole_time_for_its_reply() {
+        let mut readers = used_to_texts([(1, 10), (2, 10), (3, 20)]);
+        assert_eq!(judge(&readers, "b", Contact::Disconnected), Verdict::Readable);
 
-        readers.handle_silence(&[2]);
-        assert_eq!(judge(&readers, Contact::Connected), Verdict::Readable);
-        readers.handle_reply(Reply { build: 20, ..Reply::default() });
-        assert_eq!(judge(&readers, Contact::Connected), awaited(&[2], true));
+        let begin = Instant::now();
+        for waited in [Duration::ZERO, PROBE_TIME / 2] {
+            readers.handle_probed(10, command("b").key(), begin + waited);
+            assert_eq!(judge(&readers, "b", Contact::Connected), Verdict::Awaited(vec![3]));
+        }
+        readers.handle_probed(10, command("c").key(), begin + PROBE_TIME);
+        assert_eq!(judge(&readers, "b", Contact::Connected), Verdict::Readable);
+
+        readers.handle_reply(Reply { build: 20, readable: vec![command("c").key()], ..Reply::default() });
+        readers.handle_probed(10, command("c").key(), begin + PROBE_TIME);
+        readers.handle_probed(10, command("b").key(), begin + PROBE_TIME * 9);
+        assert_eq!(judge(&readers, "b", Contact::Connected), Verdict::Awaited(vec![3]));
+    }
+
+    #[test]
+    fn no_command_skips_members_that_a_quorum_needs() {
+        let mut readers = used_to_texts([(1, 10), (2, 20), (3, 20)]);
+        let begin = Instant::now();
+        for waited in [Duration::ZERO, PROBE_TIME * 9] {
+            readers.handle_probed(10, command("b").key(), begin + waited);
+        }
+        for contact in [Contact::Connected, Contact::Disconnected] {
+            assert_eq!(judge(&readers, "b", contact), Verdict::Awaited(vec![2, 3]));
+        }
     }
 
     #[test]

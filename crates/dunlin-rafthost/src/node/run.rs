@@ -87,6 +87,9 @@ pub(super) struct Runner<M: Machine> {
     /// Bytes of appends that were accepted since the driver was last polled.
     pub(super) admitted_len: u64,
     pub(super) is_behind: bool,
+    /// Whether this member is a learner that is loading a snapshot. It acknowledges no entries meanwhile, or it
+    /// would get its vote before it can serve.
+    pub(super) is_loading_learner: bool,
     /// Last applied index at the previous tick.
     applied_at_tick: u64,
     /// Last applied index for which the state's subscribers were woken.
@@ -157,6 +160,7 @@ impl<M: Machine> Runner<M> {
             unapplied_len: 0,
             admitted_len: 0,
             is_behind: false,
+            is_loading_learner: false,
             applied_at_tick: 0,
             announced_applied: Cell::new(0),
             sync_took: Duration::ZERO,

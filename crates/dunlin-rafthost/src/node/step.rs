@@ -6,7 +6,7 @@
 
 use std::time::SystemTime;
 
-use dunlin_rafthttp::raftpb::{Entry, Message, SnapshotMetadata};
+use dunlin_rafthttp::raftpb::{Entry, Message, MessageType, SnapshotMetadata};
 use tokio::sync::mpsc::error::TrySendError;
 
 use super::run::{End, Runner};
@@ -64,10 +64,13 @@ impl<M: Machine> Runner<M> {
         while self.unwritten.front().is_some_and(|step| step.number <= number) {
             let Some(step) = self.unwritten.pop_front() else { return };
             self.unwritten_len -= step.len;
-            self.send(step.messages);
             if let Some(snapshot) = step.snapshot {
+                let member = self.shared.id.0;
+                tracing::info!(%member, index = snapshot.index, "received the leader's snapshot, and is loading it");
+                self.is_loading_learner = snapshot.conf_state.learners.contains(&member);
                 self.apply(applier::Job::Install(snapshot));
             }
+            self.send(step.messages);
         }
     }
 
@@ -170,7 +173,11 @@ impl<M: Machine> Runner<M> {
         self.unapplied.push_back(job);
     }
 
-    fn send(&self, messages: Vec<Message>) {
+    fn send(&self, mut messages: Vec<Message>) {
+        if self.is_loading_learner {
+            // The leader asks again with each heartbeat.
+            messages.retain(|message| message.msg_type() != Ok(MessageType::AppResp) || message.reject);
+        }
         if !messages.is_empty() {
             self.transport.send(messages);
         }

@@ -98,8 +98,8 @@ impl<T: Store> Backend for InStore<T> {
         self.store.as_ref()
     }
 
-    fn has_applied(&self, index: u64) -> bool {
-        index <= self.location.applied
+    fn stored_index(&self) -> u64 {
+        self.location.applied
     }
 
     fn apply(&mut self, batch: Vec<Step<T::Command>>) -> Result<Vec<T::Output>, String> {

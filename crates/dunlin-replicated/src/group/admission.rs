@@ -2,20 +2,16 @@
 
 use dunlin_rafthost::node::NodeError;
 use dunlin_rafthttp::MemberId;
-use tokio::time::{Duration, Instant, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::Group;
 use super::commands::OPERATION;
 use crate::backend::Replicable;
 use crate::duties;
 use crate::error::{Error, Result};
-use crate::replicated::Proposed;
+use crate::replicated::{Proposed, voters_of};
 use crate::supervisor::Running;
-use crate::versions::{Contact, Verdict};
-
-/// How long a probe waits for its replies. After that, a command of a kind that the group has accepted before
-/// goes ahead, and any other is probed again.
-const PROBE_TIME: Duration = Duration::from_millis(500);
+use crate::versions::{Contact, PROBE_TIME, Readers, Verdict};
 
 impl<S: Replicable> Group<S> {
     /// Waits until the command may enter the log. Returns the features that its entry has to record.
@@ -25,44 +21,54 @@ impl<S: Replicable> Group<S> {
         command: &Proposed,
         deadline: Instant,
     ) -> Result<Vec<u64>> {
-        let observer = running.handle.observer();
-        let mut readers = observer.readers.subscribe();
-        let mut probe_end = None;
+        let mut readers = running.handle.observer().readers.subscribe();
+        let mut next_probe = None;
         loop {
-            let verdict = readers.borrow_and_update().judge(running.build, command, |id| running.contact(id));
-            let (members, is_usual) = match verdict {
-                Verdict::Readable => break,
+            let verdict = running.judge(&readers.borrow_and_update(), command);
+            let members = match verdict {
+                Verdict::Readable => {
+                    return Ok(readers.borrow().versions.news_in(running.build, &command.shape));
+                }
                 Verdict::Refused { member, reason } => return Err(refused(member, &reason)),
-                Verdict::Awaited { members, is_usual } => (members, is_usual),
+                Verdict::Awaited(members) => members,
             };
 
-            let now = Instant::now();
-            match probe_end {
-                Some(end) if now < end => drop(timeout_at(end, readers.changed()).await),
-                Some(_) if is_usual => {
-                    observer.readers.send_modify(|readers| readers.handle_silence(&members));
-                    break;
-                }
-                Some(_) if now + PROBE_TIME >= deadline => return Err(unconfirmed(&members)),
-                _ => probe_end = Some(self.probe(running, command, deadline).await?),
+            if let Some(at) = next_probe.filter(|at| Instant::now() < *at) {
+                timeout_at(at, readers.changed()).await.ok();
+                continue;
+            }
+            if next_probe.is_some() && Instant::now() >= deadline {
+                return Err(unconfirmed(&members));
+            }
+
+            match timeout_at(deadline, running.probe(command)).await {
+                Ok(Ok(())) => next_probe = Some(deadline.min(Instant::now() + PROBE_TIME)),
+                Err(_) if next_probe.is_some() => return Err(unconfirmed(&members)),
+                Err(_) => return Err(self.without_effect(OPERATION, NodeError::Unproposed).await),
+                Ok(Err(error)) => return Err(self.without_effect(OPERATION, error).await),
             }
         }
-        Ok(readers.borrow().versions.news_in(running.build, &command.shape))
-    }
-
-    /// Commits a probe, and returns when its replies are due. That leaves the command half of its time.
-    async fn probe(&self, running: &Running<S>, command: &Proposed, deadline: Instant) -> Result<Instant> {
-        let proposing = duties::propose(&running.handle, command.probe(running.build));
-        if let Err(error) = timeout_at(deadline, proposing).await.unwrap_or(Err(NodeError::Unproposed)) {
-            return Err(self.without_effect(OPERATION, error).await);
-        }
-
-        let now = Instant::now();
-        Ok(now + PROBE_TIME.min(deadline.saturating_duration_since(now) / 2))
     }
 }
 
 impl<S: Replicable> Running<S> {
+    fn judge(&self, readers: &Readers, command: &Proposed) -> Verdict {
+        readers.judge(self.build, command, |id| self.contact(id), || voters_of(&self.handle.roster()))
+    }
+
+    /// Returns once this member has applied the probe.
+    async fn probe(&self, command: &Proposed) -> Result<(), NodeError> {
+        duties::propose(&self.handle, command.probe(self.build)).await?;
+
+        let key = command.key();
+        // The other commands that wait have their own timers, so they aren't woken.
+        self.handle.observer().readers.send_if_modified(|readers| {
+            readers.handle_probed(self.build, key, Instant::now().into_std());
+            false
+        });
+        Ok(())
+    }
+
     fn contact(&self, id: u64) -> Contact {
         if id == self.handle.id().0 || self.handle.roster().member(id).is_none() {
             Contact::Needless
@@ -83,7 +89,7 @@ fn refused(member: u64, reason: &str) -> Error {
 
 fn unconfirmed(members: &[u64]) -> Error {
     Error::Unavailable(format!(
-        "cannot commit the command: it is of a new kind, and the members {members:?} run another version and \
-         haven't confirmed that they can read it; start, upgrade or remove them"
+        "cannot commit the command: the members {members:?} run another version, and haven't confirmed that they \
+         can read it; start, upgrade or remove them"
     ))
 }

@@ -122,6 +122,7 @@ struct Counts {
 
 struct World<'a> {
     rng: Rng,
+    now: Instant,
     log: Vec<Bytes>,
     members: [Member; 3],
     can_roll_back: bool,
@@ -181,7 +182,7 @@ impl World<'_> {
             false => Contact::Disconnected,
         };
 
-        match self.members[place].readers.judge(build, &pending.command, contact) {
+        match self.members[place].readers.judge(build, &pending.command, contact, || vec![1, 2, 3]) {
             Verdict::Readable => {
                 let features = self.members[place].readers.versions.news_in(build, &pending.command.shape);
                 self.log.push(Envelope { features, ..pending.command.envelope() }.seal((0, 0), 0));
@@ -193,11 +194,11 @@ impl World<'_> {
                 assert!(pending.needs_upgrade, "a command that all can read was rejected");
                 self.counts.rejected += 1;
             }
-            Verdict::Awaited { members, is_usual } => {
+            Verdict::Awaited(_) => {
                 self.note(pending.command.probe(build));
-                if is_usual && self.rng.u8(..4) == 0 {
-                    self.members[place].readers.handle_silence(&members);
-                }
+                self.advance(place, usize::MAX);
+                self.now += PROBE_TIME / 2;
+                self.members[place].readers.handle_probed(build, pending.command.key(), self.now);
                 self.members[place].pending = Some(pending);
             }
         }
@@ -236,6 +237,7 @@ fn no_rollout_stops_a_member() {
         let members = [OLD; 3].map(Member::new);
         let mut world = World {
             rng: Rng::with_seed(seed),
+            now: Instant::now(),
             log: Vec::new(),
             members,
             can_roll_back: true,

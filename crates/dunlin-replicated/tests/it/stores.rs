@@ -1,11 +1,10 @@
 //! A state on disk.
 
 use std::fs;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dunlin_replicated::{Entry, Error, Group, OnDisk, Role, Store, StoreResult};
+use dunlin_replicated::{Entry, Error, Group, Health, OnDisk, Role, Store, StoreResult};
 
 use crate::file_store::{Append, FileStore, Rows, cut_power};
 use crate::site::{Members, Site, failure, stop_all, until, wait_role, wait_status};
@@ -134,13 +133,11 @@ async fn a_failing_store_stops_its_member_with_the_cause() {
     assert!(member.stopped().await.to_string().ends_with("to the store: disk on fire"));
 }
 
-static IS_IMPORTING: AtomicBool = AtomicBool::new(false);
-static MAY_IMPORT: AtomicBool = AtomicBool::new(false);
-
-/// Member 4's import waits for `MAY_IMPORT`, as a large store's takes minutes.
+/// An import takes as long as the file `hold` is among its member's marks, as a large store's takes minutes. It
+/// creates the file `importing` there.
 struct SlowStore {
     files: FileStore,
-    is_slow: bool,
+    marks: PathBuf,
 }
 
 impl Store for SlowStore {
@@ -150,7 +147,10 @@ impl Store for SlowStore {
     type Snapshot = Rows;
 
     fn open(dir: &Path) -> StoreResult<Self> {
-        Ok(Self { files: FileStore::open(dir)?, is_slow: dir.parent().unwrap().ends_with("4/state") })
+        Ok(Self {
+            files: FileStore::open(dir)?,
+            marks: dir.ancestors().nth(2).unwrap().with_extension("marks"),
+        })
     }
 
     fn applied(&self) -> StoreResult<u64> {
@@ -175,12 +175,57 @@ impl Store for SlowStore {
 
     fn import(&mut self, records: Vec<Append>, applied: u64) -> StoreResult<()> {
         let begin = std::time::Instant::now();
-        while self.is_slow && !MAY_IMPORT.load(Ordering::Relaxed) && begin.elapsed() < crate::site::PATIENCE {
-            IS_IMPORTING.store(true, Ordering::Relaxed);
+        while self.marks.join("hold").exists() && begin.elapsed() < crate::site::PATIENCE {
+            fs::write(self.marks.join("importing"), "")?;
             std::thread::sleep(Duration::from_millis(10));
         }
         self.files.import(records, applied)
     }
+}
+
+/// Starts a member, and waits until its import hangs. Returns the file that holds it.
+async fn start_importing(site: &Site, id: u64) -> (Group<OnDisk<SlowStore>>, PathBuf) {
+    let marks = site.dir(id).with_extension("marks");
+    fs::create_dir(&marks).unwrap();
+    fs::write(marks.join("hold"), "").unwrap();
+
+    let member = site.start(id).await;
+    until(async || marks.join("importing").exists()).await;
+    (member, marks.join("hold"))
+}
+
+#[tokio::test]
+async fn a_new_member_has_no_vote_and_is_degraded_until_its_import_has_ended() {
+    let site = Site::new(1);
+    let first: Group<OnDisk<SlowStore>> = site.start(1).await;
+    first.propose((1, vec![0])).await.unwrap();
+    while site.snapshot_count(1) < 2 {
+        first.propose((1, vec![0])).await.unwrap();
+    }
+    first.add_member(2, &site.urls[&2]).await.unwrap();
+
+    let (second, hold) = start_importing(&site, 2).await;
+    let mut status = first.status();
+    let promoted = status.wait_for(|status| status.members[&2].role == Role::Voter);
+    let is_promoted = tokio::time::timeout(Duration::from_secs(1), promoted).await.is_ok();
+    let health = second.status().borrow().health.clone();
+    fs::remove_file(hold).unwrap();
+    assert!(!is_promoted && matches!(health, Health::Degraded(_)), "{is_promoted} {health:?}");
+
+    wait_role(&first, 2, Role::Voter).await;
+    wait_status(&second, |status| status.health == Health::Healthy).await;
+}
+
+#[tokio::test]
+async fn a_store_that_is_ahead_of_its_group_stops_its_member() {
+    let site = Site::new(1);
+    let member: Group<Files> = site.start(1).await;
+    member.propose((1, vec![0])).await.unwrap();
+    member.stop().await;
+
+    let mut store = FileStore::open(&site.dir(1).join("state/0000000000000000")).unwrap();
+    store.import(Vec::new(), 1_000).unwrap();
+    assert!(failure::<Files>(site.builder(1)).await.contains("claims to have entry 1000"));
 }
 
 #[tokio::test]
@@ -195,15 +240,14 @@ async fn a_leader_that_is_still_importing_does_not_send_its_previous_store() {
         members[&1].propose((1, vec![0])).await.unwrap();
     }
 
-    let _importing: Group<OnDisk<SlowStore>> = site.start(4).await;
-    until(async || IS_IMPORTING.load(Ordering::Relaxed)).await;
+    let (_importing, hold) = start_importing(&site, 4).await;
     until(async || members[&1].transfer_leadership(4).await.is_ok()).await;
     let late: Group<OnDisk<SlowStore>> = site.start(5).await;
     wait_status(&late, |status| status.leader.is_some()).await;
 
     let count = |store: &SlowStore| store.files.rows.get(&1).map(Vec::len);
     let early = late.with_timeout(Duration::from_secs(2)).read(count).await;
-    MAY_IMPORT.store(true, Ordering::Relaxed);
+    fs::remove_file(hold).unwrap();
     assert!(matches!(early, Ok(Some(100)) | Err(Error::Unavailable(_))), "{early:?}");
     assert_eq!(late.read(count).await, Ok(Some(100)));
 }

@@ -122,11 +122,15 @@ async fn a_value_that_only_a_newer_type_holds_is_rejected_and_blocks_no_other() 
     let new: Group<Addresses<IpAddr>> = site.start(3).await;
     wait_builds(&new, 2).await;
 
-    // Until a text has been accepted, the verdicts don't depend on how quickly the old members reply.
     let reason = rejection(new.propose("::1".parse().unwrap()).await);
     assert!(reason.contains("runs a version that can't read it"), "{reason}");
     new.propose("10.0.0.1".parse().unwrap()).await.unwrap();
-    rejection(new.propose("::1".parse().unwrap()).await);
+    rejection(new.propose("::2".parse().unwrap()).await);
+    for millis in 1..40 {
+        let hasty = new.with_timeout(std::time::Duration::from_millis(millis));
+        let error = hasty.propose(format!("::{millis}:1").parse().unwrap()).await.unwrap_err();
+        assert!(error.had_no_effect(), "{error}");
+    }
     assert_eq!(old[&1].read(|addresses| addresses.0.len()).await, Ok(1));
 }
 

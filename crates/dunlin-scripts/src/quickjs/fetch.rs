@@ -38,7 +38,7 @@ impl Fetch {
 
         let mut builder = Request::builder().method(self.method.as_str()).uri(encode_url(&self.url));
         for (name, value) in self.headers {
-            builder = builder.header(name, value);
+            builder = builder.header(name, value.into_bytes());
         }
 
         let mut request = builder.body(body.into()).map_err(|error| format!("fetch failed: {error}"))?;

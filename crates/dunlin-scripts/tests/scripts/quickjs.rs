@@ -124,7 +124,8 @@ async fn serve_gzip(listener: &TcpListener, text: &str) -> (String, TcpStream) {
 #[tokio::test]
 async fn fetch_takes_what_the_standard_takes_and_keeps_no_stale_connection() {
     let app = app("messages = { get: (_, url) =>
-        fetch(url, { headers: { 'X-Level': 7 }, body: null }).then((reply) => reply.json(), String) }");
+        fetch(url, { headers: { 'X-Level': 7, 'X-Name': 'Zoë' }, body: null })
+            .then((reply) => reply.json(), String) }");
     let ann = join(&app, "ann", "a").await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!(" http://{}/a b/%2F?name=Zoë Lee#top\n", listener.local_addr().unwrap());
@@ -133,6 +134,7 @@ async fn fetch_takes_what_the_standard_takes_and_keeps_no_stale_connection() {
         tokio::join!(ask(&ann, "get", &url), serve_gzip(&listener, "\u{feff}[7]"));
     assert_eq!(response, json!([7]));
     assert!(request.starts_with("GET /a%20b/%2F?name=Zo%C3%AB%20Lee HTTP/1.1"), "{request}");
+    assert!(request.contains("x-name: Zoë"), "{request}");
     assert!(request.contains("x-level: 7") && request.contains("user-agent: dunlin/"), "{request}");
 
     tokio::time::pause();

@@ -276,7 +276,7 @@ impl Users {
     }
 
     /// Kicks the other sessions of `session`'s user, and returns their number. Does nothing if `session` has
-    /// no uid. With [`App::logins`](crate::App::logins), each new login does this automatically.
+    /// no uid or has closed. With [`App::logins`](crate::App::logins), each new login does this automatically.
     ///
     /// As with [`kick`](Self::kick), the clients first receive this node's earlier broadcasts.
     ///
@@ -292,6 +292,10 @@ impl Users {
         let kick = Kick { client: Client::User(uid.to_string()), reason: reason.to_owned() };
         let request = KickOthers { kick, spared: session.id().get() };
         flush_broadcasts(session.app()).await;
+        // A later login may have kicked this session meanwhile, and must not be kicked in turn.
+        if session.is_closed() {
+            return Ok(0);
+        }
         let kicked = reach::ask_all(session.app(), Scope::Gates, &request).await?;
         Ok(kicked.complete("kick the user's other sessions")?.len())
     }

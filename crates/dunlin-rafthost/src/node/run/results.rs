@@ -73,6 +73,7 @@ impl<M: Machine> Runner<M> {
                 let member = self.shared.id.0;
                 tracing::info!(%member, index = snapshot.index, "caught up by loading the leader's snapshot");
 
+                self.is_loading_learner = false;
                 self.driver.handle_installed(&snapshot);
                 self.purge_snapshots(snapshot.index);
                 self.take_forwarded_changes();

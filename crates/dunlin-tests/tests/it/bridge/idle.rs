@@ -56,7 +56,7 @@ async fn start(keep_alive: KeepAlive, seen: &Arc<Seen>) -> WebApp {
     let app = WebApp::own(listener.local_addr().unwrap());
     let seen = seen.clone();
     tokio::spawn(async move {
-        for number in 0_u64.. {
+        for number in 0..=u64::MAX {
             let (stream, _) = listener.accept().await.unwrap();
             tokio::spawn(serve(stream, keep_alive, number % 2 == 0, seen.clone()));
         }
