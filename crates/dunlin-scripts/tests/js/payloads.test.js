@@ -259,7 +259,7 @@ for (const [name, create] of Object.entries(HOSTS)) {
     }
 
     test("a call keeps its keys, and their order", async () => {
-      const source = `{ "$serde_json::private::RawValue": "[1]", z: 1, a: 2 }`;
+      const source = `{ z: 1, "$serde_json::private::RawValue": "[1]", a: 2 }`;
       assert.equal(await TO_HANDLERS.call(room, source), show(make(source)));
       assert.equal(await room.request("relay", source), show(make(source)));
     });
@@ -336,7 +336,9 @@ for (const name of ["Node", "QuickJS"]) {
     test("a key that an input or an info can't keep is rejected", async () => {
       const source = `{ "$serde_json::private::RawValue": "[1]" }`;
       await assert.rejects(room.request("inputs", { first: 1, inputs: [make(source)] }), { code: 400, message: /is reserved/ });
-      assert.match(await room.request("pass", ["setInfo", source]), /is reserved/);
+      assert.match(await room.request("pass", ["setInfo", `{ z: 1, ...${source} }`]), /is reserved/);
+      assert.match(await room.request("pass", ["setInfo", source]), /unsupported nesting of RawValue/);
+      assert.match(await TO_HANDLERS.call(room, source), /unsupported nesting of RawValue/);
     });
 
     test("a timer's data can't make its room unsavable", async () => {

@@ -134,7 +134,8 @@ async fn fetch_takes_what_the_standard_takes_and_keeps_no_stale_connection() {
         tokio::join!(ask(&ann, "get", &url), serve_gzip(&listener, "\u{feff}[7]"));
     assert_eq!(response, json!([7]));
     assert!(request.starts_with("GET /a%20b/%2F?name=Zo%C3%AB%20Lee HTTP/1.1"), "{request}");
-    assert!(request.contains("x-name: Zoë"), "{request}");
+    let name: String = "x-name: Zoë".bytes().map(char::from).collect();
+    assert!(request.contains(&name), "{request}");
     assert!(request.contains("x-level: 7") && request.contains("user-agent: dunlin/"), "{request}");
 
     tokio::time::pause();

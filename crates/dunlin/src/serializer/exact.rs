@@ -16,6 +16,7 @@
 //! when reading.
 
 mod ignored;
+mod part;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::ignored::ignored_fields;
+pub(crate) use self::part::Part;
 pub(crate) use self::reader::{Document, Unread};
 pub(crate) use self::writer::{write_as, write_field};
 

@@ -15,7 +15,6 @@ use dunlin_files::chain;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::packed::PackedRoom;
 use super::samples::Declared;
@@ -24,7 +23,7 @@ use crate::context::contain;
 use crate::error::{Error, Result};
 use crate::room::large::{without_stalling, write_value};
 use crate::room::limits::{STATE_DEPTH_MAX, STATE_LEN_MAX};
-use crate::serializer::exact::{self, DEPTH_MAX, Document, ExactError, Format, Unread, ignored_fields};
+use crate::serializer::exact::{self, DEPTH_MAX, Document, ExactError, Format, Part, Unread, ignored_fields};
 use crate::serializer::outline::outline;
 use crate::serializer::shape::{self, Finding, Shape};
 use crate::service::AnyValue;
@@ -422,8 +421,7 @@ impl Codec {
         }
 
         let document = Document::new(state, depth_max).ok()?;
-        let stored =
-            document.part(document.read::<PackedRoom<&RawValue>>(&mut Unread::default()).ok()?.value);
+        let stored = document.part(document.read::<PackedRoom<Part<'_>>>(&mut Unread::default()).ok()?.value);
         let write = |value: &AnyValue| (self.write)(value, stored.format, depth_max).ok();
         let rewrite = |text: &str| {
             let document = Document::of_field(text, stored.format, depth_max);
@@ -434,7 +432,7 @@ impl Codec {
 
     fn read_within(&self, state: &[u8], depth_max: usize) -> CodecResult<(PackedRoom<AnyValue>, Unread)> {
         let document = Document::new(state, depth_max)?;
-        let room: PackedRoom<&RawValue> = document.read(&mut Unread::default())?;
+        let room: PackedRoom<Part<'_>> = document.read(&mut Unread::default())?;
 
         if let Some(original) = room.exact.as_deref().map(str::as_bytes)
             && exact::is_tagged(original)
@@ -472,8 +470,8 @@ impl Codec {
 pub(in crate::room) fn digest(state: &[u8]) -> Option<u64> {
     without_stalling(state.len(), || {
         let document = Document::new(state, DEPTH_MAX).ok()?;
-        let room: PackedRoom<&RawValue> = document.read(&mut Unread::default()).ok()?;
-        let value = room.value.get();
+        let room: PackedRoom<Part<'_>> = document.read(&mut Unread::default()).ok()?;
+        let value = room.value.0;
         let others =
             exact::write_as(&room.with_value(()).without_clocks(), Format::Tagged, DEPTH_MAX).ok()?;
 

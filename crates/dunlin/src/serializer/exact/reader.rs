@@ -8,8 +8,8 @@ use serde::de::{self, DeserializeSeed, Deserializer, Error as _, IgnoredAny, Vis
 use serde::{Deserialize, forward_to_deserialize_any};
 use serde_json::Number;
 use serde_json::de::SliceRead;
-use serde_json::value::RawValue;
 
+use super::part::{PART, Part, first_container};
 use super::{ExactError, Format, MARK, RAW_TYPES, Result};
 
 /// How many fields of each kind [`Unread`] lists, which is enough for one log line.
@@ -50,8 +50,8 @@ impl<'de> Document<'de> {
     }
 
     /// Wraps a raw part of this document, which inherits its format.
-    pub(crate) fn part(self, part: &'de RawValue) -> Self {
-        Self { text: part.get(), ..self }
+    pub(crate) fn part(self, part: Part<'de>) -> Self {
+        Self { text: part.0, ..self }
     }
 
     /// Reads the value. An error names the field.
@@ -188,7 +188,9 @@ impl<'a, 'de> Reader<'a, 'de> {
 
     /// The text of the next value, of any depth.
     fn peek_value(&mut self) -> Result<&'de str> {
-        self.peek();
+        if matches!(self.peek(), Some('{' | '[')) {
+            return first_container(self.rest).ok_or_else(|| ExactError::custom("the text is incomplete"));
+        }
         if let Some(string) = self.peek_simple_string() {
             return Ok(string);
         }
@@ -376,6 +378,9 @@ impl<'de> Deserializer<'de> for &mut Reader<'_, 'de> {
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, name: &'static str, visitor: V) -> Result<V::Value> {
+        if name == PART {
+            return visitor.visit_borrowed_str(self.take_value()?);
+        }
         if name.starts_with(RAW_TYPES) {
             return self.parse_next(|json| json.deserialize_newtype_struct(name, visitor));
         }

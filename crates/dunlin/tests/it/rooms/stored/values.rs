@@ -19,6 +19,8 @@ struct Race {
     cells: BTreeMap<(i32, i32), u8>,
     notes: Value,
     scores: Option<Scores>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    visits: BTreeMap<String, u8>,
     /// It cannot be read once it is set.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "refuse")]
     one_way: Option<u8>,
@@ -74,6 +76,13 @@ impl Race {
     }
 
     #[request]
+    async fn visit(&mut self, Msg(name): Msg<String>) -> Result<u8> {
+        let visits = self.visits.entry(name).or_default();
+        *visits += 1;
+        Ok(*visits)
+    }
+
+    #[request]
     async fn jam(&mut self) -> Result<()> {
         (self.best, self.one_way) = (9.0, Some(1));
         Ok(())
@@ -120,6 +129,16 @@ async fn floats_and_keys_come_back_in_the_value_the_list_and_a_scheduled_call() 
     assert_eq!(listed[0].info, (f64::NEG_INFINITY, [((1, -2), 3)].into()));
     let forged = json!(["$dunlin/2", ["$float", "NaN"]]);
     assert_eq!(code(&ann, "Race.lap", forged).await, 400);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_serde_json_reserves_comes_back() {
+    let ledger = Ledger::default();
+    for count in 1..=2 {
+        let (app, ann) = open(&ledger).await;
+        assert_eq!(ann.request::<u8>("Race.visit", "$serde_json::private::RawValue").await.unwrap(), count);
+        stop(app).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
