@@ -50,8 +50,8 @@ const QUICKJS = { "scripts.main": "rooms.ts" };
 const NODE = { ...QUICKJS, "scripts.node": process.execPath };
 /** @type {Limit} */
 const DATA = { kind: "data", megabytes: 256, afterCrash: 190 };
-/** V8 reserves this many megabytes for code, which count toward a data limit. */
-const RESERVED = 512;
+/** The megabytes of a data limit that V8 takes by reserving 512 for code, since a node is full at a share of its limit. */
+const RESERVED = 640;
 /** @type {Limit} */
 const NODE_DATA = { kind: "data", megabytes: DATA.megabytes + RESERVED, afterCrash: DATA.afterCrash + RESERVED };
 /** @type {Limit} */

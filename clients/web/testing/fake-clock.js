@@ -66,9 +66,10 @@ export class FakeClock {
  * @param {unknown} value
  */
 export function replace(object, name, value) {
-  const original = object[name];
-  object[name] = value;
-  return () => void (object[name] = original);
+  // Node's `navigator` has no setter.
+  const original = Object.getOwnPropertyDescriptor(object, name);
+  Object.defineProperty(object, name, { value, writable: true, configurable: true, enumerable: original?.enumerable ?? true });
+  return () => void (original ? Object.defineProperty(object, name, original) : delete object[name]);
 }
 
 /**

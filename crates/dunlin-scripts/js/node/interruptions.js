@@ -66,7 +66,9 @@ export function startWatchdog(setup, jobs) {
     heapMax: jobs.usage.heapMax,
     memoryMax: jobs.usage.memoryMax,
   };
-  const watchdog = new Worker(setup.modules["js/node/watchdog.cjs"], { eval: true, env: {}, execArgv: [], workerData });
+  // Each thread would reserve 512 MiB for its code, which counts toward `ulimit -d`.
+  const options = { eval: true, env: {}, execArgv: [], workerData, resourceLimits: { codeRangeSizeMb: 16 } };
+  const watchdog = new Worker(setup.modules["js/node/watchdog.cjs"], options);
   watchdog.on("message", (/** @type {FromWatchdog} */ message) => handleMessage(jobs, message));
 
   const value = (/** @type {boolean} */ needsStack, /** @type {boolean} */ checksHeap) => ({
