@@ -129,8 +129,8 @@ impl Readers {
         }
     }
 
-    /// Handles a probe of this member, once it has applied it. So it has seen all earlier replies, and its own
-    /// backlog never passes for another build's silence.
+    /// Handles a probe of this member, once it has applied it. So it has seen all earlier replies, and its
+    /// own backlog never passes for another build's silence.
     pub(crate) fn handle_probed(&mut self, own: u64, key: u64, now: Instant) {
         for &build in self.versions.builds.values() {
             if build == own || self.replies.contains_key(&(build, key)) {
@@ -142,7 +142,7 @@ impl Readers {
         }
     }
 
-    /// Decides on a command from a member with the build `own`. The closures are only called while builds differ.
+    /// Checks a command from a member with the build `own`. The closures are only called while builds differ.
     pub(crate) fn judge(
         &self,
         own: u64,

@@ -87,8 +87,8 @@ pub(super) struct Runner<M: Machine> {
     /// Bytes of appends that were accepted since the driver was last polled.
     pub(super) admitted_len: u64,
     pub(super) is_behind: bool,
-    /// Whether this member is a learner that is loading a snapshot. It acknowledges no entries meanwhile, or it
-    /// would get its vote before it can serve.
+    /// Whether this member is a learner that is loading a snapshot. It acknowledges no entries meanwhile, or
+    /// it would get its vote before it can serve.
     pub(super) is_loading_learner: bool,
     /// Last applied index at the previous tick.
     applied_at_tick: u64,

@@ -133,8 +133,8 @@ async fn a_failing_store_stops_its_member_with_the_cause() {
     assert!(member.stopped().await.to_string().ends_with("to the store: disk on fire"));
 }
 
-/// An import takes as long as the file `hold` is among its member's marks, as a large store's takes minutes. It
-/// creates the file `importing` there.
+/// An import takes as long as the file `hold` is among its member's marks, as a large store's takes minutes.
+/// It creates the file `importing` there.
 struct SlowStore {
     files: FileStore,
     marks: PathBuf,

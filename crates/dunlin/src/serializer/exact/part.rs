@@ -1,7 +1,7 @@
 //! Skips a value in a document without reading it.
 //!
-//! `serde_json` won't skip an object that begins with the name of its `RawValue`. A player can choose that text as
-//! a key, and the room must still load.
+//! `serde_json` won't skip an object that begins with the name of its `RawValue`. A player can choose that
+//! text as a key, and the room must still load.
 
 use std::fmt;
 
