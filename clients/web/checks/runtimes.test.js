@@ -15,6 +15,7 @@ const MODULES = ["dunlin.js", "sync.js", "predict.js", "channels.js", "minigame.
 const TESTS = scriptsIn("test").filter((path) => !/^test\/(connection|events|files|minigame.*|page|sequences|sse)\.test\.js$/.test(path));
 const HARNESS = ["runtimes", "fake-platform", "in-runtime", "through-platform"].map((name) => `testing/${name}.js`);
 
+// Cocos and Metro compile with Babel 7.
 const LOOSE = ["@babel/preset-env", { loose: true, modules: false, targets: "ie 11" }];
 const METRO = ["module:@react-native/babel-preset", { disableImportExportTransform: true, enableBabelRuntime: false }];
 

@@ -186,7 +186,12 @@ impl Log {
         tracing::subscriber::set_global_default(tracing_subscriber::registry()).ok();
         let log = Self::default();
         let writer = log.clone();
-        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone());
+        // A test that fails shows its log.
+        let writer = tracing_subscriber::fmt::writer::Tee::new(
+            move || writer.clone(),
+            tracing_subscriber::fmt::TestWriter::new(),
+        );
+        let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(writer);
         (log, tracing::subscriber::set_default(subscriber.finish()))
     }
 
