@@ -50,6 +50,7 @@ pub(crate) struct Dialed {
     /// Reads and writes the socket.
     pub(crate) task: AbortHandle,
     pub(crate) tls: Tls,
+    pub(crate) server: Server,
     /// Host, port and database.
     pub(crate) place: Arc<str>,
 }
@@ -223,6 +224,7 @@ impl Target {
                 client,
                 task: tokio::spawn(connection).abort_handle(),
                 tls: self.tls.clone(),
+                server: server.clone(),
                 place,
             }),
             Ok(Ok(Err(error))) => Err(Failure::Connect { server: place, source: Arc::new(error) }),

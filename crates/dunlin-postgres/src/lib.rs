@@ -29,6 +29,7 @@
 
 mod activity;
 mod batches;
+mod cancel;
 mod cleanup;
 mod config;
 mod copy;

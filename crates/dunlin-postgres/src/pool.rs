@@ -24,6 +24,7 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
 
+use crate::cancel::cancel;
 use crate::dialer::{Dialed, Dialer};
 use crate::error::Failure;
 use crate::limits::{CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, IDLE_TIME, QUIET_TIME, RETRY_PAUSES};
@@ -258,10 +259,9 @@ impl Drop for Lease<'_> {
     fn drop(&mut self) {
         let Some(connection) = self.connection.take() else { return };
         self.pool.runtime.spawn(async move {
-            let Dialed { client, task, tls, .. } = &connection.dialed;
             // A backend waiting for a lock doesn't notice a closed socket. Canceling is best effort.
-            timeout(CANCEL_TIME, client.cancel_token().cancel_query(tls.clone())).await.ok();
-            task.abort();
+            timeout(CANCEL_TIME, cancel(&connection.dialed)).await.ok();
+            connection.dialed.task.abort();
             drop(connection);
         });
     }

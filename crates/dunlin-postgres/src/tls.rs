@@ -107,6 +107,18 @@ impl Tls {
     }
 }
 
+impl Tls {
+    pub(crate) async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        host: String,
+        socket: S,
+    ) -> io::Result<tokio_rustls::client::TlsStream<S>> {
+        let name =
+            ServerName::try_from(host).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        self.connector.connect(name, socket).await
+    }
+}
+
 impl MakeTlsConnect<Socket> for Tls {
     type Stream = Stream;
     type TlsConnect = Self;
@@ -123,11 +135,7 @@ impl TlsConnect<Socket> for Tls {
     type Future = BoxFuture<'static, io::Result<Stream>>;
 
     fn connect(self, socket: Socket) -> Self::Future {
-        Box::pin(async move {
-            let name = ServerName::try_from(self.host)
-                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            Ok(Stream(Box::new(self.connector.connect(name, socket).await?)))
-        })
+        Box::pin(async move { Ok(Stream(Box::new(self.shake_hands(self.host.clone(), socket).await?))) })
     }
 }
 
