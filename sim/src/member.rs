@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
-use dunlin_cluster::VoterRefusal;
+use dunlin_links::VoterRefusal;
 use dunlin_rafthost::driver::{AppliedChange, Driver, RequestId, Step, WriteJob, leads};
 use dunlin_rafthttp::MemberId;
 use dunlin_rafthttp::raftpb::{ConfChangeType, Entry, Message, MessageType, SnapshotMetadata};

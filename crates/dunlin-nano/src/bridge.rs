@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::Peer;
-use dunlin_cluster::bridge::{ForeignNodes, LocalNode, address};
+use dunlin_links::Peer;
+use dunlin_links::bridge::{ForeignNodes, LocalNode, address};
 use dunlin_registry::Registry;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use futures_util::future::BoxFuture;
@@ -19,7 +19,7 @@ use crate::membership::Membership;
 use crate::routing::Routing;
 use crate::{master, member, membership};
 
-/// Starts a node's bridge. Pass this function as `StartOptions::bridge` in `dunlin-cluster`.
+/// Starts a node's bridge. Pass this function as `StartOptions::bridge` in `dunlin-links`.
 #[must_use]
 pub fn start(node: LocalNode) -> Arc<dyn ForeignNodes> {
     let node = Arc::new(node);

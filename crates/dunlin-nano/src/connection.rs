@@ -8,8 +8,8 @@ use std::io;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use dunlin_cluster::bridge::{Connector, LocalNode, redial_backoff};
-use dunlin_cluster::limits::{HELLO_TIMEOUT, WINDOW_LEN};
+use dunlin_links::bridge::{Connector, LocalNode, redial_backoff};
+use dunlin_links::limits::{HELLO_TIMEOUT, WINDOW_LEN};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::{Request, Response, Uri};

@@ -17,12 +17,12 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin_cluster::LinkHandler;
-use dunlin_cluster::bridge::{BatchStream, FrameSender, LocalNode, redial_backoff};
-use dunlin_cluster::frame::Frame;
-use dunlin_cluster::limits::HELLO_TIMEOUT;
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
+use dunlin_links::LinkHandler;
+use dunlin_links::bridge::{BatchStream, FrameSender, LocalNode, redial_backoff};
+use dunlin_links::frame::Frame;
+use dunlin_links::limits::HELLO_TIMEOUT;
 use dunlin_lock::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;

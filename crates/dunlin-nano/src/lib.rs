@@ -13,7 +13,7 @@
 //!
 //! With I/O:
 //!
-//! - `bridge.rs`: the interface that `dunlin-cluster` uses.
+//! - `bridge.rs`: the interface that `dunlin-links` uses.
 //! - `connection.rs`: a connection to a Go node. `calls.rs`: the calls on it.
 //! - `backends.rs`: Go nodes with services. `gates.rs`: Go nodes whose clients call services here.
 //! - `routing.rs`: takes a call to the node that knows its seats. `siblings.rs`: connections to those nodes.

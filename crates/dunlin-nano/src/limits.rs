@@ -1,4 +1,4 @@
-//! This crate's limits, each with its rationale. Limits shared with links are in [`dunlin_cluster::limits`].
+//! This crate's limits, each with its rationale. Limits shared with links are in [`dunlin_links::limits`].
 
 use std::time::Duration;
 

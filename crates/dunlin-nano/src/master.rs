@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin_cluster::bridge::{LocalNode, address, redial_backoff};
-use dunlin_cluster::limits::HELLO_TIMEOUT;
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
+use dunlin_links::bridge::{LocalNode, address, redial_backoff};
+use dunlin_links::limits::HELLO_TIMEOUT;
 use dunlin_lock::Mutex;
 use dunlin_registry::Registry;
 use dunlin_registry::nodes::{Announced, NodeRecord, NodeTable};

@@ -16,10 +16,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dunlin_cluster::bridge::LocalNode;
-use dunlin_cluster::limits::{REDIAL_PAUSE_MIN, STOP_TIMEOUT};
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
+use dunlin_links::bridge::LocalNode;
+use dunlin_links::limits::{REDIAL_PAUSE_MIN, STOP_TIMEOUT};
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::NodeRecord;
 use tokio::sync::watch;

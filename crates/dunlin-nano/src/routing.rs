@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::bridge::LocalNode;
 use dunlin_ids::NodeId;
+use dunlin_links::bridge::LocalNode;
 use tonic::{Code, Request, Response, Status};
 
 use crate::backends::Backends;

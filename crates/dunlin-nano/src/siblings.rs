@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use dunlin_cluster::bridge::{LocalNode, address, redial_backoff};
-use dunlin_cluster::limits::HELLO_TIMEOUT;
 use dunlin_ids::NodeId;
+use dunlin_links::bridge::{LocalNode, address, redial_backoff};
+use dunlin_links::limits::HELLO_TIMEOUT;
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::NodeRecord;
 use futures_util::future::join_all;

@@ -207,20 +207,20 @@ pub use dunlin_client::{
     ChannelItem, ChannelPosition, Erasure, ItemPage, Members, Received, StayEnd, SubscribeOptions,
     Subscription, SubscriptionError, SubscriptionEvent, SyncError, Synced,
 };
-#[cfg(feature = "cluster")]
-#[doc(hidden)] // Hidden because only `dunlin-node` opens its store before it starts the application.
-pub use dunlin_cluster::check_protocol;
-#[cfg(feature = "cluster")]
-pub use dunlin_cluster::core::Policy;
-#[cfg(feature = "cluster")]
-pub use dunlin_cluster::{
-    Cluster as Links, ClusterConfig, Io, Listening, Network, RemoteRegistryError, TcpNetwork, Timing,
-    TlsConfig, VoterConfig, registry_over_tls,
-};
 pub use dunlin_directory::{LoginToken, RoomToken};
 pub use dunlin_files::{CertificateWarning, UsedCertificate};
 #[cfg(feature = "cluster")]
 pub use dunlin_ids::NodeId;
+#[cfg(feature = "cluster")]
+#[doc(hidden)] // Hidden because only `dunlin-node` opens its store before it starts the application.
+pub use dunlin_links::check_protocol;
+#[cfg(feature = "cluster")]
+pub use dunlin_links::core::Policy;
+#[cfg(feature = "cluster")]
+pub use dunlin_links::{
+    Cluster as Links, ClusterConfig, Io, Listening, Network, RemoteRegistryError, TcpNetwork, Timing,
+    TlsConfig, VoterConfig, registry_over_tls,
+};
 pub use dunlin_macros::{ApiError, Event, service};
 #[cfg(feature = "cluster")]
 pub use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};

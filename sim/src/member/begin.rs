@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use dunlin_cluster::rules::{check_configuration, settings_of};
-use dunlin_cluster::{ClusterConfig, VoterConfig, VoterRefusal};
+use dunlin_links::rules::{check_configuration, settings_of};
+use dunlin_links::{ClusterConfig, VoterConfig, VoterRefusal};
 use dunlin_rafthost::consensus::Recovered;
 use dunlin_rafthost::driver::{Proposal, RequestId, member_change};
 use dunlin_rafthost::guard::{

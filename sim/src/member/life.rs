@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
-use dunlin_cluster::VoterRefusal;
+use dunlin_links::VoterRefusal;
 use dunlin_rafthost::consensus::{CoreConfig, MemberCore, Recovered};
 use dunlin_rafthost::driver::Driver;
 use dunlin_rafthost::log::{Batch, Identity, Log, LogConfig, LogError};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dunlin::{App, ClusterConfig};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use tokio::time::sleep;
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use dunlin::{ClusterConfig, Node};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::{LogRegistry, MemoryRegistry};
 use fastrand::Rng;
 

@@ -46,7 +46,7 @@ const ARROWS: [Arrows; 48] = [
     ),
     Arrows::of("dunlin-etcd", &["dunlin-files", "dunlin-net", "dunlin-registry"], &["dunlin-etcd"]),
     Arrows::of(
-        "dunlin-cluster",
+        "dunlin-links",
         &[
             "dunlin-files",
             "dunlin-ids",
@@ -59,7 +59,7 @@ const ARROWS: [Arrows; 48] = [
     ),
     Arrows::of(
         "dunlin-nano",
-        &["dunlin-cluster", "dunlin-files", "dunlin-ids", "dunlin-registry"],
+        &["dunlin-files", "dunlin-ids", "dunlin-links", "dunlin-registry"],
         &["dunlin-net"],
     ),
     Arrows::of("dunlin-macros", &[], &[]),
@@ -68,11 +68,11 @@ const ARROWS: [Arrows; 48] = [
         "dunlin",
         &[
             "dunlin-client",
-            "dunlin-cluster",
             "dunlin-directory",
             "dunlin-files",
             "dunlin-handover",
             "dunlin-ids",
+            "dunlin-links",
             "dunlin-macros",
             "dunlin-nano",
             "dunlin-net",
@@ -110,7 +110,7 @@ const ARROWS: [Arrows; 48] = [
     Arrows::of(
         "dunlin-entrances",
         &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-files", "dunlin-wire"],
-        &["dunlin-cluster", "dunlin-entrances", "dunlin-registry"],
+        &["dunlin-entrances", "dunlin-links", "dunlin-registry"],
     ),
     Arrows::of(
         "dunlin-admin",
@@ -229,9 +229,9 @@ const ARROWS: [Arrows; 48] = [
             "dunlin",
             "dunlin-channels",
             "dunlin-client",
-            "dunlin-cluster",
             "dunlin-entrances",
             "dunlin-jwt",
+            "dunlin-links",
             "dunlin-matchmaking",
             "dunlin-registry",
         ],
@@ -240,7 +240,7 @@ const ARROWS: [Arrows; 48] = [
     Arrows::of(
         "dunlin-sim",
         &[
-            "dunlin-cluster",
+            "dunlin-links",
             "dunlin-raft",
             "dunlin-rafthost",
             "dunlin-rafthttp",
@@ -259,12 +259,12 @@ const ARROWS: [Arrows; 48] = [
             "dunlin-bridge",
             "dunlin-channels",
             "dunlin-client",
-            "dunlin-cluster",
             "dunlin-entrances",
             "dunlin-files",
             "dunlin-gen",
             "dunlin-http",
             "dunlin-jwt",
+            "dunlin-links",
             "dunlin-matchmaking",
             "dunlin-node",
             "dunlin-postgres",
@@ -321,7 +321,7 @@ const TOOLS: &[&str] = &["dunlin-cli", "dunlin-demo", "hdrhistogram", "indicatif
 
 /// Crates for several nodes, which a program with one node does without. `dunlin` then has no default features.
 const CLUSTER: &[&str] =
-    &["dunlin-cluster", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry", "h2", "hyper", "prost", "tonic"];
+    &["dunlin-links", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry", "h2", "hyper", "prost", "tonic"];
 
 /// Crates with those that they must not depend on, not even indirectly.
 const BANS: [(&str, &[&str]); 6] = [

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::limits::{REDIAL_PAUSE_MIN, STOP_TIMEOUT};
 use dunlin_ids::NodeId;
+use dunlin_links::limits::{REDIAL_PAUSE_MIN, STOP_TIMEOUT};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 

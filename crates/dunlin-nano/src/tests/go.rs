@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster::bridge::Connector;
-use dunlin_cluster::{Listening, Network as _};
+use dunlin_links::bridge::Connector;
+use dunlin_links::{Listening, Network as _};
 use dunlin_net::accept_connections;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};

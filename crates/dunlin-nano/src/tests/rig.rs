@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Answer, Call, Frame, Outcome, Refusal, Reply, Said};
-use dunlin_cluster::{
+use dunlin_links::frame::{Answer, Call, Frame, Outcome, Refusal, Reply, Said};
+use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartOptions,
 };
 use dunlin_registry::MemoryRegistry;

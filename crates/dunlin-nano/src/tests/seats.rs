@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Push, Said};
+use dunlin_links::frame::{Push, Said};
 use tokio::time::sleep;
 
 use super::go::{Go, Received};
@@ -230,5 +230,5 @@ async fn a_node_without_the_bridge_does_not_delay_a_claim() {
 
     let began = tokio::time::Instant::now();
     game.seat(&game.one, 5).await;
-    assert!(began.elapsed() < dunlin_cluster::limits::HELLO_TIMEOUT);
+    assert!(began.elapsed() < dunlin_links::limits::HELLO_TIMEOUT);
 }

@@ -2,7 +2,7 @@
 //! nodes how the node is configured.
 //!
 //! A record also lists the settings that must be equal on all nodes, as `NAME = VALUE`. They are values to
-//! compare, not features, and `settings.rs` in `dunlin-cluster` handles them.
+//! compare, not features, and `settings.rs` in `dunlin-links` handles them.
 //!
 //! Invariant: a name keeps its text and its meaning as long as the protocol number stays the same.
 

@@ -336,7 +336,7 @@ impl Node {
         // Several addresses may share the same files.
         certificates.dedup();
         #[cfg(feature = "cluster")]
-        certificates.extend(self.cluster_links().into_iter().flat_map(dunlin_cluster::Cluster::certificates));
+        certificates.extend(self.cluster_links().into_iter().flat_map(dunlin_links::Cluster::certificates));
         certificates
     }
 

@@ -89,7 +89,7 @@ pub enum StartError {
     /// The node could not join its cluster.
     #[cfg(feature = "cluster")]
     #[error("could not join the cluster")]
-    Cluster(#[source] dunlin_cluster::StartError),
+    Cluster(#[source] dunlin_links::StartError),
     /// The node is part of a cluster, but its room store isn't shared with the other nodes.
     #[cfg(feature = "cluster")]
     #[error(

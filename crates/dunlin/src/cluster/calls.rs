@@ -14,9 +14,9 @@ pub(super) mod session_calls;
 
 use std::sync::Arc;
 
-use dunlin_cluster::{Lost, Peer, PendingAnswer, SendError, frame};
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
+use dunlin_links::{Lost, Peer, PendingAnswer, SendError, frame};
 
 use self::order::{Destination, Login, Position, Stage};
 use super::keys::Keys;

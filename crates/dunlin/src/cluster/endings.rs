@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use dunlin_cluster::frame::Holding;
 use dunlin_ids::NodeId;
+use dunlin_links::frame::Holding;
 use dunlin_lock::Mutex;
 
 use super::keys::Keys;

@@ -10,8 +10,8 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{Gap, Holding, RoomState};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{Gap, Holding, RoomState};
 use dunlin_registry::nodes::NodeRecord;
 
 use super::mesh::Mesh;

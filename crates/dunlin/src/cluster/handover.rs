@@ -24,11 +24,11 @@ mod timers;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{Claimed, Client, Revoke, RoomState};
 use dunlin_handover::event::Event;
 use dunlin_handover::{Residence, Revocation, Time};
 use dunlin_ids::NodeId;
+use dunlin_links::Peer;
+use dunlin_links::frame::{Claimed, Client, Revoke, RoomState};
 use dunlin_lock::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;

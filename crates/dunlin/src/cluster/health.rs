@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::{Cluster as Links, Peer};
+use dunlin_links::{Cluster as Links, Peer};
 use dunlin_registry::Health;
 use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, RoomVersion};
 use tokio::sync::oneshot;

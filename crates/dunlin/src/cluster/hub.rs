@@ -16,8 +16,8 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
-use dunlin_cluster::Cluster as Links;
-use dunlin_cluster::frame::Said;
+use dunlin_links::Cluster as Links;
+use dunlin_links::frame::Said;
 use dunlin_lock::RwLock;
 
 pub(crate) use self::links::{HubSettings, LinkEvents};

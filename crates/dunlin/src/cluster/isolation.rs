@@ -3,7 +3,7 @@
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 
-use dunlin_cluster::core::IsolationRule;
+use dunlin_links::core::IsolationRule;
 use tokio::sync::watch;
 
 use crate::context::AppContext;

@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin_cluster::frame::Said;
 use dunlin_directory::CallKey;
 use dunlin_ids::NodeId;
+use dunlin_links::frame::Said;
 use dunlin_registry::nodes::{NodeTable, features};
 use tokio::time::{Instant, sleep, timeout};
 

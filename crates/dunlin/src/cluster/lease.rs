@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::Cluster as Links;
 use dunlin_files::chain;
+use dunlin_links::Cluster as Links;
 use tokio::time::Instant;
 
 use super::owners::{self, HasOwners};

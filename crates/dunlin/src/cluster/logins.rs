@@ -10,9 +10,9 @@ mod users;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
 
-use dunlin_cluster::frame::Said;
 use dunlin_directory::{Located, Message, Placement, Raise, Time, View};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::Said;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
 use tokio::time::Instant;
 

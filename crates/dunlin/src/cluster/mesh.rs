@@ -25,9 +25,9 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
-use dunlin_cluster::frame::Frame;
-use dunlin_cluster::{Cluster as Links, Waits};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::Frame;
+use dunlin_links::{Cluster as Links, Waits};
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable, features};
 use tokio::runtime::Handle;

@@ -12,7 +12,7 @@
 //! - `mesh/` has the links and the session copies.
 //! - `threads.rs` runs the link threads, which application code can't block.
 //!
-//! `dunlin-cluster` implements the links between nodes, and tracks cluster membership.
+//! `dunlin-links` implements the links between nodes, and tracks cluster membership.
 //!
 //! Invariants: a forwarded call gets exactly one response. A session's calls to one service are handled in
 //! arrival order. Every node with a copy of a session learns of its end once, and also closes the copy when

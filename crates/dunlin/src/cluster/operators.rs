@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::{AskError, NodeClient, TlsConfig, TlsError, frame};
+use dunlin_links::{AskError, NodeClient, TlsConfig, TlsError, frame};
 use dunlin_registry::Consistency;
 use dunlin_registry::store::KeyRange;
 use serde::de::DeserializeOwned;

@@ -28,8 +28,8 @@ mod subscribers;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin_cluster::frame::Said;
 use dunlin_ids::NodeId;
+use dunlin_links::frame::Said;
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use tokio::time::{Instant, timeout};

@@ -1,11 +1,11 @@
 //! Converts a session's login and replica to and from the frames that nodes exchange.
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{self, Attributes, Client, Versions};
 use dunlin_directory::LoginToken;
 use dunlin_handover::Epoch;
 use dunlin_handover::replica::{Approval, Login, Version, Versioned};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{self, Attributes, Client, Versions};
 use prost::Message as _;
 
 use super::handle::Identity;

@@ -4,8 +4,8 @@
 use std::io;
 
 use clap::ValueEnum;
-use dunlin_cluster::frame::{Batch, Client, Said, UserPushStatus, Versions};
-use dunlin_cluster::{Io, Listening, MemoryNetwork, Network};
+use dunlin_links::frame::{Batch, Client, Said, UserPushStatus, Versions};
+use dunlin_links::{Io, Listening, MemoryNetwork, Network};
 use futures_util::future::BoxFuture;
 use prost::Message as _;
 use serde::{Deserialize, Serialize};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{ClusterConfig, Node, SessionId};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_lock::Mutex;
 use dunlin_registry::MemoryRegistry;
 use futures_util::future::join_all;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::{Cluster as Links, Peer};
 use dunlin_ids::NodeId;
+use dunlin_links::{Cluster as Links, Peer};
 use dunlin_registry::nodes::{NodeFault, NodeRecord, NodeTable};
 use dunlin_registry::{LocalRegistry, Registry};
 use serde::Serialize;

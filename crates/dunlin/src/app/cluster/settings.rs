@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dunlin_cluster::bridge::StartBridge;
-use dunlin_cluster::core::Policy;
-use dunlin_cluster::{Cluster as Links, ClusterConfig, Offer, StartOptions, setting_feature};
 use dunlin_ids::NodeId;
+use dunlin_links::bridge::StartBridge;
+use dunlin_links::core::Policy;
+use dunlin_links::{Cluster as Links, ClusterConfig, Offer, StartOptions, setting_feature};
 use dunlin_registry::nodes::features;
 use dunlin_registry::nodes::{NodeRecord, RoomService};
 use tokio::sync::SetOnce;
@@ -142,7 +142,7 @@ impl ClusterSettings {
     pub(in crate::app) async fn prepare(&self, shared: &AppContext) -> Result<(), StartError> {
         let Some(config) = &self.config else { return Ok(()) };
         shared.is_clustered.store(true, Ordering::Relaxed);
-        dunlin_cluster::check_protocol(config).await.map_err(StartError::Cluster)
+        dunlin_links::check_protocol(config).await.map_err(StartError::Cluster)
     }
 
     /// Joins the cluster, if one is configured. Other nodes may send calls before this returns. `listens` is

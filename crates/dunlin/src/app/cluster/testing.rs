@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::{ClusterConfig, MemoryNetwork, Timing};
+use dunlin_links::{ClusterConfig, MemoryNetwork, Timing};
 use dunlin_registry::nodes::key_of;
 use dunlin_registry::{Consistency, MemoryRegistry, RegistryError, RegistryExt as _};
 use tokio::time::{sleep, timeout};

@@ -10,8 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
+use dunlin_links::Peer;
 use dunlin_lock::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;

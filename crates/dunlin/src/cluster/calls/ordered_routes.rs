@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use dunlin_cluster::Peer;
+use dunlin_links::Peer;
 use dunlin_registry::nodes::features::{CONCURRENT_PREFIX, NO_ENTRY_PREFIX, POSTS_PREFIX};
 
 use super::Calls;

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{Answer, Said, SessionCall};
-use dunlin_cluster::{Peer, SendError};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{Answer, Said, SessionCall};
+use dunlin_links::{Peer, SendError};
 use tokio::time::timeout;
 use tracing::Instrument as _;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{Installed, Late, Revoke, Said};
-use dunlin_cluster::{Loss, Peer};
 use dunlin_handover::Residence;
 use dunlin_handover::event::{Damage, Event};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{Installed, Late, Revoke, Said};
+use dunlin_links::{Loss, Peer};
 
 use super::Handovers;
 use crate::cluster::rooms::MovingSessions;

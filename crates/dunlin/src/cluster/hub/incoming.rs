@@ -5,8 +5,8 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dunlin_cluster::frame::{self, Alive, Altered, Frame, Said};
-use dunlin_cluster::{IncomingLink, LinkHandler};
+use dunlin_links::frame::{self, Alive, Altered, Frame, Said};
+use dunlin_links::{IncomingLink, LinkHandler};
 use dunlin_lock::Mutex;
 
 use super::ClusterHub;

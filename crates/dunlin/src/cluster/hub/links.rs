@@ -1,4 +1,4 @@
-//! Receives the events of `dunlin-cluster`, and builds the [`ClusterHub`] before the first link opens.
+//! Receives the events of `dunlin-links`, and builds the [`ClusterHub`] before the first link opens.
 //!
 //! Invariant: the application owns the hub, and the hub owns the links. So the links' reference back is
 //! weak, and an event finds no hub only after the application has ended.
@@ -7,10 +7,10 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
-use dunlin_cluster::core::IsolationRule;
-use dunlin_cluster::frame::{Call, Frame, Outcome};
-use dunlin_cluster::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Waits};
 use dunlin_ids::NodeId;
+use dunlin_links::core::IsolationRule;
+use dunlin_links::frame::{Call, Frame, Outcome};
+use dunlin_links::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Waits};
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeFault, RoomVersion};
 use tokio::runtime::Handle;

@@ -1,8 +1,8 @@
 //! Converts key directory messages to and from frames.
 
-use dunlin_cluster::frame::{self, Frame, KeyStatus, KeysState, Said};
 use dunlin_directory::{CallKey, ClaimResult, KeyMessage, KeyReport};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{self, Frame, KeyStatus, KeysState, Said};
 
 pub(super) fn frame_of(message: KeyMessage) -> Frame {
     let keys = |state: KeysState, keys: Vec<CallKey>| frame::Keys {

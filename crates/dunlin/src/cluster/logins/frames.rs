@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use dunlin_cluster::frame::{self, Frame, PartitionSum, Said};
 use dunlin_directory::{
     Check, Login, LoginId, LoginKey, LoginRequest, LoginResult, LoginStatus, LoginToken, Message, Partition,
     Report, ReportEntry, Sum,
 };
+use dunlin_links::frame::{self, Frame, PartitionSum, Said};
 
 use crate::context::ms;
 use crate::session::{SessionId, token_bytes, token_of};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::core::Policy;
+use dunlin_links::core::Policy;
 use dunlin_registry::nodes::NodeRecord;
 
 use super::Mesh;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::core::Policy;
-use dunlin_cluster::{Peer, PendingAnswer, SendError, frame};
 use dunlin_ids::NodeId;
+use dunlin_links::core::Policy;
+use dunlin_links::{Peer, PendingAnswer, SendError, frame};
 
 use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};

@@ -7,12 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{Altered, Answer, BindResult, Client, Frame, Gap, Late, Outcome};
-use dunlin_cluster::limits::FRAME_SESSIONS_MAX;
-use dunlin_cluster::{Cluster as Links, IncomingLink, SendError};
 use dunlin_handover::KnownGate;
 use dunlin_handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{Altered, Answer, BindResult, Client, Frame, Gap, Late, Outcome};
+use dunlin_links::limits::FRAME_SESSIONS_MAX;
+use dunlin_links::{Cluster as Links, IncomingLink, SendError};
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::NodeTable;
 use dunlin_wire::Millis;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_cluster::core::Policy;
-use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_ids::NodeId;
+use dunlin_links::core::Policy;
+use dunlin_links::{Peer, SendError, frame};
 use tokio::time::{Instant, timeout_at};
 
 use super::forward::{lost, overloaded, unreached};

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::Peer;
-use dunlin_cluster::core::{Candidate, Policy, choose};
 use dunlin_ids::NodeId;
+use dunlin_links::Peer;
+use dunlin_links::core::{Candidate, Policy, choose};
 
 use super::Mesh;
 

@@ -10,8 +10,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
+use dunlin_links::Peer;
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{Broadcast, CaughtUp, ReachAnswer, ReachRequest, Subscribed};
-use dunlin_cluster::{Loss, Peer};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{Broadcast, CaughtUp, ReachAnswer, ReachRequest, Subscribed};
+use dunlin_links::{Loss, Peer};
 use dunlin_registry::nodes::NodeState;
 use tokio::time::Instant;
 

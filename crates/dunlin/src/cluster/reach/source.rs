@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::frame::{CatchUp, CaughtUp, SenderPosition, Subscribe, Subscribed};
-use dunlin_cluster::{Loss, Peer};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{CatchUp, CaughtUp, SenderPosition, Subscribe, Subscribed};
+use dunlin_links::{Loss, Peer};
 use tokio::time::Instant;
 
 use super::keys::Key;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_cluster::{Peer, SendError, frame};
 use dunlin_ids::NodeId;
+use dunlin_links::{Peer, SendError, frame};
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep};
 

@@ -5,7 +5,7 @@
 //! there, because the room waits for its members, and queued calls may be waiting for the room.
 //! [`NextAddresses`] keeps the session's later calls behind it.
 
-use dunlin_cluster::frame::{self, RoomState, StayState};
+use dunlin_links::frame::{self, RoomState, StayState};
 use dunlin_lock::{RwLock, RwLockWriteGuard};
 
 use super::DistributedRooms;

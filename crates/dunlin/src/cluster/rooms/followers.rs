@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::frame;
 use dunlin_ids::NodeId;
+use dunlin_links::frame;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -125,7 +125,7 @@ async fn followers_at(mesh: &Mesh, host: NodeId, deadline: Instant) -> usize {
     }
 }
 
-async fn ask(peer: &Arc<dunlin_cluster::Peer>, deadline: Instant) -> Option<FollowerCounts> {
+async fn ask(peer: &Arc<dunlin_links::Peer>, deadline: Instant) -> Option<FollowerCounts> {
     let deadline = deadline.max(Instant::now() + ANSWER_TIME_MIN);
     serde_json::from_slice(own::ask(peer, FOLLOWED, Vec::new(), deadline).await?.body()).ok()
 }

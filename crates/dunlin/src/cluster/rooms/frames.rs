@@ -1,12 +1,12 @@
 //! Converts room directory messages to and from frames.
 
 use bytes::Bytes;
-use dunlin_cluster::frame::{self, FoundStatus, Frame, Refusal, Said};
 use dunlin_directory::{
     Carried, Carry, Find, FindMode, Found, Hosted, HostedRoom, OpenError, Partition, PieceAck, RoomError,
     RoomId, RoomKey, RoomMessage, RoomToken,
 };
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{self, FoundStatus, Frame, Refusal, Said};
 use prost::Message as _;
 
 use crate::error::{Error, Result};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dunlin_cluster::SendError;
-use dunlin_cluster::frame::Push;
 use dunlin_directory::{RoomId, RoomKey};
+use dunlin_links::SendError;
+use dunlin_links::frame::Push;
 use dunlin_lock::Mutex;
 use dunlin_registry::nodes::features;
 use prost::Message;

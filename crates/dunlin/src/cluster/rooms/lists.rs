@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::frame::{self, HostedRoom, Said};
 use dunlin_directory::{ListMessage, Listed, ListedRoom, RoomChange};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{self, HostedRoom, Said};
 
 use super::frames::{token_bytes, token_of};
 use crate::cluster::mesh::Mesh;

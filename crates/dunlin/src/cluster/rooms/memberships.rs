@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{RoomState, StayState};
 use dunlin_ids::NodeId;
+use dunlin_links::Peer;
+use dunlin_links::frame::{RoomState, StayState};
 
 use super::DistributedRooms;
 use super::entries;

@@ -10,10 +10,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_cluster::Peer;
-use dunlin_cluster::frame::{self, Frame, Said};
 use dunlin_directory::{Find, FindMode, RoomId, RoomMessage, Time};
 use dunlin_ids::NodeId;
+use dunlin_links::Peer;
+use dunlin_links::frame::{self, Frame, Said};
 use dunlin_registry::nodes::NodeState;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, FuturesUnordered};

@@ -1,8 +1,8 @@
 //! Lets a gate wait for the notifications that a room on another node has posted. Read first:
 //! `room/call/posted.rs`.
 
-use dunlin_cluster::SendError;
 use dunlin_directory::{RoomId, RoomKey};
+use dunlin_links::SendError;
 use dunlin_registry::nodes::features::POSTS_PREFIX;
 use tokio::time::sleep;
 

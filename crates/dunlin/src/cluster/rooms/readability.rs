@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use dunlin_cluster::Peer;
 use dunlin_ids::NodeId;
+use dunlin_links::Peer;
 use dunlin_registry::nodes::{FaultKind, NodeFault, NodeState};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::frame::{self, Outcome, Said, StayState};
 use dunlin_directory::{FindMode, Found, ListMessage, Raise, RoomId, RoomKey};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{self, Outcome, Said, StayState};
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep_until};
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use dunlin_cluster::{Cluster as Links, Waits};
 use dunlin_directory::Unfit;
 use dunlin_ids::NodeId;
+use dunlin_links::{Cluster as Links, Waits};
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

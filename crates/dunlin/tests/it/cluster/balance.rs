@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, ClusterConfig, Msg, Node, NodeRecord, NodeState, Result, service};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use dunlin_registry::nodes::Announced;
 use serde::{Deserialize, Serialize};

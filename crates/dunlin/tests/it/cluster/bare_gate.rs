@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, Mutex};
 
-use dunlin_cluster::frame::{Call, Client, Frame, Outcome, Push, Said};
-use dunlin_cluster::{Host, IncomingLink, LinkHandler, Peer};
+use dunlin_links::frame::{Call, Client, Frame, Outcome, Push, Said};
+use dunlin_links::{Host, IncomingLink, LinkHandler, Peer};
 
 #[derive(Default)]
 pub(crate) struct BareGate(Mutex<Vec<Push>>);

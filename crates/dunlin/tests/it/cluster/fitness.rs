@@ -9,7 +9,7 @@ use dunlin::{
     App, ClusterConfig, FaultKind, LocalClient, Msg, Node, NodeState, NotReady, Result, RoomStore,
     RoomStoreError, RoomToken, TestCluster, service,
 };
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::{Consistency, MemoryRegistry, RegistryExt as _};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -150,7 +150,7 @@ fn state(node: &Node) -> NodeState {
 }
 
 /// The registry's list of room owners.
-async fn owners(node: &Node) -> dunlin_cluster::frame::Owners {
+async fn owners(node: &Node) -> dunlin_links::frame::Owners {
     let entry = node.registry().unwrap().get("directory/rooms", Consistency::Linearizable).await.unwrap();
     prost::Message::decode(entry.unwrap().value).unwrap()
 }

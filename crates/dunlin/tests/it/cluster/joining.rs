@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dunlin::{App, Cluster, ClusterConfig, service};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::store::{Answered, KeyRange, Operation, RangeAnswer};
 use dunlin_registry::{Consistency, MemoryRegistry, Registry, RegistryError, Watch};
 use futures_util::future::BoxFuture;

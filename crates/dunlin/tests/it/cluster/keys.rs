@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, CallOptions, LocalClient, Policy, TestCluster};
-use dunlin_cluster::core::{Candidate, choose};
+use dunlin_links::core::{Candidate, choose};
 use tokio::time::sleep;
 
 use super::{Seen, room};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dunlin::{
     App, ClusterConfig, FaultKind, LocalClient, Logins, Msg, NotReady, Result, TestCluster, Timing, service,
 };
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, MemoryRegistry, Registry as _, RegistryExt as _};
 use futures_util::future::join_all;

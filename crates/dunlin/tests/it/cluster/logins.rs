@@ -9,7 +9,7 @@ use dunlin::{
     Admitted, App, CallError, ClientConfig, ClusterConfig, ConnectError, Event, LocalClient, LocalEnd,
     Logins, Msg, Refusal, Session, TestCluster,
 };
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use dunlin_registry::nodes::features;
 use futures_util::future::join_all;

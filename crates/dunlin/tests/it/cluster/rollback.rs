@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::bytes::Bytes;
 use dunlin::{App, ClusterConfig, LocalClient, Msg, Node, Result, service};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::LogRegistry;
 use dunlin_registry::shared_log::{Entry, MemoryLog, Page, Position, SharedLog, SharedLogError};
 use futures_util::future::BoxFuture;

@@ -10,7 +10,7 @@ use dunlin::{
     App, ClusterConfig, Event, LocalClient, Msg, Result, Room, RoomEnded, RoomLost, Rooms, SessionGap, State,
     TestCluster, service,
 };
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,7 @@ use dunlin::{
     App, ClusterConfig, FileStore, LoginToken, Msg, Result, Room, RoomEnded, RoomStore, StartError, State,
     TestCluster, service,
 };
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;

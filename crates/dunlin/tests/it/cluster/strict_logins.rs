@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dunlin::{App, CallError, ClusterConfig, LocalClient, Logins, Msg, Session};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::store::{Answered, Event, KeyRange, Operation, RangeAnswer};
 use dunlin_registry::{Consistency, MemoryRegistry, Registry, RegistryError, Watch, WatchSource};
 use futures_util::future::{BoxFuture, join_all};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dunlin::{App, ClusterConfig, LocalClient, Msg, Result, RoomLost, State, TestCluster, service};
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_registry::store::{Answered, KeyRange, Operation, RangeAnswer};
 use dunlin_registry::{Consistency, MemoryRegistry, Registry, RegistryError, Watch};
 use futures_util::future::BoxFuture;

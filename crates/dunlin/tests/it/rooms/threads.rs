@@ -215,7 +215,7 @@ async fn the_log_says_that_all_threads_of_rooms_are_blocked_while_they_are() {
 async fn a_node_whose_threads_of_rooms_are_blocked_gets_no_new_rooms() {
     use tokio::time::timeout;
 
-    let (network, registry) = (dunlin_cluster::MemoryNetwork::new(), dunlin_registry::MemoryRegistry::new());
+    let (network, registry) = (dunlin_links::MemoryNetwork::new(), dunlin_registry::MemoryRegistry::new());
     let start = |name: &str, end| {
         let config = dunlin::ClusterConfig::new(name, network.addr_of(name));
         let config = config.registry(registry.clone()).network(network.clone());

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use dunlin::service::RateLimit;
 use dunlin::{App, ClusterConfig, Msg, Result, Room, Session, TestCluster, service};
-use dunlin_cluster::frame::Outcome;
-use dunlin_cluster::{Cluster, MemoryNetwork, Offer, StartOptions};
+use dunlin_links::frame::Outcome;
+use dunlin_links::{Cluster, MemoryNetwork, Offer, StartOptions};
 use dunlin_registry::MemoryRegistry;
 use dunlin_wire::sync::Head;
 use serde_json::json;

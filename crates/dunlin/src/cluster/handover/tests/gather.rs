@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::{ClusterConfig, MemoryNetwork};
+use dunlin_links::{ClusterConfig, MemoryNetwork};
 use dunlin_registry::MemoryRegistry;
 use dunlin_wire::gather::{GateDecoder, INVITED_ROUTE, Invitation, MAY_MOVE_ROUTE, MayMove, gate_of_hint};
 use dunlin_wire::resume::{ResumeOutcome, ResumeReason};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster::{ClusterConfig, MemoryNetwork};
+use dunlin_links::{ClusterConfig, MemoryNetwork};
 use dunlin_registry::MemoryRegistry;
 use dunlin_wire::ClientEvent;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use dunlin_cluster::MemoryNetwork;
+use dunlin_links::MemoryNetwork;
 use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_registry::MemoryRegistry;
 use serde::{Deserialize, Serialize, Serializer};

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use dunlin::service::from_fn;
 use dunlin::{App, ClusterConfig, Node, Session};
-use dunlin_cluster::frame::Ended;
-use dunlin_cluster::{Cluster, MemoryNetwork, Offer, Peer, StartOptions};
+use dunlin_links::frame::Ended;
+use dunlin_links::{Cluster, MemoryNetwork, Offer, Peer, StartOptions};
 use dunlin_registry::MemoryRegistry;
 use dunlin_registry::nodes::{Announced, NodeRecord, NodeState};
 use serde_json::Value;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster::{Io, Listening, MemoryNetwork, Network, Timing};
+use dunlin_links::{Io, Listening, MemoryNetwork, Network, Timing};
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, duplex, split};
 use tokio::time::{Instant, sleep};

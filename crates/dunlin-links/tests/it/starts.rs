@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin_cluster::{ClusterConfig, StartError};
+use dunlin_links::{ClusterConfig, StartError};
 use dunlin_registry::nodes::{NodeState, key_of};
 use dunlin_registry::{Consistency, RegistryExt as _};
 use tokio::time::sleep;

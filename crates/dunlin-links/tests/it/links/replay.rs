@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Push, Said};
-use dunlin_cluster::{IncomingLink, Loss, SendError};
+use dunlin_links::frame::{Push, Said};
+use dunlin_links::{IncomingLink, Loss, SendError};
 use tokio::time::sleep;
 
 use crate::rig::{Deferred, Node, Rig, until};

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Answer, Call, Frame, Outcome, Reply, Said};
-use dunlin_cluster::{
+use dunlin_links::frame::{Answer, Call, Frame, Outcome, Reply, Said};
+use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, Loss, MemoryNetwork, Offer, Peer, StartError,
     StartOptions,
 };

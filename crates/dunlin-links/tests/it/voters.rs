@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Call, Outcome};
-use dunlin_cluster::{ClusterConfig, StartError, Timing, TlsConfig, VoterConfig};
+use dunlin_links::frame::{Call, Outcome};
+use dunlin_links::{ClusterConfig, StartError, Timing, TlsConfig, VoterConfig};
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Lock, Registry as _, RegistryExt as _};
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};

@@ -6,9 +6,9 @@ mod replay;
 
 use std::time::Duration;
 
-use dunlin_cluster::frame::{Call, Outcome, Push, Said};
-use dunlin_cluster::{ClusterConfig, Lost, Network as _, SendError};
 use dunlin_ids::NodeId;
+use dunlin_links::frame::{Call, Outcome, Push, Said};
+use dunlin_links::{ClusterConfig, Lost, Network as _, SendError};
 use dunlin_registry::Consistency;
 use dunlin_registry::nodes::{NodeRecord, missing_links};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

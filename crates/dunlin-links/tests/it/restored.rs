@@ -1,6 +1,6 @@
 //! Nodes that run while their registry is restored from a backup.
 
-use dunlin_cluster::{ClusterConfig, VoterConfig};
+use dunlin_links::{ClusterConfig, VoterConfig};
 use dunlin_rafthttp::{ClusterId, MemberId};
 use dunlin_registry::{Consistency, RegistryExt as _, Restore};
 

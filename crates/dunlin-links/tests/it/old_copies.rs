@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use dunlin_cluster::ClusterConfig;
+use dunlin_links::ClusterConfig;
 use dunlin_registry::{Health, State};
 use futures_util::future::{join, join_all};
 use tokio::sync::watch::Receiver;

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use dunlin_cluster::{ClusterConfig, StartError, Timing, VoterConfig, VoterRefusal};
+use dunlin_links::{ClusterConfig, StartError, Timing, VoterConfig, VoterRefusal};
 use dunlin_rafthttp::{Builder, ClusterId, MemberId};
 use dunlin_registry::store::Member;
 use dunlin_registry::{Begin, Consistency, Node as Voter, NodeConfig, RegistryExt as _};
