@@ -21,8 +21,7 @@ use crate::libraries::{without_omitted_tables, without_tests};
 const SHARED: [&str; 5] = ["Cargo.lock", "Cargo.toml", "LICENSE-APACHE", "LICENSE-MIT", "rustfmt.toml"];
 
 /// Crates that servers do not depend on.
-const TOOLS: [&str; 5] =
-    ["dunlin-cli", "dunlin-demo", "dunlin-test-postgres", "dunlin-tests", "dunlin-ui-tests"];
+const TOOLS: [&str; 2] = ["dunlin-cli", "dunlin-demo"];
 
 /// The parts of a crate that its library is built from.
 const PARTS: [&str; 7] = ["Cargo.toml", "README.md", "build.rs", "js", "page", "src", "vendor"];

@@ -12,7 +12,7 @@ const COPY: &str = "third-party/dunlin";
 
 /// Returns the fixture with this name of each release that has one.
 fn fixtures(name: &str) -> Vec<PathBuf> {
-    let releases = fs::read_dir(root().join("crates/dunlin-tests/tests/data/releases")).unwrap();
+    let releases = fs::read_dir(root().join("tests/it/data/releases")).unwrap();
     let paths: Vec<_> =
         releases.map(|release| release.unwrap().path().join(name)).filter(|path| path.exists()).collect();
     assert!(!paths.is_empty(), "no release has {name}");

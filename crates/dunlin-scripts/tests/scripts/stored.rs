@@ -14,7 +14,7 @@ use crate::rig::{Project, gate, on_node, user};
 #[ignore = "needs Node: runs in CI"]
 async fn the_classes_and_constants_that_each_release_stored_on_node_are_restored() {
     assert!(on_node(), "set DUNLIN_TEST_NODE");
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dunlin-tests/tests/data");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/it/data");
     let releases = fs::read_dir(data.join("releases")).unwrap();
     let stores: Vec<_> = releases
         .map(|release| release.unwrap().path().join("chest"))

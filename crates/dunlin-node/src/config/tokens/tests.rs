@@ -81,8 +81,8 @@ fn write_key(algorithm: Algorithm, path: &Path) -> EncodingKey {
             (pair.public_key_pem(), EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).unwrap())
         }
         _ => {
-            let public = include_str!("../../../../dunlin-tests/tests/it/jwt/testdata/rsa-public.pem");
-            let private = include_bytes!("../../../../dunlin-tests/tests/it/jwt/testdata/rsa-test-only.pem");
+            let public = include_str!("../../../../../tests/it/src/jwt/testdata/rsa-public.pem");
+            let private = include_bytes!("../../../../../tests/it/src/jwt/testdata/rsa-test-only.pem");
             (public.to_owned(), EncodingKey::from_rsa_pem(private).unwrap())
         }
     };

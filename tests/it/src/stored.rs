@@ -1,0 +1,23 @@
+//! Opens the data that each release stored, through the current API. `data/README.md` lists it.
+//!
+//! The room types in these modules are those that wrote the data, so never change their fields. Their names
+//! repeat, which is why each module builds its own application.
+
+#![expect(clippy::unwrap_used, clippy::panic, reason = "a failed test panics")]
+
+mod arenas;
+mod database;
+mod desks;
+mod duels;
+mod erasures;
+mod farms;
+mod fixtures;
+mod project_files;
+mod removals;
+mod replicated;
+mod scripts;
+mod strikes;
+mod support;
+mod tables;
+mod vaults;
+mod voters;
