@@ -10,10 +10,10 @@ use std::mem::{replace, take};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_raft::Raft;
 use dunlin_rafthost::consensus::{CoreError, CoreStatus, MemberCore, Progress, RaftCore, Ready, Role};
 use dunlin_rafthttp::raftpb::{ConfChangeV2, ConfState, Entry, EntryType, Message, SnapshotMetadata};
+use parking_lot::Mutex;
 
 use crate::bug::Bug;
 

@@ -13,8 +13,8 @@ use dunlin::{
 };
 use dunlin_admin::{Admin, AdminConfig};
 use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
-use dunlin_lock::Mutex;
 use futures_util::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 

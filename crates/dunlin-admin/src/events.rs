@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use crate::limits::{EVENT_TEXT_LEN_MAX, EVENTS_MAX};

@@ -72,9 +72,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
 use dunlin::{CertificateWarning, Node, ServerTls, TlsFiles};
-use dunlin_lock::Mutex;
 use dunlin_port::{BoundPort, Port};
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 pub use self::access::Token;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use dunlin::{FaultKind, LocalGroup, Node, SessionGap};
-use dunlin_lock::Mutex;
 use dunlin_registry::Health;
 use metrics::{counter, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::time::Instant;
 

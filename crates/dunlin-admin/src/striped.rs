@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use dunlin_lock::Mutex;
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
 };
 use metrics_exporter_prometheus::PrometheusRecorder;
+use parking_lot::Mutex;
 
 use crate::families::{Kind, write_head, write_sample};
 use crate::limits::SECONDS;

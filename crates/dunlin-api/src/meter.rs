@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use dunlin_lock::RwLock;
 use hyper::StatusCode;
 use metrics::{Counter, Histogram, counter, histogram};
+use parking_lot::RwLock;
 
 /// Counts one key's requests. It caches the metric handles for each method and status seen, because a lookup
 /// by labels costs as much as parsing a request.

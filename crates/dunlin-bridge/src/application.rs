@@ -7,8 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use dunlin::service::Call;
 use dunlin::{Error, Result, Session};
-use dunlin_lock::Mutex;
 use dunlin_net::{Backoff, LogLimit};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -30,8 +30,8 @@ use dunlin::reach::Reach;
 use dunlin::service::{FromApp as _, Mount, RouteOptions, Service, Stage};
 use dunlin::{App, Cluster, Node, Raw, Session, State};
 use dunlin_channels::WithChannels as _;
-use dunlin_lock::Mutex;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use self::delivery::Undelivered;

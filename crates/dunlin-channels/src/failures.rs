@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::limits::{FAILURE_TIME, FAILURES_MAX};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dunlin::Room;
-use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
 use metrics::{Gauge, gauge};
+use parking_lot::Mutex;
 
 use crate::history::{History, fair_share};
 

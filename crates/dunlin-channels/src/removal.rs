@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 use dunlin::revocations::{Revocation, Revocations};
 use dunlin::{CallOptions, Cluster, Raw, Result, State};
-use dunlin_lock::Mutex;
 use futures_util::future::{join, join_all};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

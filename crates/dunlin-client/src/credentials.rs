@@ -4,7 +4,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use crate::error::{BoxError, ConnectError};
 

@@ -7,9 +7,9 @@ mod search;
 
 use std::future::pending;
 
-use dunlin_lock::Mutex;
 use dunlin_wire::gather::{INVITED_ROUTE, MAY_MOVE_ROUTE, MayMove, hint};
 use dunlin_wire::member::ReleaseBody;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout};

@@ -2,7 +2,7 @@
 //!
 //! The rule is in `docs/protocol/handshake.md`, and is the same in all clients.
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The client's version status, as reported manuallyshakes.

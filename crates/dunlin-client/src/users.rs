@@ -5,9 +5,9 @@
 //!   On a working connection, a queued command counts as sent, like the bytes in the socket's buffer.
 //! - Only the client's task starts an epoch.
 
-use dunlin_lock::Mutex;
 use dunlin_wire::ServerSys;
 use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, LoginState};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::command::{Command, Request};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Context;
 use dunlin::{App, Error, Node, Result};
-use dunlin_lock::Mutex;
 use dunlin_net::connectable;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

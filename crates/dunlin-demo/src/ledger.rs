@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use dunlin::{App, Msg, Result, Session, service};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::checker::{Checker, Incarnation};

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use dunlin::{Io, Listening, Network, TcpNetwork};
-use dunlin_lock::Mutex;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The network of the nodes. Clones share it.

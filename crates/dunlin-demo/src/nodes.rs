@@ -13,9 +13,9 @@ use dunlin::{
     App, ClusterConfig, Node, OriginPolicy, Resume, SendQueue, StartError, Timing, VoterConfig, WhenFull,
 };
 use dunlin_admin::Admin;
-use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_rafthttp::{MemberId, Transport};
 use dunlin_registry::State as Voter;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::checker::Incarnation;
 use crate::messages::{LinkPhase, Phase};

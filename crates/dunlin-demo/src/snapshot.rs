@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::Session;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, interval};
 
 use crate::lab::Lab;

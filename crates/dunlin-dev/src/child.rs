@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use dunlin::{App, Node, Session, SessionId};
 use dunlin_channels::{Body, Channels, Item};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::io::{AsyncBufReadExt as _, BufReader};

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use dunlin::{App, ClusterConfig, Node, VoterConfig};
-use dunlin_lock::Mutex;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use rustix::process::Signal;
 use serde::Serialize;
 use tempfile::TempDir;

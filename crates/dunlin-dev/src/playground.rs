@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use dunlin_lock::Mutex;
 use dunlin_port::BoundPort;
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, select_all, try_join_all};
+use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::Value;
 use tokio::net::{TcpListener, lookup_host};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use dunlin_client::{Client, ClientBuilder, Reconnect, RequestError, Stay, SubscribeOptions, Synced};
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use dunlin_wire::ClientConfig;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_wire::ClientSys;
 use dunlin_wire::resume::client_of;
+use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::error::Error as _;
 use std::sync::{Arc, Once, OnceLock};
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::Status;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dunlin_lock::RwLock;
+use parking_lot::RwLock;
 
 /// How often a server checks whether files have changed.
 pub const LOOK_INTERVAL: Duration = Duration::from_secs(30);

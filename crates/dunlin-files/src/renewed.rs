@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::error::chain;

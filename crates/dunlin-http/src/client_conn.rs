@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
 use http::{Request, Response};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
-use dunlin_lock::RwLock;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
+use parking_lot::RwLock;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;

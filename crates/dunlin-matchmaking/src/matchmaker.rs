@@ -11,7 +11,7 @@ mod vacancies;
 use std::sync::Arc;
 
 use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, service};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

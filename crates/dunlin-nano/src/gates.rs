@@ -23,7 +23,7 @@ use dunlin_links::LinkHandler;
 use dunlin_links::bridge::{BatchStream, FrameSender, LocalNode, redial_backoff};
 use dunlin_links::frame::Frame;
 use dunlin_links::limits::HELLO_TIMEOUT;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;

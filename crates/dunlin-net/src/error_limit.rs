@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::LogLimit;

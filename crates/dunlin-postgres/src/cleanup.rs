@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
 

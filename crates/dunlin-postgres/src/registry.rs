@@ -9,12 +9,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::find_mismatch;
 use dunlin_registry::shared_log::{Entry, Page, Position, SharedLog, SharedLogError};
 use dunlin_registry::{LogRegistry, RegistryError};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryFutureExt as _};
+use parking_lot::Mutex;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 

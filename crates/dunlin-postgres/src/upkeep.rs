@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_postgres::types::Type;
 

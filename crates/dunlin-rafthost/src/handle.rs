@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_ids::{GroupId, MemberId};
-use dunlin_lock::RwLockReadGuard;
 use dunlin_rafthttp::ClusterId;
 use dunlin_rafthttp::raftpb::{ConfChangeType, EntryType};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::RwLockReadGuard;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 

@@ -13,7 +13,7 @@
 //! duplicate could register the client again; a client is never reused after a command with an unknown
 //! outcome.
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use crate::limits::NUMBERED_CLIENTS_MAX;
 

@@ -35,7 +35,7 @@ impl NumberedError for RegistryError {
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use dunlin_lock::Mutex;
+    use parking_lot::Mutex;
     use tokio::sync::Barrier;
 
     use super::*;

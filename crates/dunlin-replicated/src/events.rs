@@ -10,7 +10,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::error::{Error, Result};

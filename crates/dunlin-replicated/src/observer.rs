@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use std::{fmt, thread};
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_rafthost::consensus::Role;
 use dunlin_rafthost::machine::Observer;
 use dunlin_rafthost::node::{NodeConfig, State};
 use metrics::{gauge, histogram};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
 
 use crate::audit::{Audit, Finding};

@@ -21,7 +21,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use dunlin_rafthost::clients::{Clients, Seen};
 use dunlin_rafthost::entry::{ApplyError, ReadEntry};
 use dunlin_rafthost::image::ImageError;
@@ -30,6 +29,7 @@ use dunlin_rafthost::machine::{Decoded, Export, Image as _, Machine};
 use dunlin_rafthost::node::NewGroup;
 use dunlin_rafthost::roster::Roster;
 use dunlin_rafthttp::raftpb::LogIndex;
+use parking_lot::Mutex;
 
 use self::envelope::Opened;
 pub(crate) use self::envelope::{Announcement, Encoded, Note, Probe};

@@ -44,8 +44,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use dunlin::App;
-use dunlin_lock::Mutex;
 use dunlin_matchmaking::Matchmaker;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use self::fault::ScriptError;

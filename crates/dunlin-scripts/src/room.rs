@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use dunlin::service::{BoxFuture, Drain, without_stalling};
 use dunlin::{Error, Inputs, Left, Result, Room, Rooms, Session};
-use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, Serializer, ser};
 use serde_json::{Value, json};
 use tokio::sync::watch;

@@ -4,8 +4,8 @@
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use dunlin_lock::{Mutex, MutexGuard};
 use hashbrown::HashMap;
+use parking_lot::{Mutex, MutexGuard};
 
 type RandomState = foldhash::fast::RandomState;
 

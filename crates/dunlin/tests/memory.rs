@@ -9,9 +9,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use dunlin::{App, Node, PushError, Raw, Resume, SendQueue, Session, WhenFull};
-use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_wire::ClientConfig;
 use dunlin_wire::resume::ResumeRequest;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 /// One test at a time, because all of them measure the same process.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_registry::shared_log::{Entry, MemoryLog, Page, Position, SharedLog, SharedLogError};
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 /// Duration of the way to the database, and of the way back.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_client::{Client, Push, Pushes, Reconnect, RequestError, State};
-use dunlin_lock::Mutex;
 use fastrand::Rng;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;

@@ -11,7 +11,7 @@ use std::{fmt, io};
 
 use dunlin::service::RoomService;
 use dunlin::{App, LocalClient, Msg, Room, State, TestCluster, service};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 

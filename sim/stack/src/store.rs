@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use dunlin::{Hold, RoomHolder, RoomStore, RoomStoreError, RoomToken, SaveId, TimedSave};
 use dunlin_channels::Published;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 

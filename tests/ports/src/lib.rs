@@ -12,7 +12,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::ops::Range;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
 
 /// By default, ephemeral ports start at 32768 on Linux and at 49152 on macOS and Windows. Kubernetes uses

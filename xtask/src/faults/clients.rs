@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use crate::http::{Client, RequestError};
 use crate::lab::{POLL_INTERVAL, wait_until};

@@ -10,8 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 48] = [
-    Arrows::of(LOCK, &[], &[]),
+const ARROWS: [Arrows; 47] = [
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -35,7 +34,7 @@ const ARROWS: [Arrows; 48] = [
     ),
     Arrows::of(
         "dunlin-replicated",
-        &["dunlin-files", "dunlin-lock", "dunlin-net", "dunlin-rafthost", "dunlin-rafthttp"],
+        &["dunlin-files", "dunlin-net", "dunlin-rafthost", "dunlin-rafthttp"],
         &[],
     ),
     // Its tests use its own feature `conformance`.
@@ -291,9 +290,6 @@ const ARROWS: [Arrows; 48] = [
     Arrows::of("xtask", &[TEST_PORTS, "dunlin-test-postgres"], &[]),
 ];
 
-/// The crate that all others may use.
-const LOCK: &str = "dunlin-lock";
-
 /// The crate that the tests of all others may use.
 const TEST_PORTS: &str = "dunlin-test-ports";
 
@@ -353,7 +349,7 @@ impl Arrows {
     fn allow(&self, arrow: &Arrow) -> bool {
         let allowed = |list: &[&str]| list.contains(&arrow.to.as_str());
         let is_for_tests = allowed(self.to_in_tests) || arrow.to == TEST_PORTS;
-        allowed(self.to) || arrow.to == LOCK || (arrow.kind == DependencyKind::Development && is_for_tests)
+        allowed(self.to) || (arrow.kind == DependencyKind::Development && is_for_tests)
     }
 }
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::service::{AppParts, FromApp};
-use dunlin_lock::Mutex;
 use dunlin_net::{Backoff, LogLimit};
 use http::StatusCode;
 use metrics::{counter, gauge};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

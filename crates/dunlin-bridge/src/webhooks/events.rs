@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use dunlin::reach::Reach;
 use dunlin::{CloseReason, NodeId, Session};
 use dunlin_channels::ChannelEvent;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::value::RawValue;
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use dunlin::reach::{ANSWER_TIMEOUT, GroupCounts, Reach};
 use dunlin::{CallOptions, Cluster, Result};
-use dunlin_lock::Mutex;
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
 use futures_util::stream::iter;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 

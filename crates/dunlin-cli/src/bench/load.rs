@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dunlin_client::{Client, NotifyError, RequestError};
-use dunlin_lock::{Mutex, MutexGuard};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::args::Kind;

@@ -26,9 +26,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use dunlin_client::{Client, Pushes, Reconnect};
-use dunlin_lock::Mutex;
 use dunlin_net::masked_url;
 use dunlin_node::cli::OutputClosed;
+use parking_lot::Mutex;
 
 pub(crate) use self::args::ClientArgs;
 pub(crate) use self::failure::Failure;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use dunlin_client::{Client, Push, Pushes, State, StateWatch, StayEnd, SyncError, Synced};
-use dunlin_lock::Mutex;
 use dunlin_node::cli::OutputClosed;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;

@@ -6,7 +6,7 @@ use clap::Parser as _;
 use dunlin::{App, Error, Msg, Node, Raw, Room, Session as Peer, service};
 use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
 use dunlin_client::{Client, SubscribeOptions};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::args::ClientCommand;

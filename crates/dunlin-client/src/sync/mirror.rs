@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
 use dunlin_wire::member::ReleaseBody;
 use dunlin_wire::sync::{Call, Head, Outcome, PATCH_ROUTE, PushKind, Replica, SYNC_METHOD, SyncBody};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;

@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use dunlin::Cluster;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long after startup clients are reset. pusher-js waits up to 60 s between attempts to connect.

@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use dunlin::{App, Cluster, NodeId, NodeState, service};
 use dunlin_bridge::{EventFormat, EventQueue, HttpService, SetupError};
 use dunlin_channels::{ChannelEvent, ChannelRules, WithChannels as _};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
 

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use futures_util::task::AtomicWaker;
 use http_body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 
 use super::length::Length;
 use super::request::{BoxBody, Kind, Replay};

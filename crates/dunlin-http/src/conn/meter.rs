@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::task::{Context, Waker};
 
-use dunlin_lock::Mutex;
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 
 use crate::body::Progress;
 use crate::trace::Trace;

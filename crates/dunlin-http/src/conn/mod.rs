@@ -13,9 +13,9 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
 use http::HeaderValue;
 use hyper::client::conn::{http1, http2};
+use parking_lot::Mutex;
 use tokio::runtime::{Handle, Id};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;

@@ -59,8 +59,8 @@ impl Trace for ConnectTrace {
 
 #[cfg(test)]
 mod tests {
-    use dunlin_lock::Mutex;
     use http::uri::Authority;
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::error::ErrorKind;

@@ -5,9 +5,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use dunlin_lock::{Mutex, MutexGuard};
 use foldhash::fast::RandomState;
 use futures_util::future::AbortHandle;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
-use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
 use dunlin_registry::nodes::ProtocolMismatch;
 use dunlin_registry::relay::RelayedRegistry;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

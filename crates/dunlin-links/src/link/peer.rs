@@ -8,8 +8,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::sender::FrameSender;

@@ -8,8 +8,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
 use dunlin_net::retry_pause;
+use parking_lot::Mutex;
 use rustls::{AlertDescription, CertificateError, InvalidMessage};
 use tokio::time::Instant;
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 
 use dunlin::service::{NewRoom, Opener, OpeningCharge};
 use dunlin::{Error, Result, Room, Rooms};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;

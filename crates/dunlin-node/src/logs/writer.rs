@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{mem, thread};
 
-use dunlin_lock::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex};
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -90,9 +90,9 @@ impl Queue {
         state.flush_count += 1;
         self.0.has_work.notify_one();
         let is_waiting = |state: &mut State| !state.backlog.is_flushed(until);
-        let (mut state, waited) = self.0.has_written.wait_timeout_while(state, time_max, is_waiting);
+        self.0.has_written.wait_while_for(&mut state, is_waiting, time_max);
         state.flush_count -= 1;
-        if waited.timed_out() {
+        if !state.backlog.is_flushed(until) {
             state.backlog.give_up_flush();
         }
     }
@@ -146,7 +146,7 @@ fn write(shared: &Shared, mut out: impl Write, pause: Duration, report: impl Fn(
             state.is_idle = state.backlog.is_empty() && !state.is_closed;
             state.is_idle
         };
-        state = shared.has_work.wait_while(state, is_idle);
+        shared.has_work.wait_while(&mut state, is_idle);
         while let Some(next) = state.backlog.take_next() {
             drop(state);
             let written = match &next {
@@ -168,7 +168,7 @@ fn write(shared: &Shared, mut out: impl Write, pause: Duration, report: impl Fn(
         }
         let may_pause =
             |state: &mut State| !state.is_closed && (state.flush_count == 0 || state.backlog.is_empty());
-        (state, _) = shared.has_work.wait_timeout_while(state, pause, may_pause);
+        shared.has_work.wait_while_for(&mut state, may_pause, pause);
     }
 }
 

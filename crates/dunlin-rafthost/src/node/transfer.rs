@@ -10,9 +10,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use dunlin_rafthttp::raftpb::Message;
 use dunlin_rafthttp::{Snapshot, Transport};
+use parking_lot::Mutex;
 use tokio::fs::File;
 use tokio::io::{AsyncRead, AsyncWriteExt, DuplexStream};
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use dunlin_http::BoxError;
-use dunlin_lock::Mutex;
 use http::{StatusCode, Uri};
 use http_body_util::{BodyExt as _, Limited};
+use parking_lot::Mutex;
 
 use super::headers;
 use super::link::Clients;

@@ -11,8 +11,8 @@ use std::task::{Context, Poll, ready};
 use bytes::{Bytes, BytesMut};
 use dunlin_files::chain;
 use dunlin_http::{BoxError, RequestBody};
-use dunlin_lock::Mutex;
 use http_body::{Body, Frame};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 

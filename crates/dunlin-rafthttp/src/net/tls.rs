@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dunlin_http::dial::{Connection, DialContext};
 use dunlin_http::{BoxError, Builder};
-use dunlin_lock::RwLock;
+use parking_lot::RwLock;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
 use tokio::net::TcpStream;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_rafthost::consensus::Role;
 use dunlin_rafthost::machine::Observer;
 use dunlin_rafthost::node::{NodeConfig, State};
+use parking_lot::Mutex;
 use prost::Message as _;
 
 use crate::lease_clock::LeaseClock;

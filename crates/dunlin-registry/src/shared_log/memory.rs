@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use futures_util::future::{BoxFuture, ready};
+use parking_lot::Mutex;
 
 use super::{Entry, Page, Position, SharedLog, SharedLogError};
 use crate::limits::LOG_PAGE_LEN_MAX;

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fmt, mem};
 
-use dunlin_lock::Mutex;
 use dunlin_rafthost::image::ImageError;
+use parking_lot::Mutex;
 
 use super::{Backend, Frozen, Step, Stored, caught};
 use crate::codec::{self, Digest, Format};

@@ -5,7 +5,6 @@
 //! itself.
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_rafthost::driver::ChangeError;
 use dunlin_rafthost::guard::{Reply, ask_all};
 use dunlin_rafthost::limits::{CHANGE_QUORUM_WAIT, VOTER_ASK_PAUSE};
@@ -13,6 +12,7 @@ use dunlin_rafthost::node::NodeError;
 use dunlin_rafthost::roster::{Change, Member, MemberError, Roster};
 use dunlin_rafthttp::MemberId;
 use dunlin_rafthttp::raftpb::ConfChangeType;
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Duration, Instant, sleep, timeout_at};
 

@@ -8,8 +8,8 @@ use std::task::Poll;
 
 use dunlin::Room;
 use dunlin_http::BoxError;
-use dunlin_lock::Mutex;
 use foldhash::HashMap;
+use parking_lot::Mutex;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 

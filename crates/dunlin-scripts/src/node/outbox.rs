@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::mem::{swap, take};
 use std::time::{Duration, Instant};
 
-use dunlin_lock::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex};
 
 use super::limits::{BATCH_TIME, BEAT_JITTER, OUTBOX_LEN_MAX};
 use super::wire::{Job, Kind};
@@ -89,11 +89,11 @@ impl Outbox {
         let mut posts_from = Instant::now();
         loop {
             let pause = posts_from.saturating_duration_since(Instant::now());
-            let (mut batch, _) =
-                self.changes.wait_timeout_while(self.batch.lock(), pause, |batch| batch.due != Due::Now);
+            let mut batch = self.batch.lock();
+            self.changes.wait_while_for(&mut batch, |batch| batch.due != Due::Now, pause);
 
             batch.is_writer_idle = true;
-            let mut batch = self.changes.wait_while(batch, |batch| batch.due == Due::WithNext);
+            self.changes.wait_while(&mut batch, |batch| batch.due == Due::WithNext);
             batch.is_writer_idle = false;
 
             swap(&mut bytes, &mut batch.bytes);

@@ -9,8 +9,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use dunlin::service::ExternalUsage;
-use dunlin_lock::{Condvar, Mutex};
 use foldhash::HashMap;
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::arrivals::Arrivals;
@@ -236,13 +236,14 @@ impl Process {
 
     /// Blocks until the process has reached a standing, and returns whether that happened in time.
     pub(super) fn wait_for(&self, standing: Standing, time: Duration) -> bool {
-        let state = self.state.lock();
-        !self.changes.wait_timeout_while(state, time, |state| state.standing < standing).1.timed_out()
+        let mut state = self.state.lock();
+        self.changes.wait_while_for(&mut state, |state| state.standing < standing, time);
+        state.standing >= standing
     }
 
     /// Blocks until the last frames of a process that has ended are handled.
     pub(super) fn finish_reading(&self) {
-        drop(self.changes.wait_timeout_while(self.state.lock(), RELAY_TIME, |state| !state.is_read));
+        self.changes.wait_while_for(&mut self.state.lock(), |state| !state.is_read, RELAY_TIME);
     }
 
     /// Aborts all rooms, and ends both threads.

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use dunlin::service::ExternalUsage;
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use metrics::gauge;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::keeper::Started;

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 
 use dunlin::Room;
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use dunlin_wire::parse_json;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;

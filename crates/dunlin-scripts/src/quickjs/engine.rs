@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use rquickjs::allocator::RustAllocator;
 use rquickjs::function::{Func, IntoArgs};
 use rquickjs::{Context, Ctx, Error, Exception, FromJs, Function, Object, Runtime, Value};

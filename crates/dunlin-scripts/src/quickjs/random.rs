@@ -1,7 +1,7 @@
 //! `Math.random` from the system's secure generator. Two results of QuickJS's own reveal all later ones, and
 //! games draw both public positions and secret cards from it.
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rquickjs::{Ctx, Exception, Function, Object};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dunlin::Msg;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::lifecycle::cluster_with;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dunlin::service::{Reply, RoomMount, RoomRoute, RoomService, RoomTarget};
 use dunlin::{App, ClusterConfig, Room, VoterConfig};
 use dunlin_client::Client;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::rig::{Store, ask, gate, join, pass, pushed};

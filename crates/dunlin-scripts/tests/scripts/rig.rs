@@ -9,8 +9,8 @@ use dunlin::{
     Admitted, App, CallError, Claims, ClientConfig, LocalClient, Logins, RoomStore, RoomStoreError,
     RoomToken, SaveId, Synced,
 };
-use dunlin_lock::Mutex;
 use dunlin_scripts::{ScriptError, ScriptOptions, Scripts};
+use parking_lot::Mutex;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -6,9 +6,9 @@ use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_wire::HandshakeRequest;
 use dunlin_wire::ws::OriginPolicy;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::StartError;

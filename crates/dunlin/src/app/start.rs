@@ -351,7 +351,7 @@ fn assemble(
             sessions: Arc::new(Sessions::default()),
             open_sessions: OpenSessions::default(),
             process_id: dunlin_ids::NodeId(fastrand::u64(1..)),
-            rechecks: dunlin_lock::Mutex::default(),
+            rechecks: parking_lot::Mutex::default(),
             recheck_count: 0.into(),
             revocations: RevocationReplica::new(logs, parts.revocation_listener),
             groups,

@@ -20,8 +20,8 @@ use std::fmt;
 use std::pin::pin;
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
 use futures_util::future::{join_all, maybe_done};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 

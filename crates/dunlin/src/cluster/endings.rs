@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dunlin_ids::NodeId;
 use dunlin_links::frame::Holding;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use super::keys::Keys;
 use super::kicks::Kicks;

@@ -29,7 +29,7 @@ use dunlin_handover::{Residence, Revocation, Time};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
 use dunlin_links::frame::{Claimed, Client, Revoke, RoomState};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

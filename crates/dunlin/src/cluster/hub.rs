@@ -18,7 +18,7 @@ use std::sync::{Arc, Weak};
 
 use dunlin_links::Cluster as Links;
 use dunlin_links::frame::Said;
-use dunlin_lock::RwLock;
+use parking_lot::RwLock;
 
 pub(crate) use self::links::{HubSettings, LinkEvents};
 use super::balance::Balance;
@@ -70,7 +70,7 @@ impl ClusterHub {
             mesh: mesh.clone(),
             keys: keys.clone(),
             kicks: kicks.clone(),
-            overdue_gaps: dunlin_lock::Mutex::default(),
+            overdue_gaps: parking_lot::Mutex::default(),
         });
         let reach = ClusterReach::new(mesh.clone());
         let handovers = Arc::new_cyclic(|handovers: &Weak<Handovers>| {

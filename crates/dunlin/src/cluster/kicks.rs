@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use dunlin_ids::NodeId;
 use dunlin_links::frame;
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::NodeRecord;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::journal::{ATTEMPT_TIME, Journal, Kick};

@@ -28,8 +28,8 @@ use std::sync::{Arc, Weak};
 use dunlin_ids::NodeId;
 use dunlin_links::frame::Frame;
 use dunlin_links::{Cluster as Links, Waits};
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable, features};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 

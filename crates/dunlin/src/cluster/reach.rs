@@ -30,8 +30,8 @@ use std::time::Duration;
 
 use dunlin_ids::NodeId;
 use dunlin_links::frame::Said;
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use self::joins::Takeovers;

@@ -47,7 +47,7 @@ mod unfit;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 pub(super) use self::calls::{TakesAddress, has_rooms};
 pub(super) use self::evacuation::{Patience, Wave};

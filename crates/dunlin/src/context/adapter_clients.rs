@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 /// Each client holds a reference to its protocol's entry, so the count is right however a connection ends.
 #[derive(Default)]

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use dunlin_directory::Time;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 

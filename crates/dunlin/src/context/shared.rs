@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_ids::NodeId;
-use dunlin_lock::Mutex;
 use dunlin_wire::ws::{OriginPolicy, RequestHead};
 use dunlin_wire::{ClientAbilities, EncodeError, MessageHead, RouteDictionary};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{SetOnce, watch};
 

@@ -7,8 +7,8 @@ use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dunlin_lock::Mutex;
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

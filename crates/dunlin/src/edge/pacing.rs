@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use super::SlotKey;
 use crate::service::CallKind;

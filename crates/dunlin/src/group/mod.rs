@@ -19,8 +19,8 @@ use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 pub use by_name::Groups;
 pub(crate) use leave::leave_all;

@@ -10,7 +10,7 @@ use std::collections::btree_map::Range;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

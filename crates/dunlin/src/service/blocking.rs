@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Poll, ready};
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use super::{BoxFuture, CallFuture, RouteEntry};
 use crate::group::ChangeNumber;

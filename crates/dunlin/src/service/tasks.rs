@@ -7,9 +7,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dunlin_lock::Mutex;
 use futures_util::FutureExt as _;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};

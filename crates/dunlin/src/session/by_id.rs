@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use dunlin_lock::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::handle::WeakSession;
 use super::{Session, SessionId};

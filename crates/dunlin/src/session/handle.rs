@@ -39,8 +39,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_ids::NodeId;
-use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_wire::{ClientAbilities, ClientKind};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 pub(super) use self::approval::Approval;

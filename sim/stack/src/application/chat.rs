@@ -9,7 +9,7 @@ use dunlin::{App, Error, Event, Msg, Result, Session, service};
 use dunlin_channels::{
     ChannelEvent, ChannelRules, Channels, Grant, HistoryStore as _, Item, Position, WithChannels as _,
 };
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::bug::Bug;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::{App, Msg, Result, State, service};
 use dunlin_channels::{ChannelRules, Grant, WithChannels as _};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

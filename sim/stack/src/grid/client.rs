@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dunlin::{Event as _, Node, Session, SessionId};
 use dunlin_client::{Client, Pushes, Reconnect, RequestError, State, SubscribeOptions, SubscriptionEvent};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{DuplexStream, copy, copy_bidirectional, duplex};
 use tokio::sync::watch;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use dunlin::{Session, SessionId};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::secrets::Login;

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use dunlin::{ClusterConfig, Node, SessionId};
 use dunlin_links::MemoryNetwork;
-use dunlin_lock::Mutex;
 use dunlin_registry::MemoryRegistry;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use tokio::task::{JoinSet, LocalSet, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use dunlin::{App, Msg, Result, Room, State, service};
 use dunlin_client::{Client, ClientBuilder, Reconnect};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::timeout;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use dunlin::{App, Logins, Msg, Result, Session, State, Uid, service};
 use dunlin_client::{Client, Reconnect, ServerError, Synced};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use dunlin::{ClientConfig, ClientSys, Event as _};
 use dunlin_client::{Client, Pushes};
-use dunlin_lock::Mutex;
 use fastrand::Rng;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 

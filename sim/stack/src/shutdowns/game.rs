@@ -9,8 +9,8 @@ use std::time::Duration;
 use dunlin::{App, Event, Msg, Result, Session, service};
 use dunlin_channels::{ChannelRules, Channels, WithChannels as _};
 use dunlin_client::{Client, Received, Reconnect, SubscribeOptions, Subscription};
-use dunlin_lock::Mutex;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 

@@ -7,7 +7,7 @@ use dunlin_channels::{
     Appended, Changes, HistoryStore, Item, Position, Published, StoreError, StoreFuture, StoredPage,
 };
 use dunlin_client::ChannelPosition;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::{DOWN, State, Store};

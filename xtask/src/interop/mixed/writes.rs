@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use super::group::{Group, TIME};
 use crate::http::{Client, RequestError};

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 /// Bytes of a line that are kept, from its end. Lines with paths of rafthttp are shorter.
 const LINE_LEN_MAX: usize = 256;

@@ -10,7 +10,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use dunlin_lock::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Disk;
 

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, Error, InputBatch, LocalClient, Msg, Node, Session, TestCluster};
-use dunlin_lock::Mutex;
 use dunlin_scripts::{Reload, Scripts};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

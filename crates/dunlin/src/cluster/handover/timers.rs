@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dunlin_handover::Time;
 use dunlin_handover::event::Event;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use dunlin_links::frame::{self, Alive, Altered, Frame, Said};
 use dunlin_links::{IncomingLink, LinkHandler};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use super::ClusterHub;
 use crate::cluster::calls::remote_calls::Runner;

@@ -11,8 +11,8 @@ use dunlin_ids::NodeId;
 use dunlin_links::core::IsolationRule;
 use dunlin_links::frame::{Call, Frame, Outcome};
 use dunlin_links::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Waits};
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::{NodeFault, RoomVersion};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use super::ClusterHub;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use dunlin_directory::CallKey;
 use dunlin_directory::limits::KEY_TIME;
 use dunlin_ids::NodeId;
-use dunlin_lock::RwLock;
+use parking_lot::RwLock;
 use tokio::time::Instant;
 
 use crate::context::ms;

@@ -14,7 +14,7 @@ use dunlin_directory::{Located, Place};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
 use dunlin_links::frame::{Push, UserPush, UserPushStatus, UserPushed};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use dunlin_ids::NodeId;
-use dunlin_lock::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 
 use crate::session::{Session, SessionId};
 

@@ -13,9 +13,9 @@ use dunlin_ids::NodeId;
 use dunlin_links::frame::{Altered, Answer, BindResult, Client, Frame, Gap, Late, Outcome};
 use dunlin_links::limits::FRAME_SESSIONS_MAX;
 use dunlin_links::{Cluster as Links, IncomingLink, SendError};
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::NodeTable;
 use dunlin_wire::Millis;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// `T` is the response type.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use dunlin_ids::NodeId;
 use dunlin_links::frame::{Late, SenderPosition, SessionState};
-use dunlin_lock::MutexGuard;
+use parking_lot::MutexGuard;
 use tokio::time::Instant;
 
 use super::frames::push_of;

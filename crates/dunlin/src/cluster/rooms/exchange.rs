@@ -12,9 +12,9 @@ use bytes::Bytes;
 use dunlin_directory::limits::STATE_LEN_MAX;
 use dunlin_links::Peer;
 use dunlin_links::frame::{ExchangeCall, ExchangeReply};
-use dunlin_lock::Mutex;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -6,7 +6,7 @@
 //! [`NextAddresses`] keeps the session's later calls behind it.
 
 use dunlin_links::frame::{self, RoomState, StayState};
-use dunlin_lock::{RwLock, RwLockWriteGuard};
+use parking_lot::{RwLock, RwLockWriteGuard};
 
 use super::DistributedRooms;
 use super::calls::reached_by;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use dunlin_directory::{RoomId, RoomKey};
 use dunlin_links::SendError;
 use dunlin_links::frame::Push;
-use dunlin_lock::Mutex;
 use dunlin_registry::nodes::features;
+use parking_lot::Mutex;
 use prost::Message;
 
 use super::DistributedRooms;

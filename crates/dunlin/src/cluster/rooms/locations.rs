@@ -8,7 +8,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use dunlin_ids::NodeId;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Less than the 6 s that a new owner waits for a host's rooms before it reopens them.

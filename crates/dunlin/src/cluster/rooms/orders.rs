@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use dunlin_lock::RwLock;
 use dunlin_registry::nodes::{NodeRecord, features};
+use parking_lot::RwLock;
 
 use crate::cluster::mesh::Mesh;
 use crate::service::{RoomOrder, implied_order};

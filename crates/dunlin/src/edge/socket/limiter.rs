@@ -9,8 +9,8 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use dunlin_lock::Mutex;
 use dunlin_net::{LogLimit, is_internal};
+use parking_lot::Mutex;
 use tracing::field::display;
 
 /// The configured limits. `None` means unlimited.

@@ -4,8 +4,8 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use dunlin_lock::Mutex;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 
 use super::gates::two_gates;
 use super::*;

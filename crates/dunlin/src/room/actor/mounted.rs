@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use super::draining::ExternalRooms;
 use super::quarantine::Quarantine;

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 /// How long a strike rejects further reads. It outlasts the retries of one move.
 const DURATION_MS: u64 = 15_000;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use dunlin_directory::{FindMode, RoomKey};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::context::AppContext;

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
 use dunlin_net::is_internal;
+use parking_lot::Mutex;
 
 use super::Room;
 use crate::room::state::openings::Ledger;

@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use dunlin_directory::ListedRoom;
-use dunlin_lock::MutexGuard;
+use parking_lot::MutexGuard;
 use serde::Serialize;
 use tokio::time::Instant;
 

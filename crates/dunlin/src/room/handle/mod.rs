@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
-use dunlin_lock::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@
 use std::any::Any;
 use std::mem;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use crate::room::limits::BORROW_ATTEMPTS;
 

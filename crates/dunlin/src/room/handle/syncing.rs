@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use dunlin_lock::MutexGuard;
 use dunlin_wire::sync::SYNC_METHOD;
+use parking_lot::MutexGuard;
 
 use super::membership::Membership;
 use super::{OWN_ROOM, Room};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The counts for one previous host. Clones share them.

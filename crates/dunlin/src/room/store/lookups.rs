@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use dunlin_directory::RoomKey;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use super::RoomStoreError;
 

@@ -10,10 +10,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use dunlin_directory::{RoomId, RoomKey, RoomToken};
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 

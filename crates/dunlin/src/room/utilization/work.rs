@@ -4,8 +4,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use dunlin_lock::Mutex;
 use hashbrown::HashMap;
+use parking_lot::Mutex;
 
 use super::cpu::{Busiest, TickWork, Work};
 

@@ -8,7 +8,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Poll, Waker, ready};
 
-use dunlin_lock::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::coop::poll_proceed;
 
 use super::Job;

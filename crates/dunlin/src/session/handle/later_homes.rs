@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 
 use crate::session::home::{Home, HomeRef};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use dunlin_lock::MutexGuard;
+use parking_lot::MutexGuard;
 
 use super::detached::Resumable;
 use super::subscribing::Subscribing;

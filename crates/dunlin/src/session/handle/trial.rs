@@ -13,9 +13,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use dunlin_lock::Mutex;
 use dunlin_wire::HandshakeRequest;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 
 use super::detached::Endpoint;
 use super::{BindError, Grants, Identity, Session, SessionChange};

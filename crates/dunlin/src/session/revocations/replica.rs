@@ -5,8 +5,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use dunlin_lock::Mutex;
 use dunlin_net::LogLimit;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};

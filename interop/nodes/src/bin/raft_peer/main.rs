@@ -10,11 +10,11 @@ use std::io::{self, BufRead, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_lock::Mutex;
 use dunlin_rafthttp::raftpb::Message;
 use dunlin_rafthttp::{
     ClusterId, MemberId, ProbeHealth, ProbeStatus, ProcessError, Raft, Snapshot, SnapshotStatus, Transport,
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;

@@ -8,8 +8,8 @@ use std::thread;
 use std::time::Duration;
 
 use dunlin_links::MemoryNetwork;
-use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_registry::MemoryRegistry;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::{sleep, timeout};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use dunlin_directory::limits::LIST_INTERVAL;
 use dunlin_directory::{ListMessage, RoomList, RoomLists, Time};
 use dunlin_ids::NodeId;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 

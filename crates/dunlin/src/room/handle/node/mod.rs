@@ -17,7 +17,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use dunlin_directory::{Raise, RoomId, RoomToken};
-use dunlin_lock::{Mutex, RwLock};
+use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use self::lists::Lists;

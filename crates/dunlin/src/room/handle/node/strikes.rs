@@ -12,8 +12,8 @@ use std::sync::{Arc, OnceLock};
 
 use dunlin_directory::{RoomId, RoomKey};
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
 use metrics::{counter, gauge};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::LocalServices;

@@ -10,9 +10,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use dunlin_directory::{RoomChange, RoomToken};
-use dunlin_lock::{Mutex, MutexGuard};
 use dunlin_net::{ErrorLimit, LogLimit};
 use hashbrown::{HashMap, HashSet};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::meter::RoomMeter;

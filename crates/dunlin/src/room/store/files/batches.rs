@@ -11,7 +11,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use dunlin_directory::RoomToken;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 
 use super::threads::FileThreads;

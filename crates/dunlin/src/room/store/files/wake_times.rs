@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use dunlin_files::chain;
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::{FileStoreError, cannot, open_file};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, FileStore, LocalClient, Msg, Node, Result, RoomCondition, RoomStore, State, service};
-use dunlin_lock::Mutex;
+use parking_lot::Mutex;
 use serde::ser::Error as _;
 use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::sleep;
