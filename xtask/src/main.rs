@@ -1,13 +1,16 @@
 //! Workspace tasks: `cargo xtask TASK`. Each task is a module with its arguments and a `run` function.
 //!
 //! Tasks that start programs do so with `lab.rs`. No task depends on a crate of dunlin, so that xtask builds
-//! quickly.
+//! quickly. The drivers of `bench/` and `interop/` are modules of this program, but sit beside what they run.
 
 mod abuse;
+#[path = "../../bench/driver/mod.rs"]
 mod bench;
 mod dist;
+#[path = "../../interop/faults/mod.rs"]
 mod faults;
 mod http;
+#[path = "../../interop/driver/mod.rs"]
 mod interop;
 mod lab;
 mod log_texts;

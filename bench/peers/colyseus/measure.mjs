@@ -7,7 +7,7 @@ import { runInNewContext } from "node:vm";
 /**
  * @typedef {{ name: string, x: number, y: number, angle: number, health: number, team: number }} Entity
  *
- * @typedef {object} Scene The file that xtask/src/bench/state.rs writes and documents.
+ * @typedef {object} Scene The file that bench/driver/state.rs writes and documents.
  * @property {[string, Entity][]} entities
  * @property {number[][]} ticks
  * @property {number[][]} views

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 const TICK_MS: NonZeroU64 = NonZeroU64::new(50).expect("50 is not 0");
 
-/// The file that `xtask/src/bench/state.rs` writes and documents.
+/// The file that `bench/driver/state.rs` writes and documents.
 #[derive(Deserialize)]
 struct Scene<P: Copy> {
     entities: Vec<(String, Entity<P>)>,

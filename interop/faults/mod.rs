@@ -6,9 +6,9 @@
 //! The simulation (`cargo xtask sim`) tests the state machines with any order of events; here it is the code around them, with real signals,
 //! system calls and packets. A case that the machine does not allow is reported as "NOT RUN".
 //!
-//! - `faults/processes.rs`, `faults/disks.rs`, `faults/network.rs`, `faults/operator_errors.rs`, `faults/locks.rs`: the cases. Start here.
-//! - `faults/clients.rs`: the clients with the history of their operations. `faults/checks.rs`: the checks at the end.
-//! - `faults/group.rs`: the group. `faults/sandbox.rs`: the namespaces that it runs in.
+//! - `processes.rs`, `disks.rs`, `network.rs`, `operator_errors.rs`, `locks.rs`: the cases. Start here.
+//! - `clients.rs`: the clients with the history of their operations. `checks.rs`: the checks at the end.
+//! - `group.rs`: the group. `sandbox.rs`: the namespaces that it runs in.
 
 use std::fs;
 use std::io::Write as _;

@@ -1,13 +1,13 @@
 //! `cargo xtask interop`: dunlin together with programs of other projects. `interop/README.md` explains the claims.
 //!
-//! - `clients`: third-party clients of a gate, `interop/clients.rs`.
-//! - `raft`: messages between a member of dunlin's and etcd's rafthttp, `interop/raft.rs`.
-//! - `mixed`: whole Raft groups of both, `interop/mixed.rs`.
-//! - `core`: our Raft core beside etcd's library, `interop/core.rs`.
-//! - `upgrade`: voters of the previous release beside those of this tree, `interop/upgrade.rs`.
-//! - `registry`: a cluster of etcd's servers as the registry, `interop/registry.rs`.
-//! - `nano`: clusters with nodes of Go's nano, `interop/nano.rs`.
-//! - `metrics`: a node's metrics in Prometheus's parser, `interop/metrics.rs`.
+//! - `clients`: third-party clients of a gate, `clients.rs`.
+//! - `raft`: messages between a member of dunlin's and etcd's rafthttp, `raft.rs`.
+//! - `mixed`: whole Raft groups of both, `mixed.rs`.
+//! - `core`: our Raft core beside etcd's library, `core.rs`.
+//! - `upgrade`: voters of the previous release beside those of this tree, `upgrade.rs`.
+//! - `registry`: a cluster of etcd's servers as the registry, `registry.rs`.
+//! - `nano`: clusters with nodes of Go's nano, `nano.rs`.
+//! - `metrics`: a node's metrics in Prometheus's parser, `metrics.rs`.
 
 use anyhow::Result;
 

@@ -23,7 +23,7 @@ fn every_committed_script_can_be_read() {
 
 #[test]
 fn every_packet_that_a_committed_script_sends_has_its_true_length() {
-    let text = include_str!("../../../../../interop/golden/pitaya.txt");
+    let text = include_str!("../../../golden/pitaya.txt");
     for claim in Script::parse(text).unwrap().claims {
         for step in claim.steps {
             let Action::Send(writes) = step.action else { continue };
