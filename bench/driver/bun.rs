@@ -30,7 +30,8 @@ pub(super) fn start(programs: &Programs, mut command: Command) -> Result<Server>
     programs.start_at(command, "bun", addr)
 }
 
-/// The program in the package for this processor. Install scripts do not run, so the package `bun` has no link to it.
+/// The program in the package for this processor. Install scripts do not run, so the package `bun` has no
+/// link to it.
 pub(super) fn binary(programs: &Programs) -> PathBuf {
     let processor = if ARCH == "x86_64" { "x64" } else { ARCH };
     programs.peer_dir("bun").join(format!("node_modules/@oven/bun-linux-{processor}/bin/bun"))

@@ -13,7 +13,8 @@ pub(super) fn build(programs: &Programs) -> Result<()> {
     programs.build_go("centrifugo", "github.com/centrifugal/centrifugo/v6")
 }
 
-/// A configuration in which anonymous clients may subscribe to the namespace `bench`, which has these further options. The rest is default.
+/// A configuration in which anonymous clients may subscribe to the namespace `bench`, which has these further
+/// options. The rest is default.
 pub(super) fn config(addr: SocketAddr, mut namespace: Value) -> Value {
     namespace["name"] = "bench".into();
     namespace["allow_subscribe_for_client"] = true.into();

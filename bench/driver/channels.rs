@@ -1,7 +1,8 @@
-//! The area `channels`: publishes with history, recovery and memory compared with Centrifugo, and publishes to PostgreSQL also with `pgbench`.
+//! The area `channels`: publishes with history, recovery and memory compared with Centrifugo, and publishes
+//! to PostgreSQL also with `pgbench`.
 //!
-//! `channels/cluster.rs` starts three nodes, or three processes of Centrifugo with Redis. `channels/entrances.rs` has the trials of
-//! Server-Sent Events and of Pusher's protocol.
+//! `channels/cluster.rs` starts three nodes, or three processes of Centrifugo with Redis.
+//! `channels/entrances.rs` has the trials of Server-Sent Events and of Pusher's protocol.
 
 mod cluster;
 mod entrances;
@@ -31,7 +32,8 @@ const MEMORY: Metric = ("bytes_per_channel", "B");
 /// Key of the server API of all servers, which listen only on the loopback.
 pub(super) const KEY: &str = "dunlin_key_of_the_benchmark";
 
-/// What each client of `pgbench` runs: a publish to a channel of its own, with a body as long as that of the load.
+/// What each client of `pgbench` runs: a publish to a channel of its own, with a body as long as that of the
+/// load.
 const STATEMENT: &str = r##"SELECT dunlin.publish('bench:' || :client_id, 'onLine', '{"from":"ann","text":"#000000000000000000000000 The quick brown fox jumps over the lazy dog, again"}')"##;
 
 #[derive(Debug)]

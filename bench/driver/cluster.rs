@@ -1,8 +1,9 @@
-//! The area `cluster`: a gate with its backends as separate processes, of dunlin and of nano. Clients connect to the gate.
+//! The area `cluster`: a gate with its backends as separate processes, of dunlin and of nano. Clients connect
+//! to the gate.
 //!
-//! Echo and broadcast have one backend, which is dunlin's only voter and nano's master. The loss of a backend is measured with two: in dunlin they
-//! are voters together with the gate, so that one of the three can be lost; nano's master is the gate. Logins are decided by three nodes, too; nano
-//! has none.
+//! Echo and broadcast have one backend, which is dunlin's only voter and nano's master. The loss of a backend
+//! is measured with two: in dunlin they are voters together with the gate, so that one of the three can be
+//! lost; nano's master is the gate. Logins are decided by three nodes, too; nano has none.
 
 use std::net::SocketAddr;
 use std::process::Command;

@@ -35,7 +35,8 @@ impl Transport {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Setting {
     transport: Transport,
-    /// Whether the server leaves a core to the load. Otherwise it has a thread for each core, which the load slows down.
+    /// Whether the server leaves a core to the load. Otherwise it has a thread for each core, which the load
+    /// slows down.
     leaves_a_core: bool,
     /// The web application that the server calls.
     application: Option<Application>,
@@ -72,8 +73,8 @@ impl From<Transport> for Setting {
 const COST: Metric = ("server_cpu_us_per_op", "us");
 const MEMBER_BYTES: Metric = ("bytes_per_member", "B");
 
-/// Bytes by which memory may grow for each closed connection, while the heap reaches its size in the first rounds. A session is twenty times as
-/// large.
+/// Bytes by which memory may grow for each closed connection, while the heap reaches its size in the first
+/// rounds. A session is twenty times as large.
 const CHURN_BYTES_MAX: f64 = 16.0;
 
 /// The gate's CPU time per call that a web application handles.
@@ -302,7 +303,8 @@ fn idle_members(form: &str, features: &'static [Feature]) -> Trial<Setting> {
     }
 }
 
-/// The memory of clients in groups of ten that get 20 pushes a second, with resume and, as in Bun, without it.
+/// The memory of clients in groups of ten that get 20 pushes a second, with resume and, as in Bun, without
+/// it.
 fn playing_members(is_quick: bool) -> Trial<Setting> {
     let name = "edge/member/playing/resume";
     let duration_ms = if is_quick { 3_000 } else { 12_000 };

@@ -1,4 +1,5 @@
-//! The area `game`: the work of a game server, with JSON, on a node as users run it. `game/servers.rs` starts the servers.
+//! The area `game`: the work of a game server, with JSON, on a node as users run it. `game/servers.rs` starts
+//! the servers.
 //!
 //! `game/arena.rs` has the game with synchronized state and the real clients, also on clusters.
 //! `game/capacity.rs` finds how many of its players a core holds. `game/on_node.rs` has the rooms on Node.
@@ -209,7 +210,8 @@ impl Area for Game {
     }
 }
 
-/// The same trial with clients over TLS, and this number of runs. The load reaches the matchmaker of Colyseus only without TLS.
+/// The same trial with clients over TLS, and this number of runs. The load reaches the matchmaker of Colyseus
+/// only without TLS.
 fn over_tls((trial, runs): (&Trial<Setting>, usize)) -> Trial<Setting> {
     let name = trial.name.replace("game/", "game/tls/");
     Trial {

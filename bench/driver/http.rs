@@ -1,4 +1,5 @@
-//! The area `http`: HTTP clients as separate processes, against nginx and against a small server that counts connections.
+//! The area `http`: HTTP clients as separate processes, against nginx and against a small server that counts
+//! connections.
 
 use std::path::PathBuf;
 use std::process::Command;

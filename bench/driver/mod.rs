@@ -1,9 +1,11 @@
-//! `cargo xtask bench AREA`: measures dunlin and its peers in turn, as separate processes, and writes a table and JSON lines with the medians.
+//! `cargo xtask bench AREA`: measures dunlin and its peers in turn, as separate processes, and writes a table
+//! and JSON lines with the medians.
 //!
-//! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs`, `replicated.rs` and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts
-//! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares sizes instead of programs. A missed
-//! goal is printed and is no failure: figures depend on the machine.
-//! The command fails if a run of dunlin fails, loses a message or a connection, or gets a wrong response.
+//! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs`, `replicated.rs`
+//! and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts the
+//! processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares
+//! sizes instead of programs. A missed goal is printed and is no failure: figures depend on the machine. The
+//! command fails if a run of dunlin fails, loses a message or a connection, or gets a wrong response.
 
 mod bars;
 mod bun;
@@ -58,7 +60,8 @@ enum AreaName {
     Counts(AreaArguments),
     /// A gate with backends: forwarded echo, broadcast, loss of a backend.
     Cluster(AreaArguments),
-    /// HTTP clients: requests over open connections, and many at once, in plain text, over TLS and over HTTP/2.
+    /// HTTP clients: requests over open connections, and many at once, in plain text, over TLS and over
+    /// HTTP/2.
     Http(AreaArguments),
     /// Raft messages between two members: appends, heartbeats during appends, a snapshot.
     Rafthttp(AreaArguments),
@@ -66,7 +69,8 @@ enum AreaName {
     Registry(AreaArguments),
     /// Three members of a store on `dunlin-replicated`, and three of etcd's raftexample: durable writes.
     Replicated(AreaArguments),
-    /// Synchronized state of rooms beside Colyseus: bytes, and processor time of server and JavaScript client.
+    /// Synchronized state of rooms beside Colyseus: bytes, and processor time of server and JavaScript
+    /// client.
     State(AreaArguments),
     /// Channels compared with Centrifugo and Sockudo: publishes, recovery, memory, PostgreSQL, three nodes,
     /// Server-Sent Events, Pusher's protocol.

@@ -1,4 +1,5 @@
-//! A PostgreSQL server with default settings on a temporary directory, a new one for each run, and its `pgbench`.
+//! A PostgreSQL server with default settings on a temporary directory, a new one for each run, and its
+//! `pgbench`.
 
 use std::fs;
 use std::path::PathBuf;

@@ -157,7 +157,8 @@ impl Programs {
         self.peer_dir(name).join("bin").join(name)
     }
 
-    /// A command with as many file descriptors as the system allows: servers and loads have thousands of connections.
+    /// A command with as many file descriptors as the system allows: servers and loads have thousands of
+    /// connections.
     pub(crate) fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", r#"ulimit -S -n "$(ulimit -H -n)"; exec "$0" "$@""#]).arg(program);
@@ -165,7 +166,8 @@ impl Programs {
         command
     }
 
-    /// A command for a server that does not end with its standard input: the kernel kills it when this process ends. Its output goes to its log.
+    /// A command for a server that does not end with its standard input: the kernel kills it when this
+    /// process ends. Its output goes to its log.
     pub(crate) fn tied_command(&self, program: &Path) -> Command {
         let mut command = self.command(Path::new("setpriv"));
         command.args(["--pdeathsig=KILL", "sh", "-c", r#"exec "$0" "$@" >&2"#]).arg(program);

@@ -1,4 +1,5 @@
-//! nginx as a reverse proxy of a web application, under the load of wrk: the same requests as those of a gate.
+//! nginx as a reverse proxy of a web application, under the load of wrk: the same requests as those of a
+//! gate.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! The area `rafthttp`: a member that sends messages and one that counts them, of dunlin and of etcd's package.
+//! The area `rafthttp`: a member that sends messages and one that counts them, of dunlin and of etcd's
+//! package.
 
 use std::process::Command;
 use std::time::Duration;
@@ -20,7 +21,8 @@ const THROUGHPUT: Metric = ("mb_per_s", "MB/s");
 const PEAK: Metric = ("peak_bytes", "bytes");
 const TOTAL: Metric = ("total_ms", "ms");
 
-/// Appends per second while heartbeats are measured: half of what the slower side can send, so that both have the same load.
+/// Appends per second while heartbeats are measured: half of what the slower side can send, so that both have
+/// the same load.
 const RATE_BESIDE_HEARTBEATS: u64 = 2000;
 
 #[derive(Debug)]

@@ -172,7 +172,8 @@ pub(super) fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(f64::midpoint(values[middle - 1], upper))
 }
 
-/// The median of the ratios within the turns. A shared host changes its speed between turns, so the two medians may be from different speeds.
+/// The median of the ratios within the turns. A shared host changes its speed between turns, so the two
+/// medians may be from different speeds.
 fn median_ratio(ours: &[f64], theirs: &[f64]) -> Option<f64> {
     let turns = ours.iter().zip(theirs).filter(|(_, theirs)| **theirs > 0.0);
     median(turns.map(|(ours, theirs)| ours / theirs).collect())

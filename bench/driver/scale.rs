@@ -82,7 +82,8 @@ const ROWS: [Row; 20] = [
 /// Arguments of `cargo xtask bench scale`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ScaleArguments {
-    /// Measure only cases whose name contains this. `channels-end` takes minutes and gigabytes, and runs only with its whole name.
+    /// Measure only cases whose name contains this. `channels-end` takes minutes and gigabytes, and runs only
+    /// with its whole name.
     #[arg(long)]
     only: Option<String>,
     /// Number of runs for each size, of which the median counts.
@@ -186,7 +187,8 @@ fn cells(row: &Row, costs: &[Cost]) -> [String; 6] {
     ]
 }
 
-/// Whether the cost stays about the same at a hundred times the size, without delays of other clients, and the memory within its limit.
+/// Whether the cost stays about the same at a hundred times the size, without delays of other clients, and
+/// the memory within its limit.
 fn verdict(costs: &[Cost], bytes_max: f64) -> &'static str {
     let (Some(first), Some(last)) = (costs.first(), costs.last()) else { return "" };
     let grows = last.us_each > GROWTH_MAX * first.us_each;

@@ -1,4 +1,5 @@
-//! The area `state`: entities that move, synchronized by dunlin and by `@colyseus/schema`. It measures the codecs, without sockets.
+//! The area `state`: entities that move, synchronized by dunlin and by `@colyseus/schema`. It measures the
+//! codecs, without sockets.
 
 use std::fs;
 use std::path::{Path, PathBuf};

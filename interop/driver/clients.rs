@@ -1,4 +1,5 @@
-//! `cargo xtask interop clients`: third-party clients of a gate. Each checks the same claims with its own driver.
+//! `cargo xtask interop clients`: third-party clients of a gate. Each checks the same claims with its own
+//! driver.
 //!
 //! The drivers in `interop/js` and `interop/go` and the script in `interop/golden` decide what a claim means;
 //! here they are built, run within a timeout, and counted. A driver takes `--host`, `--port` and `--dict`,
@@ -126,7 +127,8 @@ pub(crate) fn run(args: &ClientsArgs) -> Result<()> {
     let server = if args.server.is_empty() { Server::start()? } else { Server::given(&args.server)? };
     let is_selected = |name: &str| args.only.as_ref().is_none_or(|only| name.contains(only.as_str()));
 
-    // The script runs alone: it expects no messages of other clients. Its row is the last one, since its claims differ.
+    // The script runs alone: it expects no messages of other clients. Its row is the last one, since its
+    // claims differ.
     let golden = if is_selected(GOLDEN) { play_golden(&root, &server)? } else { Vec::new() };
     let mut rows = run_drivers(&root, &server, &is_selected);
     rows.extend(golden);
@@ -199,7 +201,8 @@ fn run_driver(client: &Client, root: &Path, server: &str, addr: SocketAddr) -> R
     Row::new(client.name, server, cells)
 }
 
-/// Reads the output of a driver. A claim without a line has failed, and so has a driver that fails although all of its claims hold.
+/// Reads the output of a driver. A claim without a line has failed, and so has a driver that fails although
+/// all of its claims hold.
 fn read_report(stdout: &str, claims: &[&str], is_success: bool, problem: &str) -> Vec<Cell> {
     let reports: Vec<Report> =
         stdout.lines().filter_map(|line| serde_json::from_str::<Report>(line).ok()).collect();

@@ -1,6 +1,7 @@
 //! `cargo xtask interop core`: our Raft core and etcd's library with the same schedules of inputs.
 //!
-//! `interop/differential` generates the schedules, runs our core and compares; `interop/go-raft` runs etcd's. Both are built and started here.
+//! `interop/differential` generates the schedules, runs our core and compares; `interop/go-raft` runs etcd's.
+//! Both are built and started here.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,6 +1,7 @@
 //! `cargo xtask interop metrics`: a node's metrics, parsed by Prometheus's own parser.
 //!
-//! The node is the chat example. The parser is `interop/go-metrics`, which also checks that the metrics of a served call exist.
+//! The node is the chat example. The parser is `interop/go-metrics`, which also checks that the metrics of a
+//! served call exist.
 
 use std::io::{Write as _, stderr};
 use std::process::{Command, Stdio};

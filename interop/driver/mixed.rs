@@ -1,12 +1,15 @@
-//! `cargo xtask interop mixed`: Raft groups of etcd's and dunlin's members, with clients that write through all of them.
+//! `cargo xtask interop mixed`: Raft groups of etcd's and dunlin's members, with clients that write through
+//! all of them.
 //!
-//! etcd's members are `interop/go-member`: its Raft core, transport and log. dunlin's are the example `raftkv`. For each version of etcd one
-//! group goes through all claims, one after another, up to the first that fails.
+//! etcd's members are `interop/go-member`: its Raft core, transport and log. dunlin's are the example
+//! `raftkv`. For each version of etcd one group goes through all claims, one after another, up to the first
+//! that fails.
 //!
 //! - `mixed/claims.rs`: what must hold while all members run. Start here.
 //! - `mixed/crashes.rs`: members are killed and paused.
 //! - `mixed/membership.rs`: members join and leave.
-//! - `mixed/group.rs`, `mixed/writes.rs`: the group, and the clients with their record of what was acknowledged.
+//! - `mixed/group.rs`, `mixed/writes.rs`: the group, and the clients with their record of what was
+//!   acknowledged.
 
 use std::fs;
 use std::path::Path;

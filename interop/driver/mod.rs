@@ -1,4 +1,5 @@
-//! `cargo xtask interop`: dunlin together with programs of other projects. `interop/README.md` explains the claims.
+//! `cargo xtask interop`: dunlin together with programs of other projects. `interop/README.md` explains the
+//! claims.
 //!
 //! - `clients`: third-party clients of a gate, `clients.rs`.
 //! - `raft`: messages between a member of dunlin's and etcd's rafthttp, `raft.rs`.

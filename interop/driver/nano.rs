@@ -1,9 +1,11 @@
-//! `cargo xtask interop nano`: clusters with nodes of Go's nano and of dunlin, with either as master and either as backend.
+//! `cargo xtask interop nano`: clusters with nodes of Go's nano and of dunlin, with either as master and
+//! either as backend.
 //!
-//! Go nodes are `interop/go-nano` around nano itself, dunlin's are `nano_node` in `interop/nodes`. Each row is a cluster of its own, which
-//! goes through its claims, one after another, up to the first that fails.
+//! Go nodes are `interop/go-nano` around nano itself, dunlin's are `nano_node` in `interop/nodes`. Each row
+//! is a cluster of its own, which goes through its claims, one after another, up to the first that fails.
 //!
-//! - `nano/go_serves.rs`, `nano/dunlin_serves.rs`, `nano/go_alone.rs`, `nano/rooms.rs`: the claims. Start here.
+//! - `nano/go_serves.rs`, `nano/dunlin_serves.rs`, `nano/go_alone.rs`, `nano/rooms.rs`: the claims. Start
+//!   here.
 //! - `nano/cluster.rs`, `nano/node.rs`, `nano/client.rs`: what they are built on.
 
 use std::fs;

@@ -1,8 +1,9 @@
 //! `cargo xtask interop raft`: messages between a member of dunlin's and one of etcd's, in both directions.
 //!
-//! The members are programs that execute commands and report events, as JSON lines: `raft_peer` in `interop/nodes`, and
-//! `interop/go-etcd` around etcd's rafthttp. They have the same commands, so every claim is written once and checked in both directions. A proxy in
-//! front of each member records which requests carried the messages, and with which status.
+//! The members are programs that execute commands and report events, as JSON lines: `raft_peer` in
+//! `interop/nodes`, and `interop/go-etcd` around etcd's rafthttp. They have the same commands, so every claim
+//! is written once and checked in both directions. A proxy in front of each member records which requests
+//! carried the messages, and with which status.
 //!
 //! - `raft/claims.rs`: both members work and are configured correctly. Start here.
 //! - `raft/outages.rs`: one member is silent, killed or removed.

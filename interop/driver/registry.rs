@@ -1,9 +1,11 @@
 //! `cargo xtask interop registry`: a cluster of etcd's servers as the registry.
 //!
-//! First the conformance claims of `dunlin-registry` are checked with three servers, of which one is killed and returns; the program `conform`
-//! of `dunlin-etcd` is the client. Then nodes use such a cluster as their registry, by their settings alone.
+//! First the conformance claims of `dunlin-registry` are checked with three servers, of which one is killed
+//! and returns; the program `conform` of `dunlin-etcd` is the client. Then nodes use such a cluster as their
+//! registry, by their settings alone.
 //!
-//! - `registry/servers.rs`: the servers. `registry/conformance.rs`: the example. `registry/nodes.rs`: the nodes.
+//! - `registry/servers.rs`: the servers. `registry/conformance.rs`: the example. `registry/nodes.rs`: the
+//!   nodes.
 
 use std::fs;
 use std::path::Path;

@@ -36,7 +36,8 @@ pub(crate) struct UpgradeArgs {
 const SNAPSHOT_ENTRIES: u64 = 300;
 const SNAPSHOT_TAIL: u64 = 100;
 
-/// Writes without the voter that is replaced. They are more than the log of the others keeps, so the voter needs a snapshot of them.
+/// Writes without the voter that is replaced. They are more than the log of the others keeps, so the voter
+/// needs a snapshot of them.
 const WRITES_AWAY: usize = 700;
 
 /// Time in which a voter must end after SIGINT.
@@ -100,7 +101,8 @@ fn config(program: &Path, stored: &Stored, dir: &Path) -> Result<GroupConfig> {
     Ok(config)
 }
 
-/// Replaces the voters one by one. While both versions are in the group, one voter of each leads by the vote of the other.
+/// Replaces the voters one by one. While both versions are in the group, one voter of each leads by the vote
+/// of the other.
 fn replace_all(group: &mut Group, history: &History, program: &Path) -> Result<Evidence> {
     let (begin, mut elections) = (Instant::now(), 0);
     for id in group.ids() {

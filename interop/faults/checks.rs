@@ -1,4 +1,5 @@
-//! The checks at the end of each case: no acknowledged write is lost, what clients saw is linearizable, and all members are equal.
+//! The checks at the end of each case: no acknowledged write is lost, what clients saw is linearizable, and
+//! all members are equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -111,7 +112,8 @@ fn check_equal(group: &Group, history: &History, values: &Values) -> Result<Evid
             if stored() == Some(value.map(|value| value.to_string())) {
                 return Ok(());
             }
-            // A put without a response may have been done after the key was read, or this member may be behind.
+            // A put without a response may have been done after the key was read, or this member may be
+            // behind.
             let condition = format!("{} has the same value for key {key} as the others", member.name());
             wait_until(&condition, READ_TIME, || {
                 let value = history.get(CLIENTS, &client, *key)?;

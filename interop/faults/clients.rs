@@ -1,7 +1,9 @@
-//! The clients, and the history of their operations. Each client sends one request at a time, and uses the next member after a failure.
+//! The clients, and the history of their operations. Each client sends one request at a time, and uses the
+//! next member after a failure.
 //!
-//! There are two kinds of keys. All clients write and read *registers*, which are replaced by new ones every two seconds, so that each has a short
-//! history. Keys that are written *once* show in the end whether an acknowledged write was lost.
+//! There are two kinds of keys. All clients write and read *registers*, which are replaced by new ones every
+//! two seconds, so that each has a short history. Keys that are written *once* show in the end whether an
+//! acknowledged write was lost.
 //!
 //! Invariant: no value is written twice.
 
@@ -19,7 +21,8 @@ use crate::lab::{POLL_INTERVAL, wait_until};
 /// Number of clients.
 pub(crate) const CLIENTS: usize = 64;
 
-/// One of this many clients is patient: it still waits for a paused member when that continues, whose response must not be stale.
+/// One of this many clients is patient: it still waits for a paused member when that continues, whose
+/// response must not be stale.
 const PATIENT: usize = 8;
 
 /// Request timeout for the other clients: longer than an election.
@@ -28,7 +31,8 @@ const REQUEST_TIME: Duration = Duration::from_secs(3);
 /// Request timeout for a patient client.
 const PATIENT_TIME: Duration = Duration::from_secs(20);
 
-/// Pause of a client between two operations: the purpose is to find wrong responses, not to load the processors.
+/// Pause of a client between two operations: the purpose is to find wrong responses, not to load the
+/// processors.
 const REST: Duration = Duration::from_millis(8);
 
 /// Number of registers in use, and time until they are replaced.
@@ -205,7 +209,8 @@ pub(crate) const fn is_once(key: u64) -> bool {
     key >= ONCE
 }
 
-/// The value of a key at a member: `Some(None)` if the key does not exist, `None` if the member could not read.
+/// The value of a key at a member: `Some(None)` if the key does not exist, `None` if the member could not
+/// read.
 pub(crate) fn value_of(client: &Client, path: &str) -> Option<Option<String>> {
     let response = client.request("GET", path, "").ok()?;
     match response.status {
@@ -215,7 +220,8 @@ pub(crate) fn value_of(client: &Client, path: &str) -> Option<Option<String>> {
     }
 }
 
-/// The longest time without an acknowledgement between `from` and `to`. All times are in microseconds, the acknowledgements ascending.
+/// The longest time without an acknowledgement between `from` and `to`. All times are in microseconds, the
+/// acknowledgements ascending.
 pub(crate) fn longest_gap(acknowledgements: &[u64], from: u64, to: u64) -> u64 {
     let within = acknowledgements.iter().copied().filter(|at| (from..to).contains(at));
     let (mut longest, mut last) = (0, from);

@@ -28,7 +28,8 @@ const ENOUGH_ROOM: &str = "remount,size=320m";
 const LARGE_KEYS: usize = 40;
 const LARGE_LEN: usize = 1 << 20;
 
-/// Time in which a failed snapshot must be written after there is room: members wait longer after each failure.
+/// Time in which a failed snapshot must be written after there is room: members wait longer after each
+/// failure.
 const SNAPSHOT_TIME: Duration = Duration::from_secs(90);
 
 /// Interval in which a disk is filled again, since its member frees space.
@@ -51,7 +52,8 @@ const HANG: &str = "delay_enter=600000000";
 /// out.
 const HANG_GAP_MS_MAX: u64 = 8_000;
 
-/// Script that succeeds when strace may attach to a process that it has not started: then it runs until the timeout.
+/// Script that succeeds when strace may attach to a process that it has not started: then it runs until the
+/// timeout.
 const ATTACHES: &str =
     "sleep 9 & child=$!; timeout 1 strace -o /dev/null -p $child; code=$?; kill $child; test $code = 124";
 
@@ -85,8 +87,8 @@ fn mount(isolation: &Isolation, config: &GroupConfig, size: &str) -> Result<(), 
     Ok(())
 }
 
-/// The disk of the leader is filled, then that of a follower. Each member logs that, the group continues without it, and when there is room
-/// again it continues without a restart.
+/// The disk of the leader is filled, then that of a follower. Each member logs that, the group continues
+/// without it, and when there is room again it continues without a restart.
 ///
 /// # Errors
 ///
@@ -113,7 +115,8 @@ pub(crate) fn full(run: &mut Run<'_>) -> Result<Evidence> {
     Ok(Evidence { count: "2 disks".into(), detail })
 }
 
-/// The store grows until no disk has room for a snapshot of it. All members continue with longer logs, and write a snapshot when there is room.
+/// The store grows until no disk has room for a snapshot of it. All members continue with longer logs, and
+/// write a snapshot when there is room.
 ///
 /// # Errors
 ///
@@ -156,7 +159,8 @@ fn newest_snapshots(run: &Run<'_>) -> Result<Vec<Option<u64>>> {
     run.group.members().iter().map(|member| Ok(member.snapshots()?.last().copied())).collect()
 }
 
-/// Keeps the disk of a member full until `until` returns and for some time after. Then the member must serve again.
+/// Keeps the disk of a member full until `until` returns and for some time after. Then the member must serve
+/// again.
 fn fill_for(run: &Run<'_>, id: u64, until: impl FnOnce(&Run<'_>) -> Result<()>) -> Result<()> {
     let ballast = run.group.member(id)?.config.data_dir().join("ballast");
     let is_over = AtomicBool::new(false);
@@ -246,8 +250,8 @@ pub(crate) fn hang(run: &mut Run<'_>) -> Result<Evidence> {
     Ok(Evidence { count: "1 disk".into(), detail })
 }
 
-/// The fsyncs of the leader begin to fail, then those of a follower. Each member ends and logs the reason, the group continues without it, and
-/// after a restart with a working disk it serves again.
+/// The fsyncs of the leader begin to fail, then those of a follower. Each member ends and logs the reason,
+/// the group continues without it, and after a restart with a working disk it serves again.
 ///
 /// # Errors
 ///

@@ -13,7 +13,8 @@ use crate::member::{Kind, Member, MemberConfig};
 /// Number of members.
 pub(crate) const MEMBERS: usize = 3;
 
-/// Entries between two snapshots, and entries that are kept before one: each case has several snapshots, and a member that was away may need one.
+/// Entries between two snapshots, and entries that are kept before one: each case has several snapshots, and
+/// a member that was away may need one.
 const SNAPSHOT_ENTRIES: u64 = 4_000;
 const SNAPSHOT_TAIL: u64 = 500;
 

@@ -1,7 +1,7 @@
 //! Clients of a lock that are paused for longer than their leases last.
 //!
-//! Each holder writes its token into one file while it holds the lock. Tokens grow from holder to holder, so the file shows whether an earlier
-//! holder continued beside a later one.
+//! Each holder writes its token into one file while it holds the lock. Tokens grow from holder to holder, so
+//! the file shows whether an earlier holder continued beside a later one.
 
 use std::fs;
 use std::process::Command;

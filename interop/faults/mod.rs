@@ -1,10 +1,13 @@
-//! `cargo xtask faults`: injects faults into real processes, disks and networks while clients send requests, and checks what the clients saw.
+//! `cargo xtask faults`: injects faults into real processes, disks and networks while clients send requests,
+//! and checks what the clients saw.
 //!
-//! The target is a group of three members of the registry with 64 clients. No acknowledged write may be lost, what clients saw must be
-//! linearizable, and all members must be equal in the end. `interop/processes` injects faults into gates and backends.
+//! The target is a group of three members of the registry with 64 clients. No acknowledged write may be lost,
+//! what clients saw must be linearizable, and all members must be equal in the end. `interop/processes`
+//! injects faults into gates and backends.
 //!
-//! The simulation (`cargo xtask sim`) tests the state machines with any order of events; here it is the code around them, with real signals,
-//! system calls and packets. A case that the machine does not allow is reported as "NOT RUN".
+//! The simulation (`cargo xtask sim`) tests the state machines with any order of events; here it is the code
+//! around them, with real signals, system calls and packets. A case that the machine does not allow is
+//! reported as "NOT RUN".
 //!
 //! - `processes.rs`, `disks.rs`, `network.rs`, `operator_errors.rs`, `locks.rs`: the cases. Start here.
 //! - `clients.rs`: the clients with the history of their operations. `checks.rs`: the checks at the end.

@@ -1,7 +1,8 @@
 //! Faults of the network: packets from one member to another are lost, and not in the other direction.
 //!
-//! Each member has a network namespace of its own, on a bridge. A wrong hardware address in a member's neighbour table makes its packets to
-//! another member disappear without an error. For the members that equals a firewall that drops packets, and it needs only `ip`.
+//! Each member has a network namespace of its own, on a bridge. A wrong hardware address in a member's
+//! neighbour table makes its packets to another member disappear without an error. For the members that
+//! equals a firewall that drops packets, and it needs only `ip`.
 
 use std::net::Ipv4Addr;
 use std::thread;
@@ -77,8 +78,8 @@ fn addr(id: u64) -> Ipv4Addr {
     Ipv4Addr::new(a, b, c, u8::try_from(id).unwrap_or(u8::MAX))
 }
 
-/// Packets are lost from the leader to one follower, from the leader to all, and from all to the leader. The group continues each time, and all
-/// members serve when packets arrive again.
+/// Packets are lost from the leader to one follower, from the leader to all, and from all to the leader. The
+/// group continues each time, and all members serve when packets arrive again.
 ///
 /// # Errors
 ///

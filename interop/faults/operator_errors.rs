@@ -1,5 +1,5 @@
-//! Errors of operators with the directories and the table of voters. A voter that must not start ends and logs the reason, the others continue,
-//! and with its own directory and the right table it serves again.
+//! Errors of operators with the directories and the table of voters. A voter that must not start ends and
+//! logs the reason, the others continue, and with its own directory and the right table it serves again.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -97,7 +97,8 @@ pub(crate) fn exchanged(run: &mut Run<'_>) -> Result<Evidence> {
     seen(run, since, &refused?)
 }
 
-/// A follower is started with a table that contains another address for it, and with one that would allow it to form another group.
+/// A follower is started with a table that contains another address for it, and with one that would allow it
+/// to form another group.
 ///
 /// # Errors
 ///

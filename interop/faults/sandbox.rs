@@ -1,7 +1,9 @@
-//! Linux namespaces in which faults cannot affect the rest of the machine: of users, mounts, networks and processes.
+//! Linux namespaces in which faults cannot affect the rest of the machine: of users, mounts, networks and
+//! processes.
 //!
-//! xtask starts itself again inside them. That process ends with its standard input, and with it all mounts, addresses and processes of the
-//! namespaces, however the outer process ends. On a machine without such namespaces the cases that need them are not run.
+//! xtask starts itself again inside them. That process ends with its standard input, and with it all mounts,
+//! addresses and processes of the namespaces, however the outer process ends. On a machine without such
+//! namespaces the cases that need them are not run.
 
 use std::io::Read;
 use std::process::{Command, Stdio};

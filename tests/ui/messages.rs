@@ -1,4 +1,5 @@
-//! The compiler's messages for wrong uses of the macros `service` and `Event`. `ui/` has one file for each kind of mistake.
+//! The compiler's messages for wrong uses of the macros `service` and `Event`. `ui/` has one file for each
+//! kind of mistake.
 
 #[test]
 #[ignore = "needs cargo: runs alone"]

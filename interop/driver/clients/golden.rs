@@ -1,7 +1,9 @@
-//! Golden scripts: the packets of a client and the expected responses. Pure parsing and comparison; `golden/player.rs` runs a script.
+//! Golden scripts: the packets of a client and the expected responses. Pure parsing and comparison;
+//! `golden/player.rs` runs a script.
 //!
-//! The comment at the beginning of `interop/golden/pitaya.txt` explains the format. Invariant: a line that begins with `>`, `<` or `==` is a valid
-//! step or an error, never a comment, so that a typing error cannot disable a check.
+//! The comment at the beginning of `interop/golden/pitaya.txt` explains the format. Invariant: a line that
+//! begins with `>`, `<` or `==` is a valid step or an error, never a comment, so that a typing error cannot
+//! disable a check.
 
 use std::io::Read;
 

@@ -1,4 +1,5 @@
-//! The claims about a group whose members stay: it forms, each member leads, and a write through one is read from all.
+//! The claims about a group whose members stay: it forms, each member leads, and a write through one is read
+//! from all.
 
 use std::time::Instant;
 
@@ -80,7 +81,8 @@ pub(crate) fn reads(group: &mut Group) -> Result<Evidence> {
     Ok(Evidence::new(format!("{reads}/27"), detail))
 }
 
-/// A member of dunlin's must read the value. One of etcd's has no store; the index of its read must include the write.
+/// A member of dunlin's must read the value. One of etcd's has no store; the index of its read must include
+/// the write.
 fn check_read(group: &Group, writer: u64, reader: u64, value: &str) -> Result<()> {
     let key = format!("read-{writer}");
     if group.members.get(&reader).is_some_and(|member| member.config.kind == Kind::Etcd) {
@@ -115,7 +117,8 @@ pub(crate) fn writes(group: &mut Group) -> Result<Evidence> {
     Ok(Evidence::new(writes.count().to_string(), detail))
 }
 
-/// dunlin's members refused or dropped no message of the group, lost no snapshot, and did not panic, according to their logs.
+/// dunlin's members refused or dropped no message of the group, lost no snapshot, and did not panic,
+/// according to their logs.
 ///
 /// # Errors
 ///

@@ -13,10 +13,12 @@ const LOAD: Load = Load { writers: 2, readers: 1 };
 /// Acknowledged writes before a member is killed or paused, and before it continues.
 const WRITES_BETWEEN: usize = 100;
 
-/// The member that is killed or paused, and the leader at that time: each member once as leader and once as follower.
+/// The member that is killed or paused, and the leader at that time: each member once as leader and once as
+/// follower.
 const TURNS: [(u64, u64); 6] = [(1, 1), (2, 2), (3, 3), (1, 3), (2, 3), (3, 1)];
 
-/// Each member is killed as leader and as follower, then all at once. They continue from their disks, and no acknowledged write is lost.
+/// Each member is killed as leader and as follower, then all at once. They continue from their disks, and no
+/// acknowledged write is lost.
 ///
 /// # Errors
 ///
@@ -54,7 +56,8 @@ fn kill_all(group: &mut Group, writes: &Writes) -> Result<()> {
     Group::initial_ids().into_iter().try_for_each(|id| group.check_serving(id))
 }
 
-/// Each member is paused as leader and as follower until the others have continued without it. Afterwards it serves no stale read.
+/// Each member is paused as leader and as follower until the others have continued without it. Afterwards it
+/// serves no stale read.
 ///
 /// # Errors
 ///

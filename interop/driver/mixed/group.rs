@@ -28,7 +28,8 @@ const KINDS: [Kind; 7] =
 /// Number of members that begin the group; `interop/go-member` has the same number. The others join later.
 const INITIAL: usize = 3;
 
-/// Entries between two snapshots of dunlin's members, and entries that they keep before one: few, so that a new member needs a snapshot.
+/// Entries between two snapshots of dunlin's members, and entries that they keep before one: few, so that a
+/// new member needs a snapshot.
 const SNAPSHOT_ENTRIES: u64 = 500;
 const SNAPSHOT_TAIL: u64 = 100;
 
@@ -179,7 +180,8 @@ impl Group {
                 return Ok(());
             }
             ensure!(Instant::now() < deadline, "member {id} does not become leader; {leader} leads");
-            // A request goes to the leader. One of dunlin's accepts it only from the member that is to lead, as Raft describes it.
+            // A request goes to the leader. One of dunlin's accepts it only from the member that is to lead,
+            // as Raft describes it.
             let etcd = |id| self.running(Kind::Etcd).find(|member| member.config.id == id);
             let via = etcd(id).or_else(|| etcd(leader)).or_else(|| self.running(Kind::Etcd).next());
             let via = via.context("no member of etcd's is running")?;

@@ -1,4 +1,5 @@
-//! The claims about changes of the membership: members join by a snapshot from either side, and leave under either side.
+//! The claims about changes of the membership: members join by a snapshot from either side, and leave under
+//! either side.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +10,12 @@ use super::writes::Load;
 use crate::lab::wait_until;
 use crate::table::Evidence;
 
-/// Acknowledged writes before members join: by then dunlin's members have compacted the beginning of their logs.
+/// Acknowledged writes before members join: by then dunlin's members have compacted the beginning of their
+/// logs.
 const WRITES_BEFORE_JOINS: usize = 1500;
 
-/// Leader and new member. Member 4 receives a snapshot from dunlin, and each new member passes it on to the next one.
+/// Leader and new member. Member 4 receives a snapshot from dunlin, and each new member passes it on to the
+/// next one.
 const JOINS: [(u64, u64); 4] = [(3, 4), (4, 5), (5, 6), (6, 7)];
 
 /// Leader and removed member: each kind under the other one, and each while it leads itself.

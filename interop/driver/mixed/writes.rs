@@ -1,4 +1,5 @@
-//! Clients that write and read while something happens to the group, and the record of what was acknowledged to them.
+//! Clients that write and read while something happens to the group, and the record of what was acknowledged
+//! to them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -149,7 +150,8 @@ impl Writes {
 }
 
 impl Group {
-    /// Checks that all acknowledged writes are on each running member of dunlin's, and that these members are equal.
+    /// Checks that all acknowledged writes are on each running member of dunlin's, and that these members are
+    /// equal.
     ///
     /// # Errors
     ///

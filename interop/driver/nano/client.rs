@@ -1,4 +1,5 @@
-//! A client of a gate over TCP, with requests, notifies, responses and pushes. nano 0.5.0 rejects messages without a body.
+//! A client of a gate over TCP, with requests, notifies, responses and pushes. nano 0.5.0 rejects messages
+//! without a body.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

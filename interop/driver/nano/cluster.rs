@@ -162,8 +162,9 @@ impl Cluster {
         })
     }
 
-    /// Repeats a request with new clients until the response matches. At first responses may be lost, because Go nodes reconnect to a restarted
-    /// node after a pause. Each attempt needs a new client, because a Go gate keeps a client assigned to a node that has died.
+    /// Repeats a request with new clients until the response matches. At first responses may be lost, because
+    /// Go nodes reconnect to a restarted node after a pause. Each attempt needs a new client, because a Go
+    /// gate keeps a client assigned to a node that has died.
     ///
     /// # Errors
     ///
@@ -199,8 +200,8 @@ impl Cluster {
         self.wait_response(gate, route, |answer| answer == "there?")
     }
 
-    /// Waits until `count` new clients of the Go gate in a row get a response: none of them is assigned to a node that has left. Go nodes learn
-    /// of that later than dunlin's.
+    /// Waits until `count` new clients of the Go gate in a row get a response: none of them is assigned to a
+    /// node that has left. Go nodes learn of that later than dunlin's.
     ///
     /// # Errors
     ///
@@ -245,7 +246,8 @@ impl Cluster {
         Ok(begin.elapsed())
     }
 
-    /// Claim: a service behind a gate responds to several clients at the same time, and an unknown route is an error.
+    /// Claim: a service behind a gate responds to several clients at the same time, and an unknown route is
+    /// an error.
     ///
     /// # Errors
     ///

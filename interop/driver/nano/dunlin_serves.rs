@@ -76,7 +76,8 @@ fn connect(cluster: &mut Cluster, body: &str) -> Result<(Client, String)> {
 fn closes(cluster: &mut Cluster) -> Result<Evidence> {
     // Skips the sessions of the claims before.
     while cluster.dunlin.has_more("closed")? {}
-    // More sessions than a gate has connections to this node: some end over a connection that they have not used before.
+    // More sessions than a gate has connections to this node: some end over a connection that they have not
+    // used before.
     let clients =
         (0..CLIENTS).map(|n| connect(cluster, &format!("close {n}"))).collect::<Result<Vec<_>>>()?;
     for (client, session) in clients {
@@ -135,7 +136,8 @@ fn dies(cluster: &mut Cluster) -> Result<Evidence> {
         Ok(())
     })?;
     if cluster.master == Side::Go {
-        // A Go master accepts no new node while one is dead, and version 0.5.0 never accepts the same address again.
+        // A Go master accepts no new node while one is dead, and version 0.5.0 never accepts the same address
+        // again.
         cluster.go_master.kill();
         cluster.start_go_master()?;
     }

@@ -95,7 +95,8 @@ fn kicks(cluster: &mut Cluster) -> Result<Evidence> {
     Ok(Evidence { count: "once".to_owned(), detail })
 }
 
-/// Runs `end`, which makes the backend unavailable, while a request waits for its response. Returns the client, and the time until its error.
+/// Runs `end`, which makes the backend unavailable, while a request waits for its response. Returns the
+/// client, and the time until its error.
 fn error_after(
     cluster: &mut Cluster,
     end: impl FnOnce(&mut Cluster) -> Result<()>,

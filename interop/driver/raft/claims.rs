@@ -1,4 +1,5 @@
-//! The claims about two members that work: messages arrive unchanged, in order, and by the right stream or request.
+//! The claims about two members that work: messages arrive unchanged, in order, and by the right stream or
+//! request.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -69,8 +70,8 @@ pub(crate) fn over_streams(pair: &mut Pair) -> Result<Evidence> {
     Ok(Evidence { count: counted(equal, samples.len()), detail })
 }
 
-/// Every type of message arrives unchanged by posts alone. The receiver has a URL of the sender at which nothing listens, so it reads no
-/// stream.
+/// Every type of message arrives unchanged by posts alone. The receiver has a URL of the sender at which
+/// nothing listens, so it reads no stream.
 ///
 /// # Errors
 ///
@@ -173,7 +174,8 @@ pub(crate) fn snapshot(setup: &Setup) -> Result<Evidence> {
     Ok(Evidence { count: format!("{} MiB", kept.len() >> 20), detail })
 }
 
-/// A database that ends before its announced length leaves neither a message nor a file, and is reported as failed.
+/// A database that ends before its announced length leaves neither a message nor a file, and is reported as
+/// failed.
 ///
 /// # Errors
 ///

@@ -1,4 +1,5 @@
-//! A member of the cluster of two: a process of dunlin's or etcd's behind a proxy, with its commands and events.
+//! A member of the cluster of two: a process of dunlin's or etcd's behind a proxy, with its commands and
+//! events.
 
 use std::fs;
 use std::net::SocketAddr;

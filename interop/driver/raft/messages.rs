@@ -1,7 +1,8 @@
 //! The messages that are sent: all types between members, and long sequences of appends.
 //!
-//! They are JSON objects with every field, as `interop/README.md` describes. Data is base64; any text whose length is a multiple of four is valid.
-//! Each message is one that a correct member could send, since dunlin rejects others.
+//! They are JSON objects with every field, as `interop/README.md` describes. Data is base64; any text whose
+//! length is a multiple of four is valid. Each message is one that a correct member could send, since dunlin
+//! rejects others.
 
 use serde_json::{Value, json};
 
@@ -172,8 +173,8 @@ impl Ends {
     }
 }
 
-/// The message as the receiver's Raft core gets it. dunlin removes the term of a transfer of leadership: a follower forwards that message, and
-/// Raft panics when a forwarded one has a term.
+/// The message as the receiver's Raft core gets it. dunlin removes the term of a transfer of leadership: a
+/// follower forwards that message, and Raft panics when a forwarded one has a term.
 pub(crate) fn as_delivered(message: &Value, is_to_dunlin: bool) -> Value {
     let mut delivered = message.clone();
     if is_to_dunlin && message["type"] == "MsgTransferLeader" {

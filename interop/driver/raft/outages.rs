@@ -27,7 +27,8 @@ const HEARTBEATS_MIN: usize = 3;
 /// Bytes of a heartbeat on each of the streams at least, as a chunk.
 const HEARTBEAT_LEN_MIN: [usize; 2] = [6, 30];
 
-/// Number of probes that must arrive. Both sides send them every four seconds, etcd one for posts and one for streams.
+/// Number of probes that must arrive. Both sides send them every four seconds, etcd one for posts and one for
+/// streams.
 const PROBES: usize = 2;
 
 /// Time in which etcd logs a warning about bad probes: it checks them every five seconds.
@@ -38,8 +39,8 @@ const STREAMS: [&str; 2] = ["GET /raft/stream/msgapp/", "GET /raft/stream/messag
 
 /// Streams without messages carry heartbeats, and are not opened again.
 ///
-/// The heartbeats are counted because an open stream proves nothing: these versions of etcd do not apply their read timeout, and would keep a
-/// dead stream.
+/// The heartbeats are counted because an open stream proves nothing: these versions of etcd do not apply
+/// their read timeout, and would keep a dead stream.
 ///
 /// # Errors
 ///
@@ -68,7 +69,8 @@ pub(crate) fn silence(setup: &Setup) -> Result<Evidence> {
     })
 }
 
-/// The sender responds to the receiver's probes, and the receiver accepts the responses: etcd logs no warning, and dunlin reports the peer as healthy.
+/// The sender responds to the receiver's probes, and the receiver accepts the responses: etcd logs no
+/// warning, and dunlin reports the peer as healthy.
 ///
 /// # Errors
 ///
@@ -102,8 +104,8 @@ fn state(pair: &Pair, stream: &str) -> (usize, usize) {
     (asked.len(), asked.iter().map(|asked| asked.response_len).sum())
 }
 
-/// After the sender has removed the receiver as a peer, requests for streams get 404. The receiver still sends its URL, so messages to it are
-/// posted. Added again it reads both streams. Then both members stop.
+/// After the sender has removed the receiver as a peer, requests for streams get 404. The receiver still
+/// sends its URL, so messages to it are posted. Added again it reads both streams. Then both members stop.
 ///
 /// # Errors
 ///

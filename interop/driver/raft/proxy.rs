@@ -1,6 +1,8 @@
-//! A proxy in front of one member, which forwards every connection and records requests with the status of their responses.
+//! A proxy in front of one member, which forwards every connection and records requests with the status of
+//! their responses.
 //!
-//! It finds the heads in the forwarded bytes and does not parse bodies. Responses of a connection are in the order of its requests.
+//! It finds the heads in the forwarded bytes and does not parse bodies. Responses of a connection are in the
+//! order of its requests.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};

@@ -25,7 +25,8 @@ const COMMAND_TIME: Duration = Duration::from_secs(20);
 /// Password of the user `pond`.
 const PASSWORD: &str = "correct horse";
 
-/// Requests that create a user with all permissions, which etcd requires, and a user for keys that begin with `/pond/`. Keys are in base64.
+/// Requests that create a user with all permissions, which etcd requires, and a user for keys that begin with
+/// `/pond/`. Keys are in base64.
 const USERS: [(&str, &str); 8] = [
     ("/v3/auth/user/add", r#"{"name":"root","password":"battery staple"}"#),
     ("/v3/auth/role/add", r#"{"name":"root"}"#),

@@ -1,4 +1,5 @@
-//! Data that a group of the first release has stored: the directories of its three voters, and a description of their keys.
+//! Data that a group of the first release has stored: the directories of its three voters, and a description
+//! of their keys.
 
 use std::fs::{self, File};
 use std::io::{BufReader, copy};

@@ -99,7 +99,8 @@ mod tests {
     use super::play;
     use crate::interop::clients::golden::Script;
 
-    /// Runs a script with one claim. The server reads a heartbeat packet, sends `answer` and closes the connection.
+    /// Runs a script with one claim. The server reads a heartbeat packet, sends `answer` and closes the
+    /// connection.
     fn played(script: &str, answer: &'static [u8]) -> Result<(), String> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap();
