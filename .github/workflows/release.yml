@@ -49,7 +49,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 26
-      - run: .ci/play-template target/packages
+      - run: packaging/tests/play-template target/packages
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
@@ -103,7 +103,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: .ci/crates
+      - run: packaging/tests/crates
       - run: packaging/publish crates "$TAG_OR_DRY_RUN"
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}

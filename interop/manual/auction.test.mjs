@@ -1,6 +1,6 @@
 // auction.test.mjs: follows docs/coming-from-colyseus.md with real servers, clients and PostgreSQL.
 //
-// .ci/typescript-manual runs it in an installed copy of auction/, which it edits, and sets PROGRAM and LOGS.
+// interop/manual/run runs it in an installed copy of auction/, which it edits, and sets PROGRAM and LOGS.
 import assert from "node:assert/strict";
 import { cpSync, globSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";

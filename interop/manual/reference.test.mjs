@@ -1,6 +1,6 @@
 // reference.test.mjs: runs the settings, JSON and JavaScript of docs/reference against a real server.
 //
-// .ci/typescript-manual runs it in the built project of extract.mjs, and sets PROGRAM and LOGS. The tests share one
+// interop/manual/run runs it in the built project of extract.mjs, and sets PROGRAM and LOGS. The tests share one
 // server, and run in order.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";

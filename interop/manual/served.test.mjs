@@ -1,6 +1,6 @@
 // served.test.mjs: runs those examples of the TypeScript guides that need a real server.
 //
-// .ci/typescript-manual runs it in the built project of extract.mjs, and sets PROGRAM and LOGS.
+// interop/manual/run runs it in the built project of extract.mjs, and sets PROGRAM and LOGS.
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { resolve } from "node:path";

@@ -1,7 +1,7 @@
 // check.mjs: starts a node with a web application and a client. Each generated client has to push to that client, and what the node sends has to fit the
 // description.
 //
-// Usage: node check.mjs DUNLIN, in this folder, after .ci/openapi has made the clients.
+// Usage: node check.mjs DUNLIN, in this folder, after interop/openapi/run has made the clients.
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";

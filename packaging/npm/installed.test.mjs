@@ -1,4 +1,4 @@
-// Tests the npm packages that .ci/installed has installed in the folder $PROJECT.
+// Tests the npm packages that packaging/tests/installed has installed in the folder $PROJECT.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { existsSync, readFileSync, readlinkSync, realpathSync, renameSync, rmSync, writeFileSync } from "node:fs";

@@ -1,5 +1,5 @@
 // changes.test.mjs: a renamed, removed or retyped field fails the C# build at the line that uses it.
-// .ci/csharp runs it.
+// clients/csharp/Tests~/run runs it.
 //
 // Each change gets a namespace with its own client and its own copy of Changes/Use.cs, so one build checks
 // them all.

@@ -1,4 +1,4 @@
-// servers.test.mjs: starts real servers, and runs the C# programs against them on each runtime. .ci/csharp
+// servers.test.mjs: starts real servers, and runs the C# programs against them on each runtime. ./run
 // builds the programs and runs it.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";

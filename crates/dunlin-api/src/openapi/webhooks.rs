@@ -1,5 +1,5 @@
 //! The description's `webhooks`: the requests that nodes send to web applications. `dunlin-bridge` sends
-//! them, and `.ci/openapi` checks that the two match.
+//! them, and `interop/openapi/run` checks that the two match.
 
 use serde_json::{Value, json};
 

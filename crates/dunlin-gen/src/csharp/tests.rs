@@ -1,4 +1,4 @@
-//! Checks the C# generator's output as text. `.ci/csharp` compiles and runs it.
+//! Checks the C# generator's output as text. `clients/csharp/Tests~/run` compiles and runs it.
 
 use serde_json::{Value, json};
 

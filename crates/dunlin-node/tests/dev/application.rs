@@ -1,7 +1,7 @@
 //! The application of the playground's tests: a table with a hand for each player, pushes on demand, and a
 //! route for each kind of type.
 //!
-//! `.ci/playground` builds this file as a program, too.
+//! `crates/dunlin-cli/tests/projects/playground` builds this file as a program, too.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;

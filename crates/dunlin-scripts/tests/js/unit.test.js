@@ -7,7 +7,7 @@ import { Project } from "./project.js";
 
 const ROOT = join(import.meta.dirname, "../../../..");
 const NAMESPACES = ["unshare", "--map-root-user", "--mount", "--pid", "--kill-child"];
-const AS_SERVICE = [...NAMESPACES, "python3", "-B", join(ROOT, ".ci/as-service.py"), join(ROOT, "packaging/dunlin.service")];
+const AS_SERVICE = [...NAMESPACES, "python3", "-B", join(ROOT, "packaging/tests/as-service.py"), join(ROOT, "packaging/dunlin.service")];
 
 test("a room sees the processors and the network interfaces, and starts workers and subprocesses", async (t) => {
   const project = new Project({

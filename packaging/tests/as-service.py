@@ -1,6 +1,6 @@
 """Runs a command under a systemd unit's filters of system calls, address families and /proc, without systemd.
 
-Usage: python .ci/as-service.py UNIT COMMAND...   as root of new user, mount and PID namespaces
+Usage: python packaging/tests/as-service.py UNIT COMMAND...   as root of new user, mount and PID namespaces
 """
 
 import ctypes

@@ -1,4 +1,4 @@
-"""Claims about the Helm chart. `.ci/packaging` runs them in the root of the tree, with the command in DUNLIN."""
+"""Claims about the Helm chart. `../deployment` runs them in the root of the tree, with the command in DUNLIN."""
 
 import os
 import re
@@ -13,7 +13,7 @@ import yaml
 
 from api_server import Object, serve
 
-EVERYTHING = "--values=.ci/chart/values.yaml"
+EVERYTHING = "--values=packaging/tests/chart/values.yaml"
 WITHOUT_VOTERS = "--set=voters.replicas=0,postgres.existingSecret=database"
 DIGEST = "sha256:" + "0123456789abcdef" * 4
 WORKLOADS = [("StatefulSet", "voter"), ("Deployment", "gate"), ("Deployment", "backend")]
@@ -154,7 +154,7 @@ class Pods(unittest.TestCase):
     objects = render(EVERYTHING)
 
     def test_scheduling_and_pull_values_reach_the_pods(self) -> None:
-        values = yaml.safe_load(Path(".ci/chart/values.yaml").read_text())["gates"]
+        values = yaml.safe_load(Path("packaging/tests/chart/values.yaml").read_text())["gates"]
         gate = pod(self.objects, "Deployment", "gate")
         for key in ["nodeSelector", "tolerations", "priorityClassName", "terminationGracePeriodSeconds"]:
             self.assertEqual(gate["spec"][key], values[key])

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 DUNLIN, PROMTOOL = (os.path.abspath(path) for path in sys.argv[1:3])
-RULES = Path(__file__).resolve().parent.parent / "packaging/prometheus/alerts.yaml"
+RULES = Path(__file__).resolve().parent.parent / "prometheus/alerts.yaml"
 STEP_S = 30
 # Enough steps for the longest `for` of a rule.
 LASTING = 24
