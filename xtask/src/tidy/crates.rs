@@ -194,6 +194,7 @@ const ARROWS: [Arrows; 47] = [
             "dunlin-rafthttp",
             "dunlin-registry",
             "dunlin-scripts",
+            "dunlin-test-features",
         ],
         // Its tests have all features.
         &["dunlin-cli"],
@@ -279,6 +280,11 @@ const ARROWS: [Arrows; 47] = [
         ],
     ),
     Arrows::of("dunlin-ui-tests", &[], &["dunlin"]),
+    Arrows::of(
+        "dunlin-test-features",
+        &["dunlin", "dunlin-etcd", "dunlin-matchmaking", "dunlin-node", "dunlin-registry"],
+        &[],
+    ),
     Arrows::of(TEST_PORTS, &[], &[]),
     Arrows::of("dunlin-test-postgres", &[TEST_PORTS], &[]),
     Arrows::of(
