@@ -92,16 +92,19 @@ impl Bar {
             Bound::OursAtLeast(bound) => (self.metric.to_owned(), format!(">= {bound}"), line.ours),
             Bound::Exactly(bound) => (self.metric.to_owned(), format!("= {bound}"), line.ours),
         };
+
         let verdict = match measured {
             Some(value) if self.is_met(value) => "met",
             Some(_) => "NOT met",
             None => "NOT RUN",
         };
+
         let shown = match (measured, self.bound) {
             (None, _) => "-".to_owned(),
             (Some(value), Bound::Ratio(..) | Bound::RatioAtLeast(..)) => format!("{value:.3}"),
             (Some(value), _) => compact(value),
         };
+
         format!("| {what} | {} | {bound} | {shown} | {verdict} |", line.name)
     }
 }

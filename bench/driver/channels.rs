@@ -77,13 +77,16 @@ impl Area for Channels {
     fn trials(is_quick: bool) -> Vec<Trial<Store>> {
         let (seconds, clients) = if is_quick { (1, 1_000) } else { (2, 10_000) };
         let mut trials = Vec::new();
+
         for (channels, subscribers) in [(16, 1), (16, 100), (1, clients)] {
             let load = publish(channels, subscribers, seconds) + " --paced";
             trials.push(trial(&format!("publish/{channels}x{subscribers}"), &load, &[COST, RATE, LOST]));
         }
+
         let load = format!("recover --clients {clients}");
         trials.push(trial(&format!("recover/{clients}"), &load, &[COST, TOTAL, LOST]));
         trials.push(trial(&format!("memory/{clients}"), &format!("channels --clients {clients}"), &[MEMORY]));
+
         let publishers = 16;
         trials.push(Trial {
             setting: Store::Postgres { publishers, seconds },
@@ -94,12 +97,14 @@ impl Area for Channels {
                 &[RATE, COST, P50, P99, LOST],
             )
         });
+
         for (channels, subscribers, period_ms) in [(100, 1, 100), (100, 10, 200), (16, 100, 200)] {
             let load = format!("{} --period-ms {period_ms}", publish(channels, subscribers, 2 * seconds));
             let name = format!("3-nodes/{channels}x{subscribers}");
             let metrics = [COST, RATE, P50, P99, LOST];
             trials.push(Trial { setting: Store::Cluster, runs: 5, ..trial(&name, &load, &metrics) });
         }
+
         trials.extend(entrances::trials(seconds, clients));
         trials
     }
@@ -129,12 +134,14 @@ impl Area for Channels {
             Store::Events | Store::Pusher => return entrances::measure(programs, trial, side),
             Store::Memory | Store::Postgres { .. } => {}
         }
+
         let database = (trial.setting != Store::Memory).then(|| Postgres::start(programs)).transpose()?;
         let (url, [api]) = (database.as_ref().map(Postgres::url), free_addrs()?);
         let server = match side {
             Side::Centrifugo => start_centrifugo(programs, api, url)?,
             _ => start_ours(programs, api, url.map(|url| format!("--postgres={url}")))?,
         };
+
         if let (Side::Pgbench, Some(database), Store::Postgres { publishers, seconds }) =
             (side, &database, trial.setting)
         {
@@ -144,6 +151,7 @@ impl Area for Channels {
             let rate = database.rate(programs, STATEMENT, publishers, seconds)?;
             return Ok(serde_json::from_value(json!({ "rate": rate }))?);
         }
+
         run(programs, trial, side, &[(&server, api)], None)
     }
 }

@@ -99,6 +99,7 @@ impl Nodes {
         let [clients, gate, first, second] = free_addrs::<4>()?;
         let backends = [first, second].into_iter().take(setting.backends).collect::<Vec<_>>();
         let voters = if setting.backends > 1 { vec![gate, first, second] } else { vec![first] };
+
         let command = |node: SocketAddr, clients: Option<SocketAddr>| match side {
             Side::Nano => nano(programs, node, clients, voters[0]),
             _ => {
@@ -108,6 +109,7 @@ impl Nodes {
                 command
             }
         };
+
         let start = |(place, node): (usize, &SocketAddr)| {
             let name = format!("{}-backend-{place}", side.name());
             programs.start_without_waiting(command(*node, None), &name, *node)

@@ -128,6 +128,7 @@ impl Area for Edge {
 
     fn measure_once(programs: &Programs, trial: &Trial<Setting>, side: Side) -> Result<Reading> {
         let mut command = server(programs, side, trial.setting);
+
         let echo = if trial.setting.application == Some(Application::Echo) {
             Some(programs.start(part(programs, "application"), "application")?)
         } else {
@@ -136,6 +137,7 @@ impl Area for Edge {
         if let (Some(application), Side::Nginx) = (&echo, side) {
             return proxy::measure(programs, application.addr, 64);
         }
+
         // The kernel accepts the connections of a listener that nothing reads from.
         let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("cannot listen")?;
         let application = match &echo {
@@ -145,22 +147,26 @@ impl Area for Edge {
         if trial.setting.application.is_some() {
             command.args(["--application", &application.to_string()]);
         }
+
         let has = |feature| trial.setting.features.contains(&feature);
         let tls =
             (has(Feature::Tls) && side != Side::Plain).then(|| programs.make_certificate()).transpose()?;
         if let Some([certificate, key]) = &tls {
             command.arg("--cert").arg(certificate).arg("--key").arg(key);
         }
+
         let running = match side {
             Side::Bun => bun::start(programs, command)?,
             _ => programs.start(command, side.name())?,
         };
+
         let mut _calls = None;
         if trial.setting.application == Some(Application::Hanging) && side != Side::Calm {
             let mut calls = load(programs, &running, trial);
             calls.args(["echo", "--handler", "http", "--duration-ms", "20000", "--connections", HANGING]);
             _calls = Some(programs.start_without_waiting(calls, "calls", running.addr)?);
         }
+
         let mut load = load(programs, &running, trial);
         // These peers return packets unchanged, without the protocol.
         if matches!(side, Side::NodeWs | Side::Bare) {
@@ -174,6 +180,7 @@ impl Area for Edge {
         if has(Feature::Room) {
             load.args(["--handler", if side == Side::Plain { "serial" } else { "room" }]);
         }
+
         let line = run_load(load, trial.limit)?;
         serde_json::from_str(&line).with_context(|| format!("the load printed {line:?}"))
     }
@@ -200,6 +207,7 @@ fn server(programs: &Programs, side: Side, setting: Setting) -> Command {
         }
         _ => part(programs, "server"),
     };
+
     if matches!(side, Side::Bare | Side::Bun | Side::Nano) {
         command.args(["--transport", setting.transport.name()]);
     }
@@ -207,6 +215,7 @@ fn server(programs: &Programs, side: Side, setting: Setting) -> Command {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         command.args(["--shards", &cores.saturating_sub(1).max(1).to_string()]);
     }
+
     command
 }
 
@@ -220,6 +229,7 @@ fn part(programs: &Programs, name: &str) -> Command {
 /// The trials of the area.
 fn edge(is_quick: bool) -> Vec<Trial<Setting>> {
     let mut trials = Vec::new();
+
     for transport in [Transport::Ws, Transport::Tcp] {
         for connections in [1_000, 10_000] {
             trials.push(idle(transport, connections, is_quick));
@@ -232,6 +242,7 @@ fn edge(is_quick: bool) -> Vec<Trial<Setting>> {
         idle_members("resume+tls", &[Feature::Resume, Feature::Tls]),
         playing_members(is_quick),
     ]);
+
     for transport in [Transport::Ws, Transport::Tcp] {
         for (connections, depth) in [(1, 1), (64, 1), (1_000, 1), (64, 16)] {
             trials.push(echo(transport, connections, depth, is_quick));
@@ -243,6 +254,7 @@ fn edge(is_quick: bool) -> Vec<Trial<Setting>> {
     for handler in ["serial", "http"] {
         trials.push(handled_by(handler, is_quick));
     }
+
     let echo = || echo(Transport::Ws, 64, 1, is_quick);
     trials.push(with_features("edge/room/ws/64", &[Feature::Room], echo()));
     for (name, features) in [("resume", &[Feature::Resume]), ("tls", &[Feature::Tls])] {
@@ -251,11 +263,13 @@ fn edge(is_quick: bool) -> Vec<Trial<Setting>> {
         trials.push(with_features(&format!("edge/{name}/broadcast/ws/1000"), features, broadcast));
     }
     trials.push(hanging(is_quick));
+
     for members in [1_000, 10_000] {
         for burst in [1, 64] {
             trials.push(broadcast(members, burst, is_quick));
         }
     }
+
     for transport in [Transport::Ws, Transport::Tcp] {
         trials.push(churn(transport, is_quick));
     }
@@ -265,6 +279,7 @@ fn edge(is_quick: bool) -> Vec<Trial<Setting>> {
 fn idle(transport: Transport, connections: u32, is_quick: bool) -> Trial<Setting> {
     let name = format!("edge/idle/{}/{connections}", transport.name());
     let settle_ms = if is_quick { 300 } else { 1000 };
+
     let figure = |state: &str, field| Figure {
         name: format!("{name}/{state}"),
         metric: "bytes_per_conn",
@@ -273,6 +288,7 @@ fn idle(transport: Transport, connections: u32, is_quick: bool) -> Trial<Setting
     };
     let open =
         |state: &str| Figure { metric: "connections", unit: "connections", ..figure(state, "connections") };
+
     Trial {
         setting: transport.into(),
         sides: sides_with_bare(transport),
@@ -388,6 +404,7 @@ fn hanging(is_quick: bool) -> Trial<Setting> {
 fn broadcast(members: u32, burst: u32, is_quick: bool) -> Trial<Setting> {
     let form = if burst == 1 { "single".to_owned() } else { format!("burst{burst}") };
     let name = format!("edge/broadcast/ws/{members}/{form}");
+
     let rounds = match (members, burst, is_quick) {
         (1_000, 1, false) => 300,
         (1_000, 1, true) => 30,
@@ -398,6 +415,7 @@ fn broadcast(members: u32, burst: u32, is_quick: bool) -> Trial<Setting> {
     };
     let silence_ms = if is_quick { 500 } else { 1000 };
     let plan = format!("--rounds {rounds} --silence-ms {silence_ms}");
+
     Trial {
         setting: Transport::Ws.into(),
         sides: vec![Side::Ours, Side::Bun, Side::Nano, Side::NodeWs],
@@ -412,6 +430,7 @@ fn broadcast(members: u32, burst: u32, is_quick: bool) -> Trial<Setting> {
 fn churn(transport: Transport, is_quick: bool) -> Trial<Setting> {
     let name = format!("edge/churn/{}", transport.name());
     let (connections, rounds) = if is_quick { (5_000, 3) } else { (10_000, 10) };
+
     let mut figures = figures(&name, &[COST, RATE]);
     figures.push(Figure {
         name: name.clone(),
@@ -419,6 +438,7 @@ fn churn(transport: Transport, is_quick: bool) -> Trial<Setting> {
         field: "bytes_per_closed",
         unit: "B",
     });
+
     Trial {
         setting: transport.into(),
         sides: sides_with_bare(transport),

@@ -121,20 +121,24 @@ impl Area for Game {
                 limit: Duration::from_secs(90),
             }
         };
+
         let all = &[Centrifugo, SocketIo, Colyseus];
         let mut application = row("application/64", "calls application", 7, &[Centrifugo]);
         application.setting.has_application = true;
+
         // A longer measurement has smaller edges.
         let duration = if is_quick { "" } else { "--duration-ms 3000" };
         let load = format!("{duration} ticks --rooms 70 --members 1 --busy --callers 4");
         let mut busy = row("busy/70", &load, 3, &[SocketIo, Colyseus]);
         busy.figures = figures(&busy.name, &[RATE, P50, P99, LOST]);
+
         let request = row("request/64", "calls handler", 7, &[SocketIo, Colyseus]);
         let room = row("room/64", "calls room", 7, &[Colyseus]);
         let play = row("play/50x10", "ticks --rooms 50 --members 10 --inputs", 7, &[SocketIo, Colyseus]);
         let broadcast = row("broadcast/1000", "broadcast --members 1000", 7, all);
         let push = row("push/1", "push --members 1", 7, &[Centrifugo]);
         let tls = [(&request, 7), (&room, 3), (&play, 3), (&broadcast, 3), (&push, 3)].map(over_tls);
+
         let plain = [
             request,
             room,
@@ -148,6 +152,7 @@ impl Area for Game {
             row("push/10", "push --members 10", 3, &[Centrifugo]),
             application,
         ];
+
         plain
             .into_iter()
             .chain(tls)
@@ -175,14 +180,18 @@ impl Area for Game {
             matches!(trial.setting.arena, Some(Layout::Capacity { .. } | Layout::OnNode(_)))
         };
         programs.require("all trials on one core", trials, is_pinned, |_| Cores::find().map(drop));
+
         let is_on_node = |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::OnNode(_)));
         programs.require("the rooms on Node", trials, is_on_node, |_| servers::install_rooms());
+
         let is_halved =
             |trial: &Trial<Setting>| trial.setting.arena == Some(Layout::Capacity { is_halved: true });
         programs.require("the capacity of half a core", trials, is_halved, |_| capacity::check_priority());
+
         let has_balancer =
             |trial: &Trial<Setting>| matches!(trial.setting.arena, Some(Layout::Restart | Layout::Crash));
         programs.require("the rolling restart and the crash", trials, has_balancer, |_| haproxy::install());
+
         let has_database = |trial: &Trial<Setting>| {
             matches!(
                 trial.setting.arena,

@@ -160,6 +160,7 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
     for peer in &arguments.peer {
         ensure!(A::PEERS.contains(peer), "{} is not a peer of the area {}", peer.name(), A::NAME);
     }
+
     let mut trials = A::trials(arguments.quick);
     if !arguments.only.is_empty() {
         let is_selected = |name: &str| arguments.only.iter().any(|part| name.contains(part));
@@ -169,6 +170,7 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
     if let Some(players) = arguments.players {
         A::set_players(&mut trials, players.get())?;
     }
+
     let peers = if arguments.peer.is_empty() && !arguments.no_peers { A::PEERS } else { &arguments.peer };
     let features = if peers.contains(&Side::Reqwest) { "dunlin-bench/reqwest" } else { "" };
     let mut programs = Programs::build(A::BINARIES, features)?;
@@ -177,11 +179,13 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
         programs.add(*side, A::prepare);
     }
     A::drop_impossible(&mut programs, &mut trials);
+
     let mut results = Results::default();
     for trial in &trials {
         let runs = if arguments.quick { 1 } else { arguments.runs.map_or(trial.runs, usize::from) };
         measure::<A>(&programs, trial, runs, &mut results)?;
     }
+
     report::<A>(&programs, &trials, &results)?;
     let path = results_path::<A>(&programs);
     writeln!(std::io::stdout(), "{} after {:.0} s", path.display(), begin.elapsed().as_secs_f64())?;
@@ -199,12 +203,14 @@ fn report<A: Area>(programs: &Programs, trials: &[Trial<A::Setting>], results: &
     results::write_json_lines(&lines, &results_path::<A>(programs))?;
     results::print_table(&lines, A::PEERS)?;
     bars::print(A::BARS, &lines)?;
+
     let mut out = std::io::stdout();
     for peer in peers {
         if let Some(description) = A::describe(programs, peer)? {
             writeln!(out, "{}: {description}", peer.name())?;
         }
     }
+
     for (name, reason) in &programs.missing {
         writeln!(out, "NOT RUN: {name} ({reason})")?;
     }
@@ -222,6 +228,8 @@ fn measure<A: Area>(
     results: &mut Results,
 ) -> Result<()> {
     let sides: Vec<Side> = trial.sides.iter().copied().filter(|side| programs.has(*side)).collect();
+
+    // Each run starts with another side, so that no side always follows the same one.
     for run in 0..runs {
         for step in 0..sides.len() {
             let side = sides[(run + step) % sides.len()];
@@ -240,5 +248,6 @@ fn measure<A: Area>(
             }
         }
     }
+
     Ok(())
 }

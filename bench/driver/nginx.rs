@@ -78,6 +78,7 @@ pub(crate) fn start_proxy(programs: &Programs, server: SocketAddr) -> Result<Ser
 fn launch(programs: &Programs, addr: SocketAddr, servers: &str) -> Result<Server> {
     let folder = programs.file("nginx");
     fs::create_dir_all(&folder).context("cannot create the directory of nginx")?;
+
     let temporary: String = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
         .iter()
         .map(|kind| format!("  {kind}_temp_path {kind};\n"))
@@ -90,6 +91,7 @@ fn launch(programs: &Programs, addr: SocketAddr, servers: &str) -> Result<Server
     );
     let path = folder.join("nginx.conf");
     fs::write(&path, configuration).context("cannot write nginx.conf")?;
+
     // nginx does not end with its standard input, so the kernel kills it when this process ends.
     let mut nginx = programs.command(Path::new("setpriv"));
     nginx.args(["--pdeathsig", "KILL", "nginx", "-e", "stderr", "-p"]).arg(&folder).arg("-c").arg(&path);

@@ -43,10 +43,14 @@ pub(crate) fn measure(programs: &Programs, application: SocketAddr, connections:
         let line = output.lines().last().unwrap_or_default();
         serde_json::from_str::<Load>(line).with_context(|| format!("wrk printed {output:?}"))
     };
+
+    // The first second warms up.
     load(1)?;
+
     let before_ns = processor_time_ns(nginx.pid())?;
     let Load { ops, seconds, p50_us, p99_us, lost } = load(2)?;
     let used_us = (processor_time_ns(nginx.pid())? - before_ns) / 1e3;
+
     let report = json!({
         "server_cpu_us_per_op": used_us / ops,
         "rate": ops / seconds,

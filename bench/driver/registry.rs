@@ -102,6 +102,7 @@ impl Member<'_> {
         let (peer, client) = (peers[place], clients[place]);
         let url = |addr: SocketAddr| format!("http://{addr}");
         let name = |place: usize| format!("member-{place}");
+
         let mut command: Command;
         if side == Side::Etcd {
             let all = peers.iter().enumerate().map(|(place, peer)| format!("{}={}", name(place), url(*peer)));
@@ -117,6 +118,7 @@ impl Member<'_> {
             command.args(["--id", &(place + 1).to_string(), "--peers", &all.join(",")]);
             command.args(["--listen", &client.to_string(), "--dir"]).arg(dir);
         }
+
         programs.start_without_waiting(command, &name(place), client)
     }
 }

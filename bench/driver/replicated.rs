@@ -85,12 +85,14 @@ impl Area for Replicated {
         let addrs = free_addrs::<{ 2 * MEMBERS }>()?;
         let (peers, clients) = addrs.split_at(MEMBERS);
         let cluster: Vec<String> = peers.iter().map(|addr| format!("http://{addr}")).collect();
+
         let mut members = Vec::new();
         for (id, client) in (1..).zip(clients) {
             let mut command = match side {
                 Side::Raftexample => programs.tied_command(&raftexample()?),
                 _ => programs.command(programs.binary("replicated-member")),
             };
+
             let name = format!("member-{id}");
             command.current_dir(programs.empty_dir(&format!("replicated-{name}"))?);
             command.args([
@@ -104,6 +106,7 @@ impl Area for Replicated {
             if side == Side::Ours {
                 command.args(words(trial.setting));
             }
+
             members.push(programs.start_without_waiting(command, &name, *client)?);
         }
         measure(programs, trial, "http", &members)

@@ -61,6 +61,7 @@ impl Reading {
             "server_bytes",
             "peak_bytes",
         ];
+
         let part = |field: &&str| self.number(field).map(|value| format!("{field} {}", compact(value)));
         shown.iter().chain(&memory).filter_map(part).collect::<Vec<_>>().join(", ")
     }
@@ -133,16 +134,19 @@ impl Results {
     fn line(&self, trial: &str, figure: &Figure, peer: Option<Side>) -> Line {
         let ours = self.values(trial, figure, Side::Ours);
         let theirs = peer.map_or_else(Vec::new, |peer| self.values(trial, figure, peer));
+
         let runs = match (ours.len(), theirs.len()) {
             (ours, 0) => ours,
             (0, theirs) => theirs,
             (ours, theirs) => ours.min(theirs),
         };
+
         let ratio = median_ratio(&ours, &theirs);
         // For lost messages dunlin's worst run counts, and the peer's median.
         let our_value =
             if figure.metric == "lost" { ours.iter().copied().reduce(f64::max) } else { median(ours) };
         let their_value = median(theirs);
+
         Line {
             name: figure.name.clone(),
             metric: figure.metric,
@@ -217,11 +221,13 @@ pub(crate) fn print_table(lines: &[Line], peers: &[Side]) -> Result<()> {
     let columns = |text: fn(&Side) -> String| peers.iter().map(text).collect::<String>();
     writeln!(out, "\n| figure | metric | ours |{}", columns(|peer| format!(" {} | ratio |", peer.name())))?;
     writeln!(out, "|---|---|---:|{}", columns(|_| "---:|---:|".to_owned()))?;
+
     let mut rest = lines;
     while let Some(first) = rest.first() {
         let is_same = |line: &&Line| line.name == first.name && line.metric == first.metric;
         let (row, after) = rest.split_at(rest.iter().take_while(is_same).count());
         rest = after;
+
         let cell = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), compact);
         write!(out, "| {} | {} | {} |", first.name, first.metric, cell(first.ours))?;
         for peer in peers {
@@ -233,6 +239,7 @@ pub(crate) fn print_table(lines: &[Line], peers: &[Side]) -> Result<()> {
         }
         writeln!(out)?;
     }
+
     out.flush()?;
     Ok(())
 }

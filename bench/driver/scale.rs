@@ -115,15 +115,18 @@ struct Line {
 pub(super) fn run(arguments: &ScaleArguments) -> Result<()> {
     let begin = Instant::now();
     ensure!(arguments.runs > 0, "no runs");
+
     let is_wanted = |row: &&Row| match arguments.only.as_deref() {
         Some(part) => part == row.case || (row.case.contains(part) && !row.is_optional),
         None => !row.is_optional,
     };
     let rows: Vec<&Row> = ROWS.iter().filter(is_wanted).collect();
     ensure!(!rows.is_empty(), "no case has such a name");
+
     let programs = Programs::build(&["edge"], "")?;
     let path = programs.file("scale.jsonl");
     let mut lines = BufWriter::new(std::fs::File::create(&path).context("cannot write the results")?);
+
     let (mut table, mut lost) = (Vec::new(), 0);
     for row in rows {
         let (mut costs, runs) = (Vec::new(), arguments.runs.min(row.runs_max));
@@ -136,6 +139,7 @@ pub(super) fn run(arguments: &ScaleArguments) -> Result<()> {
         }
         table.push(cells(row, &costs));
     }
+
     lines.flush()?;
     print(&table)?;
     writeln!(io::stdout(), "\n{} after {:.0} s", path.display(), begin.elapsed().as_secs_f64())?;

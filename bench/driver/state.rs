@@ -109,6 +109,7 @@ impl Area for State {
             is_quick,
             ..Setting::default()
         };
+
         let settings = [
             ("100/tenth", of(100, 10)),
             ("100/all", of(100, 100)),
@@ -120,6 +121,7 @@ impl Area for State {
             ("10000/one-part", of(10_000, 100)),
             ("10000/version", Setting { scenery_count: 9900, ..of(10_000, 100) }),
         ];
+
         let trial = |(name, setting)| Trial {
             name: format!("state/{name}"),
             setting,
@@ -129,6 +131,7 @@ impl Area for State {
             runs: 5,
             limit: Duration::from_secs(120),
         };
+
         settings.into_iter().map(trial).collect()
     }
 
@@ -140,6 +143,7 @@ impl Area for State {
         let path = programs.file("state-scene.json");
         let scene = serde_json::to_vec(&scene(trial.setting, programs.file("state-pushes.json")))?;
         fs::write(&path, scene).with_context(|| format!("cannot write {}", path.display()))?;
+
         let commands = match side {
             Side::Ours => vec![
                 (programs.command(programs.binary("state-rounds")), None),
@@ -148,6 +152,7 @@ impl Area for State {
             ],
             _ => vec![(node(programs, "colyseus.mjs"), None)],
         };
+
         let mut report = Map::new();
         for (mut command, mode) in commands {
             command.arg(&path).args(mode);
@@ -169,10 +174,12 @@ fn node(programs: &Programs, script: &str) -> Command {
 fn scene(setting: Setting, recording: PathBuf) -> Scene {
     let Setting { entity_count, moving_count, view_count, scenery_count, has_integers, is_quick } = setting;
     let mut rng = Rng::with_seed(1);
+
     // As long as the session IDs of Colyseus.
     let mut ids: Vec<String> =
         (0..entity_count).map(|_| (0..9).map(|_| rng.alphanumeric()).collect()).collect();
     ids.sort();
+
     let mut entity = |index: usize| {
         let [x, y] = [rng.f32(), rng.f32()].map(|share| share * 1000.0);
         let [x, y] =
@@ -181,6 +188,7 @@ fn scene(setting: Setting, recording: PathBuf) -> Scene {
         json!({"name": format!("player{index}"), "x": x, "y": y, "angle": angle, "health": 100, "team": index % 4})
     };
     let entities = ids.into_iter().enumerate().map(|(index, id)| (id, entity(index))).collect();
+
     let mut draw = |count| {
         let mut indexes = rng.choose_multiple(scenery_count..entity_count, count);
         indexes.sort_unstable();
@@ -189,5 +197,6 @@ fn scene(setting: Setting, recording: PathBuf) -> Scene {
     let (tick_count, duration_ms) = if is_quick { (20, 50) } else { (200, 1000) };
     let ticks = (0..tick_count).map(|_| draw(moving_count)).collect();
     let views = (0..view_count).map(|_| draw(VIEW_LEN)).collect();
+
     Scene { entities, ticks, views, scenery_count, has_integers, duration_ms, recording }
 }

@@ -108,6 +108,7 @@ impl BareShard {
             {
                 continue;
             }
+
             let slot = Slot {
                 stream,
                 ws: WsDecoder::new(),
@@ -148,6 +149,7 @@ impl Slot {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Err(error) => return Err(error),
             };
+
             let bytes = &mut scratch[..len];
             let sent = if transport == Transport::Tcp {
                 self.write(bytes, poll, index)
@@ -156,6 +158,7 @@ impl Slot {
             };
             out.clear();
             sent?;
+
             if len < SCRATCH_LEN {
                 return Ok(());
             }
@@ -166,6 +169,7 @@ impl Slot {
         if !self.is_upgraded {
             return self.upgrade(bytes, out);
         }
+
         let mut input = bytes;
         while let Some(event) =
             self.ws.decode(&mut input, Role::Server, &WsLimits::DEFAULT).map_err(io::Error::other)?
@@ -188,6 +192,7 @@ impl Slot {
                 WsEvent::Close(_) => return Err(ErrorKind::UnexpectedEof.into()),
             }
         }
+
         Ok(())
     }
 

@@ -299,15 +299,18 @@ impl Engine {
         if let Some(source) = &mut self.source {
             source.bind(&socket)?;
         }
+
         if let Err(error) = socket.connect(&target.into()) {
             // EINPROGRESS: the connect continues.
             if error.raw_os_error() != Some(115) && error.kind() != ErrorKind::WouldBlock {
                 return Err(error);
             }
         }
+
         let mut stream = TcpStream::from_std(socket.into());
         let token = Token(self.conns.len());
         self.poll.registry().register(&mut stream, token, Interest::READABLE | Interest::WRITABLE)?;
+
         let tls = self.tls.clone().map(|config| ClientTls::new(config, target.ip())).transpose()?;
         let path = self.paths.pop_front();
         self.conns.push(Conn { tls: tls.map(Box::new), path, ..Conn::new(Some(stream), Stage::Connecting) });
@@ -338,6 +341,7 @@ impl Engine {
             Some(Ok(Some(error)) | Err(error)) => return Err(error),
             None => return Ok(()),
         }
+
         if dialect.transport != Transport::Tcp {
             conn.stage = Stage::Upgrading;
             let mut bytes = Vec::new();
@@ -349,6 +353,7 @@ impl Engine {
             }
             return conn.write(&bytes);
         }
+
         self.begin_handshake(index)
     }
 
@@ -390,6 +395,7 @@ impl Engine {
                 }
                 Err(error) => return Err(error),
             };
+
             self.received(index, len, job)?;
             if len < SCRATCH_LEN {
                 return Ok(());
@@ -421,10 +427,12 @@ impl Engine {
         if self.conns[index].stage == Stage::Upgrading && !self.upgraded(index, &mut input)? {
             return Ok(());
         }
+
         let now = Instant::now();
         let dialect = self.dialect;
         let mut bytes = std::mem::take(&mut self.out);
         let mut out = Outbox { dialect, bytes: &mut bytes };
+
         while let Some(packet) =
             next_packet(dialect, &mut input).map_err(|Broken(why)| io::Error::other(why))?
         {
@@ -458,6 +466,7 @@ impl Engine {
                 }
             }
         }
+
         let conn = &mut self.conns[index];
         conn.tail.extend_from_slice(input);
         let result = if bytes.is_empty() { Ok(()) } else { conn.write(&bytes) };

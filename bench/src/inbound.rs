@@ -56,6 +56,7 @@ pub fn next_packet<'a>(dialect: Dialect, input: &mut &'a [u8]) -> Result<Option<
         Transport::Pusher => return Ok(next_frame(input, OPCODE_TEXT_FIN)?.map(understand_pusher)),
         Transport::Events | Transport::CentrifugoEvents => return Ok(next_event(input)),
     };
+
     // Old clients require this.
     if packet.is_some_and(|packet| packet_len(packet) != Some(packet.len())) {
         return Err(Broken("a frame that does not hold exactly one packet"));
@@ -90,10 +91,12 @@ fn next_frame<'a>(input: &mut &'a [u8], expected: u8) -> Result<Option<&'a [u8]>
         0..=125 => (2, usize::from(short_len)),
         _ => return Err(Broken("a masked frame from a server")),
     };
+
     let Some(payload) = input.get(header_len..header_len.saturating_add(payload_len)) else {
         return Ok(None);
     };
     *input = input.get(header_len + payload_len..).unwrap_or_default();
+
     match opcode {
         0x88 => Err(Broken("a close frame")),
         _ if opcode == expected => Ok(Some(payload)),

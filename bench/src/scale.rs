@@ -126,6 +126,7 @@ pub fn run(case: Case, size: usize) -> Result<()> {
         Case::Leases => keys::run(keys::grant_leases(size)),
         Case::Nodes => keys::run(nodes::join(size)),
     }?;
+
     writeln!(std::io::stdout(), "{}", serde_json::to_string(&cost)?)?;
     Ok(())
 }

@@ -165,10 +165,12 @@ fn run_drivers(root: &Path, server: &Server, is_selected: &dyn Fn(&str) -> bool)
         let result = if is_used { language.prepare(root) } else { Ok(()) };
         (language, result.map_err(|error| format!("{error:#}")))
     });
+
     let prepared = |client: &Client| {
         let found = prepared.iter().find(|(language, _)| *language == client.language);
         found.map_or_else(|| Ok(()), |(_, result)| result.clone())
     };
+
     thread::scope(|scope| {
         let mut runs = Vec::new();
         for client in clients {
@@ -181,6 +183,7 @@ fn run_drivers(root: &Path, server: &Server, is_selected: &dyn Fn(&str) -> bool)
                 }));
             }
         }
+
         runs.into_iter().filter_map(|run| run.join().ok()).collect()
     })
 }

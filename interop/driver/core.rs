@@ -45,6 +45,7 @@ pub(crate) fn run(args: &CoreArgs) -> Result<()> {
         }
         Err(error) => return Err(error),
     };
+
     let build = if args.release { build_optimized } else { build };
     let mut compare = Command::new(build(Program::new("dunlin-differential", "dunlin-differential"))?);
     compare.arg("--etcd").arg(etcd);
@@ -54,6 +55,7 @@ pub(crate) fn run(args: &CoreArgs) -> Result<()> {
         let (schedules, seed) = (args.schedules.to_string(), args.seed.to_string());
         compare.args(["--schedules", &schedules, "--seed", &seed]);
     }
+
     let status = compare.status()?;
     ensure!(status.success(), "dunlin-raft and etcd's library differ, or one of them failed: {status}");
     Ok(())

@@ -79,6 +79,7 @@ pub(crate) fn run(args: &NanoArgs) -> Result<()> {
     if let Some(checkout) = &args.checkout {
         gos.push(("nano, checked out", build_node(Some((checkout, &dir)))));
     }
+
     let mut rows = Vec::new();
     for ((name, go), kind) in gos.iter().flat_map(|go| KINDS.iter().map(move |kind| (go, kind))) {
         let dir = dir.join(format!("{name}, {}", kind.name).replace([' ', ','], "-"));
@@ -90,9 +91,11 @@ pub(crate) fn run(args: &NanoArgs) -> Result<()> {
             Err(error) => Row::missing(name, kind.name, &format!("{error:#}")),
         });
     }
+
     let table = Table { heads: ["go nodes", "cluster"], rows };
     table.print();
     table.check(args.allow_missing)?;
+
     if !args.keep && dir.exists() {
         fs::remove_dir_all(&dir)?;
     }
@@ -105,12 +108,14 @@ fn row(name: &str, kind: &Kind, cluster: Result<Cluster>, dir: &Path, only: Opti
         Ok(cluster) => cluster,
         Err(error) => return Row::missing(name, kind.name, &format!("{error:#}")),
     };
+
     // The first claim starts the cluster.
     let is_selected = |index: usize, claim: &str| index == 0 || only.is_none_or(|only| claim.contains(only));
     for (index, (claim, check)) in kind.claims.iter().enumerate() {
         if !is_selected(index, claim) {
             continue;
         }
+
         let result = check(&mut cluster);
         let result = result.map_err(|error| anyhow!("{error:#}; logs of the nodes: {}", dir.display()));
         let is_failed = result.is_err();
@@ -128,11 +133,13 @@ fn build_node(checkout: Option<(&Path, &Path)>) -> Result<PathBuf> {
     let Some((checkout, dir)) = checkout else {
         return build_go(&module, "node", ".");
     };
+
     fs::create_dir_all(dir)?;
     let (file, program) = (dir.join("checkout.mod"), dir.join("checkout-node"));
     for (from, to) in [("go.mod", "checkout.mod"), ("go.sum", "checkout.sum")] {
         fs::copy(module.join(from), dir.join(to))?;
     }
+
     let checkout = checkout.canonicalize().context("no such checkout")?;
     let replace = format!("-replace=github.com/lonng/nano={}", checkout.display());
     let file_arg = format!("-modfile={}", file.display());
@@ -141,6 +148,7 @@ fn build_node(checkout: Option<(&Path, &Path)>) -> Result<PathBuf> {
         go.args(args).current_dir(&module);
         output(go, GO_TIME).map(drop)
     };
+
     go(&["mod", "edit", &replace, &file.display().to_string()])?;
     go(&["mod", "tidy", &file_arg])?;
     go(&["build", &file_arg, "-o", &program.display().to_string(), "."])?;

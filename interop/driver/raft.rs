@@ -70,8 +70,10 @@ pub(crate) fn run(args: &RaftArgs) -> Result<()> {
     let etcds: Vec<Etcd> =
         FOLDERS.iter().map(|folder| Etcd::build("go-etcd", folder)).collect::<Result<_>>()?;
     let dir = run_dir("interop-raft");
+
     let is_selected = |name: &str| args.only.as_ref().is_none_or(|only| name.contains(only.as_str()));
     ensure!(CLAIMS.iter().any(|(claim, _)| is_selected(claim)), "no claim has such a name");
+
     let rows = thread::scope(|scope| {
         let mut runs = Vec::new();
         for etcd in &etcds {
@@ -81,6 +83,7 @@ pub(crate) fn run(args: &RaftArgs) -> Result<()> {
                 runs.push((etcd, direction, run));
             }
         }
+
         let rows = runs.into_iter().map(|(etcd, direction, run)| {
             run.join().unwrap_or_else(|_| {
                 let failure = Cell::new("runs", Outcome::Failed("a check panicked".to_owned()));
@@ -89,9 +92,11 @@ pub(crate) fn run(args: &RaftArgs) -> Result<()> {
         });
         rows.collect::<Vec<_>>()
     });
+
     let table = Table { heads: ["peer", "direction"], rows };
     table.print();
     table.check(args.allow_missing)?;
+
     if dir.exists() {
         fs::remove_dir_all(&dir)?;
     }

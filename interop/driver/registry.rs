@@ -60,6 +60,7 @@ pub(crate) fn run(args: &RegistryArgs) -> Result<()> {
         dunlin: build(Program::new("dunlin-cli", "dunlin"))?,
     };
     let dir = run_dir("interop-registry");
+
     let rows = match Server::find() {
         Ok(server) => {
             let mut rows = run_rounds(&server, &client, &dir.join("conformance"));
@@ -68,9 +69,11 @@ pub(crate) fn run(args: &RegistryArgs) -> Result<()> {
         }
         Err(error) => vec![Row::missing("etcd", ROUNDS[0].0, &format!("{error:#}"))],
     };
+
     let table = Table { heads: ["server", "cluster"], rows };
     table.print();
     table.check(args.allow_missing)?;
+
     if dir.exists() {
         fs::remove_dir_all(&dir)?;
     }
@@ -82,6 +85,7 @@ fn run_rounds(server: &Server, client: &Path, dir: &Path) -> Vec<Row> {
     let row = |round: &str, cells| Row::new(&server.name(), round, cells);
     let failed = |error: anyhow::Error| vec![Cell::new("runs", Outcome::Failed(format!("{error:#}")))];
     let mut rows = Vec::new();
+
     let started = Cluster::start_all(server, dir, None).and_then(|cluster| {
         let conformance = Conformance::start(client, &cluster.urls(), dir)?;
         Ok((cluster, conformance))
@@ -90,6 +94,7 @@ fn run_rounds(server: &Server, client: &Path, dir: &Path) -> Vec<Row> {
         Ok(started) => started,
         Err(error) => return vec![row(ROUNDS[0].0, failed(error))],
     };
+
     for (round, event) in ROUNDS {
         match event(&mut cluster).and_then(|()| conformance.check()) {
             Ok(results) => rows.push(row(round, cells(results))),

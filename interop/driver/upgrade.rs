@@ -66,6 +66,7 @@ pub(crate) fn run(args: &UpgradeArgs) -> Result<()> {
 /// The claims up to the first that fails, and then those about all operations of the clients.
 fn check_all([old, new]: [&Path; 2], checker: &Path, dir: &Path) -> Vec<Cell> {
     let (history, mut cells) = (History::new(), Vec::new());
+
     let result = Stored::unpack(dir).and_then(|stored| {
         let mut group = Group::start(config(old, &stored, dir)?)?;
         cells.push(Cell::new("stored", stored.check(group.members())?));
@@ -79,6 +80,7 @@ fn check_all([old, new]: [&Path; 2], checker: &Path, dir: &Path) -> Vec<Cell> {
         })?;
         Ok(group)
     });
+
     match result {
         Ok(group) => {
             let claims = check(&group, &history, checker, dir);

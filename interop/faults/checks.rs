@@ -42,17 +42,20 @@ pub(crate) fn check(
     let times = history.acknowledgements();
     let (first, last) = (times.first().copied().unwrap_or(0), times.last().copied().unwrap_or(0));
     let gap = longest_gap(&times, first, last) / 1_000;
+
     let (puts, reads) = {
         let operations = history.operations.lock();
         let puts = operations.iter().filter(|operation| matches!(operation.action, Action::Put(_))).count();
         (puts, operations.len() - puts)
     };
+
     let mut claims: Vec<(&str, Outcome)> = vec![
         ("writes", Evidence::count(times.len().to_string()).into()),
         ("no response", Evidence::count((puts - times.len()).to_string()).into()),
         ("reads", Evidence::count(reads.to_string()).into()),
         ("longest gap", Evidence::count(format!("{gap} ms")).into()),
     ];
+
     let values = match read_all(group, history) {
         Ok(values) => values,
         Err(error) => {
@@ -60,6 +63,7 @@ pub(crate) fn check(
             return claims;
         }
     };
+
     claims.push(("lost", check_lost(history, &values).into()));
     claims.push(("equal", check_equal(group, history, &values).into()));
     let file = dir.join("history");
@@ -105,6 +109,7 @@ fn check_equal(group: &Group, history: &History, values: &Values) -> Result<Evid
     let keys: Vec<(u64, Option<u64>)> = values.iter().map(|(key, value)| (*key, *value)).collect();
     let share = keys.len().div_ceil(READERS).max(1);
     let work = group.members().iter().flat_map(|member| keys.chunks(share).map(move |keys| (member, keys)));
+
     in_parallel(work, |(member, keys)| {
         let client = member.client();
         keys.iter().try_for_each(|(key, value)| {
@@ -121,6 +126,7 @@ fn check_equal(group: &Group, history: &History, values: &Values) -> Result<Evid
             })
         })
     })?;
+
     Ok(Evidence::count(format!("{} keys", keys.len())))
 }
 

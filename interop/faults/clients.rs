@@ -141,6 +141,7 @@ impl History {
             addrs.iter().map(|addr| Client::with_timeout(*addr, request_time)).collect();
         let mut rng = fastrand::Rng::new();
         let mut member = index % clients.len();
+
         while !self.is_over.load(Ordering::Relaxed) {
             let window = self.begin.elapsed().as_secs() / REGISTERS_TIME.as_secs();
             let register = window * REGISTERS + rng.u64(..REGISTERS);
@@ -150,6 +151,7 @@ impl History {
                 1..=3 => self.put(index, client, register),
                 _ => self.get(index, client, register).is_some(),
             };
+
             if !is_served {
                 member = (member + 1) % clients.len();
             }
@@ -160,12 +162,14 @@ impl History {
     /// Writes a new value. Returns whether it was acknowledged.
     fn put(&self, index: usize, client: &Client, key: u64) -> bool {
         let value = self.values.fetch_add(1, Ordering::Relaxed);
+
         let called = self.now();
         let response = client.request("PUT", &path(key), &value.to_string());
         if matches!(response, Err(RequestError::Connect { .. })) {
             // No member received the request.
             return false;
         }
+
         let is_acknowledged = response.is_ok_and(|response| response.status == 204);
         let returned = is_acknowledged.then(|| self.now());
         self.operations.lock().push(Operation {

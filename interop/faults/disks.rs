@@ -124,6 +124,7 @@ pub(crate) fn full(run: &mut Run<'_>) -> Result<Evidence> {
 pub(crate) fn small(run: &mut Run<'_>) -> Result<Evidence> {
     let mut gaps = Gaps::default();
     run.group.wait_leader_after(0)?;
+
     let client = run.group.members().first().context("no members")?.client();
     let (since, value) = (run.history.now(), "x".repeat(LARGE_LEN));
     for key in 0..LARGE_KEYS {
@@ -135,21 +136,25 @@ pub(crate) fn small(run: &mut Run<'_>) -> Result<Evidence> {
         };
         wait_until(&format!("large key {key} is written"), END_TIME, put)?;
     }
+
     let ids = run.group.ids();
     ids.iter().try_for_each(|id| run.group.wait_logged(*id, NO_SNAPSHOT))?;
     run.sleep_until(0.8);
     run.history.wait_more(WRITES_BETWEEN).context("without room for a snapshot")?;
     gaps.add(run, since);
+
     let before: Vec<Option<u64>> = newest_snapshots(run)?;
     for member in run.group.members() {
         let disk = member.config.data_dir();
         sandbox::run("mount", &["-o", ENOUGH_ROOM, &disk.to_string_lossy()]).map_err(anyhow::Error::msg)?;
     }
+
     wait_until("all members have written a snapshot", SNAPSHOT_TIME, || {
         let now = newest_snapshots(run).ok()?;
         now.iter().zip(&before).all(|(now, before)| now > before).then_some(())
     })?;
     run.history.wait_more(WRITES_BETWEEN)?;
+
     let detail =
         format!("all members continued without a snapshot, and wrote one when there was room; {gaps}");
     Ok(Evidence { count: format!("{} disks", ids.len()), detail })
@@ -164,6 +169,7 @@ fn newest_snapshots(run: &Run<'_>) -> Result<Vec<Option<u64>>> {
 fn fill_for(run: &Run<'_>, id: u64, until: impl FnOnce(&Run<'_>) -> Result<()>) -> Result<()> {
     let ballast = run.group.member(id)?.config.data_dir().join("ballast");
     let is_over = AtomicBool::new(false);
+
     let result = thread::scope(|scope| {
         let filling = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
@@ -172,14 +178,17 @@ fn fill_for(run: &Run<'_>, id: u64, until: impl FnOnce(&Run<'_>) -> Result<()>) 
             }
             Ok(())
         });
+
         let result = until(run).and_then(|()| {
             thread::sleep(run.length / 5);
             run.history.wait_more(WRITES_BETWEEN)
         });
+
         is_over.store(true, Ordering::Relaxed);
         let filled: Result<()> = filling.join().unwrap_or_else(|_| anyhow::bail!("filling panicked"));
         result.and(filled)
     });
+
     fs::remove_file(&ballast).context("cannot remove the ballast")?;
     result?;
     run.group.wait_serving(id)?;

@@ -37,6 +37,7 @@ pub(crate) fn paused(run: &mut Run<'_>) -> Result<Evidence> {
     let voter = &run.group.members().first().context("no voters")?.config;
     let dir = voter.dir.parent().context("no directory")?;
     let work = dir.join("work");
+
     let mut clients = Vec::new();
     for index in 0..CLIENTS {
         let mut command = Command::new(&voter.program);
@@ -44,6 +45,7 @@ pub(crate) fn paused(run: &mut Run<'_>) -> Result<Evidence> {
         let name = format!("lock-client-{index}");
         clients.push(Process::start(&name, command, &dir.join(&name).with_extension("log"))?);
     }
+
     let mut pauses = 0;
     while pauses < CLIENTS || run.left_until(0.9) > PAUSE_TIME + REST_TIME {
         thread::sleep(REST_TIME);
@@ -53,8 +55,10 @@ pub(crate) fn paused(run: &mut Run<'_>) -> Result<Evidence> {
         client.signal(Signal::CONT)?;
         pauses += 1;
     }
+
     thread::sleep(REST_TIME);
     drop(clients);
+
     let text = fs::read_to_string(&work).with_context(|| format!("cannot read {}", work.display()))?;
     let Holders { taken, late } = holders(&text)?;
     ensure!(taken >= TAKEN_MIN, "the lock was taken only {taken} times");

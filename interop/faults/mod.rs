@@ -137,10 +137,12 @@ pub(crate) fn run(arguments: &FaultsArguments) -> Result<()> {
         sandbox::initialize()?;
         return run_cases(arguments, dir, programs, Isolation::Sandbox);
     }
+
     let member = build_optimized(Program::new("raftkv-example", "raftkv"))?;
     let checker = build_optimized(Program::new("dunlin-sim", "dunlin-sim"))?;
     let programs = [member, checker, build(Program::new("interop-nodes", "voter"))?];
     let dir = run_dir("faults");
+
     match sandbox::probe() {
         Ok(()) => {
             let paths = std::iter::once(&dir).chain(&programs).map(|path| path.display().to_string());
@@ -148,6 +150,7 @@ pub(crate) fn run(arguments: &FaultsArguments) -> Result<()> {
         }
         Err(reason) => run_cases(arguments, &dir, &programs, Isolation::Unavailable(reason))?,
     }
+
     if !arguments.keep {
         fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))?;
     }
@@ -192,6 +195,7 @@ fn row(case: &Case, setup: &Setup, length: Duration) -> Result<Row> {
 /// Injects the fault into a new group with clients, and checks the result.
 fn run_case(case: &Case, config: GroupConfig, checker: &Path, dir: &Path, length: Duration) -> Vec<Cell> {
     let history = History::new();
+
     let result = Group::start(config).and_then(|group| {
         let addrs = group.addrs();
         let mut run = Run { group, history: &history, begin: Instant::now(), length };
@@ -205,6 +209,7 @@ fn run_case(case: &Case, config: GroupConfig, checker: &Path, dir: &Path, length
         let evidence = evidence.ok_or_else(|| anyhow!("the fault was not injected"))?;
         Ok((run.group, evidence))
     });
+
     match result {
         Ok((group, evidence)) => {
             let checks = checks::check(&group, &history, checker, dir);

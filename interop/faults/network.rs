@@ -95,17 +95,20 @@ pub(crate) fn one_way(run: &mut Run<'_>) -> Result<Evidence> {
             Loss::LeaderToAll => others.iter().map(|other| (leader, *other)).collect(),
             Loss::AllToLeader => others.iter().map(|other| (*other, leader)).collect(),
         };
+
         links.iter().try_for_each(|link| drop_packets(*link)).map_err(Error::msg)?;
         thread::sleep(run.length / 6);
         if loss != Loss::LeaderToOne {
             run.group.wait_leader_after(term)?;
         }
         run.history.wait_more(WRITES_BETWEEN)?;
+
         links.iter().try_for_each(|link| deliver_packets(*link)).map_err(Error::msg)?;
         run.group.ids().into_iter().try_for_each(|id| run.group.wait_serving(id))?;
         run.history.wait_more(WRITES_BETWEEN)?;
         gaps.add(run, since);
     }
+
     let detail = format!("from the leader to one, from the leader to all, from all to the leader; {gaps}");
     Ok(Evidence { count: "3 losses".into(), detail })
 }

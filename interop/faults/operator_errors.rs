@@ -108,16 +108,19 @@ pub(crate) fn table(run: &mut Run<'_>) -> Result<Evidence> {
     let right = run.group.member(id)?.config.clone();
     let own = right.cluster.get(usize::try_from(id - 1)?).context("the voter is not in the table")?;
     let free = free_addrs::<6>()?.map(|addr| format!("http://{addr}"));
+
     let mut mistyped = right.cluster.clone();
     mistyped.iter_mut().filter(|url| *url == own).for_each(|url| url.clone_from(&free[0]));
     // The additional voters could be the quorum of another group.
     let grown = right.cluster.iter().chain(&free).cloned().collect();
+
     let mut refused = Vec::new();
     run.group.member_mut(id)?.kill();
     for table in [mistyped, grown] {
         run.group.member_mut(id)?.config.cluster = table;
         refused.push(run.refused(id));
     }
+
     run.group.member_mut(id)?.config = right;
     run.history.wait_more(WRITES_BETWEEN)?;
     run.restart(id)?;

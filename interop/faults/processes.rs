@@ -65,17 +65,21 @@ impl std::fmt::Display for Gaps {
 pub(crate) fn kills(run: &mut Run<'_>) -> Result<Evidence> {
     let away = AWAY_TIME.min(run.length / 5);
     let mut gaps = Gaps::default();
+
     while gaps.count() == 0 || run.left_until(0.9) > 2 * away {
         let (term, leader) = run.group.wait_leader_after(0)?;
+
         let killed = run.history.now();
         run.group.member_mut(leader)?.kill();
         thread::sleep(away);
         run.group.wait_leader_after(term)?;
+
         run.group.member_mut(leader)?.start()?;
         run.group.wait_serving(leader)?;
         run.history.wait_more(WRITES_BETWEEN)?;
         gaps.add(run, killed);
     }
+
     let (goal_ms, over) =
         (GAP_GOAL.as_millis(), gaps.0.iter().filter(|gap| u128::from(**gap) > GAP_GOAL.as_millis()));
     let goal = match over.count() {
@@ -118,13 +122,16 @@ pub(crate) fn pauses(run: &mut Run<'_>) -> Result<Evidence> {
 pub(crate) fn restarts(run: &mut Run<'_>) -> Result<Evidence> {
     let mut gaps = Gaps::default();
     let mut of_leaders = Gaps::default();
+
     while gaps.count() == 0 || run.left_until(0.8) > Duration::ZERO {
         for id in run.group.ids() {
             let (_, leader) = run.group.wait_leader_after(0)?;
+
             let asked = run.history.now();
             run.group.member(id)?.signal(Signal::INT)?;
             let ended_well = run.group.member_mut(id)?.wait_end(END_TIME)?;
             ensure!(ended_well, "member {id} ended with an error");
+
             run.group.member_mut(id)?.start()?;
             run.group.wait_serving(id)?;
             run.history.wait_more(WRITES_BETWEEN)?;
@@ -134,6 +141,7 @@ pub(crate) fn restarts(run: &mut Run<'_>) -> Result<Evidence> {
             }
         }
     }
+
     let detail = format!("all members one after another; {gaps}; of leaders: {of_leaders}");
     Ok(Evidence { count: format!("{} restarts", gaps.count()), detail })
 }

@@ -158,6 +158,7 @@ impl Release {
         let completions = folder.join("completions");
         std::fs::create_dir_all(&completions)
             .with_context(|| format!("cannot create {}", completions.display()))?;
+
         copy(binary, &folder.join("dunlin"))?;
         for file in FILES {
             let name = Path::new(file).file_name().context("a file has a name")?;
@@ -166,10 +167,12 @@ impl Release {
         for (source, name) in LICENSES {
             copy(&self.root.join(source), &folder.join(name))?;
         }
+
         for (shell, file) in COMPLETIONS {
             write(&completions.join(file), output(binary, ["completions", shell])?.as_bytes())?;
         }
         output(binary, [OsStr::new("man"), folder.join("man").as_os_str()])?;
+
         let components = Components::of(&self.root, &self.target)?;
         write(&folder.join(licenses::FILE), licenses::collect(&components.packages)?.as_bytes())?;
         write(&folder.join("dunlin.cdx.json"), &serde_json::to_vec_pretty(&components.list(&self.root)?)?)
@@ -189,6 +192,7 @@ impl Release {
             copy(&self.root.join("packaging/scripts").join(script), &folder.join(script))?;
         }
         copy(&self.root.join("packaging/package.toml"), &folder.join("package.toml"))?;
+
         let mut files = Vec::new();
         for format in PACKAGES {
             let path = self.out.join(format!("{}.{format}", self.name));
@@ -197,6 +201,7 @@ impl Release {
             nfpm.arg(self.root.join("packaging/nfpm.yaml")).arg("--target").arg(&path);
             nfpm.env("ARCH", arch(&self.target)?).env("VERSION", env!("CARGO_PKG_VERSION"));
             nfpm.env("SOURCE_DATE_EPOCH", self.time.to_string());
+
             match nfpm.output() {
                 Ok(output) => ensure!(
                     output.status.success(),

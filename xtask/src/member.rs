@@ -56,11 +56,13 @@ impl MemberConfig {
     fn arguments(&self) -> Vec<String> {
         let Self { id, cluster, addr, .. } = self;
         let words = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>();
+
         if let Kind::Voter(own) = self.kind {
             let (id, own, addr) = (id.to_string(), own.to_string(), addr.to_string());
             let voters = cluster.join(",");
             return words(&["serve", "--id", &id, "--listen", &own, "--voters", &voters, "--kv", &addr]);
         }
+
         let (id, port, cluster) = (id.to_string(), addr.port().to_string(), cluster.join(","));
         let mut arguments = words(&["--id", &id, "--port", &port, "--cluster", &cluster]);
         if self.kind == Kind::Dunlin {
@@ -73,6 +75,7 @@ impl MemberConfig {
         if self.is_joining {
             arguments.extend(words(&["--join"]));
         }
+
         arguments
     }
 

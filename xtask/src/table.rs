@@ -122,6 +122,7 @@ impl Table {
             }
             lines.push(line);
         }
+
         // "NOT RUN" may be longer than the first claim; it does not widen the column.
         let is_cell =
             |row: usize, column: usize| row == 0 || column < 2 || self.rows[row - 1].missing.is_none();
@@ -130,17 +131,20 @@ impl Table {
             cells.filter_map(|(_, line)| line.get(column)).map(String::len).max().unwrap_or(0)
         };
         let widths: Vec<usize> = (0..2 + claims.len()).map(width).collect();
+
         let mut text = String::new();
         for line in &lines {
             let cells = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
             text.push_str(cells.collect::<Vec<_>>().join("  ").trim_end());
             text.push('\n');
         }
+
         for row in &self.rows {
             let [first, second] = &row.labels;
             if let Some(reason) = &row.missing {
                 text.push_str(&format!("\nNOT RUN: {first}, {second}: {reason}"));
             }
+
             for Cell { claim, outcome } in &row.cells {
                 let (kind, detail) = match outcome {
                     Outcome::Measured(Evidence { count, detail }) if !detail.is_empty() => {

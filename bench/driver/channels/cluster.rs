@@ -23,6 +23,7 @@ pub(super) fn measure(programs: &Programs, trial: &Trial<Store>, side: Side) -> 
         let servers = (1..).zip(apis).map(start).collect::<Result<Vec<_>>>()?;
         return run(programs, trial, side, &servers.iter().zip(apis).collect::<Vec<_>>(), Some(&redis));
     }
+
     let keys = write_keys(programs)?;
     let settings = |api| {
         vec![
@@ -34,6 +35,7 @@ pub(super) fn measure(programs: &Programs, trial: &Trial<Store>, side: Side) -> 
             "channels.bench.history=100".to_owned(),
         ]
     };
+
     let nodes = nodes::start_cluster(programs, apis.map(settings).into())?;
     run(programs, trial, side, &nodes.iter().map(|node| &node.server).zip(apis).collect::<Vec<_>>(), None)
 }

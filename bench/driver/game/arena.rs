@@ -112,6 +112,7 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 19] {
             limit: Duration::from_secs(60),
         }
     };
+
     let remote = row("remote/3-nodes", Layout::Steady(3), "--rooms 30 --no-gather", &[Ours, Unconnected]);
     let scripted = |name: &str, is_predicted, bots: usize| {
         let load = format!("--rooms 20 --every-patch --bots {bots}");
@@ -119,6 +120,7 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 19] {
             if is_predicted { &[Ours, Colyseus, ColyseusBun] } else { &[Ours, Colyseus, ColyseusBun, Plain] };
         row(&format!("arena/scripted/{name}"), Layout::Script { is_predicted }, &load, sides)
     };
+
     // The rooms divide evenly among the nodes, and are few enough for two cores.
     [
         row("arena/1-node", Layout::Steady(1), "--rooms 30 --every-patch", &[Ours, Colyseus, ColyseusBun]),
@@ -212,6 +214,7 @@ pub(super) fn measure(
 fn measure_steady(programs: &Programs, trial: &Trial<Setting>, count: usize, side: Side) -> Result<Reading> {
     let is_cluster = side == Ours && count > 1;
     let mut arguments = Vec::new();
+
     let servers: Vec<Server> = if side.is_colyseus() {
         arguments.push("--colyseus".to_owned());
         let start = |number| Setup::new(programs, trial.setting, side)?.start(&format!("colyseus-{number}"));
@@ -224,6 +227,7 @@ fn measure_steady(programs: &Programs, trial: &Trial<Setting>, count: usize, sid
         }
         nodes.into_iter().map(|node| node.server).collect()
     };
+
     arguments.extend(servers.iter().flat_map(Server::load_arguments));
     run_load(programs, trial, &arguments, || {
         thread::sleep(DURATION);

@@ -59,12 +59,14 @@ fn main() -> Result<()> {
 
 async fn run(arguments: Arguments) -> Result<()> {
     let Arguments { role, node: addr, clients, voters, logins, dir, shards, .. } = arguments;
+
     let urls: Vec<String> = voters.iter().map(|voter| format!("http://{voter}")).collect();
     let mut config = ClusterConfig::new(addr.to_string(), addr.to_string())
         .voters((1..).zip(urls.iter().map(String::as_str)));
     if let Some((id, _)) = (1..).zip(&voters).find(|(_, voter)| **voter == addr) {
         config = config.voter(VoterConfig::new(id, dir));
     }
+
     let mut app = App::new()
         .cluster(config)
         .configure(GateConfig::trust_clients)
@@ -81,8 +83,10 @@ async fn run(arguments: Arguments) -> Result<()> {
     if let Some(clients) = clients {
         app = app.listen(clients);
     }
+
     let node = app.start().await.context("cannot start")?;
     serve::announce(clients.unwrap_or(addr))?;
+
     tokio::task::spawn_blocking(serve::wait_for_end).await?;
     // All processes of a benchmark end at the same time, without a message to each other.
     node.abort();

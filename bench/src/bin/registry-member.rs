@@ -49,19 +49,23 @@ async fn run(arguments: Arguments) -> Result<()> {
     let url = |addr: &SocketAddr| format!("http://{addr}");
     let member = |(id, addr)| Member { id, urls: vec![url(addr)], ..Member::default() };
     let members: Vec<Member> = (1..).zip(&peers).map(member).collect();
+
     let place = usize::try_from(id)?.checked_sub(1).context("ids begin with 1")?;
     let peer_addr = peers.get(place).context("no peer has this id")?;
     let listener = TcpListener::bind(peer_addr).await?;
+
     let mut config = NodeConfig::new(MemberId(id), ClusterId(1), dir);
     config.urls = vec![url(peer_addr)];
     let begin = Begin::Bootstrap(members);
     let node = Node::start_unguarded(&config, &begin, listener, dunlin_rafthttp::Builder::plain_text)?;
+
     let listener = TcpListener::bind(listen).await?;
     let routes = Routes::new(grpc::service(node.registry()));
     tokio::select! {
         served = answer(listener, routes) => served?,
         ended = tokio::task::spawn_blocking(serve::wait_for_end) => ended?,
     }
+
     node.stop().await;
     Ok(())
 }

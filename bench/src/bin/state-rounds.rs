@@ -117,8 +117,10 @@ impl<'a, P: Position> Room<'a, P> {
                 Some(_) => PushKind::Patch { distance: TICK_MS },
                 None => PushKind::Snapshot { service: "World", key: "bench" },
             };
+
             push.clear();
             Head { stream: [1, 2, 3, 4], time: self.time, kind }.encode(push);
+
             let current = match self.world {
                 World::Shared { scenery, entities } => {
                     if base.is_none() && !scenery.is_empty() {
@@ -130,6 +132,7 @@ impl<'a, P: Position> Room<'a, P> {
                     Encoded::new(&seen(entities, &views[member]), base.as_ref())?
                 }
             };
+
             encode_part("entities", base.as_ref(), &current, push);
             *base = Some(current);
             black_box(push);

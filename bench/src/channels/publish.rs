@@ -60,6 +60,7 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: &PublishPlan) -> Result<R
     let count = plan.channels * plan.subscribers;
     let mut subscribers = Subscribers::new(plan.channels, plan.subscribers)?;
     subscribers.connect(engine, 0..count)?;
+
     let (mut publishers, period) = (Vec::new(), Duration::from_millis(plan.period_ms));
     for channel in 0..plan.channels {
         let (sender, deliveries) = plan.paced.then(|| sync_channel(1)).unzip();
@@ -67,14 +68,19 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: &PublishPlan) -> Result<R
         let mut apis = Api::open_all(&plan.api, engine.dialect.transport)?;
         let first = channel % apis.len();
         apis.rotate_left(first);
+
+        // Spread the publishers evenly over the period.
         let phase = period * u32::try_from(channel)? / u32::try_from(plan.channels)?;
         publishers.push(Publisher { apis, channel, period, phase, published: 0, deliveries });
     }
+
     let duration = Duration::from_millis(plan.duration_ms);
     let (before, _) = play(engine, &mut subscribers, &mut publishers, duration / 4)?;
     subscribers.delays_ns.reset();
+
     let cpu = meters.cpu()?;
     let (published, elapsed) = play(engine, &mut subscribers, &mut publishers, duration)?;
+
     let mut report = subscribers.report(engine, published);
     report.set_server_costs(published - before, elapsed, &meters.cpu_since(&cpu)?);
     report.set_times(&subscribers.delays_ns);
@@ -90,6 +96,7 @@ fn play(
     duration: Duration,
 ) -> Result<(u64, Duration)> {
     let (origin, begin) = (subscribers.begin, Instant::now());
+
     let end = thread::scope(|scope| {
         let threads: Vec<_> = publishers
             .iter_mut()
@@ -102,6 +109,7 @@ fn play(
             anyhow::Ok(end.max(thread.join().map_err(|_| anyhow!("a publisher panicked"))??))
         })
     })?;
+
     let published = publishers.iter().map(|publisher| publisher.published).sum();
     while subscribers.missing(published) > 0 && end.elapsed() < PATIENCE {
         engine.turn(subscribers, TURN_TIME)?;

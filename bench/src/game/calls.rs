@@ -65,20 +65,26 @@ pub(super) fn run(engine: &mut Engine, meters: &Meters, game: &GamePlan, plan: C
         Callee::Room => Clients::open(engine, game, "Table", plan.rooms, plan.clients),
         Callee::Application => Clients::open(engine, game, "Web", 1, plan.clients),
     }?;
+
     if plan.callee == Callee::Room {
         clients.join(engine)?;
     }
+
     let mut calls = Calls { is_repeating: true, ..Calls::new(clients)? };
     for conn in 0..clients.count {
         engine.send(conn, |out| calls.call(conn, Instant::now(), out));
     }
+
     engine.run_for(&mut calls, game.warm_up())?;
     calls.times_ns.reset();
+
     let (before, cpu, begin) = (calls.answered, meters.cpu()?, Instant::now());
     engine.run_for(&mut calls, game.duration())?;
+
     let mut report = Report::default();
     report.set_server_costs(calls.answered - before, begin.elapsed(), &meters.cpu_since(&cpu)?);
     report.set_times(&calls.times_ns);
+
     calls.is_repeating = false;
     let end = Instant::now();
     while calls.missing() > 0 && end.elapsed() < game.patience() {

@@ -58,19 +58,23 @@ pub(super) fn run(
 ) -> Result<Report> {
     let mut players = Players::new(engine.dialect.transport, plan.spins)?;
     let (mut rooms, mut held, mut failures, mut load_failures) = (plan.rooms, Default::default(), 0, 0);
+
     while rooms <= plan.rooms_max && failures < ATTEMPTS && load_failures < LOAD_ATTEMPTS {
         if !players.grow(engine, &game.api, rooms)? {
             ensure!(rooms > plan.rooms, "the server is full before it has {rooms} rooms");
             writeln!(std::io::stderr(), "the server is full, and rejects new rooms")?;
             break;
         }
+
         let (report, step) = measure(engine, meters, game, &mut players)?;
         ensure!(engine.failed_count() == 0, "the server disconnected some of {} players", step.players);
         writeln!(std::io::stderr(), "{step:.2?}, p99_us {:.0?}", report.p99_us)?;
+
         if plan.fixed {
             (held, load_failures) = ((report, step), LOAD_ATTEMPTS * step.load_limited);
             break;
         }
+
         if report.p99_us.is_some_and(|p99_us| p99_us <= micros(TICK + MARGIN)) {
             rooms = next_rooms(rooms, step.server_share / plan.core_share);
             (held, failures, load_failures) = ((report, step), 0, 0);
@@ -79,6 +83,7 @@ pub(super) fn run(
             load_failures += step.load_limited;
         }
     }
+
     let (lost, wrong) = players.finish(engine, game.patience())?;
     let (report, step): (Report, Capacity) = held;
     let load_limited = usize::from(rooms > plan.rooms_max || load_failures == LOAD_ATTEMPTS);
@@ -99,21 +104,27 @@ fn measure(
 ) -> Result<(Report, Capacity)> {
     let meters = meters.with_descendants()?;
     let (own, mut pace) = (Meter::new(std::process::id()), players.pace());
+
     players.play(engine, &mut pace, game.warm_up())?;
     players.delays_ns.reset();
     players.lags_ns.reset();
+
     let (server_cpu, own_cpu, begin) = (meters.cpu()?, own.cpu()?, Instant::now());
     players.play(engine, &mut pace, game.duration())?;
     let (ops, elapsed) = (players.delays_ns.len(), begin.elapsed());
     players.record_overdue(TICK + MARGIN);
     let (server_ns, own_ns) = (meters.cpu_since(&server_cpu)?.iter().sum(), own.cpu()?.since(&own_cpu));
+
     let mut report = Report::default();
     report.set_both_costs(ops, elapsed, [own_ns, server_ns]);
     report.set_times(&players.delays_ns);
+
+    // The result says nothing about the server if the load generator was too busy to keep its pace.
     let [server_share, load_share] = [server_ns, own_ns].map(|ns| float(ns) / 1e3 / micros(elapsed));
     let load_lag_us = float(players.lags_ns.value_at_quantile(0.99)) / 1e3;
     let is_saturated = load_share > LOAD_SHARE_MAX && !players.spins;
     let load_limited = usize::from(is_saturated || load_lag_us > micros(MARGIN / 2));
+
     let step = Capacity {
         players: players.count(),
         server_share,

@@ -147,6 +147,7 @@ impl Group {
     fn send(&mut self, engine: &mut Engine, key: usize) -> Result<()> {
         let stamp = Stamp::new(key, self.number + 1);
         (self.number, self.sent_at) = (stamp.number, Instant::now());
+
         match &mut self.sender {
             Sender::Client(client) => {
                 engine.send(client.first, |out| put_notify(out, &client.route("shout"), stamp));
@@ -166,6 +167,7 @@ impl Group {
                 }
             }
         }
+
         Ok(())
     }
 }

@@ -52,12 +52,15 @@ pub async fn run(client: impl Client, meter: Meter, plan: SteadyPlan) -> Result<
     for _ in 0..plan.tasks {
         tasks.spawn(work(client.session().await?, phase.clone()));
     }
+
     sleep(Duration::from_millis(plan.warm_up_ms)).await;
+
     let (cpu_before, begin) = (meter.cpu()?, Instant::now());
     phase.store(COUNTED, Ordering::Release);
     sleep(Duration::from_millis(plan.duration_ms)).await;
     phase.store(OVER, Ordering::Release);
     let (elapsed, cpu_ns) = (begin.elapsed(), meter.cpu()?.since(&cpu_before));
+
     let mut times_ns = report::times()?;
     let (mut lost, mut wrong) = (0, 0);
     while let Some(seen) = tasks.join_next().await {
@@ -68,6 +71,7 @@ pub async fn run(client: impl Client, meter: Meter, plan: SteadyPlan) -> Result<
             times_ns.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
         }
     }
+
     let mut report = Report { lost: Some(lost), wrong: Some(wrong), ..Report::default() };
     report.set_client_cost(times_ns.len(), elapsed, cpu_ns);
     report.set_times(&times_ns);

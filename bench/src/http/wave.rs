@@ -32,6 +32,7 @@ pub async fn run(client: impl Client, meter: Meter, plan: WavePlan) -> Result<Re
     for _ in 0..plan.requests {
         tasks.spawn(work(client.session().await?));
     }
+
     let mut times_ns = report::times()?;
     let (mut lost, mut wrong) = (0, 0);
     while let Some(answer) = tasks.join_next().await {
@@ -43,8 +44,10 @@ pub async fn run(client: impl Client, meter: Meter, plan: WavePlan) -> Result<Re
             Err(_) => lost += 1,
         }
     }
+
     let (elapsed, cpu_ns) = (begin.elapsed(), meter.cpu()?.since(&cpu_before));
     let connections = count(&last.get().await?).context("the server did not count its connections")?;
+
     let mut report = Report { connections: Some(connections), ..Report::default() };
     report.set_client_cost(times_ns.len(), elapsed, cpu_ns);
     report.set_times(&times_ns);

@@ -64,6 +64,7 @@ impl Log {
         });
         let entries = entries.collect();
         self.appends += 1;
+
         Message {
             msg_type: MessageType::App.into(),
             from: SENDER.0,

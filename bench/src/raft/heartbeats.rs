@@ -39,10 +39,12 @@ pub async fn run(plan: &SenderPlan, heartbeats: HeartbeatsPlan) -> Result<Report
     let mut log = Log::new(heartbeats.shape);
     let origin = Instant::now();
     let burst = heartbeats.rate * u64::try_from(PERIOD.as_millis())? / 1000;
+
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut times_ns = report::times()?;
     let (mut sent, mut responses) = (0, 0);
+
     while responses < heartbeats.heartbeats {
         tokio::select! {
             _ = ticks.tick(), if sent < heartbeats.heartbeats => {
@@ -61,6 +63,7 @@ pub async fn run(plan: &SenderPlan, heartbeats: HeartbeatsPlan) -> Result<Report
             }
         }
     }
+
     let counted = sender.finish(log.appends).await?;
     let mut report = Report { ops: Some(responses), ..Report::default() };
     report.set_times(&times_ns);

@@ -110,10 +110,12 @@ impl Sender {
         let ears = Ears { counted: counted.clone(), echoes: echoes.0, snapshots: snapshots.0 };
         // etcd's package has no limit for snapshots, either.
         let transport = start(SENDER, |builder| builder.snapshot_bytes_per_sec_max(None), ears)?;
+
         let listener = TcpListener::bind(plan.listen).await.context("the sender cannot listen")?;
         transport.add_peer(RECEIVER, [plan.target.as_str()])?;
         let serving = transport.clone();
         tokio::spawn(async move { serving.serve(listener, std::future::pending()).await });
+
         let sender = Self {
             transport,
             counted: counted.subscribe(),
@@ -121,6 +123,7 @@ impl Sender {
             snapshots: Mutex::new(snapshots.1),
             meters: [Meter::new(std::process::id()), Meter::new(plan.receiver_pid)],
         };
+
         let met = async {
             loop {
                 sender.heartbeat(Bytes::new());

@@ -36,20 +36,24 @@ pub async fn run(plan: &SenderPlan, snapshot: SnapshotPlan) -> Result<Report> {
         snapshot: RaftSnapshot { metadata, ..RaftSnapshot::default() },
         ..Message::default()
     };
+
     let mut idle = 0;
     for meter in sender.meters {
         meter.forget_peak()?;
         idle += meter.rss()?;
     }
+
     let (cpu_before, begin) = (sender.cpu()?, Instant::now());
     let database = Box::pin(tokio::io::repeat(b'x').take(snapshot.len));
     sender.transport.send_snapshot(Snapshot { message, database, database_len: snapshot.len }).await;
     ensure!(sender.snapshot_status().await == Some(SnapshotStatus::Finished), "the snapshot did not arrive");
     let (elapsed, cpu) = (begin.elapsed(), sender.cpu()?.since(&cpu_before));
+
     let mut peak = 0;
     for meter in sender.meters {
         peak += meter.peak()?;
     }
+
     let mut report = Report::default();
     report.set_both_costs(1, elapsed, cpu);
     report.total_ms = Some(elapsed.as_secs_f64() * 1000.0);

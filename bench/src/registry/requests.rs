@@ -65,11 +65,13 @@ pub async fn run<C: Client>(target: &Target, plan: RequestsPlan) -> Result<Repor
     }
     let first = clients.first_mut().context("no client")?;
     timeout(PATIENCE, until_it_answers(first)).await.context("the group does not answer")?;
+
     let phase = Arc::new(AtomicU8::new(WARM_UP));
     let mut tasks = JoinSet::new();
     for (number, client) in clients.into_iter().enumerate() {
         tasks.spawn(work(client, number, plan.kind, phase.clone()));
     }
+
     sleep(Duration::from_millis(target.warm_up_ms)).await;
     let meters = target.meters();
     let before = meters.iter().map(|meter| meter.cpu()).collect::<Result<Vec<_>, _>>()?;
@@ -78,10 +80,12 @@ pub async fn run<C: Client>(target: &Target, plan: RequestsPlan) -> Result<Repor
     sleep(Duration::from_millis(target.duration_ms)).await;
     phase.store(OVER, Ordering::Release);
     let elapsed = begin.elapsed();
+
     let mut cpu_ns = 0;
     for (meter, before) in meters.iter().zip(&before) {
         cpu_ns += meter.cpu()?.since(before);
     }
+
     let (mut times_ns, mut lost) = (report::times()?, 0);
     while let Some(seen) = tasks.join_next().await {
         let seen = seen?;
@@ -90,6 +94,7 @@ pub async fn run<C: Client>(target: &Target, plan: RequestsPlan) -> Result<Repor
             times_ns.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
         }
     }
+
     let mut report = Report { lost: Some(lost), ..Report::default() };
     report.set_server_cost(times_ns.len(), elapsed, cpu_ns);
     report.set_times(&times_ns);
@@ -107,9 +112,11 @@ async fn work<C: Client>(mut client: C, number: usize, kind: Kind, phase: Arc<At
     let mut seen = Seen::default();
     let value = vec![b'x'; VALUE_LEN];
     let key = |n: u64| format!("client-{number}/key-{}", n % KEYS);
+
     if kind != Kind::Put && client.put(key(0), value.clone()).await.is_err() {
         seen.lost += 1;
     }
+
     for n in 0.. {
         let begin = Instant::now();
         let done = match kind {
@@ -117,6 +124,7 @@ async fn work<C: Client>(mut client: C, number: usize, kind: Kind, phase: Arc<At
             Kind::Get | Kind::GetStale => client.get(key(0), kind == Kind::GetStale).await,
         };
         let (time, now) = (begin.elapsed(), phase.load(Ordering::Acquire));
+
         match done {
             Ok(VALUE_LEN) if now == COUNTED => seen.times.push(time),
             Ok(VALUE_LEN) => {}
@@ -129,6 +137,7 @@ async fn work<C: Client>(mut client: C, number: usize, kind: Kind, phase: Arc<At
                 sleep(Duration::from_millis(1)).await;
             }
         }
+
         if now == OVER {
             break;
         }

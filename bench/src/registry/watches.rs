@@ -48,6 +48,7 @@ pub async fn run<C: Watching>(target: &Target, plan: WatchesPlan) -> Result<Repo
     }
     let mut putter = C::new(&target.members_from(0))?;
     timeout(PATIENCE * 2, until_it_answers(&mut putter)).await.context("the group does not answer")?;
+
     let origin = Arc::new(Instant::now());
     let (sender, mut receiver) = mpsc::channel(4096);
     let mut tasks = JoinSet::new();
@@ -59,10 +60,12 @@ pub async fn run<C: Watching>(target: &Target, plan: WatchesPlan) -> Result<Repo
         tasks.spawn(listen(watch, origin.clone(), sender.clone()));
     }
     drop(sender);
+
     let meters = target.meters();
     let before = meters.iter().map(|meter| meter.cpu()).collect::<Result<Vec<_>, _>>()?;
     let begin = Instant::now();
     let expected = plan.watchers as u64 * plan.puts;
+
     let putting = tokio::spawn(async move {
         let mut ticks = interval(PERIOD);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -73,12 +76,14 @@ pub async fn run<C: Watching>(target: &Target, plan: WatchesPlan) -> Result<Repo
         }
         anyhow::Ok(())
     });
+
     let (mut times_ns, mut received) = (report::times()?, 0);
     while received < expected {
         let Ok(Some(time)) = timeout(PATIENCE, receiver.recv()).await else { break };
         times_ns.saturating_record(u64::try_from(Duration::as_nanos(&time)).unwrap_or(u64::MAX));
         received += 1;
     }
+
     let elapsed = begin.elapsed();
     putting.await??;
     let mut cpu_ns = 0;
@@ -86,6 +91,7 @@ pub async fn run<C: Watching>(target: &Target, plan: WatchesPlan) -> Result<Repo
         cpu_ns += meter.cpu()?.since(before);
     }
     tasks.abort_all();
+
     let mut report = Report { lost: Some(expected - received), ..Report::default() };
     report.set_server_cost(received, elapsed, cpu_ns);
     report.set_times(&times_ns);

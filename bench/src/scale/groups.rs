@@ -83,6 +83,7 @@ fn cast(gate: &mut Gate, clients: &mut Engine, readers: usize, len: usize) -> Re
     let casts = len.div_ceil(body.len());
     let others = Others::start(gate.addr)?;
     let mut received = Counted::default();
+
     let cpu = gate.meter.cpu()?;
     for round in 1..=ROUNDS {
         for _ in 0..casts {
@@ -95,6 +96,7 @@ fn cast(gate: &mut Gate, clients: &mut Engine, readers: usize, len: usize) -> Re
                 .context("a broadcast is not delivered")?;
         }
     }
+
     let cpu = gate.cpu_since(&cpu)?;
     Ok(Cost::new(cpu, received.pushes).with_others(others.finish()?))
 }

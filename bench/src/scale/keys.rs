@@ -93,6 +93,7 @@ async fn fill(registry: &LocalRegistry, size: usize) -> Result<()> {
             }
         });
     }
+
     while let Some(done) = writers.join_next().await {
         done??;
     }
@@ -165,6 +166,7 @@ pub(super) async fn grant_leases(size: usize) -> Result<Cost> {
     let lone = Lone::start().await?;
     let meter = Meter::new(std::process::id());
     let (rss, begin) = (meter.rss()?, Instant::now());
+
     let mut clients = JoinSet::new();
     for client in 0..WRITERS {
         let registry = lone.registry();
@@ -175,10 +177,12 @@ pub(super) async fn grant_leases(size: usize) -> Result<Cost> {
             anyhow::Ok(())
         });
     }
+
     while let Some(done) = clients.join_next().await {
         done??;
     }
     let cost = Cost::new(begin.elapsed(), size).with_bytes(rss, meter.rss()?, size);
+
     let (is_over, other) = others(&lone.registry());
     sleep(Duration::from_secs(2)).await;
     is_over.store(true, Ordering::Relaxed);

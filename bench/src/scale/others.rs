@@ -101,6 +101,7 @@ impl Others {
     pub(super) fn start(target: SocketAddr) -> Result<Self> {
         let mut lines = (0..Self::COUNT).map(|_| Line::open(target)).collect::<Result<Vec<_>>>()?;
         lines.iter_mut().try_for_each(|line| line.ask("Scale.echo", "1").map(drop))?;
+
         let is_over = Arc::new(AtomicBool::new(false));
         let stop = is_over.clone();
         let thread = std::thread::spawn(move || {
@@ -116,6 +117,7 @@ impl Others {
             }
             Ok(waited_max)
         });
+
         Ok(Self { is_over, thread })
     }
 

@@ -76,6 +76,7 @@ impl Match {
 pub async fn serve(plan: ServerPlan) -> Result<()> {
     let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let mut app = with_handlers(App::new()).configure(GateConfig::trust_clients);
+
     if plan.routes > 0 {
         app = app.dictionary((1..=plan.routes).map(|code| (format!("Scale.route{code}"), code)));
     }
@@ -86,6 +87,7 @@ pub async fn serve(plan: ServerPlan) -> Result<()> {
         );
         app = app.rooms::<Match>();
     }
+
     let mut voter_dir = None;
     if let Some((node, voter)) = plan.node.zip(plan.voter) {
         let url = format!("http://{voter}");
@@ -95,13 +97,16 @@ pub async fn serve(plan: ServerPlan) -> Result<()> {
         }
         app = app.cluster(config);
     }
+
     // Rooms record their metrics only if the recorder exists when the node starts.
     let admin = Admin::start(AdminConfig::new(addr.to_string())).await?;
     let node = Arc::new(app.listen(addr).start().await.context("cannot start")?);
     admin.watch("scale", &node);
+
     let clients = node.addrs().first().context("no address")?;
     writeln!(io::stdout(), "{clients} {}", admin.addr())?;
     io::stdout().flush()?;
+
     tokio::task::spawn_blocking(serve::wait_for_end).await?;
     node.stop().await;
     Ok(())
@@ -114,6 +119,7 @@ fn with_handlers(app: App) -> App {
     let count = |open: &AtomicU64, change: i64| {
         open.fetch_add(change.cast_unsigned(), Ordering::Relaxed);
     };
+
     app.on_opened(move |_| count(&opened, 1))
         .on_closed(move |_, _| count(&closed, -1))
         .on_detached(move |_| count(&lost, 1))

@@ -64,9 +64,13 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: BroadcastPlan) -> Result<
         replies: 0,
         last_delivery: Instant::now(),
     };
+
     engine.open(plan.members + 1)?;
     join_all(engine, &mut progress)?;
+
+    // The first round warms up.
     play(engine, &mut progress, plan, 0)?;
+
     let (delivered_before, cpu_before) = (progress.delivered, meters.cpu()?);
     let mut times_ns = report::times()?;
     let mut elapsed = Duration::ZERO;
@@ -75,9 +79,11 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: BroadcastPlan) -> Result<
         times_ns.saturating_record(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX));
         elapsed += took;
     }
+
     let cpu_ns = meters.cpu_since(&cpu_before)?;
     let delivered = progress.delivered - delivered_before;
     let sent = u64::try_from(plan.members)? * u64::from(plan.burst) * plan.rounds;
+
     let mut report =
         Report { connections: Some(plan.members), failed: engine.failed_count(), ..Report::default() };
     report.set_server_costs(delivered, elapsed, &cpu_ns);
@@ -93,6 +99,7 @@ fn join_all(engine: &mut Engine, progress: &mut Progress) -> Result<()> {
     let mut asked = 0;
     let goal = progress.members.len();
     let mut last_progress = (0, Instant::now());
+
     while progress.replies < u64::try_from(goal)? {
         while asked < goal && u64::try_from(asked)? < progress.replies + u64::try_from(JOINS_AT_ONCE)? {
             engine.send(asked, |out| {
@@ -104,6 +111,7 @@ fn join_all(engine: &mut Engine, progress: &mut Progress) -> Result<()> {
             });
             asked += 1;
         }
+
         engine.turn(progress, Duration::from_millis(50))?;
         if progress.replies != last_progress.0 {
             last_progress = (progress.replies, Instant::now());
@@ -125,6 +133,7 @@ fn play(engine: &mut Engine, progress: &mut Progress, plan: BroadcastPlan, numbe
     let is_raw = engine.dialect.is_raw;
     let driver = plan.members;
     let goal = progress.delivered + u64::try_from(plan.members)? * u64::from(plan.burst);
+
     let begin = Instant::now();
     progress.last_delivery = begin;
     engine.send(driver, |out| {
@@ -134,6 +143,7 @@ fn play(engine: &mut Engine, progress: &mut Progress, plan: BroadcastPlan, numbe
             out.put_request(number, BURST_ROUTE, &request);
         }
     });
+
     let silence = Duration::from_millis(plan.silence_ms);
     while progress.delivered < goal && progress.last_delivery.elapsed() < silence {
         engine.turn(progress, Duration::from_millis(20))?;

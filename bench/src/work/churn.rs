@@ -31,6 +31,7 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: ChurnPlan) -> Result<Repo
     let cpu_before = meters.cpu()?;
     let mut opening = Duration::ZERO;
     let mut rss = Vec::new();
+
     for round in 0..plan.rounds {
         // Ports of closed connections are in TIME_WAIT, so another loopback address is used.
         engine.set_source(2 + round % 200);
@@ -41,6 +42,7 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: ChurnPlan) -> Result<Repo
         engine.run_for(&mut NoJob, Duration::from_millis(plan.settle_ms))?;
         rss.push(meters.rss()?);
     }
+
     let cpu_ns = meters.cpu_since(&cpu_before)?;
     let per_round = u64::try_from(plan.connections)?;
     let mut report =

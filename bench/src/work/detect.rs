@@ -52,13 +52,16 @@ pub enum Fate {
 pub fn run(engine: &mut Engine, backends: &[u32], plan: DetectPlan) -> Result<Report> {
     ensure!(plan.period_ms > 0 && plan.give_up_ms / plan.period_ms < 10_000, "request ids would come twice");
     let [period, calm, give_up] = [plan.period_ms, plan.calm_ms, plan.give_up_ms].map(Duration::from_millis);
+
     engine.open(1)?;
     let mut asking = Asking::default();
     let mut pace = Pace { next_at: Instant::now(), period };
     pace.ask_until(engine, &mut asking, Instant::now() + calm, |_| false)?;
+
     let victim = asking.last_pid.context("no backend responds")?;
     ensure!(backends.contains(&victim), "process {victim} answers, but is not a backend");
     let pid = i32::try_from(victim).ok().and_then(Pid::from_raw).context("no process id")?;
+
     let begin = Instant::now();
     asking.victim = Some(victim);
     kill_process(pid, plan.fate.signal()).context("the backend cannot be sent a signal")?;
@@ -66,6 +69,7 @@ pub fn run(engine: &mut Engine, backends: &[u32], plan: DetectPlan) -> Result<Re
     if asking.other_at.is_some() {
         pace.ask_until(engine, &mut asking, Instant::now() + calm, |_| false)?;
     }
+
     drain(engine, &mut asking)?;
     Ok(Report {
         connections: Some(engine.open_count()),

@@ -95,10 +95,12 @@ struct Echo {
 pub fn run(engine: &mut Engine, meters: &Meters, plan: EchoPlan) -> Result<Report> {
     let EchoPlan { connections, depth, handler, duration_ms, warm_up_ms } = plan;
     anyhow::ensure!((1..=64).contains(&depth), "the depth is 1 to 64");
+
     engine.open(connections)?;
     if handler == Handler::Room {
         enter(engine, connections)?;
     }
+
     let start = Batch { first_sequence: 0, open_mask: 0, sent_at: Instant::now() };
     let mut echo = Echo {
         depth,
@@ -109,18 +111,22 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: EchoPlan) -> Result<Repor
         wrong: 0,
         times_ns: report::times()?,
     };
+
     for conn in 0..connections {
         engine.send(conn, |out| echo.send_batch(conn, Instant::now(), out));
     }
     engine.run_for(&mut echo, Duration::from_millis(warm_up_ms))?;
     echo.times_ns.reset();
+
     let (replies_before, cpu_before, begin) = (echo.replies, meters.cpu()?, Instant::now());
     engine.run_for(&mut echo, Duration::from_millis(duration_ms))?;
     let (cpu_ns, elapsed) = (meters.cpu_since(&cpu_before)?, begin.elapsed());
+
     let mut report =
         Report { connections: Some(engine.open_count()), failed: engine.failed_count(), ..Report::default() };
     report.set_server_costs(echo.replies - replies_before, elapsed, &cpu_ns);
     report.set_times(&echo.times_ns);
+
     echo.is_sending = false;
     report.lost = Some(drain(engine, &mut echo)?);
     report.wrong = Some(echo.wrong);
@@ -191,6 +197,7 @@ impl Job for Echo {
             self.wrong += 1;
             return;
         };
+
         // Ids wrap around, so the index in the batch is the distance modulo their number.
         let offset =
             (0..u64::from(self.depth)).find(|offset| request_id(batch.first_sequence + offset) == id);
@@ -198,13 +205,16 @@ impl Job for Echo {
             self.wrong += 1;
             return;
         };
+
         batch.open_mask &= !(1 << offset);
         if body != echo_body(conn, batch.first_sequence + offset) {
             self.wrong += 1;
         }
+
         self.replies += 1;
         let waited = now.saturating_duration_since(batch.sent_at);
         self.times_ns.saturating_record(u64::try_from(waited.as_nanos()).unwrap_or(u64::MAX));
+
         if batch.open_mask == 0 && self.is_sending {
             self.send_batch(conn, now, out);
         }

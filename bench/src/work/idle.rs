@@ -42,17 +42,21 @@ pub struct IdlePlan {
 pub fn run(engine: &mut Engine, meters: &Meters, plan: IdlePlan) -> Result<Report> {
     let settle = Duration::from_millis(plan.settle_ms);
     let (warm_up, all) = (plan.warm_up, plan.warm_up + plan.connections);
+
     engine.open(warm_up)?;
     let mut wrong = echo(engine, 0..warm_up, BODY_LEN)?;
     wrong += echo(engine, 0..warm_up.min(BIG_WARM_UP), BIG_LEN)?;
     rest(engine, settle)?;
     let base = meters.rss()?;
+
     engine.open(plan.connections)?;
     rest(engine, settle)?;
     let fresh = meters.rss()?;
+
     wrong += echo(engine, warm_up..all, BIG_LEN)?;
     rest(engine, settle)?;
     let after = meters.rss()?;
+
     let count = u64::try_from(plan.connections)?;
     Ok(Report {
         connections: Some(engine.open_count() - warm_up),

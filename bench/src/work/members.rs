@@ -79,9 +79,11 @@ fn add_and_measure(engine: &mut Engine, meters: &Meters, plan: MembersPlan, coun
     engine.open(count)?;
     let group_of = |conn: usize| (conn - 1) / plan.group_size;
     let wrong = tour(engine, first..first + count, ENTER_ROUTE, |conn| group_of(conn).to_string().into())?;
+
     let members = first + count - 1;
     let groups = members.div_ceil(plan.group_size).to_string();
     let (mut phase, begin) = (Phase { wrong, ..Phase::default() }, Instant::now());
+
     for tick in 0..plan.duration_ms.div_ceil(u32::try_from(TICK.as_millis())?) {
         if plan.playing {
             engine.send(0, |out| out.put_request(tick.into(), TICK_ROUTE, groups.as_bytes()));
@@ -96,6 +98,7 @@ fn add_and_measure(engine: &mut Engine, meters: &Meters, plan: MembersPlan, coun
             phase.memory_max = phase.memory_max.max(meters.anonymous()?);
         }
     }
+
     phase.elapsed = begin.elapsed();
     Ok(phase)
 }

@@ -53,6 +53,7 @@ impl Bots {
     pub(crate) fn send(gates: &Arc<[SocketAddr]>, count: u16, checker: &SharedChecker) -> io::Result<Self> {
         let (stop, stopped) = oneshot::channel();
         let runtime = Builder::new_current_thread().enable_all().build()?;
+
         let bots = (0..usize::from(count)).map(|number| {
             let bot = Bot { number, gates: gates.clone(), checker: checker.clone() };
             async move {
@@ -62,6 +63,7 @@ impl Bots {
             }
         });
         let bots: Vec<_> = bots.collect();
+
         let living = async move {
             let bots: JoinSet<()> = bots.into_iter().collect();
             // Returns when the sender is dropped.
@@ -107,6 +109,7 @@ impl Bot {
         let (client, attempts) = self.connect(first).await?;
         // A bot receives the pond's state as a page does, but ignores it.
         let _pond = client.sync::<IgnoredAny>("Pond.enter", &Enter::of_bot(swimmer.spot())).starts_over();
+
         let is_home = || (first + attempts.load(Ordering::Relaxed) - 1) % self.gates.len() == home;
         let homesick = async {
             while is_home() {
@@ -114,12 +117,14 @@ impl Bot {
             }
             sleep(Duration::from_millis(fastrand::u64(AWAY_MS))).await;
         };
+
         let mut visit =
             Visit { client, checker: self.checker.clone(), session: None, asking: JoinSet::new() };
         let ended = tokio::select! {
             () = homesick => Ok(()),
             error = visit.swim(swimmer) => Err(error),
         };
+
         visit.client.close().await;
         visit.end_session();
         // The remaining requests have ended with the connection; their tasks report that to the checker.
@@ -166,6 +171,7 @@ impl Visit {
         let mut strokes = interval(STROKE);
         strokes.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut count = 0_u64;
+
         loop {
             strokes.tick().await;
             let session = match self.client.state() {
@@ -174,11 +180,13 @@ impl Visit {
                 _ => None,
             };
             let Some(session) = session else { continue };
+
             count += 1;
             swimmer.swim(STROKE.as_secs_f64(), fastrand::f64());
             // This fails while the pond is unreachable. The numbered request is sent afterward, so it doesn't
             // queue behind this one.
             self.client.request::<_, ()>("Pond.swim", &swimmer.spot()).await.ok();
+
             while self.asking.try_join_next().is_some() {}
             if count.is_multiple_of(STROKES_PER_REQUEST) && self.asking.len() < UNDER_WAY_MAX {
                 let number = count / STROKES_PER_REQUEST;

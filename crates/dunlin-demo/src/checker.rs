@@ -169,6 +169,8 @@ impl Checker {
         if over.contains(&incarnation) {
             return;
         }
+
+        // Count the sessions that may still be on this node: its own clients, and visitors from other gates.
         let mut own = 0;
         let mut others = 0;
         for (session, gate) in gates.iter() {
@@ -176,11 +178,14 @@ impl Checker {
             own += u64::from(*gate == incarnation && is_known);
             others += u64::from(*gate != incarnation && (is_known || !gone.contains_key(session)));
         }
+
         let excess = sessions.saturating_sub(own) + visitors.saturating_sub(others);
         if excess == 0 {
             self.unexplained.remove(&incarnation);
             return;
         }
+
+        // An excess is a leak only if it lasts, because reports of ended sessions take time to arrive.
         let (since, is_counted) = self.unexplained.entry(incarnation).or_insert((now, false));
         if !*is_counted && now.duration_since(*since) > LEAVE_TIMEOUT {
             *is_counted = true;
@@ -198,6 +203,7 @@ impl Checker {
                 self.counters.lost += 1;
             }
         }
+
         let is_overdue = |at: &Instant| now.duration_since(*at) > LEAVE_TIMEOUT;
         for ((_, session), is_counted) in &mut self.known {
             if !*is_counted && self.gone.get(session).is_some_and(is_overdue) {
@@ -205,6 +211,7 @@ impl Checker {
                 self.counters.leaked += 1;
             }
         }
+
         let Self { sessions, known, gates, gone, .. } = self;
         // Any late reports about the session arrived long ago.
         gone.retain(|session, at| {

@@ -155,10 +155,12 @@ impl Lab {
         if self.nodes.phase(index) != Phase::Up {
             return Err(Error::conflict("this node is not up"));
         }
+
         let stopping = self.nodes.set_phase(index, Phase::Draining);
         let said = self
             .events
             .add(format!("{node} is draining: it accepts no new clients and finishes its requests"));
+
         self.act(under_way, move |lab| async move {
             sleep(LAST_WORDS).await;
             if let Some(stopping) = stopping {
@@ -198,8 +200,10 @@ impl Lab {
             return Err(Error::bad_request("choose two different nodes"));
         }
         let under_way = self.events.begin(Action::CutLink)?;
+
         self.nodes.cut(link);
         let said = self.events.add(format!("cut the link between {one} and {other}"));
+
         let one = one.to_owned();
         let other = other.to_owned();
         let (restore, restored) = oneshot::channel();

@@ -114,6 +114,7 @@ impl Demo {
         let admin = start_admin(args.addr).await;
         let nodes = Nodes::new(&found.addrs, dir.path().to_owned(), origin, admin)
             .context("no free port for a node")?;
+
         // Anything started from here on stops with the demo.
         let mut demo = Self {
             lab: Lab::new(nodes),
@@ -125,10 +126,12 @@ impl Demo {
             snapshots: JoinSet::new(),
             dir: Some(dir),
         };
+
         let lab = &demo.lab;
         try_join_all((0..NAMES.len()).map(|index| lab.start(index))).await?;
         lab.events.add(format!("{} are up", NAMES.join(", ")));
         warn_about_open_addresses(&found.addrs);
+
         demo.snapshots.spawn(snapshot::send_snapshots(lab.clone()));
         demo.running_bots =
             Bots::send(&demo.gates, args.bots, &lab.checker).context("cannot start the bots")?;
@@ -213,12 +216,14 @@ impl fmt::Display for Banner<'_> {
         let dim = style("\x1b[2m");
         let link = style("\x1b[1;36m");
         let plain = style("\x1b[0m");
+
         let Demo { gates, taken, bots, .. } = self.demo;
         let tadpoles = match bots {
             0 => "no bots".to_owned(),
             1 => "one bot swims there".to_owned(),
             bots => format!("{bots} bots swim there"),
         };
+
         writeln!(f)?;
         writeln!(
             f,
@@ -226,6 +231,7 @@ impl fmt::Display for Banner<'_> {
             env!("CARGO_PKG_VERSION")
         )?;
         writeln!(f)?;
+
         for (index, (name, addr)) in NAMES.iter().zip(gates.iter()).enumerate() {
             let word = if index == 0 { "open" } else { "    " };
             writeln!(f, "  {word}   {link}http://{addr}/{plain}   {dim}{name}{plain}")?;
@@ -236,6 +242,7 @@ impl fmt::Display for Banner<'_> {
             let port = addr.port();
             writeln!(f, "         {dim}port {taken} is in use, so the first port is {port}{plain}")?;
         }
+
         if let Some(addr) = self.demo.lab.nodes.admin_addr() {
             writeln!(f, "  look   {link}http://{addr}/admin/{plain}   {dim}the cluster page{plain}")?;
         }

@@ -142,6 +142,7 @@ impl Nodes {
     /// Not cancel safe, see [`App::start`].
     pub(crate) async fn start(&self, index: usize, app: App) -> Result<(), StartError> {
         let Some(slot) = self.slots.get(index) else { return Ok(()) };
+
         let urls: Vec<String> =
             self.slots.iter().map(|slot| format!("http://{}", slot.cluster_addr)).collect();
         let voters = (1..).zip(urls.iter().map(String::as_str));
@@ -150,9 +151,11 @@ impl Nodes {
             .voter(VoterConfig::new(voter_id(index), self.dir.join(name(index))))
             .network(self.network.clone())
             .timing(TIMING);
+
         let app = limited(app.layer(MeterLayer::new(name(index))), self.origin.clone());
         let app = app.cluster(config).listen(slot.client_addr);
         let node = Arc::new(Box::pin(app.start()).await?);
+
         if let Some(admin) = &self.admin {
             admin.watch(name(index), &node);
         }
@@ -160,6 +163,7 @@ impl Nodes {
             state.phase = Phase::Up;
             state.node = Some(node);
         }
+
         self.cut_again(index);
         Ok(())
     }

@@ -30,6 +30,7 @@ pub(crate) struct GateAddrs {
 /// Fails if the address cannot be bound. The error suggests a fix.
 pub(crate) fn find(asked: Option<SocketAddr>, count: usize) -> anyhow::Result<GateAddrs> {
     let begin = asked.unwrap_or(DEMO_ADDR);
+
     // All sockets stay open until the end, so that the kernel assigns no port twice.
     let mut held = Vec::new();
     let mut next = begin;
@@ -45,11 +46,13 @@ pub(crate) fn find(asked: Option<SocketAddr>, count: usize) -> anyhow::Result<Ga
             next.set_port(port);
         }
     }
+
     let addr = |socket: &Socket| {
         let bound = socket.local_addr()?.as_socket();
         bound.ok_or_else(|| io::Error::new(ErrorKind::AddrNotAvailable, "the socket has no address"))
     };
     let addrs = held.iter().map(addr).collect::<io::Result<Vec<_>>>()?;
+
     let is_taken = asked.is_none() && addrs.first() != Some(&begin);
     // Only Linux lets a gate listen while the socket is bound.
     let kept = if cfg!(target_os = "linux") { held } else { Vec::new() };

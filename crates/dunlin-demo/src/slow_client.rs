@@ -85,14 +85,17 @@ impl SlowClient {
         self.client.request::<_, Snapshot>("Lab.watch", &()).await?;
         let id = self.client.request("Lab.session", &()).await?;
         let session = watchers.get(id).context("the node cannot find the client's session")?;
+
         let (tell, ended) = oneshot::channel();
         // The receiver may have timed out.
         session.on_close(move |_, reason| drop(tell.send(reason.clone())))?;
+
         self.valve.shut();
         let begin = Instant::now();
         let flooded =
             timeout(FLOOD_TIMEOUT, flood(&session)).await.context("the client was not disconnected")?;
         let took = begin.elapsed();
+
         self.valve.open();
         self.client.closed().await;
         match ended.await? {

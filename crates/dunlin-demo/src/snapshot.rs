@@ -42,6 +42,7 @@ pub(crate) async fn send_snapshots(lab: Arc<Lab>) {
     let mut ticks = interval(PERIOD);
     let mut rates = Rates::default();
     let mut led = None;
+
     loop {
         tokio::select! {
             now = ticks.tick() => {
@@ -50,6 +51,7 @@ pub(crate) async fn send_snapshots(lab: Arc<Lab>) {
             }
             () = lab.events.next() => {}
         }
+
         let snapshot = snapshot(&lab, &rates.per_second);
         if snapshot.leader.is_some() && led != Some((snapshot.leader.clone(), snapshot.term)) {
             let leader = snapshot.leader.as_deref().unwrap_or_default();
@@ -114,11 +116,13 @@ pub(crate) fn snapshot(lab: &Lab, rates: &[u64]) -> Snapshot {
             rate: rates.get(index).copied().unwrap_or_default(),
         }
     };
+
     let link = |(one, other): (usize, usize)| {
         let (phase, round_trip) = lab.nodes.link(one, other);
         let rtt_ms = round_trip.map(|time| (time.as_secs_f64() * 100_000.0).round() / 100.0);
         LinkLook { one: name(one).to_owned(), other: name(other).to_owned(), phase, rtt_ms }
     };
+
     Snapshot {
         leader: leader.map(|(index, _)| name(index).to_owned()),
         term: leader.map_or(0, |(_, term)| term),

@@ -44,12 +44,15 @@ pub async fn check_erasure(store: &impl HistoryStore) {
     let sent = Item::new("$erased", json("4").body);
     let mut items = [json("1"), json("2").id("two"), json("3").author(&uid), sent, json("5")];
     items[3].from = Some(uid.clone());
+
     let mut at = Vec::new();
     for item in &items {
         at.push(append(store, channel, item).await.position);
     }
+
     let channels_of = async || store.channels_of(&uid).await.expect("`channels_of` succeeds");
     assert_eq!(channels_of().await, [&**channel], "a user has the channels of its items");
+
     let erasures = [
         (Erase::At(at[0]), 1, format!(r#"{{"positions":["{}"]}}"#, at[0])),
         (Erase::Id("two".into()), 1, format!(r#"{{"positions":["{}"]}}"#, at[1])),
@@ -60,6 +63,7 @@ pub async fn check_erasure(store: &impl HistoryStore) {
         let body = String::from_utf8_lossy(of.item.body.as_bytes()).replace(' ', "");
         (of.position, of.item.event.clone(), body, of.item.from.clone())
     };
+
     for (what, count, notice) in erasures {
         let erased = store.erase(channel, &what).await.expect("an erasure succeeds");
         let again = store.erase(channel, &what).await.expect("an erasure can be repeated");
@@ -68,6 +72,7 @@ pub async fn check_erasure(store: &impl HistoryStore) {
         let expected = erased.newest.map(|position| (position, "$erased".to_owned(), notice, None));
         assert_eq!(newest.first().map(content), expected, "one notice follows {what:?}");
     }
+
     let left: Vec<_> = before(store, channel, 6, 5).await.items.iter().map(content).collect();
     let erased: Vec<_> = at.iter().map(|position| content(&Published::erased(*position))).collect();
     assert_eq!(left, erased, "only the positions of erased items remain");
@@ -81,6 +86,7 @@ async fn positions(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &s
         zero.number == 0 && zero.time_us > 0 && items.is_empty(),
         "a channel begins with an empty item 0"
     );
+
     let mut all = vec![zero];
     for (number, previous) in (1..=5).zip(0..) {
         let Appended { position, previous: found, .. } = append(other, channel, &json("1")).await;
@@ -88,12 +94,14 @@ async fn positions(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &s
         assert!(position.time_us > all[previous].time_us, "times grow");
         all.push(position);
     }
+
     for (index, position) in all.iter().enumerate() {
         let rest = after(one, channel, *position).await.map(|items| places(&items));
         assert_eq!(rest.as_deref(), Some(&all[index + 1..]), "a position is followed by all later items");
         let other_time = Position { time_us: position.time_us + 1, ..*position };
         assert!(after(one, channel, other_time).await.is_none(), "a number with another time is unknown");
     }
+
     for number in [6, i64::MAX.unsigned_abs()] {
         assert!(
             after(one, channel, Position { number, ..all[5] }).await.is_none(),
@@ -104,6 +112,7 @@ async fn positions(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &s
         after(one, &format!("{channel}x"), zero).await.is_none(),
         "a position of another channel is unknown"
     );
+
     for (number, count, first, end) in
         [(u64::MAX, 9, 1, 6), (u64::MAX, 2, 4, 6), (u64::MAX, 0, 6, 6), (4, 2, 2, 4), (1, 9, 1, 1)]
     {
@@ -122,9 +131,11 @@ async fn contents(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &st
     sent.from = Some("a\0nn".to_owned());
     let bytes = |bytes: Vec<u8>| Item::new("onBytes", Body::Bytes(bytes.into()));
     let items = [sent, json("null"), bytes((0..=u8::MAX).collect()), bytes(b"1".to_vec()), bytes(Vec::new())];
+
     for item in &items {
         append(one, channel, item).await;
     }
+
     let read = before(other, channel, u64::MAX, 9).await.items;
     let parts =
         |item: &Item| (item.event.clone(), item.from.clone(), item.id.clone(), format!("{:?}", item.body));
@@ -134,6 +145,7 @@ async fn contents(one: &dyn HistoryStore, other: &dyn HistoryStore, channel: &st
         items.iter().map(parts).collect::<Vec<_>>(),
         "items are read byte for byte, as JSON or as bytes"
     );
+
     let elsewhere = append(one, &format!("{channel}x"), &items[0]).await;
     assert!(elsewhere.previous.is_some(), "an ID counts only in its channel");
 }
@@ -144,6 +156,7 @@ async fn concurrency(stores: [&dyn HistoryStore; 2], channel: &str) {
     let appends = (0..2 * count)
         .map(|n| async move { append(stores[n % 2], channel, &json("1").id((n / 2).to_string())).await });
     let appended: Vec<Appended> = stream::iter(appends).buffered(CONCURRENCY).collect().await;
+
     let mut numbers = Vec::new();
     for [one, other] in appended.as_chunks().0 {
         assert_eq!(one.position, other.position, "the same ID has one position");
@@ -152,6 +165,7 @@ async fn concurrency(stores: [&dyn HistoryStore; 2], channel: &str) {
     }
     numbers.sort_unstable();
     assert!(numbers.into_iter().eq((1..).take(count)), "concurrent items get numbers without gaps");
+
     let page = before(stores[0], channel, u64::MAX, count).await;
     assert_eq!(
         (page.before.number, page.items.len()),

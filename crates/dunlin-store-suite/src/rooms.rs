@@ -124,6 +124,7 @@ async fn values(store: &impl RoomStore) {
     let room = Room { store, service: &service, key: "pond" };
     assert!(!room.exists().await && room.token().await.is_none(), "an unknown room is not in the store");
     assert!(room.load(1).await.is_none() && !room.exists().await, "a load creates no room");
+
     // Many databases and proxies limit a message to 16 MiB.
     let large = format!("\"{}\"", "x".repeat(17 << 20));
     for (number, value) in (1..).zip([r#"{"b":1.0, "a":"é\u0000","a":1e400}"#, &large, "null"]) {
@@ -135,6 +136,7 @@ async fn values(store: &impl RoomStore) {
         let len = store.stored_len(&service, room.key).await.expect("the store measures a room");
         assert!(len.is_none_or(|len| len == value.len()), "value {number} has its size, if it has any");
     }
+
     assert!(room.save(1, 8, None).await && room.save(1, 9, None).await, "a room can be closed twice");
     assert!(!room.exists().await && room.load(2).await.is_none(), "a closed room has no value");
     assert!(room.save(2, 1, Some("2")).await && room.exists().await, "a closed room can be opened again");
@@ -163,12 +165,14 @@ async fn keys(store: &impl RoomStore) {
 async fn tokens(store: &impl RoomStore) {
     let service = new_name();
     let room = Room { store, service: &service, key: "pond" };
+
     room.save(0x7f, 1, Some("1")).await;
     assert_eq!(room.load(0x80).await.as_deref(), Some("1"), "tokens are compared as unsigned bytes");
     assert!(
         !room.save(0x7f, 2, Some("2")).await && !room.save(0x7f, 3, None).await,
         "a load rejects saves from the room's previous instance"
     );
+
     let loaded = store.load(&service, "pond", token(0x7f)).await;
     assert!(
         matches!(loaded, Err(RoomStoreError::Superseded)),
@@ -176,6 +180,7 @@ async fn tokens(store: &impl RoomStore) {
     );
     assert!(room.token().await.is_none_or(|stored| stored == token(0x80)), "the greatest token is reported");
     assert_eq!(room.load(0x100).await.as_deref(), Some("1"), "rejected calls change nothing");
+
     let later_view = store.load(&service, "pond", RoomToken::new(2, 0)).await;
     assert!(
         later_view.is_ok() && !room.save(u64::MAX, 1, Some("3")).await,

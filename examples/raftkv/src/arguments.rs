@@ -89,6 +89,7 @@ impl Arguments {
         let id = config.id.0;
         let cluster_id = config.cluster.0;
         let dir = config.dir.display().to_string();
+
         let flag_id = self.id.unwrap_or(id);
         let flag_cluster_id = self.cluster_id.unwrap_or(cluster_id);
         ensure!(
@@ -96,6 +97,7 @@ impl Arguments {
             "{dir} belongs to member {id} of group {cluster_id}, \
              not to member {flag_id} of group {flag_cluster_id}"
         );
+
         if config.urls.is_empty() {
             let url = self.url(id).with_context(|| format!("{dir} does not have the URL of member {id}"))?;
             config.urls = vec![url];

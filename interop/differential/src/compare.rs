@@ -54,10 +54,12 @@ pub(crate) fn compare_seeds(
 ) -> Result<(Counts, Option<Difference>)> {
     let mut counts = Counts::default();
     let mut from = seeds.start;
+
     while from < seeds.end {
         let batch = from..seeds.end.min(from.saturating_add(BATCH));
         let schedules: Vec<Schedule> = batch.clone().map(generate).collect();
         reference.begin(&schedules)?;
+
         let run = |schedule| {
             let mut record = Record::default();
             group::run(schedule, &mut record);
@@ -65,6 +67,7 @@ pub(crate) fn compare_seeds(
             record.sum
         };
         let ours: Vec<u64> = schedules.iter().map(run).collect();
+
         let mut first = None;
         for ((seed, schedule), ours) in batch.clone().zip(schedules).zip(ours) {
             // Read every response, even after a difference.
@@ -72,6 +75,7 @@ pub(crate) fn compare_seeds(
                 first = Some((seed, schedule));
             }
         }
+
         if let Some((seed, schedule)) = first {
             let difference = explain(reference, schedule, Some(seed))?;
             return Ok((counts, difference));
@@ -121,11 +125,13 @@ impl fmt::Display for Difference {
             )?;
         }
         writeln!(f, "{}", self.schedule)?;
+
         // Comments are the reasons of panics, each in the words of its side.
         let lines = |text: &'_ str| -> Vec<String> { text.trim().lines().map(str::to_owned).collect() };
         let (ours, expected) = (lines(&self.ours), lines(&self.expected));
         let is_equal = |(ours, expected): &(&String, &String)| ours == expected || ours.starts_with('#');
         let equal = ours.iter().zip(&expected).take_while(is_equal).count();
+
         for line in ours.iter().take(equal).skip(equal.saturating_sub(CONTEXT_LINES)) {
             writeln!(f, "  {line}")?;
         }

@@ -41,15 +41,19 @@ pub(crate) fn generate(seed: u64) -> Schedule {
     let settings = settings(seed, random);
     let voters =
         settings.iter().find(|(name, _)| *name == "voters").map_or(NODE_COUNT, |(_, voters)| *voters);
+
     let weights = WEIGHTS.map(|(verb, weight)| (verb, weight * pick(random, &[0, 1, 1, 1, 2, 6])));
     let all: u64 = weights.iter().map(|(_, weight)| weight).sum();
+
     let mut steps = Vec::new();
     if random.u8(..4) > 0 {
         steps.push(Step { verb: "campaign", args: vec![1] });
         steps.push(Step { verb: "run", args: vec![3] });
     }
+
     let count = steps.len() + random.usize(10..=STEPS_MAX);
     while all > 0 && steps.len() < count {
+        // Choose a verb with a probability in proportion to its weight.
         let mut place = random.u64(..all);
         let chosen = weights.iter().find(|(_, weight)| {
             let is_here = place < *weight;
@@ -60,6 +64,7 @@ pub(crate) fn generate(seed: u64) -> Schedule {
             steps.push(Step { verb, args: args(verb, voters, random) });
         }
     }
+
     Schedule { settings, steps }
 }
 
@@ -87,6 +92,7 @@ fn settings(seed: u64, random: &mut Rng) -> Vec<(&'static str, u64)> {
 fn args(verb: &str, voters: u64, random: &mut Rng) -> Vec<u64> {
     let anyone = random.u64(1..=NODE_COUNT);
     let node = if random.u8(..5) == 0 { anyone } else { random.u64(1..=voters) };
+
     match verb {
         "run" => vec![random.u64(1..=3)],
         "slow" => vec![random.u64(1..=5)],

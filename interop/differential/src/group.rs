@@ -126,6 +126,7 @@ impl<'a> Group<'a> {
     fn input(&mut self, place: usize, step: &Step) {
         let (node, seen) = (&mut self.nodes[place], &mut *self.record);
         let mut sent = Vec::new();
+
         match step.verb {
             "tick" => (0..step.arg(1)).for_each(|_| node.raft.handle_tick()),
             "campaign" => node.raft.campaign(),
@@ -151,6 +152,7 @@ impl<'a> Group<'a> {
             "restart" => node.restart(self.schedule),
             _ => unreachable!("the schedule has known words only"),
         }
+
         self.send(sent);
     }
 
@@ -179,6 +181,7 @@ impl<'a> Group<'a> {
             .iter()
             .map(|pair| ConfChangeSingle { change_type: number(&pair[0]), node_id: pair[1] })
             .collect();
+
         let mut data = BytesMut::new();
         let entry_type = match changes.first() {
             Some(ConfChangeSingle { change_type, node_id }) if step.arg(1) == OLDER_CHANGE => {
@@ -192,6 +195,7 @@ impl<'a> Group<'a> {
                 EntryType::ConfChangeV2
             }
         };
+
         let entry = Entry { entry_type: entry_type.into(), data: data.freeze(), ..Entry::default() };
         let result = self.nodes[place].raft.propose_all(vec![entry]);
         self.result(result);
@@ -245,16 +249,19 @@ impl<'a> Group<'a> {
         if message.is(MessageType::ReadIndex) && !self.nodes[place].can_read() {
             return;
         }
+
         self.record.delivery(&message);
         let is_snapshot = message.is(MessageType::Snap);
         let result = self.nodes[place].raft.handle_message(message);
         self.result(result);
+
         if is_snapshot {
             // The application must know of a new configuration before it applies further changes of members.
             let mut sent = Vec::new();
             self.nodes[place].take(&mut sent, self.record);
             self.send(sent);
         }
+
         self.look(place);
     }
 

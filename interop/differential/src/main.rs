@@ -62,6 +62,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: &Arguments) -> Result<Option<Difference>> {
     let mut etcd = etcd::Etcd::start(&arguments.etcd)?;
+
     if let Some(file) = &arguments.schedule {
         let text =
             std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -71,6 +72,7 @@ fn run(arguments: &Arguments) -> Result<Option<Difference>> {
         }
         return Ok(difference);
     }
+
     let begin = Instant::now();
     let seeds = arguments.seed..arguments.seed.saturating_add(arguments.schedules);
     let (counts, difference) = compare_seeds(&mut etcd, seeds)?;

@@ -59,15 +59,18 @@ impl Node {
     /// Takes what the library has ready. Messages that need not wait go to `sent`.
     pub(crate) fn take(&mut self, sent: &mut Vec<Message>, seen: &mut Record) {
         let Some(mut ready) = self.raft.poll() else { return };
+
         ready.read_states.iter().for_each(|read| seen.read(read));
         seen.committed(&ready.committed);
         if !ready.committed.is_empty() {
             self.applies.push_back(ready.committed);
         }
+
         for message in &ready.messages {
             seen.message("    send", message);
         }
         sent.append(&mut ready.messages);
+
         if let Some(mut write) = ready.write {
             // Those of etcd's side do not wait for the disk, so their place among the others is not known.
             write.messages.sort_by_key(|message| !message.is(MessageType::Vote));
@@ -103,11 +106,13 @@ impl Node {
     /// Lets the application apply the oldest entries that wait for it. Returns whether there were any.
     pub(crate) fn apply(&mut self, seen: &mut Record) -> bool {
         let Some(entries) = self.applies.pop_front() else { return false };
+
         for entry in &entries {
             self.applied = self.applied.max(entry.index);
             if entry.index <= self.restored {
                 continue;
             }
+
             let Some(change) = change_in(entry).expect("our library refuses malformed changes") else {
                 continue;
             };
@@ -119,6 +124,7 @@ impl Node {
                 self.configuration.clone_from(configuration);
             }
         }
+
         if let Some(last) = entries.last() {
             self.raft.handle_applied(last.index);
         }
@@ -162,15 +168,18 @@ fn config(id: u64, starts: u64, schedule: &Schedule) -> Config {
     let is_set = |name| schedule.setting(name, 0) != 0;
     let seed = schedule.setting("seed", 0) ^ (id << 32) ^ (starts << 40);
     let mut config = Config::new(id, seed);
+
     config.heartbeat_ticks = schedule.setting("heartbeat", 1);
     config.election_ticks = schedule.setting("election", 8).max(config.heartbeat_ticks + 1);
     config.election_spread_ticks = config.election_ticks;
+
     config.append_len_max = schedule.setting("message-bytes", 1 << 20);
     config.sends_founders_together = false;
     config.committed_len_max = schedule.setting("apply-bytes", 1 << 20);
     config.uncommitted_len_max = schedule.setting("uncommitted-bytes", 1 << 20);
     config.appends_in_flight_max = usize::try_from(schedule.setting("inflight", 256)).unwrap_or(usize::MAX);
     config.bytes_in_flight_max = schedule.setting("inflight-bytes", 1 << 30).max(config.append_len_max);
+
     config.check_quorum = is_set("check-quorum");
     config.pre_vote = is_set("pre-vote");
     config.read_mode = if is_set("lease") && config.check_quorum { ReadMode::Lease } else { ReadMode::Safe };

@@ -208,6 +208,7 @@ impl Record {
 
     pub(crate) fn status(&mut self, raft: &Raft) {
         let status = raft.status();
+
         self.line("  node");
         self.number("id", status.id);
         let role = match status.role {
@@ -221,15 +222,18 @@ impl Record {
         self.hard_state(&HardState { term: status.term, vote: status.vote, commit: status.committed });
         self.number("applied", status.applied);
         self.number("transferee", status.transferee);
+
         for peer in raft.progress() {
             self.line("    peer");
             self.number("id", peer.id);
+
             let (state, snapshot) = match peer.state {
                 ProgressState::Probe => ((0, "Probe"), 0),
                 ProgressState::Replicate => ((1, "Replicate"), 0),
                 ProgressState::Snapshot { index } => ((2, "Snapshot"), index),
                 _ => ((u64::MAX, "unknown"), 0),
             };
+
             self.named("state", state.0, format_args!("{}", state.1));
             self.number("match", peer.matched);
             self.number("next", peer.next);

@@ -104,6 +104,7 @@ impl FromStr for Schedule {
 
     fn from_str(text: &str) -> Result<Self> {
         let mut schedule = Self::default();
+
         for line in text.lines().filter(|line| !line.trim().is_empty()) {
             let mut words = line.split_whitespace();
             let word = words.next().unwrap_or_default();
@@ -111,6 +112,7 @@ impl FromStr for Schedule {
                 .map(str::parse)
                 .collect::<Result<_, _>>()
                 .with_context(|| format!("malformed numbers in {line:?}"))?;
+
             let known = |words: &[&'static str], word: &str| {
                 let found = words.iter().find(|known| **known == word).copied();
                 found.ok_or_else(|| anyhow!("unknown word in {line:?}"))
@@ -122,6 +124,7 @@ impl FromStr for Schedule {
                 schedule.steps.push(Step { verb: known(&VERBS, word)?, args });
             }
         }
+
         Ok(schedule)
     }
 }

@@ -74,6 +74,7 @@ fn with_lower_numbers(
         .enumerate()
         .flat_map(|(at, step)| (0..step.args.len()).map(move |arg| (at, arg)))
         .collect();
+
     for (at, arg) in places {
         let number = least.steps.get(at).map_or(0, |step| step.arg(arg));
         for lower in [0, 1, number / 2, number.saturating_sub(1)] {
@@ -87,6 +88,7 @@ fn with_lower_numbers(
             }
         }
     }
+
     Ok(least)
 }
 

@@ -115,6 +115,7 @@ impl Script {
                 claim.steps.push(Step { line, action });
             }
         }
+
         let expects_nothing = |claim: &&Claim| {
             !claim.steps.iter().any(|step| matches!(step.action, Action::Expect(_) | Action::ExpectEnd))
         };
@@ -189,12 +190,14 @@ impl Pattern {
             let (len, head_len) = (packet.len(), self.head.len());
             return Err(format!("{len} bytes where at least {head_len} were expected: {}", hex(packet)));
         }
+
         let (head, rest) = packet.split_at(self.head.len());
         let differs =
             |(expected, byte): (&Option<u8>, &u8)| expected.is_some_and(|expected| expected != *byte);
         if let Some(at) = self.head.iter().zip(head).position(differs) {
             return Err(format!("byte {at} differs in {}", hex(packet)));
         }
+
         match &self.rest {
             Rest::Nothing if rest.is_empty() => Ok(()),
             Rest::Nothing => Err(format!("{} more bytes than expected in {}", rest.len(), hex(packet))),
@@ -236,9 +239,11 @@ fn compare_values(expected: &Value, actual: Option<&Value>, path: &str) -> Resul
             _ => expected == actual,
         },
     };
+
     if holds {
         return Ok(());
     }
+
     let actual = actual.map_or_else(|| "nothing".to_owned(), Value::to_string);
     Err(format!("{path} is {actual} where {expected} was expected"))
 }

@@ -73,6 +73,7 @@ impl Group {
         let addrs = free_addrs::<{ 2 * KINDS.len() }>()?;
         let (peer_addrs, kv_addrs) = addrs.split_at(KINDS.len());
         let urls: Vec<String> = peer_addrs.iter().map(|addr| format!("http://{addr}")).collect();
+
         let mut members = BTreeMap::new();
         for ((index, kind), id) in KINDS.into_iter().enumerate().zip(1..) {
             let is_etcd = kind == Kind::Etcd;
@@ -91,6 +92,7 @@ impl Group {
             };
             members.insert(id, Member::new(config));
         }
+
         Ok(Self { members, writes: Arc::default(), writes_min })
     }
 

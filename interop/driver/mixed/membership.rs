@@ -34,15 +34,18 @@ pub(crate) fn joins(group: &mut Group) -> Result<Evidence> {
     writes.during(&group.running_addrs(), Load { writers: 4, readers: 0 }, || {
         writes.wait_more(WRITES_BEFORE_JOINS.saturating_sub(writes.count()))
     })?;
+
     // All are added first: a snapshot names the members, and one that is passed on must name the receiver.
     for (leader, new) in [(3, 4), (3, 5), (1, 6), (1, 7)] {
         add(group, leader, new).with_context(|| format!("member {new} is added while {leader} leads"))?;
     }
+
     let mut indexes = Vec::new();
     for (leader, new) in JOINS {
         let index = join(group, leader, new);
         indexes.push(index.with_context(|| format!("member {new} joins while {leader} leads"))?);
     }
+
     let stored = group.check_stored()?;
     let detail = format!(
         "2 of dunlin's from etcd's leader, 2 of etcd's from dunlin's, each added through a follower of the other kind, \
@@ -99,6 +102,7 @@ pub(crate) fn removes(group: &mut Group) -> Result<Evidence> {
 /// Removes a member. Returns the time until the next write.
 fn remove(group: &mut Group, leader: u64, removed: u64) -> Result<Duration> {
     group.lead(leader)?;
+
     let (path, begin) = (format!("/{removed}"), Instant::now());
     if leader == removed {
         // The leader may end before it responds. A new leader rejects the change until it is in contact with
@@ -112,13 +116,16 @@ fn remove(group: &mut Group, leader: u64, removed: u64) -> Result<Duration> {
         let other = group.of_other_kind(leader).ok().filter(|other| *other != removed);
         group.change(other.unwrap_or(leader), "DELETE", &path, "")?;
     }
+
     // dunlin's members propose again what was lost with a leader.
     let [.., dunlin] = Group::initial_ids();
     group.put(dunlin, &format!("without-{removed}"), "yes")?;
     let pause = begin.elapsed();
+
     group.member(removed)?.wait_end(END_TIME)?;
     group.member(removed)?.start()?;
     group.member(removed)?.wait_end(END_TIME).context("it was started again")?;
+
     group.wait_leader()?;
     let ids = group.running_ids();
     ids.into_iter().try_for_each(|id| group.put(id, &format!("removed-{removed}"), "yes"))?;

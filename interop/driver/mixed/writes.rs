@@ -84,6 +84,7 @@ impl Writes {
         let mut record = self.record.lock();
         (record.last, record.summary) = (None, Summary::default());
         drop(record);
+
         thread::scope(|scope| {
             for addr in writable.iter().flat_map(|addr| [addr].repeat(load.writers)) {
                 scope.spawn(|| self.write_through(*addr));
@@ -95,6 +96,7 @@ impl Writes {
             let _end = SetOnDrop(&self.is_over);
             action()
         })?;
+
         let record = self.record.lock();
         ensure!(record.stale.is_empty(), "stale reads: {:?}", record.stale);
         Ok(record.summary)
@@ -165,6 +167,7 @@ impl Group {
             let id = member.config.id;
             ensure!(self.get(id, &last)?.is_some(), "member {id} does not read the last write");
         }
+
         let record = self.writes.record.lock();
         let keys: Vec<&String> = record.acknowledged.keys().chain(record.unknown.keys()).collect();
         let stored = thread::scope(|scope| {
@@ -173,6 +176,7 @@ impl Group {
                 reads.into_iter().map(|read| read.join().unwrap_or_else(|_| bail!("a reader panicked")));
             joined.collect::<Result<Vec<_>>>()
         })?;
+
         let first = stored.first().context("no member of dunlin's is running")?;
         for (member, values) in members.iter().zip(&stored) {
             for (key, value) in record.acknowledged.iter() {
@@ -186,6 +190,7 @@ impl Group {
             let difference = first.iter().find(|(key, value)| values.get(*key) != Some(*value));
             ensure!(difference.is_none(), "{} differs from the first member: {difference:?}", member.name());
         }
+
         let (acknowledged, unknown) = (record.acknowledged.len(), record.unknown.len());
         let written = record.unknown.keys().filter(|key| first[key.as_str()].is_some()).count();
         let count = members.len();

@@ -76,11 +76,13 @@ impl Cluster {
     pub(crate) fn new(go: &Path, dunlin: &Path, dir: &Path, master: Side) -> Result<Self> {
         let [dunlin_addr, dunlin_clients, backend, other, gate, gate_clients, go_master, second, third] =
             free_addrs::<9>()?;
+
         let master_addr = if master == Side::Dunlin { dunlin_addr } else { go_master }.to_string();
         let heartbeat = HEARTBEAT.as_millis().to_string();
         let text = |args: &[&str]| args.iter().map(|arg| (*arg).to_owned()).collect::<Vec<String>>();
         let data = dir.join("data").display().to_string();
         let voter = dunlin_addr.to_string();
+
         let dunlin_node = |name: &'static str, addr: SocketAddr, more: &[&str]| {
             let mut args = text(&["--name", name, "--listen", &addr.to_string()]);
             args.extend(text(&["--voter", &voter, "--heartbeat-ms", &heartbeat]));
@@ -90,12 +92,14 @@ impl Cluster {
             }
             Node::new(name, dunlin.to_owned(), args, dir.to_owned())
         };
+
         let go_node = |name: &'static str, addr: SocketAddr, more: &[&str]| {
             let (addr, heartbeat) = (addr.to_string(), format!("{heartbeat}ms"));
             let mut args = text(&["-listen", &addr, "-label", name, "-heartbeat", &heartbeat]);
             args.extend(text(more));
             Node::new(name, go.to_owned(), args, dir.to_owned())
         };
+
         let clients = gate_clients.to_string();
         Ok(Self {
             master,

@@ -46,10 +46,12 @@ fn requests(cluster: &mut Cluster) -> Result<Evidence> {
 fn keeps_order(cluster: &mut Cluster) -> Result<Evidence> {
     let mut client = cluster.client(Side::Go)?;
     let bodies = bodies(ORDERED);
+
     for body in &bodies {
         client.notify("Room.Note", body)?;
     }
     cluster.dunlin.wait_bodies("called", &bodies)?;
+
     let (mut sent, mut received) = (0, 0);
     while received < ORDERED {
         while sent < ORDERED && sent - received < WINDOW {
@@ -60,6 +62,7 @@ fn keeps_order(cluster: &mut Cluster) -> Result<Evidence> {
         ensure!(push == bodies[received], "push {push} arrives instead of {received}");
         received += 1;
     }
+
     cluster.dunlin.wait_bodies("called", &bodies)?;
     let detail = "notifies of one client to dunlin, and as many pushes back, in order".to_owned();
     Ok(Evidence { count: format!("{ORDERED}/{ORDERED}"), detail })

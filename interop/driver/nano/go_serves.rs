@@ -133,6 +133,7 @@ fn dies(cluster: &mut Cluster) -> Result<Evidence> {
         Ok(())
     })?;
     ensure!(lost < AVOID_TIME, "the error of a request to a dead node takes {lost:?}");
+
     let mut detail = format!("the waiting request fails after {lost:?}");
     if cluster.master == Side::Dunlin {
         let (_, gone) =
@@ -146,14 +147,17 @@ fn dies(cluster: &mut Cluster) -> Result<Evidence> {
         cluster.start_go_master()?;
         cluster.other_backend.start(true)?;
     }
+
     let (_, back) = cluster.wait_echo(Side::Dunlin, "Game.Echo")?;
     detail.push_str(&format!(", another backend responds {back:?} after it has joined"));
+
     if cluster.master != Side::Dunlin {
         let id = client.request("Game.Echo", "again")?;
         let answer = client.response(id, TIME).context("no response to the client from before")?;
         ensure!(answer == "again", "the response to the client from before is {answer}");
         detail.push_str(", also to the client of the first one");
     }
+
     Ok(Evidence { count: format!("{lost:.1?}"), detail })
 }
 

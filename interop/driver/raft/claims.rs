@@ -52,17 +52,20 @@ pub(crate) fn over_streams(pair: &mut Pair) -> Result<Evidence> {
     let samples = pair.ends.samples();
     let (posts, lost) = (pair.posts(), pair.from.pending("unreachable"));
     let equal = pair.exchange(&samples)?;
+
     let posted = pair.posts() - posts;
     ensure!(posted == SNAPSHOTS, "{posted} messages were posted instead of {SNAPSHOTS}");
     for _ in 0..SNAPSHOTS {
         let report = pair.from.wait("a snapshot", |event| event["event"] == "snapshot")?;
         ensure!(report["finished"] == true, "a snapshot that arrived was reported as failed");
     }
+
     let lost = pair.from.pending("unreachable") - lost;
     ensure!(
         lost == 0,
         "the receiver was reported as unreachable {lost} times, although all messages arrived"
     );
+
     let detail = format!(
         "{} types, {equal} sent, {equal} received, {equal} equal; {posted} snapshots by posts",
         TYPES.len()
@@ -81,8 +84,10 @@ pub(crate) fn pipeline(setup: &Setup) -> Result<Evidence> {
     let nowhere = Proxy::start()?;
     pair.to.add_peer_at(&pair.from, &nowhere)?;
     pair.from.add_peer(&pair.to)?;
+
     let samples = pair.ends.samples();
     let equal = pair.exchange(&samples)?;
+
     let proxy = &pair.to.proxy;
     until("every post is answered", || {
         proxy.requests("POST /raft").iter().all(|post| post.status.is_some())
@@ -90,8 +95,10 @@ pub(crate) fn pipeline(setup: &Setup) -> Result<Evidence> {
     let posts = proxy.requests("POST /raft");
     let taken = posts.iter().filter(|post| post.status == Some(204)).count();
     ensure!(posts.len() == equal && taken == equal, "{equal} messages, {} posts, {taken} taken", posts.len());
+
     let streams = pair.from.proxy.requests("GET /raft/stream/").len();
     ensure!(streams == 0, "the receiver requested {streams} streams");
+
     let detail =
         format!("{} types, {equal} sent, {equal} received, {equal} equal; {taken} posts", TYPES.len());
     Ok(Evidence { count: counted(equal, samples.len()), detail })
@@ -107,6 +114,7 @@ pub(crate) fn order(setup: &Setup) -> Result<Evidence> {
     pair.open()?;
     let sent = pair.ends.appends(APPENDS);
     let (posts, appended) = (pair.posts(), pair.appended_len());
+
     let begin = Instant::now();
     pair.from.send(&sent)?;
     let mut received = Vec::with_capacity(APPENDS);
@@ -118,6 +126,7 @@ pub(crate) fn order(setup: &Setup) -> Result<Evidence> {
         }
     }
     let took = begin.elapsed();
+
     let equal = sent.iter().filter(|message| received.contains(message)).count();
     let in_order = sent.iter().zip(&received).filter(|(sent, received)| sent == received).count();
     let counts = format!(
@@ -126,10 +135,12 @@ pub(crate) fn order(setup: &Setup) -> Result<Evidence> {
         took.as_millis(),
     );
     ensure!(received.len() == APPENDS && equal == APPENDS && in_order == APPENDS, counts);
+
     let posted = pair.posts() - posts;
     ensure!(posted == 0, "{posted} of them were posted");
     let bytes = pair.appended_len() - appended;
     ensure!(bytes > APPENDS, "the msgapp stream carried only {bytes} bytes");
+
     Ok(Evidence {
         count: counted(in_order, APPENDS),
         detail: format!("{counts}; {bytes} bytes of the msgapp stream"),
@@ -144,20 +155,24 @@ pub(crate) fn order(setup: &Setup) -> Result<Evidence> {
 pub(crate) fn snapshot(setup: &Setup) -> Result<Evidence> {
     let mut pair = setup.pair()?;
     pair.from.add_peer(&pair.to)?;
+
     let (path, database) = setup.database(DATABASE_LEN)?;
     let message = pair.ends.snapshot_message(DATABASE_INDEX);
     pair.from.execute(&json!({"do": "snapshot", "messages": [message], "database": path}))?;
+
     let sent = pair.from.wait("its database", |event| event["event"] == "database")?;
     let posts = pair.to.proxy.requests("POST /raft/snapshot");
     ensure!(sent["arrived"] == true, "the sender reports a failed database: {posts:?}");
     let report = pair.from.wait("a snapshot", |event| event["event"] == "snapshot")?;
     ensure!(report["finished"] == true, "the snapshot was reported as failed");
+
     let received = pair.to.next_message(EVENT_TIME)?.context("the message did not arrive")?;
     ensure!(received == message, "the message arrived changed");
     ensure!(
         posts.len() == 1 && posts[0].status == Some(204),
         "there must be one post with status 204: {posts:?}"
     );
+
     let files: Vec<_> = fs::read_dir(&pair.to.config.dir)?.collect::<Result<_, _>>()?;
     let names: Vec<_> = files.iter().map(fs::DirEntry::file_name).collect();
     let name = format!("{DATABASE_INDEX:016x}.snap.db");
@@ -169,6 +184,7 @@ pub(crate) fn snapshot(setup: &Setup) -> Result<Evidence> {
         kept.len(),
         database.len()
     );
+
     let detail =
         format!("{} bytes sent, {} bytes kept as {name}, equal; the message too", database.len(), kept.len());
     Ok(Evidence { count: format!("{} MiB", kept.len() >> 20), detail })
@@ -183,21 +199,25 @@ pub(crate) fn snapshot(setup: &Setup) -> Result<Evidence> {
 pub(crate) fn cut_snapshot(setup: &Setup) -> Result<Evidence> {
     let mut pair = setup.pair()?;
     pair.from.add_peer(&pair.to)?;
+
     let (path, database) = setup.database(DATABASE_LEN)?;
     let (message, announced) = (pair.ends.snapshot_message(DATABASE_INDEX), DATABASE_LEN + 1);
     let command = json!({
         "do": "snapshot", "messages": [message], "database": path, "database_len": announced,
     });
     pair.from.execute(&command)?;
+
     let sent = pair.from.wait("its database", |event| event["event"] == "database")?;
     ensure!(sent["arrived"] == false, "the sender reports a complete database");
     let report = pair.from.wait("a snapshot", |event| event["event"] == "snapshot")?;
     ensure!(report["finished"] == false, "the snapshot was reported as complete");
+
     let dir = &pair.to.config.dir;
     until("the incomplete file is removed", || {
         fs::read_dir(dir).is_ok_and(|mut files| files.next().is_none())
     })?;
     ensure!(pair.to.pending("message") == 0, "the message was accepted without its database");
+
     let detail = format!(
         "{announced} bytes announced, {} sent: no file, no message, reported as failed",
         database.len()

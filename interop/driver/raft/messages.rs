@@ -98,6 +98,7 @@ impl Ends {
             "MsgSnap" => json!({"snapshot": self.snapshot(7, 0)}),
             _ => json!({}),
         };
+
         let election = json!({"log_term": 2, "index": FAR, "context": data(16)});
         let all = match msg_type {
             "MsgProp" => json!({
@@ -126,6 +127,7 @@ impl Ends {
             "MsgReadIndexResp" => json!({"index": 77, "entries": [proposed(1000)]}),
             _ => json!({"context": data(8)}),
         };
+
         [self.message(msg_type, &few), self.message(msg_type, &all)]
     }
 

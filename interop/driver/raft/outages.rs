@@ -48,20 +48,24 @@ const STREAMS: [&str; 2] = ["GET /raft/stream/msgapp/", "GET /raft/stream/messag
 pub(crate) fn silence(setup: &Setup) -> Result<Evidence> {
     let mut pair = setup.pair()?;
     pair.open()?;
+
     let before = STREAMS.map(|stream| state(&pair, stream));
     // The timeouts are those of other programs, so this must be real time.
     thread::sleep(SILENCE);
     let after = STREAMS.map(|stream| state(&pair, stream));
+
     for (nth, len_min) in HEARTBEAT_LEN_MIN.into_iter().enumerate() {
         let ((dials, len), (dials_then, len_then)) = (after[nth], before[nth]);
         ensure!(dials == dials_then, "{} was sent again without messages", STREAMS[nth]);
         let heartbeats = (len - len_then) / len_min;
         ensure!(heartbeats >= HEARTBEATS_MIN, "{heartbeats} heartbeats arrived for {}", STREAMS[nth]);
     }
+
     let Evidence { count, detail } = over_streams(&mut pair)?;
     let dials = |states: [(usize, usize); 2]| states.map(|(dials, _)| dials);
     let at_last = STREAMS.map(|stream| state(&pair, stream));
     ensure!(dials(at_last) == dials(after), "streams were opened again after the silence");
+
     let silence = SILENCE.as_millis();
     Ok(Evidence {
         count,
@@ -78,22 +82,26 @@ pub(crate) fn silence(setup: &Setup) -> Result<Evidence> {
 pub(crate) fn probing(setup: &Setup) -> Result<Evidence> {
     let mut pair = setup.pair()?;
     pair.open()?;
+
     let proxy = &pair.from.proxy;
     let answers = || proxy.requests("GET /raft/probing").into_iter().filter(|probe| probe.status.is_some());
     until("both probes have a response", || answers().count() >= PROBES)?;
     let is_good = |answer: &str| answer.contains(r#"{"OK":true,"Now":""#);
     let bad = answers().find(|probe| probe.status != Some(200) || !is_good(&probe.response));
     ensure!(bad.is_none(), "wrong response to a probe: {bad:?}");
+
     let mut matches = |event: &serde_json::Value| {
         event["event"] == "warning" && event["text"].as_str().is_some_and(|text| text.contains("prober"))
     };
     let warning = pair.to.wait_within(WARNING_TIME, &mut matches)?;
     ensure!(warning.is_none(), "etcd logs a warning: {warning:?}");
+
     if !setup.is_dunlin_sender() {
         pair.to.execute(&json!({"do": "probed", "id": pair.from.config.id}))?;
         let probed = pair.to.wait("its probes", |event| event["event"] == "probed")?;
         ensure!(probed["well"] == true, "dunlin reports a problem with etcd: {}", probed["why"]);
     }
+
     let probes = answers().count();
     Ok(Evidence { count: "200".into(), detail: format!("{probes} probes with status 200, and no warning") })
 }
@@ -113,21 +121,26 @@ fn state(pair: &Pair, stream: &str) -> (usize, usize) {
 pub(crate) fn farewell(setup: &Setup) -> Result<Evidence> {
     let mut pair = setup.pair()?;
     pair.open()?;
+
     pair.from.execute(&json!({"do": "remove", "id": pair.to.config.id}))?;
     for stream in STREAMS {
         let asked = || pair.from.proxy.requests(stream);
         until("requests for streams get 404", || asked().iter().any(|asked| asked.status == Some(404)))?;
     }
+
     let posts = pair.posts();
     pair.from.send(&pair.ends.greetings(0)[1..])?;
     pair.to.wait("a message", |event| event["event"] == "message" && event["message"]["commit"] == 0)?;
     ensure!(pair.posts() == posts + 1, "a message to a removed peer was not posted");
+
     pair.from.add_peer(&pair.to)?;
     pair.greet()?;
     let Evidence { count, detail } = over_streams(&mut pair)?;
+
     for member in [&mut pair.from, &mut pair.to] {
         member.execute(&json!({"do": "stop"}))?;
     }
+
     Ok(Evidence {
         count,
         detail: format!("removed: both streams 404, messages posted; added again: {detail}; stopped"),

@@ -154,6 +154,7 @@ impl Pair {
             self.greetings += 1;
             let (posts, appended) = (self.posts(), self.appended_len());
             self.from.send(&self.ends.greetings(self.greetings))?;
+
             let number = self.greetings;
             let has_arrived = ["MsgApp", "MsgHeartbeat"].iter().try_fold(true, |all, msg_type| {
                 let mut matches = |event: &Value| {
@@ -162,11 +163,13 @@ impl Pair {
                 let arrived = self.to.wait_within(GREETING_TIME, &mut matches)?;
                 anyhow::Ok(all && arrived.is_some())
             })?;
+
             if has_arrived && self.posts() == posts && self.appended_len() >= appended + GREETING_LEN_MIN {
                 return Ok(());
             }
             thread::sleep(POLL_INTERVAL);
         }
+
         bail!("{} does not read both streams of {}", self.to.config.name, self.from.config.name)
     }
 

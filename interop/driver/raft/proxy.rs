@@ -113,6 +113,7 @@ fn forward(shared: &Arc<Shared>, near: &TcpStream, far: &TcpStream) -> std::io::
     far.set_nodelay(true)?;
     // Exchanges of this connection, as indexes into the list of all.
     let indexes = Arc::new(Mutex::new(Vec::new()));
+
     let (near_in, far_out) = (near.try_clone()?, far.try_clone()?);
     let (requested, requesting) = (indexes.clone(), shared.clone());
     let requests = thread::spawn(move || {
@@ -123,6 +124,7 @@ fn forward(shared: &Arc<Shared>, near: &TcpStream, far: &TcpStream) -> std::io::
             }
         });
     });
+
     let (mut heads, mut responses) = (Heads::new(b"\r\n"), 0);
     copy(far, near, |bytes| {
         for line in heads.feed(bytes) {
@@ -130,6 +132,7 @@ fn forward(shared: &Arc<Shared>, near: &TcpStream, far: &TcpStream) -> std::io::
         }
         note_response(shared, &indexes, responses, bytes);
     });
+
     drop(requests.join());
     Ok(())
 }

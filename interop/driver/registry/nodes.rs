@@ -77,6 +77,7 @@ impl Deployment {
     fn start(server: &Server, programs: &Programs, dir: &Path, is_protected: bool) -> Result<Self> {
         let certificates = dir.join("certificates");
         fs::create_dir_all(&certificates).with_context(|| format!("cannot create {}", dir.display()))?;
+
         let mut more = String::new();
         if is_protected {
             let mut command = Command::new(&programs.dunlin);
@@ -93,11 +94,13 @@ impl Deployment {
                 file("node.key"),
             );
         }
+
         let cluster = Cluster::start_all(server, dir, is_protected.then_some(&*certificates))?;
         let urls = if is_protected { cluster.secure_urls() } else { cluster.urls() };
         if is_protected {
             USERS.iter().try_for_each(|(path, body)| cluster.request(path, body))?;
         }
+
         let config = dir.join("node.toml");
         let text = format!("[admin]\nlisten = 'off'\n[cluster.etcd]\nmembers = {urls:?}\n{more}");
         fs::write(&config, text).with_context(|| format!("cannot write {}", config.display()))?;

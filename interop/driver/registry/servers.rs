@@ -69,6 +69,7 @@ impl Cluster {
         let (peers, clients) = addrs.split_at(MEMBERS);
         let (clients, secure_clients) = clients.split_at(MEMBERS);
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+
         let mut cluster = Self {
             program: server.program.clone(),
             dir: dir.to_owned(),
@@ -78,6 +79,7 @@ impl Cluster {
             secure_clients: secure_clients.to_vec(),
             processes: [const { None }; MEMBERS],
         };
+
         for index in 0..MEMBERS {
             cluster.start(index)?;
         }
@@ -94,10 +96,12 @@ impl Cluster {
         let all: Vec<String> =
             (0..MEMBERS).map(|index| format!("{}={}", name(index), url(self.peers[index]))).collect();
         let (peer, mut client) = (url(self.peers[index]), url(self.clients[index]));
+
         let mut command = Command::new(&self.program);
         command.args(["--name", &name(index), "--log-level", "error", "--data-dir"]);
         command.arg(self.dir.join(name(index)));
         command.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+
         if let Some(certificates) = &self.certificates {
             client = format!("{client},https://{}", self.secure_clients[index]);
             let files =
@@ -107,8 +111,10 @@ impl Cluster {
             }
             command.arg("--client-cert-auth");
         }
+
         command.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
         command.args(["--initial-cluster", &all.join(","), "--initial-cluster-state", "new"]);
+
         let log = self.dir.join(name(index)).with_extension("log");
         self.processes[index] = Some(Process::start(&name(index), command, &log)?);
         Ok(())

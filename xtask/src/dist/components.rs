@@ -37,11 +37,13 @@ impl Components {
             ],
         )?;
         let linked = linked(&tree);
+
         let Metadata { mut packages, resolve, .. } = MetadataCommand::new()
             .manifest_path(&manifest)
             .other_options(["--filter-platform".to_owned(), target.to_owned()])
             .exec()
             .context("cargo cannot describe the workspace")?;
+
         packages.retain(|package| linked.contains(&(package.name.as_str(), package.version.to_string())));
         packages.sort_by_cached_key(url);
         Ok(Self { packages, nodes: resolve.context("cargo resolves no dependencies")?.nodes })
@@ -51,6 +53,7 @@ impl Components {
     pub(super) fn list(&self, root: &Path) -> Result<Value> {
         let Self { packages, nodes } = self;
         let bundled = bundled(&read(&root.join(BUNDLED_LICENSES))?)?;
+
         let dependencies = packages.iter().map(|package| {
             let node = nodes.iter().find(|node| node.id == package.id);
             let mut needed: BTreeSet<String> = node
@@ -65,10 +68,12 @@ impl Components {
             json!({ "ref": url(package), "dependsOn": needed })
         });
         let dependencies: Vec<Value> = dependencies.collect();
+
         let (program, libraries): (Vec<&Package>, Vec<&Package>) =
             packages.iter().partition(|package| package.name.as_str() == "dunlin-cli");
         let program = program.first().context("the tree has no dunlin-cli")?;
         let libraries = libraries.iter().map(|package| component(package, "library"));
+
         Ok(json!({
             "bomFormat": "CycloneDX",
             "specVersion": "1.5",

@@ -31,12 +31,15 @@ pub(super) fn write(path: &Path, folder: &Path, root: &Path, arch: &str, time: u
 /// The image's files, as a tar archive.
 fn layer(folder: &Path, time: u64) -> Result<Vec<u8>> {
     let mut layer = Archive::new(time);
+
     let binary = folder.join("dunlin");
     let binary = std::fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;
     layer.add_file("dunlin", 0o755, &binary)?;
+
     layer.add_dir("etc", 0o755, 0)?;
     layer.add_dir("etc/dunlin", 0o755, 0)?;
     layer.add_file("etc/dunlin/dunlin.toml", 0o644, DEFAULT_CONFIG.as_bytes())?;
+
     for dir in ["usr", "usr/share", "usr/share/doc", "usr/share/doc/dunlin"] {
         layer.add_dir(dir, 0o755, 0)?;
     }
@@ -44,6 +47,7 @@ fn layer(folder: &Path, time: u64) -> Result<Vec<u8>> {
         let text = read(&folder.join(name))?;
         layer.add_file(&format!("usr/share/doc/dunlin/{name}"), 0o644, text.as_bytes())?;
     }
+
     layer.add_dir("var", 0o755, 0)?;
     layer.add_dir("var/lib", 0o755, 0)?;
     layer.add_dir("var/lib/dunlin", 0o700, USER)?;
@@ -56,11 +60,13 @@ fn layout(layer: &[u8], settings: &Map<String, Value>, arch: &str, time: u64) ->
     archive.add_file("oci-layout", 0o644, br#"{"imageLayoutVersion":"1.0.0"}"#)?;
     archive.add_dir("blobs", 0o755, 0)?;
     archive.add_dir("blobs/sha256", 0o755, 0)?;
+
     let mut add = |kind: &str, content: &[u8]| -> Result<Value> {
         let hash = sha256(content);
         archive.add_file(&format!("blobs/sha256/{hash}"), 0o644, content)?;
         Ok(json!({ "mediaType": kind, "digest": format!("sha256:{hash}"), "size": content.len() }))
     };
+
     let config = json!({
         "architecture": arch,
         "os": "linux",
@@ -69,10 +75,12 @@ fn layout(layer: &[u8], settings: &Map<String, Value>, arch: &str, time: u64) ->
     });
     let config = add(CONFIG, &serde_json::to_vec(&config)?)?;
     let layer = add(LAYER, &compress(layer)?)?;
+
     let manifest = json!({ "schemaVersion": 2, "mediaType": MANIFEST, "config": config, "layers": [layer] });
     let mut manifest = add(MANIFEST, &serde_json::to_vec(&manifest)?)?;
     manifest["platform"] = json!({ "architecture": arch, "os": "linux" });
     manifest["annotations"] = json!({ "org.opencontainers.image.ref.name": env!("CARGO_PKG_VERSION") });
+
     let index = json!({ "schemaVersion": 2, "manifests": [manifest] });
     archive.add_file("index.json", 0o644, &serde_json::to_vec(&index)?)?;
     archive.finish()
@@ -84,6 +92,7 @@ fn settings(dockerfile: &str) -> Result<Map<String, Value>> {
     let mut settings = Map::new();
     // Railway won't build a Dockerfile with `VOLUME`, but users of the released image rely on it.
     settings.insert("Volumes".to_owned(), json!({ "/var/lib/dunlin": {} }));
+
     for line in stage.lines() {
         let Some((instruction, value)) = line.split_once(' ') else { continue };
         let list = || serde_json::from_str::<Vec<String>>(value).with_context(|| format!("not JSON: {line}"));
@@ -111,6 +120,7 @@ fn settings(dockerfile: &str) -> Result<Map<String, Value>> {
             _ => {}
         }
     }
+
     Ok(settings)
 }
 

@@ -29,10 +29,12 @@ const PREFIXES: [&str; 6] = ["copying", "copyright", "licence", "license", "noti
 pub(super) fn collect(packages: &[Package]) -> Result<String> {
     let mut output = INTRODUCTION.to_owned();
     let mut sources_by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
+
     for package in packages.iter().filter(|package| package.source.is_some()) {
         let name = format!("{} {}", package.name, package.version);
         let details = package.license.iter().chain(&package.authors).chain(&package.repository);
         output += &format!("{name}: {}\n", details.map(String::as_str).collect::<Vec<_>>().join(", "));
+
         let folder = package.manifest_path.parent().context("a manifest is in a folder")?.as_std_path();
         for file in license_files(folder)? {
             let source = format!("{name}, {}", file.strip_prefix(folder)?.display());
@@ -40,6 +42,7 @@ pub(super) fn collect(packages: &[Package]) -> Result<String> {
             sources_by_text.entry(text.trim_matches('\n').to_owned()).or_default().push(source);
         }
     }
+
     let section =
         |(text, sources): (String, Vec<String>)| format!("\n==== {}\n\n{text}\n", sources.join("\n==== "));
     let mut sections: Vec<String> = sources_by_text.into_iter().map(section).collect();

@@ -49,10 +49,12 @@ const SYMPTOMS: &str = "docs/troubleshooting.md";
 pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let paths: Vec<&str> = files.iter().map(|file| file.path.as_str()).collect();
+
     for page in files.iter().filter(|file| file.extension() == "md" && is_current(&file.path)) {
         findings.extend(missing_files(page, &paths));
         findings.extend(dead_links(page, &paths));
     }
+
     let code = files.iter().filter(|file| ["rs", "js", "toml"].contains(&file.extension()));
     let known: HashSet<&str> = code.flat_map(|file| names(&file.text)).collect();
     for page in files.iter().filter(|file| ABOUT_CODE.iter().any(|about| file.path.starts_with(about))) {
@@ -60,10 +62,12 @@ pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
         findings.extend(misplaced_names(page, files));
         findings.extend(stale_constants(page, files));
     }
+
     if let Some(page) = files.iter().find(|file| file.path == SHOWN_IN) {
         let examples: Vec<_> = files.iter().filter(|file| file.path.starts_with(SHOWN_FROM)).collect();
         findings.extend(stale_examples(page, &examples));
     }
+
     if let Some(contents) = files.iter().find(|file| file.path == BOOK_CONTENTS) {
         findings.extend(unlisted_pages(contents, &paths));
         findings.extend(long_guides(contents, files));
@@ -71,6 +75,7 @@ pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
     if let Some(page) = files.iter().find(|file| file.path == SYMPTOMS) {
         findings.extend(stale_symptoms(page, files));
     }
+
     findings
 }
 
@@ -249,6 +254,7 @@ fn stale_examples(page: &Source, examples: &[&Source]) -> Vec<Finding> {
 fn rust_blocks(text: &str) -> Vec<(usize, String)> {
     let mut blocks = Vec::new();
     let mut open: Option<(bool, usize, String)> = None;
+
     for (index, line) in text.lines().enumerate() {
         let fence = line.trim_start().strip_prefix("```");
         match (&mut open, fence) {
@@ -264,6 +270,7 @@ fn rust_blocks(text: &str) -> Vec<(usize, String)> {
             (None, None) => {}
         }
     }
+
     blocks
 }
 

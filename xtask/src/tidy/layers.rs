@@ -64,6 +64,7 @@ const EXCEPTIONS: [(&str, &str, &str); 7] = [
 /// Checks the imports of all modules, and that each exception is needed.
 pub(super) fn check(files: &[Source]) -> Vec<Finding> {
     let (mut findings, mut unused) = (Vec::new(), EXCEPTIONS.to_vec());
+
     for file in files {
         let Some(path) = module_path(&file.path) else { continue };
         let module = &*module_of(&path);
@@ -71,6 +72,7 @@ pub(super) fn check(files: &[Source]) -> Vec<Finding> {
             findings.push(Finding::new(&file.path, format!("`{module}` has no layer in {}", file!())));
             continue;
         };
+
         for (line, imported) in imports(&path, &file.text) {
             if layer_of(&imported) <= Some(layer) {
                 continue;
@@ -83,6 +85,7 @@ pub(super) fn check(files: &[Source]) -> Vec<Finding> {
             }
         }
     }
+
     let stale = |(module, above, _)| Finding::new(file!(), format!("`{module}` no longer imports `{above}`"));
     findings.extend(unused.into_iter().map(stale));
     findings

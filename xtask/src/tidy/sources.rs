@@ -39,12 +39,14 @@ const MACHINE_FOLDERS: [&str; 6] = [
 pub(crate) fn check(files: &[Source], allowances: &Allowances) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut long = Vec::new();
+
     for file in files {
         findings.extend(machine_paths(file));
         findings.extend(tracker_numbers(file));
         if !is_source(file) {
             continue;
         }
+
         findings.extend(first_line(file));
         findings.extend(refused_name(file));
         findings.extend(unfinished(file));
@@ -58,6 +60,7 @@ pub(crate) fn check(files: &[Source], allowances: &Allowances) -> Vec<Finding> {
             long.push(file.path.as_str());
         }
     }
+
     let not_allowed = long.iter().filter(|path| !allowances.allow(path));
     findings.extend(not_allowed.map(|path| {
         Finding::new(
@@ -88,12 +91,14 @@ fn first_line(file: &Source) -> Option<Finding> {
     if line == "\":\" /*" {
         line = lines.next().unwrap_or_default();
     }
+
     let markers: &[&str] = match file.extension() {
         "rs" => &["//!"],
         "css" => &["/*"],
         "sh" => &["#"],
         _ => &["//", "/*", "#", "<!--"],
     };
+
     let words = markers.iter().find_map(|marker| line.strip_prefix(marker));
     let is_described = words.is_some_and(|words| words.split_whitespace().count() >= 3);
     (!is_described).then(|| {

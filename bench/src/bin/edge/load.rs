@@ -77,12 +77,14 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
     let dialect = Dialect { transport: arguments.transport, is_raw: arguments.raw };
     let backends = if arguments.forwards { arguments.pid.get(1..).unwrap_or_default() } else { &[] };
     who::wait_for(arguments.target[0], dialect, backends)?;
+
     let mut engine = Engine::new(arguments.target[0], dialect, Duration::from_secs(arguments.limit_s))?;
     engine.targets.clone_from(&arguments.target);
     engine.resumes = arguments.resume;
     if let Some(certificate) = &arguments.tls {
         engine.tls = Some(Arc::new(tls::trust(Some(certificate))?));
     }
+
     let meters = Meters::new(&arguments.pid);
     let report = match arguments.work {
         Work::Echo(plan) => echo::run(&mut engine, &meters, plan),
@@ -97,5 +99,6 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
         Work::Subscribers(ref plan) => channels::idle(&mut engine, &meters, plan),
         Work::Game(ref plan) => plan.run(&mut engine, &meters),
     }?;
+
     report.print()
 }

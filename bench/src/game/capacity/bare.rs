@@ -29,15 +29,18 @@ const LISTENER: Token = Token(usize::MAX);
 pub fn serve(mut listener: TcpListener) -> io::Result<()> {
     let (mut poll, mut events) = (Poll::new()?, Events::with_capacity(1024));
     poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+
     // Each connection, with the number of bytes that it has sent.
     let mut players: Vec<(TcpStream, usize)> = Vec::new();
     let (mut scratch, mut patch) = (vec![0; 64 * 1024], PATCH_HEAD.to_vec());
     let (mut phase, mut due) = (0, Instant::now());
+
     loop {
         match poll.poll(&mut events, Some(due.saturating_duration_since(Instant::now()))) {
             Err(error) if error.kind() == ErrorKind::Interrupted => continue,
             result => result?,
         }
+
         for event in &events {
             if let Some((stream, received)) = players.get_mut(event.token().0) {
                 match stream.read(&mut scratch) {
@@ -52,6 +55,7 @@ pub fn serve(mut listener: TcpListener) -> io::Result<()> {
                 players.push((stream, 0));
             }
         }
+
         if Instant::now() >= due {
             let rooms = players.chunks_mut(ROOM_SIZE).skip(phase as usize).step_by(PHASES as usize);
             for (stream, received) in rooms.flatten() {

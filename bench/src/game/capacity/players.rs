@@ -85,6 +85,7 @@ impl Players {
             engine.run_for(self, wait)?;
             self.fill_room(engine, api, key)?;
         }
+
         while !self.all.iter().all(|player| player.has_state) {
             ensure!(engine.failed_count() == 0, "a player was disconnected");
             if self.joins.is_node_full() {

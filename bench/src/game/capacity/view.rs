@@ -52,9 +52,11 @@ impl View {
         if matches!(head.kind, PushKind::Patch { distance } if previous + distance.get() != head.time) {
             return None;
         }
+
         if parts.is_empty() {
             return Some(());
         }
+
         let mut reader = Reader { rest: parts.strip_prefix(b"\x07players")?, names: Vec::new() };
         match reader.uint()? ^ LAST {
             SET => {
@@ -92,6 +94,7 @@ impl View {
 
     pub(super) fn apply_colyseus(&mut self, patch: &[u8]) -> Option<()> {
         let (mut reader, mut object) = (Reader { rest: patch, names: Vec::new() }, 0);
+
         while let Some([code]) = reader.array() {
             match (code, object) {
                 (SCHEMA_SWITCH, _) => [object] = reader.array()?,
@@ -111,6 +114,7 @@ impl View {
                 }
             }
         }
+
         Some(())
     }
 }

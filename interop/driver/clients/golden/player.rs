@@ -26,6 +26,7 @@ pub(crate) fn play(claim: &Claim, server: SocketAddr) -> Result<()> {
     let mut connection = TcpStream::connect_timeout(&server, STEP_TIME).context("cannot connect")?;
     connection.set_nodelay(true)?;
     connection.set_write_timeout(Some(STEP_TIME))?;
+
     for step in &claim.steps {
         let done = match &step.action {
             Action::Send(writes) => {
@@ -42,6 +43,7 @@ pub(crate) fn play(claim: &Claim, server: SocketAddr) -> Result<()> {
         };
         done.with_context(|| format!("line {}", step.line))?;
     }
+
     Ok(())
 }
 

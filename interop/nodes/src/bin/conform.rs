@@ -27,20 +27,24 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (one, other) = (client()?, client()?);
     until_it_answers(&one).await?;
     let mut watch = other.watch(KeyRange::key("conform"), 0).await?;
+
     let (mut rounds, mut out) = (BufReader::new(tokio::io::stdin()).lines(), tokio::io::stdout());
     while rounds.next_line().await?.is_some() {
         // Proposals are lost when a leader crashes, so wait for a new leader first.
         until_it_answers(&one).await?;
         until_it_answers(&other).await?;
+
         let findings = conformance::run(Arc::new(one.clone()), Arc::new(other.clone())).await;
         let mut lines: Vec<_> = findings
             .into_iter()
             .map(|finding| json!({"claim": finding.claim, "why": finding.violation.map(|why| chain(&why))}))
             .collect();
+
         let held = goes_on(&one, &mut watch).await;
         let why = held.err().map(|error| chain(&*error));
         lines.push(json!({"claim": "watches/one that was there before goes on", "why": why}));
         lines.push(json!({"done": true}));
+
         for line in lines {
             out.write_all(format!("{line}\n").as_bytes()).await?;
         }

@@ -72,14 +72,17 @@ impl Sequence {
             number: None,
             previous: None,
         };
+
         let handled = session.with_or_insert(create, |handled| {
             handled.previous = handled.number.replace(request.number);
             handled.clone()
         });
         let handled = handled.ok_or_else(|| Error::new(Error::CLOSED, "the session has ended"))?;
+
         if handled.previous.is_none() {
             groups.group(ALL).add(&session)?;
         }
+
         // The client reports a missing push.
         session.push(&handled).ok();
         Ok(Response { handled, ticks: self.ticks.load(Ordering::Acquire) })

@@ -82,6 +82,7 @@ async fn take_turns(voters: &[String], path: &Path) -> Result<()> {
     let work = File::options().create(true).append(true).open(path);
     let mut work = work.with_context(|| format!("cannot open {}", path.display()))?;
     let me = std::process::id();
+
     loop {
         let held = match lock.acquire().await {
             Ok(held) => held,
@@ -91,6 +92,7 @@ async fn take_turns(voters: &[String], path: &Path) -> Result<()> {
                 continue;
             }
         };
+
         let token = held.token();
         writeln!(work, "{token} {me} takes")?;
         let until = Instant::now() + HOLD_TIME;
@@ -98,6 +100,7 @@ async fn take_turns(voters: &[String], path: &Path) -> Result<()> {
             writeln!(work, "{token} {me} works")?;
             sleep(WORK_PAUSE).await;
         }
+
         if let Err(error) = held.release().await {
             tracing::info!(%error, token, "the lock was lost before its release");
         }

@@ -90,17 +90,21 @@ impl Member {
     async fn start(command: &Value) -> Result<Self, Fault> {
         let listener = TcpListener::bind(text(command, "addr")?).await?;
         let addr = listener.local_addr()?;
+
         let (id, cluster) = (MemberId(number(command, "id")?), ClusterId(number(command, "cluster")?));
         let mut builder = Transport::builder(id, cluster).plain_text();
         builder = builder.urls([text(command, "url")?])?.snapshot_dir(text(command, "dir")?);
         if let Ok(version) = text(command, "version") {
             builder = builder.server_version(version.parse()?);
         }
+
         let raft = Recorder::default();
         let transport = builder.start(raft.clone())?;
         transport.set_progress(number(command, "term")?, number(command, "last_index")?);
+
         let serving = transport.clone();
         tokio::spawn(async move { serving.serve(listener, std::future::pending()).await });
+
         let mut critical = transport.critical();
         tokio::spawn(async move {
             if let Ok(critical) = critical.wait_for(Option::is_some).await
@@ -109,6 +113,7 @@ impl Member {
                 tell(&json!({"event": "critical", "why": critical.to_string()}));
             }
         });
+
         tell(&json!({"event": "started", "addr": addr.to_string(), "version": env!("CARGO_PKG_VERSION")}));
         Ok(Self { transport, raft })
     }

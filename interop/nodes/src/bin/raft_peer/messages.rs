@@ -25,6 +25,7 @@ fn entry_type_name(entry: &Entry) -> String {
 pub(crate) fn to_json(message: &Message) -> Value {
     let metadata = &message.snapshot.metadata;
     let members = &metadata.conf_state;
+
     let entries = message.entries.iter().map(|entry| {
         json!({
             "type": entry_type_name(entry),
@@ -33,6 +34,7 @@ pub(crate) fn to_json(message: &Message) -> Value {
             "data": STANDARD.encode(&entry.data),
         })
     });
+
     json!({
         "type": message_type_name(message),
         "to": message.to,
@@ -110,6 +112,7 @@ pub(crate) fn from_json(value: &Value) -> Result<Message, Fault> {
         MessageType::try_from(number).map_or_else(|_| String::new(), |named| format!("Msg{named:?}"))
     })?;
     let entries = value["entries"].as_array().ok_or("`entries` are missing")?;
+
     Ok(Message {
         msg_type,
         to: number(value, "to")?,
