@@ -135,7 +135,7 @@ impl Area for Channels {
             Store::Memory | Store::Postgres { .. } => {}
         }
 
-        let database = (trial.setting != Store::Memory).then(|| Postgres::start(programs)).transpose()?;
+        let database = if trial.setting == Store::Memory { None } else { Some(Postgres::start(programs)?) };
         let (url, [api]) = (database.as_ref().map(Postgres::url), free_addrs()?);
         let server = match side {
             Side::Centrifugo => start_centrifugo(programs, api, url)?,

@@ -105,7 +105,9 @@ impl Nodes {
             _ => {
                 let mut command = ours(programs, node, clients, &voters);
                 command.arg("--dir").arg(dir.join(node.port().to_string()));
-                command.args(setting.has_logins.then_some("--logins"));
+                if setting.has_logins {
+                    command.arg("--logins");
+                }
                 command
             }
         };

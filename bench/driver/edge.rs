@@ -150,7 +150,7 @@ impl Area for Edge {
 
         let has = |feature| trial.setting.features.contains(&feature);
         let tls =
-            (has(Feature::Tls) && side != Side::Plain).then(|| programs.make_certificate()).transpose()?;
+            if has(Feature::Tls) && side != Side::Plain { Some(programs.make_certificate()?) } else { None };
         if let Some([certificate, key]) = &tls {
             command.arg("--cert").arg(certificate).arg("--key").arg(key);
         }
@@ -172,7 +172,9 @@ impl Area for Edge {
         if matches!(side, Side::NodeWs | Side::Bare) {
             load.arg("--raw");
         }
-        load.args((has(Feature::Resume) && side == Side::Ours).then_some("--resume"));
+        if has(Feature::Resume) && side == Side::Ours {
+            load.arg("--resume");
+        }
         if let Some([certificate, _]) = &tls {
             load.arg("--tls").arg(certificate);
         }
@@ -452,7 +454,11 @@ fn churn(transport: Transport, is_quick: bool) -> Trial<Setting> {
 
 /// These sides, and Bun if it has the features.
 fn with_bun(sides: &[Side], features: &[Feature]) -> Vec<Side> {
-    sides.iter().copied().chain((!features.contains(&Feature::Resume)).then_some(Side::Bun)).collect()
+    let mut sides = sides.to_vec();
+    if !features.contains(&Feature::Resume) {
+        sides.push(Side::Bun);
+    }
+    sides
 }
 
 /// The sides for a transport: the package ws has only WebSocket.

@@ -181,7 +181,9 @@ impl Slot {
                         side.unread.extend_from_slice(bytes);
                         encode_binary(out, &side.unread, None);
                         side.unread = Vec::new();
-                        self.side = Some(side).filter(|side| !side.unsent.is_empty());
+                        if !side.unsent.is_empty() {
+                            self.side = Some(side);
+                        }
                     }
                 },
                 WsEvent::Data { bytes, .. } => {
@@ -235,7 +237,9 @@ impl Slot {
         if side.unsent.is_empty() {
             poll.registry().reregister(&mut self.stream, Token(index), Interest::READABLE)?;
         }
-        self.side = Some(side).filter(|side| !side.unsent.is_empty() || !side.unread.is_empty());
+        if !side.unsent.is_empty() || !side.unread.is_empty() {
+            self.side = Some(side);
+        }
         Ok(())
     }
 

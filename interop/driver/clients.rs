@@ -218,8 +218,13 @@ fn read_report(stdout: &str, claims: &[&str], is_success: bool, problem: &str) -
         })
         .collect();
     let has_passed = outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Passed);
-    let end = (has_passed && !is_success).then(|| ("end", Outcome::Failed(problem.to_owned())));
-    outcomes.into_iter().chain(end).map(|(claim, outcome)| Cell::new(claim, outcome)).collect()
+
+    let mut cells: Vec<Cell> =
+        outcomes.into_iter().map(|(claim, outcome)| Cell::new(claim, outcome)).collect();
+    if has_passed && !is_success {
+        cells.push(Cell::new("end", Outcome::Failed(problem.to_owned())));
+    }
+    cells
 }
 
 #[cfg(test)]

@@ -98,7 +98,8 @@ fn config(program: &Path, stored: &Stored, dir: &Path) -> Result<GroupConfig> {
     let mut config = GroupConfig::new(program, dir)?;
     for member in &mut config.0 {
         member.cluster.clone_from(&stored.urls);
-        (member.snapshot_entries, member.snapshot_tail) = (SNAPSHOT_ENTRIES, SNAPSHOT_TAIL);
+        member.snapshot_entries = SNAPSHOT_ENTRIES;
+        member.snapshot_tail = SNAPSHOT_TAIL;
     }
     Ok(config)
 }

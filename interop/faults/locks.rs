@@ -85,7 +85,8 @@ fn holders(text: &str) -> Result<Holders> {
         let token: u64 = token.parse().with_context(|| format!("malformed token: {line:.80}"))?;
         if *what == "takes" {
             ensure!(token > last, "the lock was given to token {token} after token {last}");
-            (last, found.taken) = (token, found.taken + 1);
+            last = token;
+            found.taken += 1;
         } else if token < last {
             found.late += 1;
         }

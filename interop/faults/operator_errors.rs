@@ -110,7 +110,11 @@ pub(crate) fn table(run: &mut Run<'_>) -> Result<Evidence> {
     let free = free_addrs::<6>()?.map(|addr| format!("http://{addr}"));
 
     let mut mistyped = right.cluster.clone();
-    mistyped.iter_mut().filter(|url| *url == own).for_each(|url| url.clone_from(&free[0]));
+    for url in &mut mistyped {
+        if url == own {
+            url.clone_from(&free[0]);
+        }
+    }
     // The additional voters could be the quorum of another group.
     let grown = right.cluster.iter().chain(&free).cloned().collect();
 

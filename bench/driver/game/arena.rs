@@ -247,7 +247,9 @@ fn measure_script(
     let setup = Setup::new(programs, trial.setting, Scripted)?;
     let server = setup.start(Scripted.name())?;
     let mut arguments = words(&format!("--target={} --pid={}", setup.clients, server.pid()));
-    arguments.extend(is_predicted.then(|| "--predicted".to_owned()));
+    if is_predicted {
+        arguments.push("--predicted".to_owned());
+    }
     run_load(programs, trial, &arguments, || {
         thread::sleep(DURATION);
         Ok(())

@@ -77,7 +77,8 @@ pub(super) fn measure(programs: &Programs, trial: &Trial<Setting>, side: Side) -
 
     let is_halved = trial.setting.arena == Some(Layout::Capacity { is_halved: true });
     let spinner = wrapped("chrt", "--fifo 1", programs.tied_command(edge).arg("occupy-half-core"));
-    let _spinner = is_halved.then(|| programs.spawn(cores.pin_server(&spinner), "spinner")).transpose()?;
+    let _spinner =
+        if is_halved { Some(programs.spawn(cores.pin_server(&spinner), "spinner")?) } else { None };
 
     let (mut load, pid, limit_s) = (programs.command(edge), server.pid(), trial.limit.as_secs());
     load.args(words(&format!("load {target} --pid={pid} --limit-s={limit_s}")));

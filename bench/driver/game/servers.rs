@@ -90,8 +90,9 @@ impl<'a> Setup<'a> {
         let mut command = programs.command(programs.binary("edge"));
         command.arg("application");
         let application =
-            setting.has_application.then(|| programs.start(command, "application")).transpose()?;
-        let tls = setting.has_tls.then(|| programs.make_certificate()).transpose()?;
+            if setting.has_application { Some(programs.start(command, "application")?) } else { None };
+        let tls = if setting.has_tls { Some(programs.make_certificate()?) } else { None };
+
         let [clients, api, admin] = free_addrs()?;
         let api = if node_package(side).is_some() { clients } else { api };
         Ok(Self { programs, side, clients, api, admin, tls, application })

@@ -63,8 +63,14 @@ pub fn run(engine: &mut Engine, meters: &Meters, plan: &PublishPlan) -> Result<R
 
     let (mut publishers, period) = (Vec::new(), Duration::from_millis(plan.period_ms));
     for channel in 0..plan.channels {
-        let (sender, deliveries) = plan.paced.then(|| sync_channel(1)).unzip();
-        subscribers.waiting.extend(sender);
+        let deliveries = if plan.paced {
+            let (sender, deliveries) = sync_channel(1);
+            subscribers.waiting.push(sender);
+            Some(deliveries)
+        } else {
+            None
+        };
+
         let mut apis = Api::open_all(&plan.api, engine.dialect.transport)?;
         let first = channel % apis.len();
         apis.rotate_left(first);

@@ -30,7 +30,9 @@ struct Player {
 impl Player {
     fn steer(&mut self, input: &Input) {
         self.gaps += u32::from(input.number != self.input + 1);
-        (self.input, self.dx, self.dy) = (input.number, input.dx, input.dy);
+        self.input = input.number;
+        self.dx = input.dx;
+        self.dy = input.dy;
     }
 
     fn advance(&mut self) {

@@ -57,7 +57,10 @@ pub(super) fn run(
     plan: CapacityPlan,
 ) -> Result<Report> {
     let mut players = Players::new(engine.dialect.transport, plan.spins)?;
-    let (mut rooms, mut held, mut failures, mut load_failures) = (plan.rooms, Default::default(), 0, 0);
+    let mut rooms = plan.rooms;
+    let mut held = Default::default();
+    let mut failures = 0;
+    let mut load_failures = 0;
 
     while rooms <= plan.rooms_max && failures < ATTEMPTS && load_failures < LOAD_ATTEMPTS {
         if !players.grow(engine, &game.api, rooms)? {
@@ -71,13 +74,16 @@ pub(super) fn run(
         writeln!(std::io::stderr(), "{step:.2?}, p99_us {:.0?}", report.p99_us)?;
 
         if plan.fixed {
-            (held, load_failures) = ((report, step), LOAD_ATTEMPTS * step.load_limited);
+            held = (report, step);
+            load_failures = LOAD_ATTEMPTS * step.load_limited;
             break;
         }
 
         if report.p99_us.is_some_and(|p99_us| p99_us <= micros(TICK + MARGIN)) {
             rooms = next_rooms(rooms, step.server_share / plan.core_share);
-            (held, failures, load_failures) = ((report, step), 0, 0);
+            held = (report, step);
+            failures = 0;
+            load_failures = 0;
         } else {
             failures += 1 - step.load_limited;
             load_failures += step.load_limited;

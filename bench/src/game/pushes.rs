@@ -146,7 +146,8 @@ impl Pushes {
 impl Group {
     fn send(&mut self, engine: &mut Engine, key: usize) -> Result<()> {
         let stamp = Stamp::new(key, self.number + 1);
-        (self.number, self.sent_at) = (stamp.number, Instant::now());
+        self.number = stamp.number;
+        self.sent_at = Instant::now();
 
         match &mut self.sender {
             Sender::Client(client) => {

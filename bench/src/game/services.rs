@@ -108,7 +108,8 @@ impl Match {
 
     #[notify]
     async fn input(&mut self, Msg(step): Msg<Move>) {
-        (self.state.x, self.state.y) = (step.x, step.y);
+        self.state.x = step.x;
+        self.state.y = step.y;
         self.stamp.inputs += 1;
     }
 

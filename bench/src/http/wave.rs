@@ -52,7 +52,8 @@ pub async fn run(client: impl Client, meter: Meter, plan: WavePlan) -> Result<Re
     report.set_client_cost(times_ns.len(), elapsed, cpu_ns);
     report.set_times(&times_ns);
     report.total_ms = Some(elapsed.as_secs_f64() * 1000.0);
-    (report.lost, report.wrong) = (Some(lost), Some(wrong));
+    report.lost = Some(lost);
+    report.wrong = Some(wrong);
     Ok(report)
 }
 

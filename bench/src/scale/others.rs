@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 
 use crate::dialect::{Dialect, Outbox, Transport, kind};
 use crate::inbound::{Inbound, next_packet};
@@ -81,7 +81,8 @@ impl Line {
                 return Ok(found);
             }
             let len = self.stream.read(&mut buffer).context("no answer")?;
-            self.received.extend_from_slice(buffer.get(..len).filter(|_| len > 0).context("the end")?);
+            ensure!(len > 0, "the end");
+            self.received.extend_from_slice(&buffer[..len]);
         }
     }
 }

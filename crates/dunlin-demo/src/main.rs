@@ -24,9 +24,15 @@ async fn main() -> anyhow::Result<()> {
 
 /// The commit of the clone in which `cargo run` has just built this program, for the cluster page.
 fn commit() -> Option<String> {
-    let folder =
-        std::env::var("CARGO_MANIFEST_DIR").ok().filter(|path| path == env!("CARGO_MANIFEST_DIR"))?;
+    let folder = std::env::var("CARGO_MANIFEST_DIR").ok()?;
+    if folder != env!("CARGO_MANIFEST_DIR") {
+        return None;
+    }
+
     let args = ["-C", &folder, "--git-dir=../../.git", "rev-parse", "HEAD"];
-    let output = Command::new("git").args(args).output().ok().filter(|output| output.status.success())?;
+    let output = Command::new("git").args(args).output().ok()?;
+    if !output.status.success() {
+        return None;
+    }
     String::from_utf8(output.stdout).ok()
 }

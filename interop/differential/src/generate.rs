@@ -55,13 +55,12 @@ pub(crate) fn generate(seed: u64) -> Schedule {
     while all > 0 && steps.len() < count {
         // Choose a verb with a probability in proportion to its weight.
         let mut place = random.u64(..all);
-        let chosen = weights.iter().find(|(_, weight)| {
-            let is_here = place < *weight;
-            place = place.saturating_sub(*weight);
-            is_here
-        });
-        if let Some((verb, _)) = chosen {
-            steps.push(Step { verb, args: args(verb, voters, random) });
+        for (verb, weight) in weights {
+            if place < weight {
+                steps.push(Step { verb, args: args(verb, voters, random) });
+                break;
+            }
+            place -= weight;
         }
     }
 

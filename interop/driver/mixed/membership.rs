@@ -88,7 +88,9 @@ pub(crate) fn removes(group: &mut Group) -> Result<Evidence> {
     for (leader, removed) in REMOVALS {
         let pause = remove(group, leader, removed)
             .with_context(|| format!("member {removed} is removed while {leader} leads"))?;
-        pauses.extend((leader == removed).then_some(pause.as_millis()));
+        if leader == removed {
+            pauses.push(pause.as_millis());
+        }
     }
     let initial = Group::initial_ids();
     group.wait_view("the initial members are the voters", |view| view.voters == initial)?;
@@ -113,8 +115,11 @@ fn remove(group: &mut Group, leader: u64, removed: u64) -> Result<Duration> {
             response.map_or(true, |response| response.status == 204).then_some(())
         })?;
     } else {
-        let other = group.of_other_kind(leader).ok().filter(|other| *other != removed);
-        group.change(other.unwrap_or(leader), "DELETE", &path, "")?;
+        let through = match group.of_other_kind(leader) {
+            Ok(other) if other != removed => other,
+            _ => leader,
+        };
+        group.change(through, "DELETE", &path, "")?;
     }
 
     // dunlin's members propose again what was lost with a leader.

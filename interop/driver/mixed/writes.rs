@@ -82,7 +82,8 @@ impl Writes {
     ) -> Result<Summary> {
         self.is_over.store(false, Ordering::Relaxed);
         let mut record = self.record.lock();
-        (record.last, record.summary) = (None, Summary::default());
+        record.last = None;
+        record.summary = Summary::default();
         drop(record);
 
         thread::scope(|scope| {

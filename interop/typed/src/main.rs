@@ -167,7 +167,9 @@ impl Table {
     async fn play(&mut self, room: Room, session: Session, Msg(played): Msg<Move>) -> Result<u32> {
         let player = self.players.get_mut(&session.id().to_string()).ok_or(JoinError::NoName)?;
         room.broadcast(&Line { from: player.name.clone(), text: format!("{played:?}") })?;
-        (player.points, player.last, self.round) = (player.points + 1, Some(played), self.round + 1);
+        player.points += 1;
+        player.last = Some(played);
+        self.round += 1;
         Ok(player.points)
     }
 

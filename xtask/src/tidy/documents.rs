@@ -259,8 +259,9 @@ fn rust_blocks(text: &str) -> Vec<(usize, String)> {
         let fence = line.trim_start().strip_prefix("```");
         match (&mut open, fence) {
             (Some(_), Some(_)) => {
-                let closed = open.take().filter(|(is_rust, ..)| *is_rust);
-                blocks.extend(closed.map(|(_, line_number, block)| (line_number, block)));
+                if let Some((true, line_number, block)) = open.take() {
+                    blocks.push((line_number, block));
+                }
             }
             (None, Some(language)) => open = Some((language.starts_with("rust"), index + 1, String::new())),
             (Some((_, _, block)), None) => {

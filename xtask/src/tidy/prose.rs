@@ -81,7 +81,8 @@ fn scan(text: &str, language: Language, keep: fn(&str) -> Option<String>) -> Str
             Some((len, is_prose)) => (rest.get(..len).unwrap_or(rest), is_prose),
             None => (rest.get(..first.len_utf8()).unwrap_or(rest), false),
         };
-        match is_prose.then_some(token).and_then(keep) {
+        let kept = if is_prose { keep(token) } else { None };
+        match kept {
             Some(kept) => prose.push_str(&kept),
             None => prose.extend(token.chars().map(|c| if c == '\n' { c } else { BLANK })),
         }
@@ -116,7 +117,11 @@ fn token(text: &str, language: Language, is_in_name: bool) -> Option<(usize, boo
 fn raw_string_len(text: &str) -> Option<usize> {
     let hashes = text.get(1..)?.chars().take_while(|c| *c == '#').count();
     let start = hashes + 2;
-    let body = text.get(start..).filter(|_| text.get(hashes + 1..start) == Some("\""))?;
+    if text.get(hashes + 1..start) != Some("\"") {
+        return None;
+    }
+
+    let body = text.get(start..)?;
     let end = format!("\"{}", "#".repeat(hashes));
     Some(body.find(&end).map_or(text.len(), |at| start + at + end.len()))
 }

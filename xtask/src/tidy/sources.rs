@@ -101,17 +101,20 @@ fn first_line(file: &Source) -> Option<Finding> {
 
     let words = markers.iter().find_map(|marker| line.strip_prefix(marker));
     let is_described = words.is_some_and(|words| words.split_whitespace().count() >= 3);
-    (!is_described).then(|| {
-        let marker = markers.first().copied().unwrap_or("//");
-        Finding::at_line(&file.path, 1, format!("the first line must describe the file, after `{marker}`"))
-    })
+    if is_described {
+        return None;
+    }
+
+    let marker = markers.first().copied().unwrap_or("//");
+    Some(Finding::at_line(&file.path, 1, format!("the first line must describe the file, after `{marker}`")))
 }
 
 fn refused_name(file: &Source) -> Option<Finding> {
     let stem = file.name().split('.').next().unwrap_or_default();
-    REFUSED_NAMES.contains(&stem).then(|| {
-        Finding::new(&file.path, format!("`{stem}` does not describe the content; name what the file does"))
-    })
+    if !REFUSED_NAMES.contains(&stem) {
+        return None;
+    }
+    Some(Finding::new(&file.path, format!("`{stem}` does not describe the content; name what the file does")))
 }
 
 /// Whether the line leaves a test out of `cargo test` for an accepted reason. `.ci/run` runs such tests.

@@ -42,7 +42,8 @@ pub(super) fn run(arguments: &Arguments) -> Result<()> {
         if let Some(url) = &arguments.postgres {
             let postgres = Postgres::new(url)?;
             postgres.prepare(true).await?;
-            (app, rules) = (app.history_store(postgres), rules.stored());
+            app = app.history_store(postgres);
+            rules = rules.stored();
         }
         if let Some(secret) = &arguments.entrances {
             let pusher = Pusher::new(NAMESPACE, NAMESPACE, secret);

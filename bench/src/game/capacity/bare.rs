@@ -64,7 +64,8 @@ pub fn serve(mut listener: TcpListener) -> io::Result<()> {
                 patch.resize(PATCH_LEN.into(), 0);
                 stream.write_all(&patch)?;
             }
-            (phase, due) = ((phase + 1) % PHASES, due + TICK / PHASES);
+            phase = (phase + 1) % PHASES;
+            due += TICK / PHASES;
         }
     }
 }

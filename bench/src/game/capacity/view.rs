@@ -43,7 +43,8 @@ impl View {
     /// `None` if the room has received an input out of sequence.
     pub(super) fn last_input(&self, own_dx: f64) -> Option<u32> {
         let own = self.entries.iter().find(|[_, _, dx, ..]| (dx - own_dx).abs() < 0.01);
-        own.map_or(Some(0), |[.., input, gaps]| (*gaps == 0.0).then_some(*input as u32))
+        let Some([.., input, gaps]) = own else { return Some(0) };
+        if *gaps == 0.0 { Some(*input as u32) } else { None }
     }
 
     pub(super) fn apply_dunlin(&mut self, push: &[u8]) -> Option<()> {
@@ -167,7 +168,11 @@ impl<'a> Reader<'a> {
     fn key(&mut self) -> Option<&'a [u8]> {
         let key = usize::try_from(self.uint()?).ok()?;
         match key % 4 {
-            0 => self.bytes(key / 4).inspect(|name| self.names.push(name)),
+            0 => {
+                let name = self.bytes(key / 4)?;
+                self.names.push(name);
+                Some(name)
+            }
             1 => self.names.get(key / 4).copied(),
             2 => Some(&[]),
             _ => None,
