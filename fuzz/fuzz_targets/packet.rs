@@ -11,6 +11,7 @@ type Decoded = (Vec<(PacketKind, Vec<u8>)>, Option<PacketError>);
 fn decode(stream: &[u8], piece_len: usize) -> Decoded {
     let mut decoder = PacketDecoder::new();
     let mut packets = Vec::new();
+
     for mut input in stream.chunks(piece_len) {
         loop {
             match decoder.decode(&mut input, LIMIT) {
@@ -22,10 +23,12 @@ fn decode(stream: &[u8], piece_len: usize) -> Decoded {
                 Err(error) => return (packets, Some(error)),
             }
         }
+
         assert!(input.is_empty());
         assert!(decoder.buffered_len() < 4 + LIMIT);
         assert_eq!(decoder.is_idle(), decoder.buffered_len() == 0);
     }
+
     (packets, None)
 }
 

@@ -21,6 +21,7 @@ fn check(view: &LocalView<'_>, sent: &Message, taken: &Message) {
     assert!([taken.index, taken.commit, taken.reject_hint].iter().all(|index| *index <= INDEX_MAX));
     assert!(taken.entries.iter().all(|entry| entry.entry_type().is_ok()));
     assert!(taken.msg_type == 7 || taken.snapshot == Snapshot::default());
+
     match taken.msg_type {
         2 => assert!(sent.term == 0 && !taken.entries.is_empty()),
         3 => {

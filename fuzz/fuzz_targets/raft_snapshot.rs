@@ -13,6 +13,7 @@ type Decoded = (Option<Message>, Vec<u8>, Result<u64, SnapshotError>);
 fn decode(stream: &[u8], piece_len: usize) -> Decoded {
     let mut decoder = SnapshotDecoder::new(LIMITS);
     let (mut head, mut database) = (None, Vec::new());
+
     for mut input in stream.chunks(piece_len) {
         loop {
             match decoder.decode(&mut input) {
@@ -28,9 +29,11 @@ fn decode(stream: &[u8], piece_len: usize) -> Decoded {
                 Err(error) => return (head, database, Err(error)),
             }
         }
+
         assert!(input.is_empty());
         assert!(decoder.buffered_len() < LIMITS.snapshot_message_len_max);
     }
+
     let end = decoder.handle_end();
     assert_eq!(end.is_ok(), head.is_some());
     (head, database, end)

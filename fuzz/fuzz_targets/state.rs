@@ -35,11 +35,13 @@ fn pushes(mut data: &[u8]) {
 fn values(data: &[u8]) {
     let mut replica = Replica::new("Table", None);
     replica.start();
+
     let (mut base, mut time) = (None, 0);
     for value in
         data.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice::<Value>(line).ok())
     {
         let Ok(current) = Encoded::new(&value, base.as_ref()) else { continue };
+
         let kind = match base {
             Some(_) => PushKind::Patch { distance: NonZeroU64::MIN },
             None => PushKind::Snapshot { service: "Table", key: "" },
@@ -47,6 +49,7 @@ fn values(data: &[u8]) {
         let mut push = Vec::new();
         Head { stream: [0; 4], time, kind }.encode(&mut push);
         encode_part("v", base.as_ref(), &current, &mut push);
+
         replica.handle_push(Millis::ZERO, &push).expect("a client takes what the encoder makes");
         assert_eq!(replica.state().and_then(|state| state.read().ok()), Some(json!({"v": value})));
         (base, time) = (Some(current), time + 1);

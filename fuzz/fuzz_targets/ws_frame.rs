@@ -18,6 +18,7 @@ fn decode(stream: &[u8], piece_len: usize, role: Role) -> (Vec<Seen>, Option<WsE
     let mut decoder = WsDecoder::new();
     let mut seen = Vec::new();
     let mut message = Vec::new();
+
     for mut input in bytes.chunks_mut(piece_len) {
         loop {
             match decoder.decode(&mut input, role, &LIMITS) {
@@ -35,6 +36,7 @@ fn decode(stream: &[u8], piece_len: usize, role: Role) -> (Vec<Seen>, Option<WsE
         }
         assert!(input.is_empty());
     }
+
     (seen, None)
 }
 

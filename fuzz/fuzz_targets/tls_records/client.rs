@@ -40,6 +40,7 @@ impl Client {
         let (client, server) = CONFIGS[usize::from(choice) % CONFIGS.len()].clone();
         let mut server = Server::new(server);
         let mut conn = UnbufferedClientConnection::new(client, "localhost".try_into().unwrap()).unwrap();
+
         let (mut input, mut buffer, mut is_open) = (Vec::new(), [0; 1024], false);
         while !is_open {
             input.extend(server.output());
@@ -54,6 +55,7 @@ impl Client {
             }
             input.drain(..discard);
         }
+
         assert!(input.is_empty() && !server.stream.is_handshaking());
         let (ExtractedSecrets { tx: (sent, tx), rx: (received, rx) }, schedule) =
             conn.dangerous_into_kernel_connection().unwrap();

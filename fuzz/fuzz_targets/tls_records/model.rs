@@ -60,10 +60,12 @@ impl Model {
         if payload.len() > PLAINTEXT_LEN_MAX {
             return self.fail(RECORD_OVERFLOW);
         }
+
         // In TLS 1.3 the type is the last byte before the padding of zeros.
         while let (true, 0, [rest @ .., last]) = (self.is_tls13, kind, payload) {
             (kind, payload) = (*last, rest);
         }
+
         self.without_data = if kind == DATA && !payload.is_empty() { 0 } else { self.without_data + 1 };
         match (kind, payload) {
             (HANDSHAKE, [_, ..]) => self.handle_handshake(payload),
@@ -77,6 +79,7 @@ impl Model {
             (ALERT, [_, _]) => (self.end, self.is_write_closed) = (Some(End::Failed), true),
             _ => self.fail(UNEXPECTED_MESSAGE),
         }
+
         if self.without_data > 32 {
             self.fail(UNEXPECTED_MESSAGE);
         }
