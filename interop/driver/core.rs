@@ -35,7 +35,7 @@ pub(crate) struct CoreArgs {
 /// # Errors
 ///
 /// When the two sides differ, or one of them cannot be built.
-#[expect(clippy::print_stdout, reason = "it is the output of this chore")]
+#[expect(clippy::print_stdout, reason = "it is the output of this task")]
 pub(crate) fn run(args: &CoreArgs) -> Result<()> {
     let etcd = match build_go(&root()?.join("interop/go-raft"), "raft", ".") {
         Ok(etcd) => etcd,

@@ -27,11 +27,11 @@ use clap::{Parser, Subcommand};
 #[command(name = "cargo xtask")]
 struct Arguments {
     #[command(subcommand)]
-    chore: Chore,
+    task: Task,
 }
 
 #[derive(Debug, Subcommand)]
-enum Chore {
+enum Task {
     /// Attack a gate with default settings, and write the results to docs/abuse.md.
     Abuse,
     /// Measure dunlin beside other programs.
@@ -50,13 +50,13 @@ enum Chore {
 }
 
 fn main() -> Result<()> {
-    match Arguments::parse().chore {
-        Chore::Abuse => abuse::run(),
-        Chore::Bench(arguments) => bench::run(&arguments),
-        Chore::Dist(arguments) => dist::run(&arguments),
-        Chore::Faults(arguments) => faults::run(&arguments),
-        Chore::Interop(interop) => interop.run(),
-        Chore::Sim(arguments) => sim::run(&arguments),
-        Chore::Tidy(arguments) => tidy::run(&arguments),
+    match Arguments::parse().task {
+        Task::Abuse => abuse::run(),
+        Task::Bench(arguments) => bench::run(&arguments),
+        Task::Dist(arguments) => dist::run(&arguments),
+        Task::Faults(arguments) => faults::run(&arguments),
+        Task::Interop(interop) => interop.run(),
+        Task::Sim(arguments) => sim::run(&arguments),
+        Task::Tidy(arguments) => tidy::run(&arguments),
     }
 }

@@ -136,7 +136,7 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     report(&findings, files.len())
 }
 
-#[expect(clippy::print_stdout, reason = "the findings are the output of this chore")]
+#[expect(clippy::print_stdout, reason = "the findings are the output of this task")]
 fn report(findings: &[Finding], files: usize) -> Result<()> {
     for finding in findings {
         println!("{finding}");
