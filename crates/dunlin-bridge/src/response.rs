@@ -64,7 +64,7 @@ impl Outcome {
     fn of_refusal(url: &Url, kind: Kind, response: &Response<Bytes>) -> Self {
         let status = response.status();
         let text = url.hidden_in(response.body());
-        let text = text.trim_start_matches('\u{feff}').trim();
+        let text = text.trim();
         let timed = |error| with_retry_after(error, retry_after(response));
         // A client gives up after a rejected login or subscription, so a missing route must not go unnoticed.
         let is_final = matches!(kind, Kind::Login | Kind::Subscribe);

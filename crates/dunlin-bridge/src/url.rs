@@ -50,7 +50,7 @@ impl Url {
     /// hold a key.
     pub(crate) fn hidden_in(&self, body: &[u8]) -> String {
         let pairs = self.0.query().into_iter().flat_map(|query| query.split('&'));
-        let text = String::from_utf8_lossy(body).into_owned();
+        let text = encoding_rs::UTF_8.decode(body).0.into_owned();
         pairs.filter(|pair| !pair.is_empty()).fold(text, |text, pair| text.replace(pair, &masked_query(pair)))
     }
 }

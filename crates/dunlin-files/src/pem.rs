@@ -120,6 +120,10 @@ fn section(part: &str, line: usize) -> Result<Section, Reason> {
 /// Parses all objects of type `T` in a PEM file, which must contain at least one. `expected` names the type.
 pub(crate) fn objects<T: PemObject>(text: &str, expected: &'static str) -> Result<Vec<T>, Reason> {
     let sections = sections(text)?;
+    if sections.is_empty() && text.contains(char::REPLACEMENT_CHARACTER) {
+        return Err(Reason::NotPem);
+    }
+
     let mut objects = Vec::new();
     for section in &sections {
         objects.extend(section.decode()?.and_then(|(kind, der)| T::from_pem(kind, der)));

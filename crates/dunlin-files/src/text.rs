@@ -4,13 +4,14 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
+use encoding_rs::UTF_8;
+
 use crate::error::{FileError, Reason};
 
 /// Maximum file size. A bundle of all public CAs takes a quarter of a megabyte.
 pub const FILE_LEN_MAX: u64 = 4 << 20;
 
-/// Reads a text file, stripping any byte-order mark. Also decodes UTF-16 with a byte-order mark, which
-/// PowerShell writes.
+/// Reads a text file, as [`decode_text`] decodes it.
 ///
 /// # Errors
 ///
@@ -21,12 +22,7 @@ pub fn read_text(path: &Path) -> Result<String, FileError> {
 
 /// Reads a PEM file. Text between its sections may be in any encoding.
 pub(crate) fn read_pem(path: &Path) -> Result<String, FileError> {
-    let bytes = read(path)?;
-    let text = decode_text(&bytes).or_else(|| {
-        let text = String::from_utf8_lossy(&bytes);
-        text.contains("-----BEGIN ").then(|| text.into_owned())
-    });
-    text.ok_or_else(|| FileError::new(path, Reason::NotPem))
+    Ok(UTF_8.decode(&read(path)?).0.into_owned())
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, FileError> {
@@ -45,24 +41,12 @@ fn read(path: &Path) -> Result<Vec<u8>, FileError> {
     }
 }
 
-/// Decodes a file's bytes, or returns `None` if they are not text.
+/// Decodes UTF-8, or the UTF-16 with a byte order mark that PowerShell writes, and strips the mark. Returns
+/// `None` for malformed text, because a replaced character would change a secret.
 #[must_use]
 pub fn decode_text(bytes: &[u8]) -> Option<String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (units, odd) = rest.as_chunks::<2>();
-        let units: Vec<u16> = units.iter().copied().map(unit).collect();
-        if odd.is_empty() { String::from_utf16(&units).ok() } else { None }
-    };
-    if let Some(rest) = bytes.strip_prefix(b"\xef\xbb\xbf") {
-        return str::from_utf8(rest).ok().map(str::to_owned);
-    }
-    if let Some(rest) = bytes.strip_prefix(b"\xff\xfe") {
-        return utf16(rest, u16::from_le_bytes);
-    }
-    if let Some(rest) = bytes.strip_prefix(b"\xfe\xff") {
-        return utf16(rest, u16::from_be_bytes);
-    }
-    str::from_utf8(bytes).ok().map(str::to_owned)
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    if is_malformed { None } else { Some(text.into_owned()) }
 }
 
 /// Strips what a value picks up on its way from a file or secret into an environment variable: surrounding
@@ -96,6 +80,25 @@ mod tests {
         }
         assert_eq!(decode_text(b"\xff\xfen"), None, "half a character");
         assert_eq!(decode_text(b"n\xe9\n"), None, "Latin-1");
+    }
+
+    #[test]
+    fn a_certificate_opens_as_windows_saves_it_and_one_in_der_is_named_as_binary() {
+        let certificate = rcgen::generate_simple_self_signed([]).unwrap().cert;
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            crate::certificates(file.path())
+        };
+
+        let text = format!("\u{feff}{}", certificate.pem().replace('\n', "\r\n"));
+        let utf16 = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+        for bytes in [text.as_bytes(), &utf16(u16::to_le_bytes), &utf16(u16::to_be_bytes)] {
+            assert_eq!(read(bytes).unwrap(), std::slice::from_ref(certificate.der()));
+        }
+
+        let error = read(certificate.der()).unwrap_err();
+        assert!(matches!(error.reason, Reason::NotPem), "{error:?}");
     }
 
     #[test]

@@ -1,21 +1,17 @@
 //! Routes for tab completion, collected from the server's dictionary, a file, and previous commands.
 
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use dunlin_client::Client;
+use dunlin_files::read_text;
 
 use super::body::printable;
 use super::line::COMMANDS;
 
 /// Maximum number of routes, equal to the number of dictionary codes.
 const ROUTES_MAX: usize = 1 << 16;
-
-/// Maximum size of a routes file.
-const FILE_LEN_MAX: u64 = 4 << 20;
 
 /// Maximum length of a route in a message, in bytes.
 const ROUTE_LEN_MAX: usize = 255;
@@ -29,15 +25,7 @@ pub(super) struct Routes {
 impl Routes {
     /// Reads a file with one route per line, and comments after `#`.
     pub(super) fn read(path: &Path) -> Result<Self> {
-        let mut text = String::new();
-        let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let len = file.take(FILE_LEN_MAX + 1).read_to_string(&mut text);
-        let len = len.with_context(|| format!("cannot read {}", path.display()))?;
-        ensure!(
-            u64::try_from(len).is_ok_and(|len| len <= FILE_LEN_MAX),
-            "{} is longer than {FILE_LEN_MAX} bytes; expected one route per line",
-            path.display()
-        );
+        let text = read_text(path)?;
         let mut routes = Self::default();
         routes.add(text.lines().map(|line| line.split('#').next().unwrap_or_default()));
         Ok(routes)
@@ -130,7 +118,7 @@ mod tests {
     fn a_file_has_a_route_per_line_and_comments() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("routes.txt");
-        std::fs::write(&path, "# the chat\nChat.join  # enters\n\nChat.say\nno route\n").unwrap();
+        std::fs::write(&path, "\u{feff}Chat.join  # enters\r\n# the chat\n\nChat.say\nno route\n").unwrap();
         let routes = Routes::read(&path).unwrap();
         assert_eq!(routes.iter().collect::<Vec<_>>(), ["Chat.join", "Chat.say"]);
         let error = Routes::read(&dir.path().join("none.txt")).unwrap_err();

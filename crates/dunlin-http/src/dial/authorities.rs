@@ -39,10 +39,10 @@ pub(crate) struct Authorities {
 impl Authorities {
     /// Adds every certificate in a PEM bundle.
     pub(crate) fn add_pem(&mut self, pem: &[u8]) -> Result<(), AuthorityError> {
-        // Windows editors add a byte-order mark, which would hide the first certificate.
-        let pem = pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem);
+        // Windows editors add a byte order mark, which would hide the first certificate.
+        let (pem, ..) = encoding_rs::UTF_8.decode(pem);
         let mut found = Vec::new();
-        for (index, certificate) in CertificateDer::pem_slice_iter(pem).enumerate() {
+        for (index, certificate) in CertificateDer::pem_slice_iter(pem.as_bytes()).enumerate() {
             let position = index + 1;
             let certificate = certificate.map_err(|_| AuthorityError::InvalidPem { position })?;
             let added = RootCertStore::empty().add(certificate.clone());

@@ -186,10 +186,12 @@ async fn authorities_of_a_pem_file_are_trusted_with_any_line_ends_and_byte_order
     let authority = Authority::new();
     let pem = authority.pem();
     let comment = format!("# The company's own authority\n\n{pem}");
-    for text in [pem.clone(), format!("\u{feff}{pem}"), pem.replace('\n', "\r\n"), comment] {
+    let texts = [pem.clone(), format!("\u{feff}{pem}"), pem.replace('\n', "\r\n"), comment];
+    let utf16 = format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for bytes in texts.map(String::into_bytes).into_iter().chain([utf16]) {
         let (_net, builder) = server(&authority, authority.sign("host.test", 2999), &[], false);
-        let transport = builder.add_authorities(text.as_bytes()).unwrap().build();
-        assert_eq!(fetch(&transport, TLS_URL).await.unwrap(), "HTTP/1.1", "{text}");
+        let transport = builder.add_authorities(&bytes).unwrap().build();
+        assert_eq!(fetch(&transport, TLS_URL).await.unwrap(), "HTTP/1.1", "{}", bytes.escape_ascii());
     }
 }
 

@@ -49,7 +49,7 @@ export class Compiler {
     const ts = this.#ts;
     const settings = this.#settings.of(path);
     // `restoreLines` needs line feeds in the source, and would put code on the line of a hashbang.
-    const text = source.replace(/\r\n?/g, "\n").replace(/^\uFEFF?#!.*/, "");
+    const text = source.replace(/\r\n?/g, "\n").replace(/^#!.*/, "");
     const file = parse(ts, text);
 
     const hasCommonJs = file.statements.some((statement) => isExportEquals(ts, statement) || isImportRequire(ts, statement));

@@ -42,7 +42,7 @@ function typeIn(manifest) {
   }
 }
 
-/** @param {string | URL} file */
+/** Node has no decoder that selects the encoding by the byte order mark. @param {string | URL} file */
 function textOf(file) {
   const bytes = fs.readFileSync(file);
   return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : "utf-8").decode(bytes);

@@ -71,8 +71,8 @@ fn decode_body(headers: &HeaderMap, body: &[u8]) -> Result<String, BoxError> {
         return Err(format!("the decompressed body is longer than {BODY_LEN_MAX} bytes").into());
     }
 
-    let text = plain.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&plain);
-    Ok(String::from_utf8_lossy(text).into_owned())
+    // In the Fetch standard, a body is UTF-8 whatever its byte order mark says.
+    Ok(encoding_rs::UTF_8.decode_with_bom_removal(&plain).0.into_owned())
 }
 
 /// A script's connection pool. The default one is created on first use.

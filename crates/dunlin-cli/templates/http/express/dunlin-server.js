@@ -21,8 +21,10 @@ import { Webhook } from "standardwebhooks";
 
 /** Reads an environment variable, or falls back to a UTF-8 or UTF-16 file in this directory. @param {string} variable @param {string} file */
 function setting(variable, file) {
-  const text = process.env[variable] || readFileSync(new URL(file, import.meta.url), "latin1");
-  return text.replace(/[^\n -~]/g, "").trim();
+  const value = process.env[variable];
+  if (value) return value.trim();
+  const bytes = readFileSync(new URL(file, import.meta.url));
+  return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8").decode(bytes).trim();
 }
 
 // One secret per line; there are two during a rotation. Comments, quotes and `DUNLIN_SECRET=` are ignored.

@@ -45,8 +45,10 @@ class Grant(TypedDict, total=False):
 
 def _setting(variable: str, file: str) -> str:
     """Reads an environment variable, or falls back to a UTF-8 or UTF-16 file in this directory."""
-    text = os.environ.get(variable) or Path(__file__).with_name(file).read_text("ascii", "ignore")
-    return text.replace("\0", "").strip()
+    if value := os.environ.get(variable):
+        return value.strip()
+    content = Path(__file__).with_name(file).read_bytes()
+    return content.decode(json.detect_encoding(content)).strip()
 
 
 # One secret per line; there are two during a rotation. Comments, quotes and `DUNLIN_SECRET=` are ignored.

@@ -28,6 +28,7 @@ import org.springframework.web.bind.annotation.RestControllerAdvice;
 import org.springframework.web.client.RestClient;
 import org.springframework.web.server.ResponseStatusException;
 import org.springframework.web.servlet.mvc.method.annotation.RequestBodyAdviceAdapter;
+import org.yaml.snakeyaml.reader.UnicodeReader;
 
 /**
  * Connects your app to dunlin: verifies each request body of type {@link Call}, pushes and publishes. Copy it
@@ -129,7 +130,10 @@ class Dunlin extends RequestBodyAdviceAdapter {
     /** Reads an environment variable, or falls back to a UTF-8 or UTF-16 file in the working directory. */
     private static String setting(String variable, String file) throws IOException {
         String value = System.getenv().getOrDefault(variable, "");
-        String text = value.isBlank() ? Files.readString(Path.of(file), StandardCharsets.ISO_8859_1) : value;
-        return text.replaceAll("[^\\n -~]", "").strip();
+        if (!value.isBlank()) return value.strip();
+        // Spring Boot includes this reader, which selects the encoding by the byte order mark.
+        try (var reader = new UnicodeReader(Files.newInputStream(Path.of(file)))) {
+            return reader.readAllAsString().strip();
+        }
     }
 }

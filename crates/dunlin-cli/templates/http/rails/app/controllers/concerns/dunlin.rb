@@ -12,7 +12,7 @@ module Dunlin
 
   # Reads an environment variable, or falls back to a UTF-8 or UTF-16 file in the project.
   def self.setting(variable, file)
-    (ENV[variable].presence || Rails.root.join(file).binread).delete("^\n -~").strip
+    (ENV[variable].presence || Rails.root.join(file).read(mode: "rb:BOM|UTF-8:UTF-8")).strip
   end
 
   # One secret per line; there are two during a rotation. Comments, quotes and `DUNLIN_SECRET=` are ignored.
