@@ -1,7 +1,10 @@
 //! Server addresses: `ws://`, `wss://`, `tcp://` and `tls://`.
 
+use std::net::Ipv6Addr;
+
 use dunlin_net::masked_url;
 use dunlin_wire::gather::GATE_PARAMETER;
+use http::Uri;
 
 /// A parsed server address.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,8 +28,9 @@ pub enum UrlError {
         /// The address.
         url: String,
     },
-    /// The host is missing, or contains user information, spaces or unbalanced brackets.
-    #[error("invalid host in {url:?}")]
+    /// The host is missing, malformed or preceded by user information, or the address has a character that
+    /// needs percent-encoding, such as a space.
+    #[error("invalid host or unescaped character in {url:?}")]
     Host {
         /// The address.
         url: String,
@@ -48,27 +52,33 @@ pub enum UrlError {
 impl Address {
     pub(crate) fn parse(url: &str) -> Result<Self, UrlError> {
         let shown = || masked_url(url);
-        let (scheme, rest) = url.split_once("://").ok_or_else(|| UrlError::Scheme { url: shown() })?;
-        let (is_websocket, is_tls) = match scheme.to_ascii_lowercase().as_str() {
-            "ws" => (true, false),
-            "wss" => (true, true),
-            "tcp" => (false, false),
-            "tls" => (false, true),
+        let uri = match url.parse::<Uri>() {
+            Ok(uri) => uri,
+            Err(_) if url.contains("://") => return Err(UrlError::Host { url: shown() }),
+            Err(_) => return Err(UrlError::Scheme { url: shown() }),
+        };
+
+        let (is_websocket, is_tls) = match uri.scheme_str().map(str::to_ascii_lowercase).as_deref() {
+            Some("ws") => (true, false),
+            Some("wss") => (true, true),
+            Some("tcp") => (false, false),
+            Some("tls") => (false, true),
             _ => return Err(UrlError::Scheme { url: shown() }),
         };
-        // Fragments are not sent to servers.
-        let rest = rest.split_once('#').map_or(rest, |(rest, _)| rest);
-        let authority_len = rest.find(['/', '?']).unwrap_or(rest.len());
-        let (authority, path) = rest.split_at(authority_len);
-        if !is_websocket && !matches!(path, "" | "/") {
+
+        let path = match uri.query() {
+            Some(query) => format!("{}?{query}", uri.path()),
+            None => uri.path().to_owned(),
+        };
+        if !is_websocket && path != "/" {
             return Err(UrlError::Path { url: shown() });
         }
-        let (host, port) = split_authority(authority).ok_or_else(|| UrlError::Host { url: shown() })?;
+
+        let (host, port) = host_and_port(&uri).ok_or_else(|| UrlError::Host { url: shown() })?;
         let port = match (port, is_websocket) {
             ("", true) => default_port(is_tls),
             (port, _) => parse_port(port).ok_or_else(|| UrlError::Port { url: shown() })?,
         };
-        let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         Ok(Self { is_tls, is_websocket, host: host.to_owned(), port, path })
     }
 
@@ -98,19 +108,24 @@ fn parse_port(port: &str) -> Option<u16> {
     port.parse().ok().filter(|&port| is_number && port != 0)
 }
 
-/// Splits `host:port` or `[host]:port`. The port may be missing.
-fn split_authority(authority: &str) -> Option<(&str, &str)> {
-    let (host, port) = if let Some(bracketed) = authority.strip_prefix('[') {
-        let (host, rest) = bracketed.split_once(']')?;
-        let is_rest = rest.is_empty() || rest.starts_with(':');
-        (host.parse::<std::net::Ipv6Addr>().is_ok() && is_rest)
-            .then_some((host, rest.trim_start_matches(':')))?
-    } else {
-        authority.split_once(':').unwrap_or((authority, ""))
+/// Returns the host without brackets, and the port's text, which may be empty. [`Uri::port`] can't tell an
+/// invalid port from a missing one.
+fn host_and_port(uri: &Uri) -> Option<(&str, &str)> {
+    let authority = uri.authority()?;
+    let host = authority.host();
+    if host.is_empty() || authority.as_str().contains('@') {
+        return None;
+    }
+
+    let port = match authority.as_str().strip_prefix(host)? {
+        "" => "",
+        rest => rest.strip_prefix(':')?,
     };
-    let is_host = !host.is_empty()
-        && host.chars().all(|c| !c.is_whitespace() && !c.is_control() && !"@[]\\\"<>^`{|}".contains(c));
-    is_host.then_some((host, port))
+
+    let Some(bracketed) = host.strip_prefix('[') else { return Some((host, port)) };
+    let address = bracketed.strip_suffix(']')?;
+    address.parse::<Ipv6Addr>().ok()?;
+    Some((address, port))
 }
 
 #[cfg(test)]
@@ -127,6 +142,7 @@ mod tests {
         assert_eq!(parse("ws://a:1/p?q=1#f"), (true, false, "a".into(), 1, "/p?q=1".into()));
         assert_eq!(parse("WSS://a.example"), (true, true, "a.example".into(), 443, "/".into()));
         assert_eq!(parse("ws://[::1]?q"), (true, false, "::1".into(), 80, "/?q".into()));
+        assert_eq!(parse("ws://a/é?k=%20|é"), (true, false, "a".into(), 80, "/é?k=%20|é".into()));
         assert_eq!(parse("tcp://127.0.0.1:3250"), (false, false, "127.0.0.1".into(), 3250, "/".into()));
         assert_eq!(parse("tls://[::1]:3250/"), (false, true, "::1".into(), 3250, "/".into()));
     }
@@ -146,13 +162,13 @@ mod tests {
         for url in ["", "a:1", "http://a", "ws:/a"] {
             assert_eq!(error(url), UrlError::Scheme { url: url.to_owned() });
         }
-        for url in ["ws://", "ws://:80", "ws://[::1", "ws://[a]", "ws://[::1]x", "ws://a b"] {
+        for url in ["ws://", "ws://:80", "ws://[::1", "ws://[a]", "ws://[::1]x", "ws://a b", "ws://a/b c"] {
             assert_eq!(error(url), UrlError::Host { url: url.to_owned() });
         }
         for url in ["tcp://a", "ws://a:0", "ws://a:65536", "ws://a:+1", "ws://a:x"] {
             assert_eq!(error(url), UrlError::Port { url: url.to_owned() });
         }
-        assert_eq!(error("ws://u:pw@a?k=v"), UrlError::Port { url: "ws://***@a?k=***".to_owned() });
+        assert_eq!(error("ws://u:pw@a?k=v"), UrlError::Host { url: "ws://***@a?k=***".to_owned() });
         assert_eq!(error("ws://u@a"), UrlError::Host { url: "ws://***@a".to_owned() });
         assert_eq!(error("tcp://a:1/p"), UrlError::Path { url: "tcp://a:1/p".to_owned() });
     }
