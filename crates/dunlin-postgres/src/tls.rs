@@ -1,12 +1,11 @@
 //! A rustls connector for the driver, with libpq's `sslmode` checks and channel binding.
 
+mod stream;
 mod verifier;
 
 use std::io;
 use std::path::PathBuf;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::SystemTime;
 
 use dunlin_files::{Credentials, read_text};
@@ -15,11 +14,12 @@ use ring::digest::{self, Algorithm, SHA256, SHA384, SHA512};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_postgres::Socket;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
 
+pub(crate) use self::stream::{Closer, Stream};
 use self::verifier::Verifier;
 use crate::error::UrlError;
 
@@ -74,8 +74,6 @@ impl TlsSettings {
 #[derive(Clone)]
 pub(crate) struct Tls {
     connector: TlsConnector,
-    /// Set for each connection. Empty for a Unix socket, which has no TLS.
-    host: String,
 }
 
 impl Tls {
@@ -103,76 +101,57 @@ impl Tls {
         };
         // Servers require it for `sslnegotiation=direct`.
         config.alpn_protocols = vec![b"postgresql".to_vec()];
-        Ok(Self { connector: Arc::new(config).into(), host: String::new() })
+        Ok(Self { connector: Arc::new(config).into() })
     }
-}
 
-impl Tls {
-    pub(crate) async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
-        &self,
-        host: String,
-        socket: S,
-    ) -> io::Result<tokio_rustls::client::TlsStream<S>> {
-        let name =
-            ServerName::try_from(host).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        self.connector.connect(name, socket).await
+    pub(crate) fn handshake(&self, host: &str, closer: Closer) -> Handshake {
+        Handshake { connector: self.connector.clone(), host: host.to_owned(), closer }
     }
 }
 
 impl MakeTlsConnect<Socket> for Tls {
-    type Stream = Stream;
-    type TlsConnect = Self;
+    type Stream = Encrypted<Socket>;
+    type TlsConnect = Handshake;
     type Error = io::Error;
 
-    fn make_tls_connect(&mut self, host: &str) -> io::Result<Self> {
-        Ok(Self { connector: self.connector.clone(), host: host.to_owned() })
+    fn make_tls_connect(&mut self, host: &str) -> io::Result<Handshake> {
+        Ok(self.handshake(host, Closer::Client))
     }
 }
 
-impl TlsConnect<Socket> for Tls {
-    type Stream = Stream;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Stream>>;
+/// Starts TLS on one connection.
+pub(crate) struct Handshake {
+    connector: TlsConnector,
+    /// Empty for a Unix socket, which has no TLS.
+    host: String,
+    closer: Closer,
+}
 
-    fn connect(self, socket: Socket) -> Self::Future {
-        Box::pin(async move { Ok(Stream(Box::new(self.shake_hands(self.host.clone(), socket).await?))) })
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsConnect<S> for Handshake {
+    type Stream = Encrypted<S>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Encrypted<S>>>;
+
+    fn connect(self, socket: S) -> Self::Future {
+        Box::pin(async move {
+            let name = ServerName::try_from(self.host)
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+            let socket = Box::new(self.connector.connect(name, socket).await?);
+            Ok(Stream { socket, closer: self.closer })
+        })
     }
 }
 
-pub(crate) struct Stream(Box<tokio_rustls::client::TlsStream<Socket>>);
+type Encrypted<S> = Stream<Box<tokio_rustls::client::TlsStream<S>>>;
 
-impl TlsStream for Stream {
+impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream for Encrypted<S> {
     fn channel_binding(&self) -> ChannelBinding {
-        let certificate = self.0.get_ref().1.peer_certificates().and_then(<[_]>::first);
+        let certificate = self.socket.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let hash = certificate.and_then(|certificate| {
             let has = |id: &[u8]| certificate.windows(id.len()).any(|bytes| bytes == id);
             let (_, algorithm) = BINDING_HASHES.iter().find(|(id, _)| has(id))?;
             Some(digest::digest(algorithm, certificate).as_ref().to_vec())
         });
         hash.map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
-    }
-}
-
-impl AsyncRead for Stream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(cx, buffer)
-    }
-}
-
-impl AsyncWrite for Stream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(cx)
     }
 }
