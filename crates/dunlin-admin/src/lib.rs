@@ -154,7 +154,7 @@ impl AdminConfig {
         self
     }
 
-    /// Verifies other nodes' admin ports against the CA in this PEM file instead of the public CAs.
+    /// Verifies other nodes' admin ports against the CA in this PEM file instead of the default CAs.
     #[must_use]
     #[doc(alias = "ca_file")]
     pub fn authority(mut self, path: impl Into<PathBuf>) -> Self {

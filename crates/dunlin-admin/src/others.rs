@@ -7,12 +7,11 @@ use std::sync::Arc;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{Request, StatusCode};
 use dunlin::NodeId;
-use dunlin_files::{FileError, Reason, certificates};
+use dunlin_files::{Roots, TlsClientBuilder};
 use dunlin_http::{RequestBody, Transport};
 use futures_util::StreamExt as _;
 use futures_util::stream::iter;
 use http_body_util::{BodyExt as _, Limited};
-use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -48,16 +47,15 @@ pub(crate) enum Answer<T> {
 }
 
 impl OtherNodes {
-    /// Creates a client that trusts this CA, or the public CAs by default.
+    /// Creates a client that trusts this CA, or by default the public CAs and the system's.
     ///
     /// # Errors
     ///
     /// [`AdminError::Authority`].
     pub(crate) fn new(token: Option<Token>, authority: Option<&Path>) -> Result<Self, AdminError> {
-        let mut builder = Transport::builder().max_conns_per_host(2).dial_timeout(Some(OTHER_TIMEOUT));
-        if let Some(path) = authority {
-            builder = builder.tls(Arc::new(trusting(path)?));
-        }
+        let roots = authority.map(read_roots).transpose()?.unwrap_or_default();
+        let tls = Arc::new(TlsClientBuilder::trusting(&roots).build());
+        let builder = Transport::builder().tls(tls).max_conns_per_host(2).dial_timeout(Some(OTHER_TIMEOUT));
         Ok(Self { transport: builder.build(), token })
     }
 
@@ -120,18 +118,9 @@ impl OtherNodes {
     }
 }
 
-fn trusting(path: &Path) -> Result<ClientConfig, AdminError> {
-    let found = certificates(path).map_err(|error| match error.into_io() {
+fn read_roots(path: &Path) -> Result<Roots, AdminError> {
+    Roots::only_supported(path).map_err(|error| match error.into_io() {
         Ok((path, source)) => AdminError::Authority { path, source: Arc::new(pem::Error::Io(source)) },
         Err(error) => AdminError::File(error),
-    })?;
-    let mut roots = RootCertStore::empty();
-    // rustls may not support every certificate in a bundle.
-    if roots.add_parsable_certificates(found).0 == 0 {
-        return Err(FileError::new(path, Reason::InvalidCertificate { position: 1 }).into());
-    }
-    let provider = Arc::new(dunlin_files::crypto_provider());
-    let versions = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let versions = versions.expect("ring supports the default versions of TLS");
-    Ok(versions.with_root_certificates(roots).with_no_client_auth())
+    })
 }

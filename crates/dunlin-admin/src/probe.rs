@@ -9,7 +9,7 @@ use axum::body::Bytes;
 use axum::http::request::Builder;
 use axum::http::{Request, Response};
 use dunlin::TlsFiles;
-use dunlin_files::{FileError, certificates};
+use dunlin_files::{FileError, TlsClientBuilder, certificates, crypto_provider};
 use dunlin_http::{RequestBody, Transport};
 use dunlin_net::connectable;
 use http_body_util::{BodyExt as _, Limited};
@@ -134,13 +134,8 @@ impl AdminConfig {
 /// A client that accepts only the certificate in these files.
 fn pinned(files: &TlsFiles) -> Result<ClientConfig, FileError> {
     let certificate = certificates(&files.certificate)?.into_iter().next();
-    let provider = dunlin_files::crypto_provider();
-    let algorithms = provider.signature_verification_algorithms;
-    let versions =
-        ClientConfig::builder_with_provider(Arc::new(provider)).with_safe_default_protocol_versions();
-    let versions = versions.expect("ring supports the default versions of TLS");
-    let verifier = Arc::new(Pinned { certificate, algorithms });
-    Ok(versions.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+    let algorithms = crypto_provider().signature_verification_algorithms;
+    Ok(TlsClientBuilder::with_verifier(Arc::new(Pinned { certificate, algorithms })).build())
 }
 
 /// Verifies that a server presents the pinned certificate and holds its private key.

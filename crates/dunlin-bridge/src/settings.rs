@@ -191,7 +191,7 @@ impl HttpService {
         self
     }
 
-    /// Trusts this certificate authority (PEM) instead of the public roots.
+    /// Trusts this certificate authority (PEM) instead of the public CAs and the system's.
     #[doc(alias = "ca_file")]
     pub fn authority(mut self, path: impl Into<PathBuf>) -> Self {
         self.authority = Some(path.into());

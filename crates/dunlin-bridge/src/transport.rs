@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use dunlin_files::{Credentials, trust};
+use dunlin_files::{Credentials, Roots, TlsClientBuilder};
 use dunlin_http::limits::WEB_APP_MAX_LIFETIME;
 use dunlin_http::{Protocols, Transport};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 
@@ -24,33 +24,22 @@ pub(crate) fn transport(settings: &HttpService, runtime: Handle) -> Result<Trans
         .max_idle_conns_per_host(settings.requests_max)
         .idle_conn_timeout(settings.idle_timeout)
         .max_lifetime(WEB_APP_MAX_LIFETIME)
-        .dial_timeout(settings.timeout);
-    if settings.authority.is_some() || settings.identity.is_some() {
-        builder = builder.tls(Arc::new(tls(settings)?));
-    }
+        .dial_timeout(settings.timeout)
+        .tls(Arc::new(tls(settings)?));
     if let Some(path) = settings.unix_socket.clone() {
         builder = builder.dial(move |_| UnixStream::connect(path.clone()));
     }
     Ok(builder.build())
 }
 
-/// Builds the TLS configuration for a custom CA or client certificate.
+/// Builds the TLS configuration, with the service's CA and client certificate if it has them.
 pub(crate) fn tls(settings: &HttpService) -> Result<ClientConfig, SetupError> {
-    let mut roots = RootCertStore::empty();
-    match &settings.authority {
-        Some(path) => drop(trust(&mut roots, path)?),
-        None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-    }
-    let provider = Arc::new(dunlin_files::crypto_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(SetupError::TlsSetup)?.with_root_certificates(roots);
-    match &settings.identity {
-        Some((certificate, key)) => {
-            let Credentials { chain, key, .. } = Credentials::read(certificate, key, SystemTime::now())?;
-            builder.with_client_auth_cert(chain, key).map_err(SetupError::TlsSetup)
-        }
-        None => Ok(builder.with_no_client_auth()),
-    }
+    let roots = settings.authority.as_deref().map(Roots::only).transpose()?.unwrap_or_default();
+    let identity = match &settings.identity {
+        Some((certificate, key)) => Some(Credentials::read(certificate, key, SystemTime::now())?),
+        None => None,
+    };
+    TlsClientBuilder::trusting(&roots).build_with(identity.as_ref()).map_err(SetupError::TlsSetup)
 }
 
 #[cfg(test)]

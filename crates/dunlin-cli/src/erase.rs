@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{ArgGroup, Args};
-use dunlin_files::read_text;
 use dunlin_http::{RequestBody, Transport};
 use dunlin_net::masked_url;
 use dunlin_node::cli::{OutputClosed, escaped, nonzero_duration, path, text};
@@ -16,6 +15,8 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt as _, Limited};
 use serde_json::{Value, json};
 use tokio::time::timeout;
+
+use crate::target::tls;
 
 /// Maximum response length. A node responds with just a number or an error.
 const ANSWER_LEN_MAX: usize = 64 << 10;
@@ -113,11 +114,7 @@ async fn request(args: &EraseArgs) -> Result<(StatusCode, Value)> {
         .header(CONTENT_TYPE, "application/json")
         .body(RequestBody::from(body.to_string()))
         .context("invalid --api or --key")?;
-    let mut transport = Transport::builder();
-    if let Some(path) = &args.tls_authority {
-        transport =
-            transport.add_authorities(read_text(path)?.as_bytes()).context("invalid --tls-authority")?;
-    }
+    let transport = Transport::builder().tls(tls(args.tls_authority.as_deref())?);
     let (head, body) = transport.build().round_trip(request).await?.into_parts();
     let body = Limited::new(body, ANSWER_LEN_MAX).collect().await.map_err(|error| anyhow!(error))?;
     Ok((head.status, serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))

@@ -1,15 +1,15 @@
 //! The server that `client` and `bench` connect to, and their clients' credentials.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use dunlin_client::{Client, ClientBuilder};
-use dunlin_files::trust;
+use dunlin_files::{Roots, TlsClientBuilder};
 use dunlin_node::cli::{nonzero_duration, text};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use serde_json::{Value, json};
 
 use crate::client::Failure;
@@ -56,27 +56,12 @@ impl Target {
             url: self.url.clone(),
             user: self.user()?,
             timeout: self.timeout(),
-            tls: is_tls.then(|| self.tls()).transpose()?,
+            tls: is_tls.then(|| tls(self.tls_authority.as_deref())).transpose()?,
         })
     }
 
     fn timeout(&self) -> Duration {
         self.timeout.unwrap_or(TIMEOUT_DEFAULT)
-    }
-
-    /// Builds a TLS configuration that trusts the public CAs and `--tls-authority`.
-    fn tls(&self) -> Result<Arc<ClientConfig>> {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        if let Some(path) = &self.tls_authority {
-            trust(&mut roots, path)?;
-        }
-        let provider = Arc::new(dunlin_files::crypto_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .context("cannot configure TLS")?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(Arc::new(config))
     }
 
     /// Returns the application's handshake data.
@@ -119,6 +104,12 @@ impl Prepared {
 
 fn json(text: &str) -> Result<Value, String> {
     serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))
+}
+
+/// Builds the TLS configuration of a command with `--tls-authority`.
+pub(crate) fn tls(authority: Option<&Path>) -> Result<Arc<ClientConfig>> {
+    let roots = authority.map(Roots::with_public).transpose().context("invalid --tls-authority")?;
+    Ok(Arc::new(TlsClientBuilder::trusting(&roots.unwrap_or_default()).build()))
 }
 
 #[cfg(test)]

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dunlin_files::{CertificateWarning, Credentials, Renewed, UsedCertificate, trust};
+use dunlin_files::{CertificateWarning, Credentials, Renewed, Roots, TlsClientBuilder, UsedCertificate};
 use hyper_util::rt::TokioIo;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -69,25 +69,21 @@ impl EtcdTls {
     }
 
     fn read(&self) -> Result<(Loaded, Vec<CertificateWarning>), EtcdError> {
-        let mut warnings = Vec::new();
-        let mut roots = RootCertStore::empty();
-        let authorities = trust(&mut roots, &self.authority)?;
-        let authority = UsedCertificate::of_authorities("etcd-authority", &self.authority, &authorities);
+        let roots = Roots::only(&self.authority)?;
+        let authority =
+            UsedCertificate::of_authorities("etcd-authority", &self.authority, roots.file_certificates());
         let mut certificates = Vec::from_iter(authority);
-        let provider = Arc::new(dunlin_files::crypto_provider());
-        let config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots);
-        let mut config = match &self.identity {
-            Some((certificate, key)) => {
-                let own = Credentials::read(certificate, key, SystemTime::now())?;
-                warnings = own.warnings;
-                certificates.extend(UsedCertificate::of_chain("etcd", certificate, &own.chain));
-                config.with_client_auth_cert(own.chain, own.key)?
-            }
-            None => config.with_no_client_auth(),
-        };
+
+        let mut identity = None;
+        if let Some((certificate, key)) = &self.identity {
+            let own = Credentials::read(certificate, key, SystemTime::now())?;
+            certificates.extend(UsedCertificate::of_chain("etcd", certificate, &own.chain));
+            identity = Some(own);
+        }
+
+        let mut config = TlsClientBuilder::trusting(&roots).build_with(identity.as_ref())?;
         config.alpn_protocols = vec![b"h2".to_vec()];
+        let warnings = identity.map(|own| own.warnings).unwrap_or_default();
         Ok((Loaded { config: Arc::new(config), certificates }, warnings))
     }
 }

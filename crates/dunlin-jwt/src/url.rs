@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_files::{FileError, Reason, decode_text, read_text};
-use dunlin_http::dial::AuthorityError;
+use dunlin_files::{Roots, TlsClientBuilder, decode_text};
 use dunlin_http::{BoxError, Protocols, RequestBody, Transport};
 use dunlin_net::masked_url;
 use http::header::{ACCEPT, AGE, CACHE_CONTROL};
@@ -63,16 +63,15 @@ impl KeyUrl {
     pub(crate) fn new(location: &Location, algorithms: &[Algorithm]) -> Result<Self, KeyError> {
         let uri = checked(location).map_err(|fault| KeyError::Url { fault })?;
         let shown = masked_url(&uri.to_string());
-        let mut builder = Transport::builder()
+
+        let roots = location.authority.as_deref().map(Roots::with_public).transpose();
+        let roots = roots.map_err(KeyError::Authority)?.unwrap_or_default();
+        let builder = Transport::builder()
+            .tls(Arc::new(TlsClientBuilder::trusting(&roots).build()))
             .protocols(Protocols::Http1)
             .disable_keep_alives(true)
             .dial_timeout(FETCH_TIMEOUT)
             .user_agent(HeaderValue::from_static(concat!("dunlin/", env!("CARGO_PKG_VERSION"))));
-        if let Some(path) = &location.authority {
-            let pem = read_text(path).map_err(KeyError::Authority)?;
-            let added = builder.add_authorities(pem.as_bytes());
-            builder = added.map_err(|error| KeyError::Authority(FileError::new(path, reason(error))))?;
-        }
         Ok(Self { uri, shown, algorithms: algorithms.to_vec(), transport: builder.build() })
     }
 
@@ -124,15 +123,6 @@ fn checked(location: &Location) -> Result<Uri, &'static str> {
         true => "must begin with https://; http:// requires a loopback host or `allow_plain_http`",
         false => "must begin with https://",
     })
-}
-
-fn reason(error: AuthorityError) -> Reason {
-    match error {
-        AuthorityError::InvalidPem { position } | AuthorityError::InvalidCertificate { position } => {
-            Reason::InvalidCertificate { position }
-        }
-        _ => Reason::Missing { expected: "a certificate", found: "none" },
-    }
 }
 
 /// The response's remaining freshness lifetime (RFC 9111, 4.2), if its headers specify one.

@@ -12,14 +12,12 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use dunlin_files::{
-    CertificateWarning, Credentials, FileError, LOOK_INTERVAL, Renewed, UsedCertificate, trust,
+    CertificateWarning, Credentials, FileError, LOOK_INTERVAL, Renewed, Roots, TlsClientBuilder,
+    TlsServerBuilder, UsedCertificate,
 };
 use dunlin_rafthttp::PeerTls;
-use rustls::client::WebPkiServerVerifier;
-use rustls::client::danger::ServerCertVerifier as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ServerConfig};
 use tokio::time::timeout;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -99,9 +97,6 @@ pub enum TlsError {
     /// rustls rejected the node's certificate.
     #[error("cannot use the node's certificate")]
     Certificate(#[from] rustls::Error),
-    /// The CA certificate cannot be used for verification.
-    #[error("cannot use the CA certificate")]
-    Authority(#[from] rustls::server::VerifierBuilderError),
 }
 
 /// A node's client and server TLS settings. New connections use the files' current contents; changes do not
@@ -190,37 +185,31 @@ impl Configs {
     }
 
     fn read(config: &TlsConfig, name: &ServerName<'_>) -> Result<(Self, Vec<CertificateWarning>), TlsError> {
-        let (roots, authority) = roots(config)?;
-        let roots = Arc::new(roots);
+        let roots =
+            Roots::only(&config.authority).map_err(|error| TlsError::of("the CA certificate", error))?;
+        let own =
+            Credentials::read(&config.certificate, &config.key, SystemTime::now()).map_err(|error| {
+                let what = if error.path == config.key { "the node's key" } else { "the node's certificate" };
+                TlsError::of(what, error)
+            })?;
 
-        let own = Credentials::read(&config.certificate, &config.key, SystemTime::now());
-        let Credentials { chain: certificates, key, mut warnings, .. } = own.map_err(|error| {
-            let what = if error.path == config.key { "the node's key" } else { "the node's certificate" };
-            TlsError::of(what, error)
-        })?;
-
-        let own = UsedCertificate::of_chain("cluster", &config.certificate, &certificates);
-        let used = own.into_iter().chain(authority).collect();
-        let provider = Arc::new(dunlin_files::crypto_provider());
+        let chain = UsedCertificate::of_chain("cluster", &config.certificate, &own.chain);
+        let authority =
+            UsedCertificate::of_authorities("authority", &config.authority, roots.file_certificates());
+        let used = chain.into_iter().chain(authority).collect();
 
         // A certificate that already has a warning, such as an expired one, is not checked further.
-        if warnings.is_empty() {
-            let cause = refusal(&roots, &certificates, name)?;
+        let mut warnings = own.warnings.clone();
+        if warnings.is_empty()
+            && let Err(cause) = roots.verify_client(&own.chain).and(roots.verify_server(&own.chain, name))
+        {
             let path = config.certificate.clone();
             let authority = config.authority.clone();
-            warnings.extend(cause.map(|cause| CertificateWarning::Untrusted { path, authority, cause }));
+            warnings.push(CertificateWarning::Untrusted { path, authority, cause });
         }
 
-        let client = ClientConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots.clone())
-            .with_client_auth_cert(certificates.clone(), key.clone_key())?;
-
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build()?;
-        let mut server = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(certificates, key)?;
+        let client = TlsClientBuilder::trusting(&roots).build_with(Some(&own))?;
+        let mut server = TlsServerBuilder::requiring_certificates(&roots).build_with(&own)?;
         server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
 
         let raft = Arc::new(client.clone());
@@ -232,32 +221,6 @@ impl Configs {
         let configs = Self { connector, acceptor, raft, server, certificates: used };
         Ok((configs, warnings))
     }
-}
-
-/// The trusted authorities, and when their certificates expire.
-fn roots(config: &TlsConfig) -> Result<(RootCertStore, Option<UsedCertificate>), TlsError> {
-    let mut roots = RootCertStore::empty();
-    let found = trust(&mut roots, &config.authority);
-    let found = found.map_err(|error| TlsError::of("the CA certificate", error))?;
-    let used = UsedCertificate::of_authorities("authority", &config.authority, &found);
-    Ok((roots, used))
-}
-
-/// Returns why a node with the same CAs would reject a certificate for client or server use; `None` if it
-/// would accept it.
-fn refusal(
-    roots: &Arc<RootCertStore>,
-    certificates: &[CertificateDer<'_>],
-    name: &ServerName<'_>,
-) -> Result<Option<rustls::Error>, TlsError> {
-    let Some((own, issuers)) = certificates.split_first() else { return Ok(None) };
-    let provider = Arc::new(dunlin_files::crypto_provider());
-    let now = UnixTime::now();
-    let nodes = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
-    let dialers = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider).build()?;
-    let by_nodes = nodes.verify_client_cert(own, issuers, now).map(drop);
-    let by_dialers = || dialers.verify_server_cert(own, issuers, name, &[], now).map(drop);
-    Ok(by_nodes.and_then(|()| by_dialers()).err())
 }
 
 impl TlsError {

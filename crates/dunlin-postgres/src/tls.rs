@@ -8,10 +8,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use dunlin_files::{Credentials, read_text};
+use dunlin_files::{Credentials, TlsClientBuilder, read_text};
 use futures_util::future::BoxFuture;
 use ring::digest::{self, Algorithm, SHA256, SHA384, SHA512};
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -78,27 +77,26 @@ pub(crate) struct Tls {
 
 impl Tls {
     pub(crate) fn new(settings: &TlsSettings) -> Result<Self, UrlError> {
-        let provider = Arc::new(dunlin_files::crypto_provider());
-        let verifier = Verifier::new(settings, provider.signature_verification_algorithms)?;
-        let versions = [(&TLS12, settings.needs_1_3), (&TLS13, settings.excludes_1_3)];
-        let versions: Vec<_> =
-            versions.into_iter().filter(|(_, is_out)| !is_out).map(|(version, _)| version).collect();
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(&versions)
-            .map_err(|_| UrlError::Tls("ssl_min_protocol_version is above ssl_max_protocol_version"))?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
-        let mut config = match (&settings.certificate, &settings.key) {
-            (None, None) => builder.with_no_client_auth(),
-            (None, Some(_)) => return Err(UrlError::Tls("sslkey needs sslcert")),
-            (Some(certificate), key) => {
-                let own =
-                    Credentials::read(certificate, key.as_ref().unwrap_or(certificate), SystemTime::now())?;
-                builder
-                    .with_client_auth_cert(own.chain, own.key)
-                    .map_err(|error| UrlError::Part(error.into()))?
+        let builder = TlsClientBuilder::with_verifier(Arc::new(Verifier::new(settings)?));
+        let builder = match (settings.needs_1_3, settings.excludes_1_3) {
+            (false, false) => builder,
+            (true, false) => builder.only_version(&TLS13),
+            (false, true) => builder.only_version(&TLS12),
+            (true, true) => {
+                return Err(UrlError::Tls("ssl_min_protocol_version is above ssl_max_protocol_version"));
             }
         };
+
+        let identity = match (&settings.certificate, &settings.key) {
+            (None, None) => None,
+            (None, Some(_)) => return Err(UrlError::Tls("sslkey needs sslcert")),
+            (Some(certificate), key) => {
+                Some(Credentials::read(certificate, key.as_ref().unwrap_or(certificate), SystemTime::now())?)
+            }
+        };
+
+        let mut config =
+            builder.build_with(identity.as_ref()).map_err(|error| UrlError::Part(error.into()))?;
         // Servers require it for `sslnegotiation=direct`.
         config.alpn_protocols = vec![b"postgresql".to_vec()];
         Ok(Self { connector: Arc::new(config).into() })

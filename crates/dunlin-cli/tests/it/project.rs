@@ -261,7 +261,7 @@ fn check_config_compiles_the_typescript_game_and_keeps_its_rooms_private() {
     fs::write(folder.join("page/token.txt"), "a".repeat(32)).unwrap();
     for (script, setting, error) in [
         ("broken.ts", "log.level=info", "broken.ts:2"),
-        ("rooms.ts", "scripts.authority=page/token.txt", "no certificate found"),
+        ("rooms.ts", "scripts.authority=page/token.txt", "expected a certificate in PEM"),
         ("rooms.ts", "scripts.public=.", "contains `scripts.main`"),
         ("rooms.ts", "admin.token_file=page/token.txt", "contains `admin.token_file`"),
     ] {

@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use dunlin_files::trust;
+use dunlin_files::Roots;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry::{Key, KeyValue};
 use opentelemetry_otlp::tonic_types::transport::ClientTlsConfig;
@@ -12,7 +12,6 @@ use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithTonicConfig as
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::SdkTracerProvider;
-use rustls::RootCertStore;
 use tracing::Subscriber;
 use tracing_subscriber::Layer;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -83,12 +82,10 @@ impl Traces {
     }
 }
 
-/// TLS settings that trust either the public CAs or only the one in the given file.
+/// tonic builds its own configuration, so it receives only the roots.
 fn tls(authority: Option<&Path>) -> Result<ClientTlsConfig, LogError> {
-    let Some(path) = authority else { return Ok(ClientTlsConfig::new().with_enabled_roots()) };
-    let mut roots = RootCertStore::empty();
-    trust(&mut roots, path)?;
-    Ok(ClientTlsConfig::new().trust_anchors(roots.roots))
+    let roots = authority.map(Roots::only).transpose()?.unwrap_or_default();
+    Ok(ClientTlsConfig::new().trust_anchors(roots.store().roots.clone()))
 }
 
 /// This process's resource attributes. OpenTelemetry's environment variables take precedence.

@@ -5,10 +5,10 @@
 //! These are accepted if they or their issuer are in the `sslrootcert` file. No chain is built here, and
 //! public CAs are never trusted for them.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use dunlin_files::{common_name, is_signed_by, key_of_version_1, trust, validity};
+use dunlin_files::{Roots, common_name, crypto_provider, is_signed_by, key_of_version_1, validity};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{
@@ -33,21 +33,21 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    pub(super) fn new(
-        settings: &TlsSettings,
-        algorithms: WebPkiSupportedAlgorithms,
-    ) -> Result<Self, UrlError> {
+    pub(super) fn new(settings: &TlsSettings) -> Result<Self, UrlError> {
         let (roots, own) = match &settings.authorities {
             _ if settings.check == Check::Nothing => (Arc::new(RootCertStore::empty()), Vec::new()),
-            None => (public_roots(), Vec::new()),
+            None => (Roots::default().store(), Vec::new()),
             Some(path) => {
-                let mut roots = RootCertStore::empty();
-                let own = trust(&mut roots, path)?.into_iter().zip(&roots.roots);
-                let own =
-                    own.filter(|(_, root)| root.name_constraints.is_none()).map(|(own, _)| own).collect();
-                (Arc::new(roots), own)
+                let roots = Roots::only(path)?;
+                let store = roots.store();
+                let own = roots.file_certificates().iter().zip(&store.roots);
+                let own = own.filter(|(_, root)| root.name_constraints.is_none());
+                let own = own.map(|(own, _)| own.clone()).collect();
+                (store, own)
             }
         };
+
+        let algorithms = crypto_provider().signature_verification_algorithms;
         Ok(Self { check: settings.check, roots, own, algorithms })
     }
 
@@ -93,18 +93,6 @@ impl Verifier {
         let presented = common.into_iter().map(str::to_owned).collect();
         Err(CertificateError::NotValidForNameContext { expected, presented }.into())
     }
-}
-
-/// The system's and the public root certificates, cached because loading them is slow.
-fn public_roots() -> Arc<RootCertStore> {
-    static ROOTS: OnceLock<Arc<RootCertStore>> = OnceLock::new();
-    let read = || {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        Arc::new(roots)
-    };
-    ROOTS.get_or_init(read).clone()
 }
 
 /// Whether a common name matches a host. A leading `*` matches one label.

@@ -5,9 +5,9 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
-use dunlin_files::{chain, read_text};
+use dunlin_files::{Roots, TlsClientBuilder, chain};
 use dunlin_http::limits::{WEB_APP_IDLE_TIMEOUT, WEB_APP_MAX_LIFETIME};
-use dunlin_http::{BoxError, Builder, RequestBody, Transport};
+use dunlin_http::{BoxError, RequestBody, Transport};
 use flate2::bufread::{MultiGzDecoder, ZlibDecoder};
 use http::header::{CONTENT_ENCODING, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Request};
@@ -80,17 +80,19 @@ fn decode_body(headers: &HeaderMap, body: &[u8]) -> Result<String, BoxError> {
 pub(crate) struct Http(Arc<OnceLock<Transport>>);
 
 impl Http {
-    /// Also trusts the certificate authorities in a PEM file.
+    /// Trusts the certificate authorities in a PEM file, and the public ones.
     pub(crate) fn trusting(path: &Path) -> Result<Self, ScriptError> {
         let place = "cannot use the `authority` for `fetch`";
-        let pem = read_text(path).map_err(|error| ScriptError::at(place, chain(&error)))?;
-        let builder = Self::builder().add_authorities(pem.as_bytes());
-        let transport = builder.map_err(|error| ScriptError::at(place, error))?.build();
-        Ok(Self(Arc::new(OnceLock::from(transport))))
+        let roots = Roots::with_public(path).map_err(|error| ScriptError::at(place, chain(&error)))?;
+        Ok(Self(Arc::new(OnceLock::from(Self::transport(&roots)))))
     }
 
-    fn builder() -> Builder {
-        Transport::builder().idle_conn_timeout(WEB_APP_IDLE_TIMEOUT).max_lifetime(WEB_APP_MAX_LIFETIME)
+    fn transport(roots: &Roots) -> Transport {
+        Transport::builder()
+            .tls(Arc::new(TlsClientBuilder::trusting(roots).build()))
+            .idle_conn_timeout(WEB_APP_IDLE_TIMEOUT)
+            .max_lifetime(WEB_APP_MAX_LIFETIME)
+            .build()
     }
 
     pub(crate) async fn fetch(self, request: Request<RequestBody>) -> Result<Value, Rejection> {
@@ -104,7 +106,7 @@ impl Http {
     }
 
     async fn exchange(&self, request: Request<RequestBody>) -> Result<Value, BoxError> {
-        let transport = self.0.get_or_init(|| Self::builder().build());
+        let transport = self.0.get_or_init(|| Self::transport(&Roots::default()));
         let (head, body) = transport.round_trip(request).await?.into_parts();
         let body = Limited::new(body, BODY_LEN_MAX).collect().await?.to_bytes();
         let headers = head.headers.keys().map(|name| {

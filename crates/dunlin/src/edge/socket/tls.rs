@@ -9,16 +9,16 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use dunlin_files::{CertificateWarning, Credentials, FileError, Renewed, UsedCertificate, trust};
-use rustls::crypto::CryptoProvider;
+use dunlin_files::{
+    CertificateWarning, Credentials, FileError, Renewed, Roots, TlsServerBuilder, UsedCertificate,
+};
+use rustls::ServerConfig;
 use rustls::crypto::ring::Ticketer;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ProducesTickets, VerifierBuilderError, WebPkiClientVerifier};
-use rustls::{RootCertStore, ServerConfig};
+use rustls::server::ProducesTickets;
 
 pub(super) use self::stream::TlsStream;
 
@@ -79,15 +79,6 @@ pub enum TlsError {
     /// A PEM file's content is unusable, or the key doesn't match the certificate.
     #[error(transparent)]
     Unusable(#[from] FileError),
-    /// rustls rejects the CAs for client certificates.
-    #[error("the CA certificates in {} cannot be used", path.display())]
-    Authority {
-        /// The CA file's path.
-        path: PathBuf,
-        /// The underlying error.
-        #[source]
-        source: VerifierBuilderError,
-    },
     /// rustls rejects the certificate.
     #[error("the certificate in {} cannot be used", path.display())]
     Certificate {
@@ -177,15 +168,6 @@ impl ServerTls {
     }
 }
 
-/// Builds the verifier for client certificates. It also accepts clients without one.
-fn verifier(path: &Path, provider: Arc<CryptoProvider>) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-    let mut roots = RootCertStore::empty();
-    trust(&mut roots, path)?;
-    let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-    let verifier = builder.allow_unauthenticated().build();
-    verifier.map_err(|source| TlsError::Authority { path: path.to_owned(), source })
-}
-
 /// Generates session ticket keys. They rotate every six hours and never leave the process.
 fn new_tickets() -> Result<Arc<dyn ProducesTickets>, TlsError> {
     Ticketer::new().map_err(TlsError::TicketKey)
@@ -207,27 +189,24 @@ fn load_config(
     tickets: Arc<dyn ProducesTickets>,
 ) -> Result<(Loaded, Vec<CertificateWarning>), TlsError> {
     let read = Credentials::read(&files.certificate, &files.key, SystemTime::now());
-    let Credentials { chain, key, warnings, .. } = read.map_err(|error| match error.into_io() {
+    let own = read.map_err(|error| match error.into_io() {
         Ok((path, source)) => {
             let what = if path == files.key { "a private key" } else { "a certificate chain" };
             TlsError::File { what, path, source: rustls_pki_types::pem::Error::Io(source) }
         }
         Err(error) => TlsError::Unusable(error),
     })?;
-    let certificate = UsedCertificate::of_chain("clients", &files.certificate, &chain);
-    let certificate_error = |source| TlsError::Certificate { path: files.certificate.clone(), source };
-    let provider = Arc::new(dunlin_files::crypto_provider());
-    let builder = ServerConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .map_err(certificate_error)?;
+    let certificate = UsedCertificate::of_chain("clients", &files.certificate, &own.chain);
+
     let builder = match &files.clients_authority {
-        Some(path) => builder.with_client_cert_verifier(verifier(path, provider)?),
-        None => builder.with_no_client_auth(),
+        Some(path) => TlsServerBuilder::accepting_certificates(&Roots::only(path)?),
+        None => TlsServerBuilder::for_anyone(),
     };
-    let mut config = builder.with_single_cert(chain, key).map_err(certificate_error)?;
+    let rejected = |source| TlsError::Certificate { path: files.certificate.clone(), source };
+    let mut config = builder.build_with(&own).map_err(rejected)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     config.ticketer = tickets;
     // After the handshake, a client connection keeps only its keys.
     config.enable_secret_extraction = true;
-    Ok((Loaded { config: Arc::new(config), certificate }, warnings))
+    Ok((Loaded { config: Arc::new(config), certificate }, own.warnings))
 }
