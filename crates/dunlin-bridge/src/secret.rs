@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::alphabet::STANDARD as ALPHABET;
 use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use dunlin_files::{FileError, Reason, is_env_file, read_text, secret_lines, secrets_in, trimmed};
+use dunlin_files::{EnvFile, FileError, Reason, read_text, secret_lines, secrets_in, trimmed};
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
@@ -125,7 +125,7 @@ impl Secrets {
         }
         let text = read_text(path)?;
         let secrets = secrets_in(&text, VARIABLE).map_err(|fault| FileError::new(path, fault.into()))?;
-        if is_env_file(&text) {
+        if EnvFile::parse(&text).is_some() {
             // A list whose lines have names would silently lose all but one of its secrets.
             let is_list =
                 secret_lines(&text).count() > 1 && secret_lines(&text).all(|(_, line)| line.contains(PREFIX));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use dunlin_files::{is_env_file, read_text, replace_secret};
+use dunlin_files::{EnvFile, read_text, replace_secret};
 use dunlin_node::cli::OutputClosed;
 
 use crate::certs::write_secret;
@@ -42,7 +42,7 @@ pub(crate) fn run(args: &SecretArgs, out: &mut impl Write) -> Result<()> {
 fn add(file: &Path, secret: &str) -> Result<()> {
     let text = read_text(file)?;
     ensure!(
-        !is_env_file(&text),
+        EnvFile::parse(&text).is_none(),
         "{} is a .env file, in which a node would ignore the added line; create the secret in a new file, and \
          copy it into the variable",
         file.display()

@@ -39,7 +39,7 @@ pub use from_files::{FromFiles, LOOK_INTERVAL};
 pub use pem::{Section, sections};
 pub use renewed::Renewed;
 pub use replace::replace_secret;
-pub use secret::{EnvFile, SecretFault, is_env_file, is_reference, secret_in, secret_lines, secrets_in};
+pub use secret::{EnvFile, SecretFault, is_reference, secret_in, secret_lines, secrets_in};
 pub use text::{FILE_LEN_MAX, decode_text, read_text, trimmed};
 pub use tls::{Roots, TlsClientBuilder, TlsServerBuilder, crypto_provider};
 pub use used::UsedCertificate;

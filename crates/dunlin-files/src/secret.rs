@@ -70,10 +70,8 @@ pub fn secret_in(text: &str, variable: &'static str) -> Result<String, SecretFau
 ///
 /// [`SecretFault`] unless the text clearly states at least one secret.
 pub fn secrets_in(text: &str, variable: &'static str) -> Result<Vec<String>, SecretFault> {
-    if is_env_file(text) {
-        let file = EnvFile::parse(text);
-        let secret = file.secret(variable)?.ok_or(SecretFault::Unset { variable })?;
-        return Ok(vec![secret.to_owned()]);
+    if let Some(file) = EnvFile::parse(text) {
+        return Ok(vec![file.required_secret(variable)?.to_owned()]);
     }
 
     let mut secrets = Vec::new();
@@ -88,12 +86,6 @@ pub fn secrets_in(text: &str, variable: &'static str) -> Result<Vec<String>, Sec
         secrets.push(secret.to_owned());
     }
     if secrets.is_empty() { Err(SecretFault::Empty) } else { Ok(secrets) }
-}
-
-/// Returns whether any line assigns a variable.
-#[must_use]
-pub fn is_env_file(text: &str) -> bool {
-    secret_lines(text).any(|(_, line)| assignment(line).is_some())
 }
 
 /// Returns a file's trimmed lines with their numbers, except for blank lines and comments.

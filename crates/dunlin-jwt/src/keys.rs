@@ -154,7 +154,8 @@ fn published_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
 pub fn plain_secret(path: &Path, text: &str) -> Result<Option<String>, KeyError> {
     // A `.env` file may have keys for other purposes beside the secret.
     let has_keys = secret_lines(text).any(|(_, line)| is_key(line));
-    if has_keys && EnvFile::parse(text).value(SECRET_VARIABLE).is_none() {
+    let sets_secret = EnvFile::parse(text).is_some_and(|file| file.value(SECRET_VARIABLE).is_some());
+    if has_keys && !sets_secret {
         return Ok(None);
     }
 

@@ -4,7 +4,7 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
-use dunlin_files::{EnvFile, SecretFault, is_env_file, is_reference, secret_lines, trimmed};
+use dunlin_files::{EnvFile, SecretFault, is_reference, trimmed};
 use percent_encoding::percent_decode_str;
 
 use crate::error::UrlError;
@@ -54,12 +54,9 @@ impl Values {
     pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
         // The keyword form has assignments too, but its names are lowercase, and none has `url` in it.
         let is_variable = |name: &str| name.contains(char::is_uppercase) || name.contains("url");
-        let has_variable = secret_lines(text)
-            .any(|(_, line)| is_env_file(line) && line.split('=').next().is_some_and(is_variable));
-        if has_variable {
-            Self::parse_env_file(text, environment)
-        } else {
-            Self::parse_url(text, environment)
+        match EnvFile::parse(text) {
+            Some(file) if file.names().any(is_variable) => Self::parse_env_file(&file, environment),
+            _ => Self::parse_url(text, environment),
         }
     }
 
@@ -107,9 +104,8 @@ impl Values {
 
     /// Parses the `DATABASE_URL` of a whole `.env` file. The file's libpq variables count too, because
     /// ignoring its `PGSSLMODE` would weaken TLS. As with dotenv, those of the process take precedence.
-    fn parse_env_file(text: &str, environment: Environment<'_>) -> Result<Self, UrlError> {
-        let file = EnvFile::parse(text);
-        let url = file.secret(URL_VARIABLE)?.ok_or(SecretFault::Unset { variable: URL_VARIABLE })?;
+    fn parse_env_file(file: &EnvFile<'_>, environment: Environment<'_>) -> Result<Self, UrlError> {
+        let url = file.required_secret(URL_VARIABLE)?;
 
         // An unclear variable is an error only if the URL needs it.
         let fault = OnceCell::new();

@@ -2,6 +2,9 @@
 //!
 //! Parsers of this format disagree about a `#` without quotes, escapes, backticks and inner quotes. This
 //! module only adds a check that a secret's line has none of those, so that the web app reads the same value.
+//!
+//! `dotenvy` would read other keys than Node does. It replaces `$b` in `a$b` with a variable of the process,
+//! and its errors quote the line.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,16 +21,24 @@ pub struct EnvFile<'a> {
 }
 
 impl<'a> EnvFile<'a> {
-    /// Parses a file's text, and skips its invalid lines.
+    /// Parses a file's text, and skips its invalid lines. Returns `None` if no line assigns a variable, which
+    /// is the only rule that tells the two forms of a secret file apart.
     #[must_use]
-    pub fn parse(text: &'a str) -> Self {
+    pub fn parse(text: &'a str) -> Option<Self> {
+        assignments(text).next()?;
+
         // Node would take the next line for the value of `NAME= `, which has a trailing space.
         let trimmed = lines(text).collect::<Vec<_>>().join("\n");
         let mut values = BTreeMap::new();
         deno_dotenv::parse_env_content_hook(&trimmed, |name, value| {
             values.insert(name.to_owned(), value.to_owned());
         });
-        Self { text, values }
+        Some(Self { text, values })
+    }
+
+    /// Returns the name on each line that assigns a variable.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        assignments(self.text).map(|assignment| assignment.name)
     }
 
     /// Returns a variable's value without the checks of [`secret`](Self::secret).
@@ -42,9 +53,8 @@ impl<'a> EnvFile<'a> {
     ///
     /// [`SecretFault`] if the value is a reference, or another parser could read another one.
     pub fn secret(&self, variable: &'static str) -> Result<Option<&str>, SecretFault> {
-        let assignments =
-            secret_lines(self.text).filter_map(|(number, line)| Some((number, assignment(line)?)));
-        let Some((line, (_, written))) = assignments.filter(|(_, (name, _))| *name == variable).last() else {
+        let last = assignments(self.text).filter(|assignment| assignment.name == variable).last();
+        let Some(Assignment { line, written, .. }) = last else {
             return Ok(None);
         };
 
@@ -57,6 +67,15 @@ impl<'a> EnvFile<'a> {
             _ => Err(SecretFault::Ambiguous { line, variable }),
         }
     }
+
+    /// Like [`secret`](Self::secret), for the variable that the file must set.
+    ///
+    /// # Errors
+    ///
+    /// Also [`SecretFault::Unset`].
+    pub fn required_secret(&self, variable: &'static str) -> Result<&str, SecretFault> {
+        self.secret(variable)?.ok_or(SecretFault::Unset { variable })
+    }
 }
 
 /// Omits the values.
@@ -64,6 +83,21 @@ impl fmt::Debug for EnvFile<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EnvFile").finish_non_exhaustive()
     }
+}
+
+/// A line that assigns a variable.
+struct Assignment<'a> {
+    line: usize,
+    name: &'a str,
+    /// All that follows the `=`, with its quotes and comment.
+    written: &'a str,
+}
+
+fn assignments(text: &str) -> impl Iterator<Item = Assignment<'_>> {
+    secret_lines(text).filter_map(|(line, text)| {
+        let (name, written) = assignment(text)?;
+        Some(Assignment { line, name, written })
+    })
 }
 
 /// Splits a line like `export NAME=value` at its `=`. The padding of base64 makes no assignment.

@@ -43,6 +43,17 @@ fn an_env_file_has_the_value_that_node_reads() {
 }
 
 #[test]
+fn no_word_in_a_name_changes_which_form_a_file_has() {
+    for name in ["TITLE", "API_KEY", "DATABASE_URL", "url", "host"] {
+        let text = format!("# Shop\nexport {name}=abc");
+        assert_eq!(EnvFile::parse(&text).unwrap().names().collect::<Vec<_>>(), [name]);
+    }
+    for text in ["", "# KEY=abc", "aKEYb==", "postgres://db/app?sslmode=require"] {
+        assert!(EnvFile::parse(text).is_none(), "{text}");
+    }
+}
+
+#[test]
 fn a_space_after_an_empty_value_hides_no_line() {
     assert_eq!(read("EMPTY= \nJWT_SECRET=abc").as_deref(), Ok("abc"));
 }

@@ -222,7 +222,7 @@ impl PusherSection {
 pub(super) mod with_pusher {
     use dunlin::OriginPolicy;
     use dunlin_entrances::{Pusher, PusherLimits, SetupError};
-    use dunlin_files::{EnvFile, FileError, SecretFault, chain, is_env_file, read_text, trimmed};
+    use dunlin_files::{EnvFile, FileError, SecretFault, chain, read_text, trimmed};
 
     use super::{PusherLimitsSection, PusherSection};
 
@@ -315,11 +315,10 @@ pub(super) mod with_pusher {
     /// Extracts a file's secrets, one per line. For a `.env` file, returns the first of [`VARIABLES`] that is
     /// set, plus its `_PREVIOUS` counterpart.
     pub(in crate::config) fn secrets_in(text: &str) -> Result<Vec<String>, SecretFault> {
-        if !is_env_file(text) {
+        let Some(file) = EnvFile::parse(text) else {
             return dunlin_files::secrets_in(text, VARIABLES[0][0]);
-        }
+        };
 
-        let file = EnvFile::parse(text);
         for [current, previous] in VARIABLES {
             if let Some(current) = secret_of(&file, current)? {
                 return Ok([current].into_iter().chain(secret_of(&file, previous)?).collect());
