@@ -9,7 +9,7 @@ use libfuzzer_sys::fuzz_target;
 use serde_json::json;
 
 fuzz_target!(|bytes: &[u8]| {
-    let Some((mut stream, rest)) = Connection::open(dunlin_entrances::Sse::new("/").open(0), bytes) else {
+    let Some((mut stream, rest)) = Connection::open(dunlin_api::Sse::new("/").open(0), bytes) else {
         return;
     };
     let rest = String::from_utf8_lossy(rest);

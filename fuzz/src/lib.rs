@@ -1,7 +1,7 @@
 //! What the targets of entrances share: a connection without an agent, and the signatures of an application.
 
 use dunlin::entrance::{Action, Effects, Entrance, Request};
-use dunlin_entrances::Pusher;
+use dunlin_api::Pusher;
 use dunlin_wire::Millis;
 use ring::hmac::{self, HMAC_SHA256, Key};
 

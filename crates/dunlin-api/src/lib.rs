@@ -1,202 +1,48 @@
-//! Server API: other programs push to clients, publish to channels, end sessions and call services over HTTP.
+//! Connects dunlin to web apps: the server API, HTTP services, webhooks, Server-Sent Events and Pusher.
 #![doc = ""]
 #![doc = include_str!("../README.md")]
 //!
 //! # Code map
 //!
-//! - `command.rs` defines the methods. `openapi.rs` describes them using the types in `parameters.rs` and
-//!   `answers.rs`.
-//! - `run.rs` executes commands, and `batch.rs` selects those that run concurrently. `run/once.rs` and
-//!   `repetitions.rs` make commands with an ID idempotent.
-//! - `audit.rs` logs every change. `keys.rs` enforces permissions and rate limits. `http.rs` handles
-//!   requests, and `meter.rs` counts them.
+//! Each feature has one folder: `server/`, `http_services/`, `webhooks/`, `sse/` and `pusher/`. Webhooks use
+//! the endpoints of HTTP services, and Pusher uses the queue of webhooks. The features also share:
 //!
-//! Invariants: a request without a valid key, or from a web page, has no effect; keys and their hashes never
-//! appear in errors, logs or metrics.
+//! - `lenient.rs`: JSON as web frameworks write it. `base64.rs`: other payloads.
+//! - `adapter/`: the channel client inside Server-Sent Events and Pusher.
+#![cfg_attr(
+    not(all(feature = "pusher", feature = "server", feature = "sse")),
+    allow(dead_code, reason = "features share code, so only a build with all of them shows what is unused")
+)]
 
-mod answers;
-mod audit;
-mod batch;
-mod command;
-mod http;
-mod keys;
-mod meter;
-mod openapi;
-mod parameters;
-mod repetitions;
-mod run;
+#[cfg(any(feature = "pusher", feature = "sse"))]
+mod adapter;
+#[cfg(any(feature = "http-services", feature = "server"))]
+mod base64;
+#[cfg(feature = "http-services")]
+mod http_services;
+#[cfg(any(feature = "http-services", feature = "server"))]
+mod lenient;
+#[cfg(feature = "pusher")]
+mod pusher;
+#[cfg(feature = "server")]
+mod server;
+#[cfg(feature = "sse")]
+mod sse;
+#[cfg(feature = "webhooks")]
+mod webhooks;
 
-use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
-
-use dunlin::service::RouteOptions;
-use dunlin::{App, CertificateWarning, Node, Raw, ServerTls, TlsError, TlsFiles};
-use dunlin_port::{BoundPort, Port};
-use futures_util::FutureExt as _;
-
-use self::http::Server;
-use self::keys::KeySource;
-pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_key};
-pub use self::openapi::document;
-use self::repetitions::Repetitions;
-use self::run::Runner;
-
-/// Maximum number of concurrent connections.
-const CONNECTIONS_MAX: usize = 1024;
-
-/// An error starting the server API.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ApiError {
-    /// The address cannot be bound.
-    #[error("the server API cannot listen on {addr}")]
-    Bind {
-        /// The address.
-        addr: String,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The port's certificate cannot be used.
-    #[error("cannot load the server API's certificate")]
-    Tls(#[from] TlsError),
-    /// The key file cannot be used.
-    #[error("cannot load the server API's keys")]
-    Keys(#[from] KeysError),
-    /// The application was built without [`ServerApi::server_api`].
-    #[error("the application has no server API")]
-    Missing(#[source] dunlin::Error),
-}
-
-/// Address, keys and certificate of the server API.
-///
-/// ```
-/// use dunlin_api::ApiConfig;
-///
-/// let config = ApiConfig::new("127.0.0.1:7080", "api-keys.toml");
-/// # drop(config);
-/// ```
-#[derive(Debug, Clone)]
-#[must_use]
-pub struct ApiConfig {
-    listen: String,
-    keys: KeySource,
-    tls: Option<TlsFiles>,
-}
-
-impl ApiConfig {
-    /// Creates a configuration from a `host:port` address and a key file, which is reloaded when it changes.
-    /// While the file is unreadable or invalid, all requests fail with 503.
-    pub fn new(listen: impl Into<String>, keys_file: impl Into<PathBuf>) -> Self {
-        Self { listen: listen.into(), keys: KeySource::File(keys_file.into()), tls: None }
-    }
-
-    /// Like [`new`](Self::new), but takes the keys by value. Each must be at least 32 characters long, and
-    /// permits the commands in `may`.
-    pub fn with_keys<'a>(
-        listen: impl Into<String>,
-        keys: impl IntoIterator<Item = &'a str>,
-        may: &[String],
-    ) -> Self {
-        Self { listen: listen.into(), keys: KeySource::values(keys, may), tls: None }
-    }
-
-    /// Serves only over TLS. With [`TlsFiles::clients_authority`], a client may present a certificate instead
-    /// of a key. The certificate's common name selects the key.
-    pub fn tls(mut self, files: TlsFiles) -> Self {
-        self.tls = Some(files);
-        self
-    }
-
-    /// Loads the files as [`Api::start`] does. Returns warnings if clients may reject the certificate.
-    ///
-    /// # Errors
-    ///
-    /// [`ApiError`] if the files would prevent the API from starting.
-    pub fn check(&self) -> Result<Vec<CertificateWarning>, ApiError> {
-        self.keys.open()?;
-        Ok(self.tls.as_ref().map(TlsFiles::check).transpose()?.unwrap_or_default())
-    }
-}
-
-/// The part of the API that runs inside the application.
-pub trait ServerApi {
-    /// Prepares the application for an [`Api`]. The API reaches the clients of nodes without this too.
-    #[must_use]
-    fn server_api(self) -> Self;
-}
-
-impl ServerApi for App {
-    fn server_api(self) -> Self {
-        let run = |runner: Runner, Raw(body): Raw| async move { runner.answer_node(&body).await.map(Raw) };
-        self.state(Repetitions::default()).route_with(run::ROUTE, RouteOptions::default().internal(), run)
-    }
-}
-
-/// A node's running server API. It serves until it is stopped or dropped, or the node is about to leave its
-/// cluster.
-///
-/// ```no_run
-/// use dunlin::App;
-/// use dunlin_api::{Api, ApiConfig, ServerApi as _};
-///
-/// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-/// let node = App::new().server_api().listen("0.0.0.0:3250").start().await?;
-/// let api = Api::start(ApiConfig::new("127.0.0.1:7080", "api-keys.toml"), &node).await?;
-/// node.run_until_signal().await?;
-/// api.stop().await;
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Debug)]
-pub struct Api(Arc<Port>);
-
-impl Api {
-    /// Starts the API on a node whose application was built with [`ServerApi::server_api`].
-    ///
-    /// # Errors
-    ///
-    /// [`ApiError`] if the address, the keys or the certificate cannot be used.
-    ///
-    /// # Cancel safety
-    ///
-    /// If the future is dropped, the API does not start.
-    pub fn start(config: ApiConfig, node: &Node) -> impl Future<Output = Result<Self, ApiError>> + Send {
-        // Boxed, so that the future isn't recompiled in every calling crate.
-        Self::open(config, node).boxed()
-    }
-
-    async fn open(config: ApiConfig, node: &Node) -> Result<Self, ApiError> {
-        let ApiConfig { listen, keys, tls } = config;
-        let runner: Runner = node.extract().map_err(ApiError::Missing)?;
-        let keys = keys.open()?;
-        let tls = tls.map(ServerTls::load).transpose()?.map(Arc::new);
-        let bound = BoundPort::bind("server API", &listen, tls).await;
-        let bound = bound.map_err(|source| ApiError::Bind { addr: listen, source })?;
-        let bound = bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards());
-        let server = Server::new(runner, keys);
-        let port = Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().answer(request)));
-        let open = Arc::downgrade(&port);
-        node.before_leaving(async move {
-            if let Some(port) = open.upgrade() {
-                port.stop().await;
-            }
-        });
-        Ok(Self(port))
-    }
-
-    /// Returns the API's URL.
-    #[must_use]
-    pub fn url(&self) -> String {
-        self.0.url()
-    }
-
-    /// Stops the API, waiting up to two seconds for in-flight requests to complete.
-    ///
-    /// # Cancel safety
-    ///
-    /// The API stops even if the future is dropped.
-    pub async fn stop(&self) {
-        self.0.stop().await;
-    }
-}
+#[cfg(feature = "http-services")]
+pub use self::http_services::{
+    Exchange, HttpService, HttpServices, IDLE_TIMEOUT_DEFAULT, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT,
+    SecretError, SetupError, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT, new_secret, observe_exchanges,
+};
+#[cfg(feature = "pusher")]
+pub use self::pusher::{Pusher, PusherLimits};
+#[cfg(feature = "server")]
+pub use self::server::{
+    Api, ApiConfig, ApiError, CALLS_PER_SECOND_MAX_DEFAULT, KeysError, ServerApi, add_key, document,
+};
+#[cfg(feature = "sse")]
+pub use self::sse::Sse;
+#[cfg(feature = "webhooks")]
+pub use self::webhooks::{CHANNEL_EVENTS, SESSION_LOGOUT, SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks};

@@ -103,7 +103,7 @@ impl Channels {
     }
 
     /// Same as [`publish_item`](Self::publish_item), but drops the item unless the channel is open or stored.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub async fn publish_if_open(&self, channel: &str, item: Item) -> Result<()> {
         match self.publish_by("publish_if_open", channel, item).await {
             Err(error) if !refusal::is(&error, "no_room") => Err(error),
@@ -112,14 +112,14 @@ impl Channels {
     }
 
     /// Returns the Unix time on the clock that this node's channels use.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub fn now_us(&self) -> Result<u64> {
         let shared = self.namespaces.as_deref().and_then(Namespaces::shared);
         Ok(shared.ok_or_else(|| refusal::internal("channels are not set up on this node"))?.now_us())
     }
 
     /// Lists up to `count` of this node's adapter channels that have subscribers, with their user counts.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
     pub fn occupied_here(&self, is_meant: &dyn Fn(&str) -> bool, count: usize) -> Vec<(Arc<str>, usize)> {
         let shared = self.namespaces.as_deref().and_then(Namespaces::shared);
@@ -129,7 +129,7 @@ impl Channels {
 
     /// Ends this node's adapter channels that have subscribers, and returns how many. Their clients are
     /// reset, or recover the missing items from the store.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
     pub fn end_occupied_here(&self) -> usize {
         let shared = self.namespaces.as_deref().and_then(Namespaces::shared);

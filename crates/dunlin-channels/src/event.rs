@@ -34,7 +34,7 @@ pub(crate) type CloseHook = Arc<dyn Fn(&str) + Send + Sync>;
 impl ChannelRules {
     /// Calls `hook` with a channel's name when the channel ends or leaves this node, after its last
     /// [`ChannelEvent`] here. The hook must not block or panic.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub fn on_close(mut self, hook: impl Fn(&str) + Send + Sync + 'static) -> Self {
         self.on_close = Some(Arc::new(hook));
         self

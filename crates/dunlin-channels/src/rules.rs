@@ -197,14 +197,14 @@ impl ChannelRules {
 
     /// Marks the namespace as a protocol adapter's, whose check returns [`Grant::for_entrance`]. A channel
     /// without members stays open for its history only if `stays` returns `true` for its key.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub fn for_entrance(self, stays: fn(&str) -> bool) -> Self {
         Self { basis: Basis::Entrance, stays_for_history: stays, ..self }
     }
 
     /// Sets the maximum sizes of an event name and a user's info, and the maximum number of users. Item
     /// bodies may fill a page, so the protocol adapter must limit them itself.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub const fn entrance_limits(mut self, event: usize, info: usize, users: usize) -> Self {
         self.sizes = Sizes { event, body: PAGE_LEN_MAX, info, users };
         self
@@ -358,7 +358,7 @@ impl Grant {
 
     /// Approves a protocol adapter's client. Presence lists `user` instead of the session's user. `client` is
     /// its mark and connection ID, for bookmarks. `alias` is the full key that the channel's key stands for.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub fn for_entrance(user: Option<&str>, client: Option<(u64, &str)>, alias: Option<&str>) -> Self {
         let client = client.map(|(mark, socket)| Client { mark, socket: socket.into() });
         let entrant =
@@ -367,7 +367,7 @@ impl Grant {
     }
 
     /// Sets whether a protocol adapter's client may start at a bookmark. It can leave one either way.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub fn takes_bookmark(mut self, takes_bookmark: bool) -> Self {
         if let Some(entrant) = &mut self.entrant {
             entrant.takes_bookmark = takes_bookmark;

@@ -30,7 +30,7 @@ pub(crate) struct SecretArgs {
 
 /// Creates the file, unless it exists, or adds a secret to it.
 pub(crate) fn run(args: &SecretArgs, out: &mut impl Write) -> Result<()> {
-    let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
+    let secret = dunlin_api::new_secret().context("cannot create a secret")?;
     if args.add {
         add(&args.file, &secret)?;
     } else {

@@ -1,5 +1,5 @@
 //! Protocol adapters, called *entrances*, serve other protocols on the client port. This module exists for
-//! `dunlin-entrances` and isn't part of the stable API.
+//! `dunlin-api` and isn't part of the stable API.
 //!
 //! A connection's agent drives an [`Entrance`] (`edge/agent/entrance.rs`), so adapters share TLS, proxies,
 //! limits and queues with all other clients. An adapter that starts a session acts as that session's client:

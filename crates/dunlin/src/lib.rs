@@ -156,7 +156,7 @@ mod capacity;
 mod cluster;
 mod context;
 mod edge;
-#[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+#[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
 pub mod entrance;
 mod error;
 mod event;
@@ -166,7 +166,7 @@ mod growth;
 mod login;
 mod opaque_cell;
 mod ordered_set;
-#[doc(hidden)] // Hidden because it changes together with `dunlin-api` and `dunlin-bridge`.
+#[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
 pub mod reach;
 /// The log of rechecks, channel removals and erasures.
 #[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use dunlin::service::MeterLayer;
 use dunlin::{Admitted, App, Event, HandshakeRequest, Logins, Resume, Session};
-use dunlin_entrances::Sse;
+use dunlin_api::Sse;
 use dunlin_jwt::Claims;
 use serde::{Deserialize, Serialize};
 

@@ -10,7 +10,7 @@ use super::Finding;
 mod tests;
 
 /// Dependencies between crates of the workspace. Each crate outside of `examples` must be listed.
-const ARROWS: [Arrows; 47] = [
+const ARROWS: &[Arrows] = &[
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
@@ -95,21 +95,19 @@ const ARROWS: [Arrows; 47] = [
     ),
     Arrows::of("dunlin-store-suite", &["dunlin", "dunlin-channels"], &[]),
     Arrows::of("dunlin-port", &["dunlin", "dunlin-files", "dunlin-net"], &[]),
+    // Its tests have all features.
     Arrows::of(
         "dunlin-api",
-        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-files", "dunlin-net", "dunlin-port"],
-        &["dunlin-http"],
-    ),
-    Arrows::of(
-        "dunlin-bridge",
-        &["dunlin", "dunlin-channels", "dunlin-files", "dunlin-http", "dunlin-net", "dunlin-wire"],
-        &["dunlin-client"],
-    ),
-    // Its tests have both features.
-    Arrows::of(
-        "dunlin-entrances",
-        &["dunlin", "dunlin-bridge", "dunlin-channels", "dunlin-files", "dunlin-wire"],
-        &["dunlin-entrances", "dunlin-links", "dunlin-registry"],
+        &[
+            "dunlin",
+            "dunlin-channels",
+            "dunlin-files",
+            "dunlin-http",
+            "dunlin-net",
+            "dunlin-port",
+            "dunlin-wire",
+        ],
+        &["dunlin-api"],
     ),
     Arrows::of(
         "dunlin-admin",
@@ -145,10 +143,8 @@ const ARROWS: [Arrows; 47] = [
             "dunlin",
             "dunlin-admin",
             "dunlin-api",
-            "dunlin-bridge",
             "dunlin-channels",
             "dunlin-dev",
-            "dunlin-entrances",
             "dunlin-etcd",
             "dunlin-files",
             "dunlin-gen",
@@ -180,7 +176,6 @@ const ARROWS: [Arrows; 47] = [
             "dunlin",
             "dunlin-admin",
             "dunlin-api",
-            "dunlin-bridge",
             "dunlin-channels",
             "dunlin-client",
             "dunlin-demo",
@@ -206,9 +201,7 @@ const ARROWS: [Arrows; 47] = [
             "dunlin",
             "dunlin-admin",
             "dunlin-api",
-            "dunlin-bridge",
             "dunlin-channels",
-            "dunlin-entrances",
             "dunlin-etcd",
             "dunlin-http",
             "dunlin-node",
@@ -227,9 +220,9 @@ const ARROWS: [Arrows; 47] = [
         "dunlin-sim-stack",
         &[
             "dunlin",
+            "dunlin-api",
             "dunlin-channels",
             "dunlin-client",
-            "dunlin-entrances",
             "dunlin-jwt",
             "dunlin-links",
             "dunlin-matchmaking",
@@ -256,10 +249,8 @@ const ARROWS: [Arrows; 47] = [
             "dunlin",
             "dunlin-admin",
             "dunlin-api",
-            "dunlin-bridge",
             "dunlin-channels",
             "dunlin-client",
-            "dunlin-entrances",
             "dunlin-files",
             "dunlin-gen",
             "dunlin-http",

@@ -5,7 +5,7 @@ use super::{Finding, Source};
 
 /// The crates that clients' JSON reaches, each with the paths under `src` that may call serde_json. Those
 /// read what a node wrote, keep the text raw, or only look for an error's place or a routing field.
-const CRATES: [(&str, &[&str]); 7] = [
+const CRATES: [(&str, &[&str]); 5] = [
     (
         "dunlin",
         &[
@@ -25,8 +25,18 @@ const CRATES: [(&str, &[&str]); 7] = [
             "session/shared_values.rs",
         ],
     ),
-    ("dunlin-api", &["run/once.rs"]),
-    ("dunlin-bridge", &["lenient.rs", "reply.rs", "webhooks/watch.rs"]),
+    (
+        "dunlin-api",
+        &[
+            "adapter/pushes.rs",
+            "http_services/reply.rs",
+            "lenient.rs",
+            "pusher/service.rs",
+            "pusher/socket.rs",
+            "server/run/once.rs",
+            "webhooks/watch.rs",
+        ],
+    ),
     (
         "dunlin-channels",
         &[
@@ -41,7 +51,6 @@ const CRATES: [(&str, &[&str]); 7] = [
             "shared.rs",
         ],
     ),
-    ("dunlin-entrances", &["pusher/service.rs", "pusher/socket.rs", "pushes.rs"]),
     ("dunlin-matchmaking", &[]),
     ("dunlin-scripts", &["node/cells.rs"]),
 ];

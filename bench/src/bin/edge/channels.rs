@@ -8,10 +8,10 @@ use anyhow::{Context, Result};
 use dunlin::{App, GateConfig};
 use dunlin_admin::{Admin, AdminConfig};
 use dunlin_api::{Api, ApiConfig, ServerApi as _};
+use dunlin_api::{Pusher, Sse};
 use dunlin_bench::channels::{HISTORY_AGE, HISTORY_COUNT, NAMESPACE};
 use dunlin_bench::serve;
 use dunlin_channels::{ChannelRules, WithChannels as _};
-use dunlin_entrances::{Pusher, Sse};
 use dunlin_postgres::Postgres;
 use tokio::runtime::Builder;
 

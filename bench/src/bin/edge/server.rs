@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use dunlin::{App, GateConfig, Listen, TlsFiles};
+use dunlin_api::{HttpService, HttpServices as _};
 use dunlin_bench::handlers::with_handlers;
 use dunlin_bench::serve;
-use dunlin_bridge::{HttpService, HttpServices as _};
 
 /// Configuration of the server.
 #[derive(Debug, clap::Args)]
@@ -29,7 +29,7 @@ pub(super) struct Arguments {
 /// Forwards the `BenchHttp` service to a web application.
 fn with_application(app: App, application: SocketAddr, folder: &Path) -> Result<App> {
     let secret = folder.join("secret");
-    std::fs::write(&secret, dunlin_bridge::new_secret()?).context("cannot write the secret")?;
+    std::fs::write(&secret, dunlin_api::new_secret()?).context("cannot write the secret")?;
     let service = HttpService::new(format!("http://{application}")).secret_file(secret);
     app.http_service("BenchHttp", service).context("cannot add the HTTP service")
 }

@@ -140,7 +140,7 @@ fn create_web(
     out: &mut impl Write,
 ) -> Result<()> {
     write_files(folder, framework.files(name))?;
-    let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
+    let secret = dunlin_api::new_secret().context("cannot create a secret")?;
     write_secret(&folder.join("dunlin.secret"), &format!("{secret}\n"))?;
     let may = ["push", "publish", "pass", "position", "leave", "erase", "recheck"].map(str::to_owned);
     let key = dunlin_api::add_key(&folder.join("api-keys.toml"), "chat", &may, None);
@@ -157,7 +157,7 @@ fn create_web(
 /// Creates the issue board, with the secret that signs its tokens and the URL of a local database.
 fn create_board(args: &NewArgs, folder: &Path, name: &str, out: &mut impl Write) -> Result<()> {
     write_files(folder, board::files(name))?;
-    let secret = dunlin_bridge::new_secret().context("cannot create a secret")?;
+    let secret = dunlin_api::new_secret().context("cannot create a secret")?;
     write_secret(&folder.join("jwt.secret"), &format!("{secret}\n"))?;
     write_secret(&folder.join("database.url"), board::DATABASE_URL)?;
     let shown = args.path.display();

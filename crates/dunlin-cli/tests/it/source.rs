@@ -1,10 +1,12 @@
 //! Tests the copy that `dunlin source` writes: its contents, its origin, and when it is replaced. CI also
 //! builds it.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
 use crate::project::{dunlin, root, text};
@@ -157,6 +159,30 @@ fn an_older_copy_is_replaced_and_a_newer_one_is_not() {
         assert_eq!(refusal.contains("newer than this command"), is_newer, "{field}: {refusal}");
         assert_eq!(project.origin() != own, is_newer, "{field}");
     }
+}
+
+#[test]
+fn an_update_removes_the_folders_of_crates_that_no_longer_exist() {
+    let project = Project::new();
+    let manifest = "crates/dunlin-bridge/Cargo.toml";
+    project.write(manifest, &project.read(LIBRARY));
+    let mut origin = project.origin();
+    origin["files"][manifest] = origin["files"][LIBRARY].clone();
+    origin["checksum"] = checksum_of_all(&origin["files"]).into();
+    project.write("origin.json", &origin.to_string());
+
+    project.source(&[]).unwrap();
+
+    // Cargo takes every folder in `crates` for a member, so even an empty one would break the build.
+    assert!(!project.path("crates/dunlin-bridge").exists());
+    assert!(project.path("crates/dunlin-api/Cargo.toml").is_file());
+}
+
+/// The checksum of a copy whose files have these checksums.
+fn checksum_of_all(files: &Value) -> String {
+    let files: BTreeMap<String, String> = serde_json::from_value(files.clone()).unwrap();
+    let lines: String = files.iter().map(|(path, checksum)| format!("{checksum} {path}\n")).collect();
+    base16ct::lower::encode_string(&Sha256::digest(lines)[..8])
 }
 
 #[test]

@@ -200,8 +200,8 @@ impl<'de> Deserialize<'de> for ChannelItem {
     }
 }
 
-/// Gap detection rules, shared with `dunlin-entrances`.
-#[doc(hidden)] // Hidden because only `dunlin-entrances` checks for gaps outside this crate.
+/// Gap detection rules, shared with `dunlin-api`.
+#[doc(hidden)] // Hidden because only `dunlin-api` checks for gaps outside this crate.
 impl ChannelPosition {
     /// Whether a subscriber at this position has already seen `other`.
     #[must_use]

@@ -309,7 +309,7 @@ impl ChannelSection {
     }
 
     #[cfg(feature = "http-services")]
-    fn service(&self) -> Option<dunlin_bridge::HttpService> {
+    fn service(&self) -> Option<dunlin_api::HttpService> {
         let service =
             endpoint!(self, self.url.as_ref().filter(|_| self.has_secret())?, self.secret_file.as_ref());
         Some(service.requests_max(self.requests_max).waiting_max(self.waiting_max))

@@ -25,7 +25,7 @@ macro_rules! endpoint {
     };
     ($section:expr, $url:expr, $secret_file:expr) => {{
         let section = $section;
-        let mut service = dunlin_bridge::HttpService::new($url);
+        let mut service = dunlin_api::HttpService::new($url);
         if let Some(secret) = &section.secret {
             service = service.secret(secret.expose());
         } else if let Some(path) = $secret_file.filter(|path| !path.as_os_str().is_empty()) {
@@ -61,7 +61,7 @@ mod tests {
     /// Validates settings, substituting a valid secrets file for `SECRET`.
     fn check(settings: &str) -> Vec<(Severity, String)> {
         let secret = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&secret, dunlin_bridge::new_secret().unwrap()).unwrap();
+        std::fs::write(&secret, dunlin_api::new_secret().unwrap()).unwrap();
         let settings = settings.replace("SECRET", &format!("secret_file = {:?}", secret.path()));
         let mut config = from_text(&settings);
         config.clients.listen = vec!["127.0.0.1:0".to_owned()];

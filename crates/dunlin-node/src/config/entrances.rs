@@ -46,16 +46,13 @@ pub(super) fn apply(mut app: dunlin::App, config: &Config) -> anyhow::Result<dun
     #[cfg(feature = "sse")]
     if let Some(SseSection { path }) = &config.sse {
         let token_at = config.clients.jwt.as_ref().and_then(|jwt| jwt.token_at.as_deref());
-        app = token_at
-            .into_iter()
-            .fold(dunlin_entrances::Sse::new(path), dunlin_entrances::Sse::token_at)
-            .add_to(app);
+        app = token_at.into_iter().fold(dunlin_api::Sse::new(path), dunlin_api::Sse::token_at).add_to(app);
     }
     #[cfg(feature = "pusher")]
     for (name, section) in pusher::sections(config) {
         use anyhow::Context as _;
         let pusher = section.settings().context("cannot read the Pusher secret")?;
-        let pusher = name.into_iter().fold(pusher, dunlin_entrances::Pusher::named);
+        let pusher = name.into_iter().fold(pusher, dunlin_api::Pusher::named);
         app = pusher.add_to(app).context("cannot set up Pusher webhooks")?;
     }
     Ok(app)
@@ -115,7 +112,7 @@ mod tests {
             variables.map(|(name, value)| (format!("DUNLIN_PUSHER_APPS__BLOG__{name}"), value.to_owned()));
         let config = Sources { environment: environment.into(), ..Sources::default() }.load().unwrap();
         let blog = &config.pusher_apps["blog"];
-        let mut limits = dunlin_entrances::PusherLimits::default();
+        let mut limits = dunlin_api::PusherLimits::default();
         limits.connections_max = Some(5);
         assert_eq!((&*blog.key, blog.limits.limits()), ("Blog", limits));
         let found = check(

@@ -66,7 +66,7 @@ pub struct HttpServiceSection {
     pub idempotent: Vec<String>,
 }
 
-// These defaults mirror `dunlin-bridge`, which is an optional dependency.
+// These defaults mirror `dunlin-api`, which is an optional dependency.
 
 const fn response_max() -> Size {
     Size(1 << 20)
@@ -83,7 +83,7 @@ pub(super) use with_feature::{apply, problems};
 mod with_feature {
     use anyhow::Context as _;
     use dunlin::App;
-    use dunlin_bridge::{HttpService, HttpServices as _};
+    use dunlin_api::{HttpService, HttpServices as _};
     use dunlin_files::chain;
 
     use super::HttpServiceSection;
@@ -147,16 +147,16 @@ mod tests {
     #[test]
     fn a_section_without_options_equals_a_new_service() {
         let section: HttpServiceSection = toml::from_str("url = 'http://a'\nsecret_file = 'a'").unwrap();
-        let expected = dunlin_bridge::HttpService::new("http://a").secret_file("a");
+        let expected = dunlin_api::HttpService::new("http://a").secret_file("a");
         assert_eq!(format!("{:?}", section.service()), format!("{expected:?}"));
     }
 
     #[test]
     fn defaults_are_those_of_the_library() {
-        assert_eq!(http_timeout().0, dunlin_bridge::TIMEOUT_DEFAULT);
-        assert_eq!(requests_max(), dunlin_bridge::REQUESTS_MAX_DEFAULT);
-        assert_eq!(waiting_max(), dunlin_bridge::WAITING_MAX_DEFAULT);
-        assert_eq!(response_max().len(), dunlin_bridge::RESPONSE_MAX_DEFAULT);
-        assert_eq!(idle_timeout().0, dunlin_bridge::IDLE_TIMEOUT_DEFAULT);
+        assert_eq!(http_timeout().0, dunlin_api::TIMEOUT_DEFAULT);
+        assert_eq!(requests_max(), dunlin_api::REQUESTS_MAX_DEFAULT);
+        assert_eq!(waiting_max(), dunlin_api::WAITING_MAX_DEFAULT);
+        assert_eq!(response_max().len(), dunlin_api::RESPONSE_MAX_DEFAULT);
+        assert_eq!(idle_timeout().0, dunlin_api::IDLE_TIMEOUT_DEFAULT);
     }
 }

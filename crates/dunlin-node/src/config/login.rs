@@ -57,7 +57,7 @@ pub(super) use with_feature::{apply, problems};
 mod with_feature {
     use anyhow::Context as _;
     use dunlin::App;
-    use dunlin_bridge::{HttpService, HttpServices as _};
+    use dunlin_api::{HttpService, HttpServices as _};
     use dunlin_files::chain;
 
     use super::LoginSection;

@@ -221,7 +221,7 @@ impl PusherSection {
 #[cfg(feature = "pusher")]
 pub(super) mod with_pusher {
     use dunlin::OriginPolicy;
-    use dunlin_entrances::{Pusher, PusherLimits, SetupError};
+    use dunlin_api::{Pusher, PusherLimits, SetupError};
     use dunlin_files::{EnvFile, FileError, SecretFault, chain, read_text, trimmed};
 
     use super::{PusherLimitsSection, PusherSection};
@@ -302,7 +302,7 @@ pub(super) mod with_pusher {
                     let key = match error {
                         SetupError::WeakSecret { .. } if self.secret.is_some() => "pusher.secret",
                         SetupError::WeakSecret { .. } => "pusher.secret_file",
-                        SetupError::ProtocolEvent { .. } => "pusher.webhook_events",
+                        SetupError::Event { .. } => "pusher.webhook_events",
                         _ => "pusher.webhook_url",
                     };
                     Some((key, chain(&error)))
@@ -345,7 +345,7 @@ mod tests {
     #[test]
     fn a_section_without_options_equals_a_new_app() {
         let section: PusherSection = toml::from_str("app_id = 1\nkey = 'key'\nsecret = 'secret'").unwrap();
-        let expected = dunlin_entrances::Pusher::new("1", "key", "secret");
+        let expected = dunlin_api::Pusher::new("1", "key", "secret");
         assert_eq!(format!("{:?}", section.settings().unwrap()), format!("{expected:?}"));
     }
 }

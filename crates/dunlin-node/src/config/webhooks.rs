@@ -60,7 +60,7 @@ pub(super) use with_feature::{apply, problems};
 mod with_feature {
     use anyhow::Context as _;
     use dunlin::App;
-    use dunlin_bridge::{Webhook, Webhooks as _};
+    use dunlin_api::{Webhook, Webhooks as _};
     use dunlin_files::chain;
 
     use super::WebhookSection;

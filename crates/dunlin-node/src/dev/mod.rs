@@ -135,13 +135,13 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
             reporter.start(node.clone(), Ports { clients: node.addrs().last().copied(), admin, api })
         });
         #[cfg(feature = "http-services")]
-        let serving = dunlin_bridge::observe_exchanges(move |exchange| report(shown(exchange)), serving);
+        let serving = dunlin_api::observe_exchanges(move |exchange| report(shown(exchange)), serving);
         serving
     })
 }
 
 #[cfg(feature = "http-services")]
-fn shown(exchange: dunlin_bridge::Exchange) -> dunlin_dev::Exchange {
+fn shown(exchange: dunlin_api::Exchange) -> dunlin_dev::Exchange {
     let (status, response) = exchange.response.unzip();
     dunlin_dev::Exchange {
         url: exchange.url,

@@ -159,7 +159,7 @@ pub(crate) fn failed_requests_are_counted_and_their_exchanges_are_listed() {
     let application = dunlin_test_ports::reserve().unwrap();
     let section = format!("url = 'http://{application}/'\nsecret_file = 'secret'");
     let dir = folder(&format!("{SETTINGS}[http_services.Shop]\n{section}\n[webhooks.shop]\n{section}"));
-    std::fs::write(dir.path().join("secret"), dunlin_bridge::new_secret().unwrap()).unwrap();
+    std::fs::write(dir.path().join("secret"), dunlin_api::new_secret().unwrap()).unwrap();
     let playground = Playground::start_in(dir, &[]);
     let call = json!({ "mode": "request", "route": "Shop.buy", "body": "7" });
     let buy = json!({ "action": "call", "clients": [playground.client("ann")["id"]], "call": call });

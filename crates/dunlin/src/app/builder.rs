@@ -570,8 +570,8 @@ impl App {
     }
 
     /// Routes requests for `path` to a protocol adapter. A trailing slash matches everything below the path,
-    /// and a leading `*` any prefix. `origin` overrides [`GateConfig::origin`]. Only for `dunlin-entrances`.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    /// and a leading `*` any prefix. `origin` overrides [`GateConfig::origin`]. Only for `dunlin-api`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
     pub fn entrance(
         self,
@@ -585,8 +585,8 @@ impl App {
     }
 
     /// Makes `path` an alias for `meant`, which is `/readyz` or `/healthz`. Pages take precedence. Only for
-    /// `dunlin-entrances`.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    /// `dunlin-api`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
     pub fn health_alias(self, path: &'static str, meant: &'static str) -> Self {
         self.with(|parts| parts.pages.health_aliases.extend([(path, meant)]))

@@ -59,7 +59,7 @@ impl AppParts {
     }
 
     /// Returns the counter of undelivered webhook events, which the shutdown summary reports.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-bridge`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
     pub fn undelivered_webhook_events(&self) -> Arc<AtomicUsize> {
         self.losses.webhook_events.clone()

@@ -7,7 +7,7 @@ use dunlin::{
     Admitted, App, CallError, Claims, ClientConfig, ConnectError, HandshakeRequest, LocalClient, Session,
     TestCluster,
 };
-use dunlin_bridge::{CHANNEL_EVENTS, HttpServices as _, Webhook, Webhooks as _};
+use dunlin_api::{CHANNEL_EVENTS, HttpServices as _, Webhook, Webhooks as _};
 use dunlin_channels::{ChannelRules, Channels, ITEM_LEN_MAX, WithChannels as _};
 use serde_json::{Value, json};
 

@@ -1,7 +1,7 @@
 //! Empty values in replies are taken literally, and only `null` is unset.
 
 use dunlin::{App, ClientConfig, ConnectError, LocalEnd, Session};
-use dunlin_bridge::HttpServices as _;
+use dunlin_api::HttpServices as _;
 use serde_json::{Value, json};
 
 use crate::bridge::rig::{Log, WebApp};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, Error, SessionGap};
-use dunlin_bridge::{HttpServices as _, REQUESTS_MAX_DEFAULT, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT};
+use dunlin_api::{HttpServices as _, REQUESTS_MAX_DEFAULT, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::yield_now;
@@ -141,8 +141,6 @@ async fn name_of_a_method_cannot_lead_to_another_path_and_a_payload_that_is_not_
 async fn service_without_a_usable_secret_or_url_is_refused_when_the_application_is_built() {
     let app = WebApp::own("127.0.0.1:9".parse().unwrap());
     let error = |service| App::for_tests().http_service("Chat", service).unwrap_err().to_string();
-    assert!(
-        error(dunlin_bridge::HttpService::new("http://127.0.0.1:9")).contains("no secret to sign requests")
-    );
+    assert!(error(dunlin_api::HttpService::new("http://127.0.0.1:9")).contains("no secret to sign requests"));
     assert!(error(app.service().secret_file("/does/not/exist")).contains("secret"));
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin::App;
-use dunlin_bridge::{HttpService, HttpServices as _, IDLE_TIMEOUT_DEFAULT};
+use dunlin_api::{HttpService, HttpServices as _, IDLE_TIMEOUT_DEFAULT};
 use futures_util::future::try_join_all;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, ClientConfig, ConnectError, Error, LocalClient, LocalEnd, Logins};
-use dunlin_bridge::{HttpServices as _, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use dunlin_api::{HttpServices as _, WEBHOOK_EVENTS, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use dunlin::reach::{self, Membership, Push, Reach, Recipients};
 use dunlin::{App, Event, Node, Resume, TestCluster};
-use dunlin_bridge::{SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use dunlin_api::{SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks as _};
 use dunlin_client::{Client, Pushes, Reconnect};
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use dunlin::{App, Msg, Session};
-use dunlin_bridge::{Webhook, Webhooks as _};
+use dunlin_api::{Webhook, Webhooks as _};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 

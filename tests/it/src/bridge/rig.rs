@@ -10,7 +10,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use dunlin::{App, CallError, Timing};
-use dunlin_bridge::{HttpService, HttpServices as _};
+use dunlin_api::{HttpService, HttpServices as _};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;

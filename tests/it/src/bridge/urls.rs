@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::App;
-use dunlin_bridge::{HttpService, HttpServices as _, Webhook, Webhooks as _};
+use dunlin_api::{HttpService, HttpServices as _, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::net::UnixListener;
 use tokio::time::sleep;
@@ -45,7 +45,7 @@ async fn changed_secret_and_changed_header_are_used_after_half_a_minute() {
     let (app, folder) = (WebApp::start(|_| async {}).await, tempfile::tempdir().unwrap());
     let (secret, token) = (folder.path().join("secret"), folder.path().join("token"));
     let write = |secrets: usize, value: &str| {
-        let lines: Vec<String> = (0..secrets).map(|_| dunlin_bridge::new_secret().unwrap()).collect();
+        let lines: Vec<String> = (0..secrets).map(|_| dunlin_api::new_secret().unwrap()).collect();
         std::fs::write(&secret, lines.join("\n")).unwrap();
         std::fs::write(&token, value).unwrap();
     };
@@ -102,7 +102,7 @@ async fn refusal_is_a_warning_only_if_the_setup_may_be_its_cause() {
     let client = gate.connect().await.unwrap();
     for (text, lines) in [("", 0), ("not your room", 0), ("No matching signature found", 1)] {
         assert_eq!(client.request::<Value>("Chat.say", text).await.is_ok(), text.is_empty());
-        assert_eq!(log.lines("dunlin_bridge").len(), lines, "{text}");
+        assert_eq!(log.lines("dunlin_api").len(), lines, "{text}");
     }
     assert_eq!(log.lines("the same secret?").len(), 1);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use dunlin::{App, Groups, Msg, Session, TestCluster, Timing};
-use dunlin_bridge::{HttpServices as _, Webhook, Webhooks as _};
+use dunlin_api::{HttpServices as _, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 

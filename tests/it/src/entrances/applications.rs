@@ -4,7 +4,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin::{App, ClusterConfig, Node, OriginPolicy, TestCluster};
-use dunlin_entrances::{Pusher, PusherLimits};
+use dunlin_api::{Pusher, PusherLimits};
 use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use dunlin::{Admitted, App};
+use dunlin_api::Sse;
 use dunlin_channels::{ChannelRules, WithChannels as _};
-use dunlin_entrances::Sse;
 use fastrand::Rng;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dunlin::Node;
-use dunlin_entrances::Pusher;
+use dunlin_api::Pusher;
 use serde_json::json;
 
 use crate::entrances::socket::{Socket, ask, query, request, sign, trigger};

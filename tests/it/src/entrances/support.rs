@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin::{Admitted, App, Node, Refusal, TestCluster};
+use dunlin_api::{Pusher, Sse};
 use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
-use dunlin_entrances::{Pusher, Sse};
 use serde_json::Value;
 use serde_json::value::to_raw_value;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};

@@ -1,7 +1,7 @@
 //! A web app's login reply gives a TypeScript room its claims, and the room follows their changes.
 
 use dunlin::{App, ClientConfig, LocalClient};
-use dunlin_bridge::HttpServices as _;
+use dunlin_api::HttpServices as _;
 use dunlin_scripts::{ScriptOptions, Scripts};
 use serde_json::{Value, json};
 

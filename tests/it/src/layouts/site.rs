@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, ClientConfig, ClientSys, LocalClient, Logins, Node, Recovery, TestCluster};
-use dunlin_bridge::{HttpService, HttpServices as _};
+use dunlin_api::{HttpService, HttpServices as _};
 use dunlin_scripts::{ScriptOptions, Scripts};
 use fastrand::Rng;
 use tempfile::TempDir;

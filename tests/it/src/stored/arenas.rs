@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, EarlierRoom, Error, Msg, Node, Result, Room, Session, service};
-use dunlin_entrances::Pusher;
+use dunlin_api::Pusher;
 use dunlin_matchmaking::{CurrentMatch, Lineup, LineupCall, LineupState, PartyRoom, Queue, Status};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use dunlin::{App, Node};
+use dunlin_api::Sse;
 use dunlin_channels::{Body, Erase, Item};
-use dunlin_entrances::Sse;
 use dunlin_registry::RegistryExt as _;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};

@@ -1,7 +1,7 @@
 //! Files that the command writes for a project: API keys, a signing secret and the API document.
 
+use dunlin_api::HttpService;
 use dunlin_api::{Api, ApiConfig, ServerApi as _};
-use dunlin_bridge::HttpService;
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use dunlin_gen::Document;
 use dunlin_http::{RequestBody, Transport};

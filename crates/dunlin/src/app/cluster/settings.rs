@@ -118,8 +118,8 @@ impl App {
         self.with(|parts| parts.hooks.on_moved.push(Box::new(hook)))
     }
 
-    /// Prevents the node from joining a cluster that disagrees on this setting. Only for `dunlin-entrances`.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-entrances`.
+    /// Prevents the node from joining a cluster that disagrees on this setting. Only for `dunlin-api`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
     pub fn cluster_wide(self, setting: &str, value: &str) -> Self {
         self.with(|parts| parts.cluster.cluster_wide.push(setting_feature(setting, value)))

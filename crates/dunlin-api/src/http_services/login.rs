@@ -1,0 +1,56 @@
+//! Authenticates clients through a web application.
+
+use std::sync::Arc;
+
+use dunlin::{Admission, Admitted, Error, HandshakeRequest, Refusal, Session};
+use serde_json::Value;
+use serde_json::value::to_raw_value;
+
+use crate::http_services::application::{Application, Request};
+use crate::http_services::request::{Envelope, Kind, Payload, internal};
+use crate::http_services::settings::{HttpService, SetupError};
+
+/// The route of login requests, which also labels them in logs and metrics.
+const ROUTE: &str = "$login";
+
+/// Asks a web application whether a client may connect.
+#[derive(Debug, Clone)]
+pub(crate) struct HttpLogin(Arc<Application>);
+
+impl HttpLogin {
+    pub(crate) fn new(settings: HttpService) -> Result<Self, SetupError> {
+        Ok(Self(Arc::new(Application::new(ROUTE, settings)?)))
+    }
+
+    pub(crate) async fn admit(self, session: Session, handshake: HandshakeRequest) -> Admission {
+        let user = self.ask(&session, &handshake.user).await.map_err(|error| refusal(&error))?;
+        Ok(if user.is_null() { Admitted::new() } else { Admitted::with_user(user) })
+    }
+
+    /// Returns the value that the client receives as `user`, or `null` if there isn't one.
+    async fn ask(&self, session: &Session, user: &Value) -> Result<Value, Error> {
+        let kind = Kind::Login;
+        let user = Payload::Json(to_raw_value(user).map_err(internal)?);
+        let mut envelope = Envelope::new(session, ROUTE, kind, &user);
+        if !self.0.settings().login_headers.is_empty() {
+            envelope = envelope.with_headers(&session.get().unwrap_or_default());
+        }
+        let url = self.0.url();
+        let body = envelope.encode()?;
+        let request = Request { route: ROUTE, kind, url, session, call: None, body, is_idempotent: false };
+        match self.0.call(request).await? {
+            Some(Payload::Json(json)) => dunlin_wire::parse_json(json.get().as_bytes()).map_err(internal),
+            // Handshakes are JSON regardless of the services' serializer.
+            Some(Payload::Bytes(_)) | None => Ok(Value::Null),
+        }
+    }
+}
+
+/// Rejects a client with the error's code and details.
+fn refusal(error: &Error) -> Refusal {
+    let refusal = Refusal::new(u16::try_from(error.code()).unwrap_or(500), error.message());
+    match error.details() {
+        Some(details) => refusal.with_user(details.clone()),
+        None => refusal,
+    }
+}

@@ -1,0 +1,99 @@
+//! HTTP services: the gate calls a web application over HTTP and applies its reply.
+//!
+//! - `settings.rs`: [`HttpService`], an application's settings. `url.rs`: its URL. `headers.rs`: its fixed
+//!   headers.
+//! - `handler.rs`: a service's routes. `login.rs`: client authentication. `subscribe.rs`: subscription
+//!   authorization.
+//! - `request.rs`: request bodies and signed headers. `secret.rs`: secrets and signatures.
+//! - `response.rs`: response classification. `rejection.rs`: the client's error for a 4xx. `diagnosis.rs`: log
+//!   messages.
+//! - `reply.rs`: reply fields. `effects.rs`: their effects on the session. `event.rs`: events for clients on
+//!   any node.
+//! - `application.rs`: concurrency limits, deadlines and retries. `circuits.rs`: circuit breakers, built on
+//!   the state machine in `breaker.rs`.
+//! - `endpoint.rs`, `transport.rs`: signed requests, and connections.
+//! - `meter.rs`: metrics. `exchanges.rs`: requests and responses for the playground.
+//!
+//! Invariants: a call reaches the application at most once, unless its method is idempotent; an application's
+//! pages never reach a client; secrets, query values and fixed header values never appear in errors, logs or
+//! `Debug` output.
+
+mod application;
+mod breaker;
+mod circuits;
+pub(crate) mod diagnosis;
+pub(crate) mod effects;
+pub(crate) mod endpoint;
+mod event;
+mod exchanges;
+mod handler;
+mod headers;
+mod login;
+mod meter;
+mod rejection;
+mod reply;
+pub(crate) mod request;
+pub(crate) mod response;
+mod secret;
+pub(crate) mod settings;
+mod subscribe;
+pub(crate) mod transport;
+mod url;
+
+use dunlin::App;
+
+pub use exchanges::{Exchange, observe_exchanges};
+pub use secret::{SecretError, new_secret};
+pub use settings::{
+    HttpService, IDLE_TIMEOUT_DEFAULT, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT, SetupError,
+    TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
+};
+
+use handler::HttpHandler;
+use login::HttpLogin;
+
+/// Adds HTTP-backed services to an application.
+pub trait HttpServices: Sized {
+    /// Forwards the `service.*` routes that have no Rust handler to a web application. This lets you migrate
+    /// a service to Rust one route at a time.
+    ///
+    /// ```no_run
+    /// use dunlin::App;
+    /// use dunlin_api::{HttpService, HttpServices as _};
+    ///
+    /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+    /// let chat = HttpService::new("http://127.0.0.1:8000/chat").secret_file("dunlin.secret");
+    /// App::new().http_service("Chat", chat)?.serve("127.0.0.1:3250").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`SetupError`] when the URL, the secret or a certificate cannot be used, or no tokio runtime is
+    /// running.
+    fn http_service(self, service: &str, settings: HttpService) -> Result<Self, SetupError>;
+
+    /// Lets a web application authenticate each connecting client. It receives what the client sent as
+    /// `user`, and its reply may log the session in and set the login's expiry. If it returns an error, the
+    /// client is rejected with that code.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`http_service`](Self::http_service).
+    fn http_login(self, settings: HttpService) -> Result<Self, SetupError>;
+}
+
+impl HttpServices for App {
+    fn http_service(self, service: &str, settings: HttpService) -> Result<Self, SetupError> {
+        let handler = HttpHandler::new(service, settings)?;
+        Ok(self.catch_all(service, handler))
+    }
+
+    fn http_login(self, settings: HttpService) -> Result<Self, SetupError> {
+        let headers = settings.login_headers.to_vec();
+        let login = HttpLogin::new(settings)?;
+        let app = self.configure(|gate| gate.upgrade_headers.extend(headers));
+        Ok(app.validate_first(move |session, handshake| login.clone().admit(session, handshake)))
+    }
+}

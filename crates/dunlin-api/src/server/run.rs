@@ -1,0 +1,282 @@
+//! Executes commands on this node and, through it, on all others.
+
+mod channels;
+mod once;
+mod partial;
+
+use std::sync::Arc;
+
+use dunlin::reach::{Reach, Reached};
+use dunlin::service::{AppParts, BoxFuture, Call, Extract, FromApp, Needs};
+use dunlin::{CallOptions, Cluster, Error, Result, State, Users};
+use dunlin_channels::Channels;
+use dunlin_files::chain;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+
+use crate::server::audit::AuditLine;
+use crate::server::batch::{is_of_publishes, waves};
+use crate::server::command::{Command, Task};
+use crate::server::idempotency::Repetitions;
+use crate::server::parameters;
+use crate::server::responses::{Changed, Delivered, Failure, GroupPage, Presence, SessionPage, UserPage};
+
+/// The internal route that forwards a command to the node that caches its response.
+pub(crate) const ROUTE: &str = "$api.run";
+
+/// The response to a request.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) body: Box<RawValue>,
+}
+
+/// The result of a command.
+struct Done {
+    body: Box<RawValue>,
+    /// Number of sessions reached or changed, or of items erased.
+    count: usize,
+    /// The nodes that did not respond.
+    missing: Vec<String>,
+    /// How many of the command's `channels` failed.
+    failed_channels: usize,
+}
+
+/// Executes commands.
+#[derive(Debug, Clone)]
+pub(crate) struct Runner {
+    reach: Reach,
+    users: Users,
+    channels: Channels,
+    cluster: Cluster,
+    repetitions: Arc<Repetitions>,
+}
+
+impl Runner {
+    /// Runs a task. A task with an ID runs on the node that the ID maps to, which caches the response.
+    pub(crate) async fn run(&self, key: &str, id: Option<&str>, task: Task) -> Answer {
+        match (id, task) {
+            (None, Task::One(command)) => self.carry_out(key, command).await,
+            (None, task) => self.run_here(key, task).await,
+            (Some(id), task) => Box::pin(self.run_once(key, id, task)).await,
+        }
+    }
+
+    fn run_here<'a>(&'a self, key: &'a str, task: Task) -> BoxFuture<'a, Answer> {
+        Box::pin(async move {
+            match task {
+                Task::One(command) => self.carry_out(key, command).await,
+                Task::Batch(commands) => Answer::of_batch(self.run_batch(key, commands).await),
+            }
+        })
+    }
+
+    /// Returns each command's response.
+    fn run_batch<'a>(&'a self, key: &'a str, commands: Vec<Command>) -> BoxFuture<'a, Vec<Answer>> {
+        Box::pin(async move {
+            let mut results = Vec::with_capacity(commands.len());
+            for wave in waves(commands) {
+                if is_of_publishes(&wave) {
+                    results.extend(self.publish_wave(key, wave).await);
+                    continue;
+                }
+
+                // Each command queues its event on the first poll, which preserves their order.
+                results.extend(join_all(wave.into_iter().map(|command| self.result_of(key, command))).await);
+            }
+            results
+        })
+    }
+
+    /// Runs one command in a batch.
+    async fn result_of(&self, key: &str, command: Command) -> Answer {
+        let id = command.id().map(str::to_owned);
+        self.run(key, id.as_deref(), Task::One(command)).await
+    }
+
+    /// Executes one command, and writes an audit line if it is mutating.
+    async fn carry_out(&self, key: &str, command: Command) -> Answer {
+        let method = command.method();
+        let line = AuditLine::begin(key, &command);
+        Answer::of(method, line, self.execute(command).await)
+    }
+
+    async fn execute(&self, command: Command) -> Result<Done> {
+        match command {
+            Command::Push(push) => {
+                let Reached { answer, missing } = self.reach.push(&push.prepare()?).await?;
+                let queued = answer.queued;
+                let refused = answer.refused;
+                let delivered = Delivered { queued, refused, missing };
+                Ok(Done::new(&delivered, queued).with_missing(delivered.missing))
+            }
+            Command::Kick(kick) => Ok(changed(self.reach.kick(&kick.prepare()?).await?)),
+            Command::Recheck(recheck) => {
+                let result = self.users.recheck(&recheck.user.unwrap_or_default()).await?;
+                Ok(revoked(Reached { answer: result.count, missing: result.missing }, result.is_durable))
+            }
+            Command::Join(change) => Ok(changed(self.reach.change_membership(&change.prepare(true)?).await?)),
+            Command::Leave(change) => match &change.channel {
+                Some(channel) => self.leave_channel(channel, &change).await,
+                None => Ok(changed(self.reach.change_membership(&change.prepare(false)?).await?)),
+            },
+            Command::Set(set) => self.set(set).await,
+            Command::Online(online) => {
+                let Reached { answer: users, missing } = self.reach.online(&online.prepare()?).await?;
+                let presence = Presence { users, missing };
+                Ok(Done::new(&presence, 0).with_missing(presence.missing))
+            }
+            Command::Members(ref members @ parameters::Members { channel: Some(ref channel), .. }) => {
+                self.channel_members(channel, members).await
+            }
+            Command::Members(members) => {
+                let list = members.prepare()?;
+                let Reached { answer: users, missing } = self.reach.members(&list).await?;
+                let next = users.last().filter(|_| users.len() == list.limit).cloned();
+                let page = UserPage { users, next, missing, ..UserPage::default() };
+                Ok(Done::new(&page, 0).with_missing(page.missing))
+            }
+            Command::Groups(groups) => {
+                let list = groups.prepare()?;
+                let Reached { answer: groups, missing } = self.reach.groups(&list).await?;
+                let next = groups.keys().next_back().filter(|_| groups.len() == list.limit).cloned();
+                let page = GroupPage { groups, next, missing };
+                Ok(Done::new(&page, 0).with_missing(page.missing))
+            }
+            Command::Sessions(sessions) => {
+                let list = sessions.prepare()?;
+                let Reached { answer, missing } = self.reach.sessions(&list).await?;
+                let last = answer.last_key_value().filter(|_| answer.len() == list.limit);
+                let next = last.map(|(id, _)| id.to_string());
+                let page =
+                    SessionPage { sessions: answer.into_values().map(Into::into).collect(), next, missing };
+                Ok(Done::new(&page, 0).with_missing(page.missing))
+            }
+            Command::Call(call) => self.call(call).await,
+            Command::Publish(publish) => self.publish(publish).await,
+            Command::Pass(pass) => self.pass(pass).await,
+            Command::Erase(erase) => self.erase(&erase).await,
+            Command::History(history) => self.history(history).await,
+            Command::Position(position) => self.position(position).await,
+        }
+    }
+
+    async fn set(&self, set: parameters::Attributes) -> Result<Done> {
+        let Reached { answer, missing } = self.reach.set_attributes(&set.prepare()?).await?;
+        let count = answer.changed;
+        let too_long = answer.too_long;
+        if too_long > 0 {
+            let all = count + too_long;
+            return Err(Error::bad_request(format!(
+                "field `attributes`: {too_long} of {all} sessions are unchanged, because their attributes would be over the limit of 16 KiB"
+            )));
+        }
+        Ok(changed(Reached { answer: count, missing }))
+    }
+
+    async fn call(&self, call: parameters::Call) -> Result<Done> {
+        // These are dunlin's internal node-to-node routes.
+        if call.route.starts_with('$') {
+            return Err(Error::not_found("no node serves this route"));
+        }
+        let options = call.key.map(|key| CallOptions::default().key(key)).unwrap_or_default();
+        let payload = call.body.get().to_owned();
+        let answer = self.cluster.call_raw(&call.route, payload, &options).await?;
+        let text =
+            if answer.is_empty() { "null".to_owned() } else { String::from_utf8_lossy(&answer).into() };
+        let body = RawValue::from_string(text)
+            .map_err(|error| Error::internal("the route's response is not JSON").with_cause(error))?;
+        Ok(Done { body, count: 0, missing: Vec::new(), failed_channels: 0 })
+    }
+}
+
+impl Answer {
+    /// Builds a command's response, and completes its audit line.
+    fn of(method: &str, line: Option<AuditLine<'_>>, result: Result<Done>) -> Self {
+        let (answer, count, missing) = match result {
+            Ok(done) => {
+                let failure = done.failure();
+                (Self::completed(done.body, failure.as_deref()), done.count, done.missing)
+            }
+            Err(error) => {
+                if error.code() == Error::INTERNAL {
+                    tracing::error!(method, error = chain(&error), "a server API command failed");
+                }
+                (Self::failed(&error), 0, Vec::new())
+            }
+        };
+        if let Some(line) = line {
+            line.finish(answer.status, count, missing);
+        }
+        answer
+    }
+
+    /// Builds an error response. Service-defined codes that are not HTTP statuses map to 400.
+    pub(crate) fn failed(error: &Error) -> Self {
+        let status = u16::try_from(error.code()).ok().filter(|code| (400..600).contains(code));
+        Self { status: status.unwrap_or(400), body: raw(&Failure::from(error)) }
+    }
+}
+
+impl Done {
+    fn new(answer: &impl Serialize, count: usize) -> Self {
+        Self { body: raw(answer), count, missing: Vec::new(), failed_channels: 0 }
+    }
+
+    fn with_missing(self, missing: Vec<String>) -> Self {
+        Self { missing, ..self }
+    }
+}
+
+fn changed(reached: Reached<usize>) -> Done {
+    revoked(reached, true)
+}
+
+fn revoked(Reached { answer: count, missing }: Reached<usize>, is_durable: bool) -> Done {
+    let answer = Changed { count, missing, durable: (!is_durable).then_some(false) };
+    Done::new(&answer, count).with_missing(answer.missing)
+}
+
+fn raw(answer: &impl Serialize) -> Box<RawValue> {
+    to_raw_value(answer).expect("answers are JSON objects with text keys")
+}
+
+impl FromApp for Runner {
+    fn from_app(app: &AppParts) -> Result<Self> {
+        Ok(Self {
+            reach: Reach::from_app(app)?,
+            users: Users::from_app(app)?,
+            channels: Channels::from_app(app)?,
+            cluster: Cluster::from_app(app)?,
+            repetitions: State::from_app(app)?.0,
+        })
+    }
+
+    fn app_needs(needs: &mut Needs) {
+        State::<Repetitions>::app_needs(needs);
+    }
+}
+
+impl Extract for Runner {
+    fn extract(call: &mut Call) -> Result<Self> {
+        call.session().extract()
+    }
+
+    fn needs(needs: &mut Needs) {
+        Self::app_needs(needs);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Reached, changed};
+
+    #[test]
+    fn a_change_keeps_its_missing_nodes_for_the_audit_line() {
+        let done = changed(Reached { answer: 1, missing: vec!["two".to_owned()] });
+
+        assert_eq!(done.body.get(), r#"{"count":1,"missing":["two"]}"#);
+        assert_eq!(done.missing, ["two"]);
+    }
+}

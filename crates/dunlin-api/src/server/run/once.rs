@@ -1,0 +1,111 @@
+//! Runs a task with an ID on the node that caches its response.
+//!
+//! Invariant: cached responses never contain channel items, which would otherwise survive erasure.
+
+use bytes::Bytes;
+use dunlin::{CallOptions, Error, Result};
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use super::{Answer, ROUTE, Runner, raw};
+use crate::server::command::{Command, Task};
+use crate::server::idempotency::Id;
+
+/// An idempotent task, as sent to the node that caches its response.
+#[derive(Debug, Serialize, Deserialize)]
+struct Once {
+    /// The name of the request's key. IDs are scoped to a key.
+    key: String,
+    id: String,
+    task: Task,
+}
+
+impl Runner {
+    pub(super) async fn run_once(&self, key: &str, id: &str, task: Task) -> Answer {
+        let options = CallOptions::default().key(format!("{key}/{id}"));
+        let once = Once { key: key.to_owned(), id: id.to_owned(), task };
+        let answer = async {
+            let body = self.cluster.call_raw(ROUTE, encode(&once)?, &options).await.map_err(unread)?;
+            serde_json::from_slice(&body).map_err(internal)
+        };
+        answer.await.unwrap_or_else(|error| Answer::failed(&error))
+    }
+
+    /// Handles a task that was routed here by its ID, from this node or another.
+    pub(crate) async fn answer_node(&self, body: &[u8]) -> Result<Bytes> {
+        let Once { key, id, task } = serde_json::from_slice(body).map_err(internal)?;
+        let task_digest = digest(&SHA256, &encode(&task)?);
+        let answer = match task {
+            Task::One(Command::History(_)) => self.run_here(&key, task).await,
+            Task::One(_) => {
+                let runner = self.clone();
+                let name = key.clone();
+                let running = async move { runner.run_here(&name, task).await };
+                self.repetitions.once((key, id), task_digest.as_ref(), running).await
+            }
+            Task::Batch(commands) => self.run_batch_once((key, id), task_digest.as_ref(), commands).await?,
+        };
+        encode(&answer).map(Bytes::from)
+    }
+
+    /// A retried batch receives the original results, except that its history reads run again.
+    async fn run_batch_once(&self, id: Id, task_digest: &[u8], commands: Vec<Command>) -> Result<Answer> {
+        let reads: Vec<Option<Command>> = commands
+            .iter()
+            .map(|command| matches!(command, Command::History(_)).then(|| command.clone()))
+            .collect();
+        let is_read: Vec<bool> = reads.iter().map(Option::is_some).collect();
+        let key = id.0.clone();
+        let name = key.clone();
+        let runner = self.clone();
+        let (to_first, mut first) = oneshot::channel();
+        let running = async move {
+            let answers = runner.run_batch(&name, commands).await;
+            // The cache holds the list of the commands' responses, without those of the reads.
+            let others = answers.iter().zip(is_read).filter(|(_, is_read)| !is_read);
+            let body = raw(&others.map(|(answer, _)| answer).collect::<Vec<_>>());
+            // The caller may have given up.
+            to_first.send(answers).ok();
+            Answer { status: 200, body }
+        };
+
+        let cached = self.repetitions.once(id, task_digest, running).await;
+        if let Ok(answers) = first.try_recv() {
+            return Ok(Answer::of_batch(answers));
+        }
+        if cached.status != 200 {
+            return Ok(cached);
+        }
+
+        let others: Vec<Answer> = serde_json::from_str(cached.body.get()).map_err(internal)?;
+        let mut others = others.into_iter();
+        let mut answers = Vec::with_capacity(reads.len());
+        for read in reads {
+            match read {
+                Some(read) => answers.push(self.result_of(&key, read).await),
+                None => answers.extend(others.next()),
+            }
+        }
+        Ok(Answer::of_batch(answers))
+    }
+}
+
+fn encode(value: &impl Serialize) -> Result<Vec<u8>> {
+    serde_json::to_vec(value).map_err(internal)
+}
+
+/// Explains a [`ROUTE`] failure. The route fails with 500 only if it cannot parse the task, because command
+/// errors are embedded in its response.
+fn unread(error: Error) -> Error {
+    if error.code() != Error::INTERNAL {
+        return error;
+    }
+    Error::unavailable(
+        "the node that caches the response for this id cannot parse the command; it may run an older version",
+    )
+}
+
+fn internal(error: serde_json::Error) -> Error {
+    Error::internal("internal error").with_cause(error)
+}
