@@ -4,8 +4,8 @@ import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
 
-import { example, fits, label, shapeOf } from "../../crates/dunlin-dev/page/schema.js";
-import { snippet } from "../../crates/dunlin-dev/page/snippets.js";
+import { example, fits, label, shapeOf } from "../../crates/dunlin-node/src/playground/page/schema.js";
+import { snippet } from "../../crates/dunlin-node/src/playground/page/snippets.js";
 
 // `^` stands for the attacker's code, since no snippet has it.
 const ATTACKS = ["\n^\r^\u0085^\u2028^\u2029^", "\"^\\\"^'^`^$HOME*/^\\", "\u001b[201~\u0003\u202e^", "--flag", "__proto__", "constructor"];

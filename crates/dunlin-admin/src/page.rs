@@ -4,7 +4,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 
 /// The JavaScript module shared with the playground's page.
-#[doc(hidden)] // Hidden because it only shares an asset with `dunlin-dev`.
+#[doc(hidden)] // Hidden because it only shares an asset with the playground.
 pub const UPDATE_SCRIPT: &str = include_str!("../page/update.js");
 
 /// Each file's path under `/admin/`, content type and contents.

@@ -33,7 +33,7 @@ const FILES: [File; 13] = [
     file("/source.js", SCRIPT, include_str!("../page/source.js")),
     file("/dunlin.js", SCRIPT, include_str!("../../../clients/web/dunlin.js")),
     file("/sync.js", SCRIPT, include_str!("../../../clients/web/sync.js")),
-    file("/theme.css", STYLE, include_str!("../../dunlin-dev/page/theme.css")),
+    file("/theme.css", STYLE, include_str!("../../dunlin-node/src/playground/page/theme.css")),
     file("/style.css", STYLE, include_str!("../page/style.css")),
     file("/icon.svg", IMAGE, include_str!("../page/icon.svg")),
     file("/pond.rs", PLAIN, include_str!("pond.rs")),

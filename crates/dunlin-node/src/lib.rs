@@ -36,7 +36,7 @@
 //!
 //! - `serve/`: the node, from the first signal handler to the last line of its log; `health.rs` checks it from outside.
 //! - [`config`]: the settings, where they come from and what cannot work in them.
-//! - `dev/`: the command `dev`, and the nodes of its playground.
+//! - `dev/`: the command `dev`, and the settings of its nodes. It runs `playground/`.
 //! - `scripts/`: loads rooms in TypeScript and their page, and reloads them in the playground.
 //! - `logs.rs` and its folder: the log and its limits.
 //! - [`cli`]: the commands, and what other programs need to add commands of their own.
@@ -52,6 +52,8 @@ pub mod config;
 mod dev;
 mod health;
 mod logs;
+#[cfg(feature = "dev")]
+mod playground;
 #[cfg(feature = "scripts")]
 mod scripts;
 mod serve;

@@ -1,5 +1,5 @@
-//! `dev` runs the playground of `dunlin-dev`, with the `dev` feature. The playground runs the same command
-//! again for each of its nodes.
+//! `dev` runs the playground, with the `dev` feature. The playground runs the same command again for each of
+//! its nodes.
 //!
 //! `confine.rs` changes the settings of these nodes.
 
@@ -10,11 +10,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use dunlin::App;
-use dunlin_dev::{Child, Options, Ports, Project, Reporter};
 
 use self::confine::{Role, confine};
 use crate::cli::{EXIT_USAGE, NAME, block_on, program_name, run_once};
 use crate::config::{Config, NodeArgs, OFF, Problem};
+use crate::playground::{self, Child, Options, Ports, Project, Reporter};
 use crate::serve::{load, run_node, serve};
 
 /// Flags of `dev`.
@@ -74,7 +74,7 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
             project.name = name();
             project.command = sources.load()?.dev.command;
         }
-        block_on(dunlin_dev::run(&options, project)).map(|()| ExitCode::SUCCESS)
+        block_on(playground::run(&options, project)).map(|()| ExitCode::SUCCESS)
     })
 }
 
@@ -141,9 +141,9 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
 }
 
 #[cfg(feature = "http-services")]
-fn shown(exchange: dunlin_api::Exchange) -> dunlin_dev::Exchange {
+fn shown(exchange: dunlin_api::Exchange) -> playground::Exchange {
     let (status, response) = exchange.response.unzip();
-    dunlin_dev::Exchange {
+    playground::Exchange {
         url: exchange.url,
         request: String::from_utf8_lossy(&exchange.request).into_owned(),
         status,

@@ -116,7 +116,7 @@ fn options(section: &ScriptsSection) -> ScriptOptions {
     options.authority.clone_from(&section.authority);
     options.shutdown_timeout = section.shutdown_timeout.map(|time| time.0);
     #[cfg(feature = "dev")]
-    if let Some(child) = dunlin_dev::Child::of_this_process() {
+    if let Some(child) = crate::playground::Child::of_this_process() {
         options.is_dev = true;
         options.trace_directory = Some(child.store.join("traces"));
     }

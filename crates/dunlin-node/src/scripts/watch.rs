@@ -13,12 +13,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result};
 use dunlin::{App, Node};
-use dunlin_dev::Edits;
 use dunlin_scripts::{Reload, Scripts, Stripper};
 use tokio::runtime::Handle;
 
 use super::Scripted;
 use super::public::{Directory, Public};
+use crate::playground::Edits;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(75);
 /// The rooms' packages can have thousands of files, so only one poll in this many looks at them.

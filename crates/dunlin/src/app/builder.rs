@@ -135,8 +135,8 @@ impl App {
         self.with(|parts| parts.services.room_store(store))
     }
 
-    /// Same as [`room_store`](Self::room_store), unless a store is already set. Only for `dunlin-dev`.
-    #[doc(hidden)] // Hidden because only `dunlin-dev` adds a store on the application's behalf.
+    /// Same as [`room_store`](Self::room_store), unless a store is already set. Only for the playground.
+    #[doc(hidden)] // Hidden because only the playground adds a store on the application's behalf.
     #[must_use]
     pub fn default_room_store(self, store: impl RoomStore) -> Self {
         self.with(|parts| parts.services.default_room_store(store))

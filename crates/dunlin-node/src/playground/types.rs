@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use tokio::time::{sleep, timeout};
 
-use crate::process::Process;
+use crate::playground::process::Process;
 
 /// Timeout for `gen json`.
 const GENERATE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -30,13 +30,13 @@ pub(crate) enum Report {
 
 /// The addresses on which a node listens.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub struct Ports {
+pub(crate) struct Ports {
     /// Address for clients.
-    pub clients: Option<SocketAddr>,
+    pub(crate) clients: Option<SocketAddr>,
     /// Address of the admin port.
-    pub admin: Option<SocketAddr>,
+    pub(crate) admin: Option<SocketAddr>,
     /// Address of the server API.
-    pub api: Option<SocketAddr>,
+    pub(crate) api: Option<SocketAddr>,
 }
 
 /// A node's sessions and rooms.
@@ -66,21 +66,21 @@ pub(crate) struct RoomLine {
 
 /// A node's request to a web application, and its result.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Exchange {
+pub(crate) struct Exchange {
     /// The URL, without secrets.
-    pub url: String,
+    pub(crate) url: String,
     /// Body of the request.
-    pub request: String,
+    pub(crate) request: String,
     /// Status of the response, if there was one.
-    pub status: Option<u16>,
+    pub(crate) status: Option<u16>,
     /// Body of the response.
-    pub response: String,
+    pub(crate) response: String,
     /// Time until the response or the failure.
-    pub took_ms: f64,
+    pub(crate) took_ms: f64,
     /// The error that the client received.
-    pub error: Option<String>,
+    pub(crate) error: Option<String>,
     /// Cause of a failure, with advice if the setup is at fault.
-    pub diagnosis: Option<String>,
+    pub(crate) diagnosis: Option<String>,
 }
 
 /// The playground's request to publish an item as the application.

@@ -18,8 +18,8 @@ use tokio::sync::oneshot;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::event::{Event, cut, shown};
-use crate::world::{ClientId, SIMULATED_FIELD, SharedWorld};
+use crate::playground::event::{Event, cut, shown};
+use crate::playground::world::{ClientId, SIMULATED_FIELD, SharedWorld};
 
 /// The placeholder for the client's name in handshake data and bodies.
 const PLACEHOLDER: &str = "{client}";

@@ -10,11 +10,11 @@ use serde::Deserialize;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
 
-use crate::account::subject;
-use crate::nodes::{Nodes, Phase, Slot};
-use crate::observed::Status;
-use crate::playground::Playground;
-use crate::world::{Client, ClientId};
+use crate::playground::account::subject;
+use crate::playground::nodes::{Nodes, Phase, Slot};
+use crate::playground::observed::Status;
+use crate::playground::run::Playground;
+use crate::playground::world::{Client, ClientId};
 
 /// How long all clients must stay connected before the summary is written, since one disconnect may be
 /// followed by another.

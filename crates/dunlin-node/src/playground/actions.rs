@@ -8,11 +8,11 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::faults::{ClientFault, GateFault};
-use crate::playground::Playground;
-use crate::report::Publish;
-use crate::simulated::Call;
-use crate::world::ClientId;
+use crate::playground::faults::{ClientFault, GateFault};
+use crate::playground::report::Publish;
+use crate::playground::run::Playground;
+use crate::playground::simulated::Call;
+use crate::playground::world::ClientId;
 
 #[derive(Debug, Deserialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]

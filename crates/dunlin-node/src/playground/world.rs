@@ -13,10 +13,10 @@ use parking_lot::{Mutex, MutexGuard};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::account::{Account, ClientState};
-use crate::event::{Event, Line, cut};
-use crate::observed::{Observed, Status};
-use crate::report::{Exchange, SessionLine};
+use crate::playground::account::{Account, ClientState};
+use crate::playground::event::{Event, Line, cut};
+use crate::playground::observed::{Observed, Status};
+use crate::playground::report::{Exchange, SessionLine};
 
 pub(crate) type ClientId = u32;
 /// A proxy connection's ID. IDs increase over time.

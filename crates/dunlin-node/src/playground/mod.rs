@@ -1,5 +1,5 @@
-//! dunlin's playground, run by `dunlin-node`'s `dev` command: a web page with an application's routes,
-//! simulated clients, and fault injection.
+//! The playground that the `dev` command runs: a web page with an application's routes, simulated clients,
+//! and fault injection. Knows nothing of the node's settings, which `dev/` translates.
 //!
 //! ```text
 //! page ─▶ this process ─ simulated clients ─┐
@@ -12,14 +12,19 @@
 //! Invariants: every listener is on a loopback address; signals go only to processes that this one has
 //! started, and none of them outlives it.
 //!
-//! - Startup and shutdown: `options.rs`, `playground.rs`. Processes: `nodes.rs`, `process.rs`, `types.rs`,
+//! - Startup and shutdown: `options.rs`, `run.rs`. Processes: `nodes.rs`, `process.rs`, `types.rs`,
 //!   and `child.rs`, which runs inside a node and sends the messages in `report.rs`. The nodes share the room
 //!   store in `store.rs`.
 //! - Traffic: `simulated.rs` runs the clients, `proxy.rs` relays their connections, and `packets.rs` decodes
 //!   them. `observed.rs` tracks one client, using `replicas.rs` and `subscriptions.rs`, and emits the events
 //!   in `event.rs`. `world.rs` stores it all.
 //! - Faults: `faults.rs` injects them, and `account.rs` summarizes each.
-//! - The page: `http.rs` defines its routes, `view.rs` its data, and `actions.rs` its actions.
+//! - The page: `http.rs` defines its routes, `view.rs` its data, and `actions.rs` its actions. Its files
+//!   are in `page/`.
+#![cfg_attr(
+    not(all(feature = "http-services", feature = "scripts")),
+    expect(dead_code, reason = "only HTTP services report exchanges, and only scripts report edits")
+)]
 
 mod account;
 mod actions;
@@ -31,11 +36,11 @@ mod nodes;
 mod observed;
 mod options;
 mod packets;
-mod playground;
 mod process;
 mod proxy;
 mod replicas;
 mod report;
+mod run;
 mod simulated;
 mod store;
 mod subscriptions;
@@ -43,7 +48,11 @@ mod types;
 mod view;
 mod world;
 
-pub use self::child::{Child, Edits, Reporter};
-pub use self::options::{Options, Project};
-pub use self::playground::run;
-pub use self::report::{Exchange, Ports};
+#[cfg(feature = "scripts")]
+pub(crate) use self::child::Edits;
+pub(crate) use self::child::{Child, Reporter};
+pub(crate) use self::options::{Options, Project};
+#[cfg(feature = "http-services")]
+pub(crate) use self::report::Exchange;
+pub(crate) use self::report::Ports;
+pub(crate) use self::run::run;

@@ -8,23 +8,22 @@ use serde_json::Value;
 
 /// Flags of the playground.
 #[derive(Debug, Clone, Args)]
-#[non_exhaustive]
-pub struct Options {
+pub(crate) struct Options {
     /// Port for the playground's web page on 127.0.0.1; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = 7075)]
-    pub port: u16,
+    pub(crate) port: u16,
 
     /// Number of nodes; two or more form a cluster, and Restart becomes a rolling restart
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=5))]
-    pub nodes: u8,
+    pub(crate) nodes: u8,
 
     /// Restart the nodes whenever this binary is rebuilt
     #[arg(long)]
-    pub watch: bool,
+    pub(crate) watch: bool,
 
     /// Use the configured store instead of an empty, temporary one
     #[arg(long)]
-    pub store: bool,
+    pub(crate) store: bool,
 
     /// Connect to a running server (ws:// or tcp://) instead of starting nodes
     #[arg(long, value_name = "URL", value_parser = Server::parse, conflicts_with_all = ["nodes", "watch", "store"])]
@@ -32,21 +31,21 @@ pub struct Options {
 
     /// Port on 127.0.0.1 where your own clients can reach the --url server through the playground
     #[arg(long, value_name = "PORT", default_value_t = 3260, requires = "url")]
-    pub proxy_port: u16,
+    pub(crate) proxy_port: u16,
 
     /// Read routes and types from this API document (see `gen json`) instead of from this binary
     #[arg(long, value_name = "FILE")]
-    pub types: Option<PathBuf>,
+    pub(crate) types: Option<PathBuf>,
 
     /// Handshake data for the simulated clients; {client} is replaced with each client's name
     #[arg(long, value_name = "JSON", default_value = r#"{"name":"{client}"}"#, value_parser = |text: &str| text.parse::<Value>())]
-    pub user: Value,
+    pub(crate) user: Value,
 }
 
 impl Options {
     /// Whether the playground starts nodes, and therefore needs valid settings for them.
     #[must_use]
-    pub const fn starts_nodes(&self) -> bool {
+    pub(crate) const fn starts_nodes(&self) -> bool {
         self.url.is_none()
     }
 }
@@ -54,25 +53,25 @@ impl Options {
 /// The settings that the playground needs. It listens on these addresses itself, so that they stay stable
 /// when nodes restart. An address on another interface is replaced with 127.0.0.1.
 #[derive(Debug, Clone, Default)]
-pub struct Project {
+pub(crate) struct Project {
     /// The program's name, for the page title.
-    pub name: String,
+    pub(crate) name: String,
     /// Whether the program has routes of its own, whose types `gen json` prints.
-    pub has_routes: bool,
+    pub(crate) has_routes: bool,
     /// Address for clients.
-    pub clients: Option<SocketAddr>,
+    pub(crate) clients: Option<SocketAddr>,
     /// Path at which the nodes accept WebSockets.
-    pub websocket_path: Option<String>,
+    pub(crate) websocket_path: Option<String>,
     /// Address of the admin port, if the nodes have one.
-    pub admin: Option<SocketAddr>,
+    pub(crate) admin: Option<SocketAddr>,
     /// Address of the server API, if the nodes have one.
-    pub api: Option<SocketAddr>,
+    pub(crate) api: Option<SocketAddr>,
     /// A shell command to run alongside the nodes, such as a web application.
-    pub command: Option<String>,
+    pub(crate) command: Option<String>,
     /// Names of the services that web applications handle.
-    pub http_services: Vec<String>,
+    pub(crate) http_services: Vec<String>,
     /// Channel namespaces.
-    pub namespaces: Vec<String>,
+    pub(crate) namespaces: Vec<String>,
 }
 
 /// A server that the playground has not started.

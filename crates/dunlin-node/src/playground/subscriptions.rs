@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::event::cut;
+use crate::playground::event::cut;
 
 /// Maximum number of channels tracked per client, and of items per channel.
 const CHANNELS_MAX: usize = 32;

@@ -19,9 +19,11 @@ use tokio::net::UnixStream;
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::event::cut;
-use crate::report::{Census, Exchange, Ports, Publish, Report, RoomLine, SessionLine, write_line};
-use crate::store::SharedStore;
+use crate::playground::event::cut;
+use crate::playground::report::{
+    Census, Exchange, Ports, Publish, Report, RoomLine, SessionLine, write_line,
+};
+use crate::playground::store::SharedStore;
 
 /// The environment variable that marks a process as a playground node.
 pub(crate) const VARIABLE: &str = "DUNLIN_PLAYGROUND_NODE";
@@ -37,33 +39,32 @@ const QUEUE_LEN: usize = 1024;
 
 /// The role of a process that the playground has started as a node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Child {
+pub(crate) struct Child {
     /// Name of the node.
-    pub name: String,
+    pub(crate) name: String,
     /// The store directory, which lives as long as the playground.
-    pub store: PathBuf,
+    pub(crate) store: PathBuf,
     /// The URL of the only voter (ID 1), if the nodes form a cluster.
-    pub voter: Option<String>,
+    pub(crate) voter: Option<String>,
 }
 
 impl Child {
     /// Returns this process's role, or `None` if it wasn't started by a playground.
     #[must_use]
-    pub fn of_this_process() -> Option<Self> {
+    pub(crate) fn of_this_process() -> Option<Self> {
         serde_json::from_str(&std::env::var(VARIABLE).ok()?).ok()
     }
 
     /// Installs the playground's shared room store, unless the application has its own.
     #[must_use]
-    pub fn share_store(&self, app: App) -> App {
+    pub(crate) fn share_store(&self, app: App) -> App {
         app.default_room_store(SharedStore { dir: self.store.clone() })
     }
 }
 
 /// Sends a node's reports to its playground.
 #[derive(Debug)]
-pub struct Reporter {
+pub(crate) struct Reporter {
     reports: mpsc::Sender<Report>,
     queue: mpsc::Receiver<Report>,
     sessions: Arc<Mutex<BTreeMap<SessionId, Session>>>,
@@ -72,7 +73,7 @@ pub struct Reporter {
 impl Reporter {
     /// Creates a reporter, and adds its hooks to the application.
     #[must_use]
-    pub fn attach(app: App) -> (Self, App) {
+    pub(crate) fn attach(app: App) -> (Self, App) {
         let (reports, queue) = mpsc::channel(QUEUE_LEN);
         let sessions = Arc::new(Mutex::new(BTreeMap::new()));
         let known = Arc::clone(&sessions);
@@ -90,7 +91,7 @@ impl Reporter {
     }
 
     /// Returns a non-blocking callback that reports an exchange with a web application.
-    pub fn exchanges(&self) -> impl Fn(Exchange) + Send + Sync + use<> {
+    pub(crate) fn exchanges(&self) -> impl Fn(Exchange) + Send + Sync + use<> {
         let reports = self.reports.clone();
         move |exchange| {
             let request = cut(&exchange.request);
@@ -100,7 +101,7 @@ impl Reporter {
     }
 
     /// Returns a non-blocking callback that adds an error to the playground's list of events.
-    pub fn errors(&self) -> impl Fn(&str) + Send + Sync + use<> {
+    pub(crate) fn errors(&self) -> impl Fn(&str) + Send + Sync + use<> {
         let reports = self.reports.clone();
         move |text| {
             reports.try_send(Report::Error(cut(text))).ok();
@@ -109,7 +110,7 @@ impl Reporter {
 
     /// Returns a handle for a node that watches its own source files.
     #[must_use]
-    pub fn edits(&self) -> Edits {
+    pub(crate) fn edits(&self) -> Edits {
         Edits { reports: self.reports.clone() }
     }
 
@@ -123,7 +124,7 @@ impl Reporter {
     /// # Panics
     ///
     /// Panics if called outside a tokio runtime.
-    pub fn start(self, node: Arc<Node>, ports: Ports) -> Result<()> {
+    pub(crate) fn start(self, node: Arc<Node>, ports: Ports) -> Result<()> {
         if let Some(addr) = node.addrs().iter().find(|addr| !addr.ip().is_loopback()) {
             bail!("cannot serve {addr} in the playground; replace `App::listen` with clients.listen");
         }
@@ -180,23 +181,23 @@ impl Reporter {
 
 /// Reports edits of a node's source files to its playground. No method waits.
 #[derive(Debug)]
-pub struct Edits {
+pub(crate) struct Edits {
     reports: mpsc::Sender<Report>,
 }
 
 impl Edits {
     /// Adds a sentence to the playground's list of events.
-    pub fn show(&self, text: &str) {
+    pub(crate) fn show(&self, text: &str) {
         self.reports.try_send(Report::Notice(cut(text))).ok();
     }
 
     /// Replaces the playground's API document, unless `--types` provides it.
-    pub fn set_types(&self, document: String) {
+    pub(crate) fn set_types(&self, document: String) {
         self.reports.try_send(Report::Types(document)).ok();
     }
 
     /// Asks the playground to restart all nodes in turn.
-    pub fn request_restart(&self) {
+    pub(crate) fn request_restart(&self) {
         self.reports.try_send(Report::Outdated).ok();
     }
 }

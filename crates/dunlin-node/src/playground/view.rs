@@ -8,8 +8,8 @@ use dunlin_channels::SERVICE_PREFIX;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::playground::Playground;
-use crate::world::{Client, ClientId, World};
+use crate::playground::run::Playground;
+use crate::playground::world::{Client, ClientId, World};
 
 /// Maximum number of timeline entries, and of clients shown side by side.
 const LINES_MAX: usize = 100;

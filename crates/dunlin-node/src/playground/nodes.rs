@@ -24,10 +24,10 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use crate::child::{Child, VARIABLE};
-use crate::process::{Process, describe};
-use crate::report::{Census, Ports, Publish, Report, write_line};
-use crate::world::SharedWorld;
+use crate::playground::child::{Child, VARIABLE};
+use crate::playground::process::{Process, describe};
+use crate::playground::report::{Census, Ports, Publish, Report, write_line};
+use crate::playground::world::SharedWorld;
 
 /// Timeouts for starting and stopping a node, longer than the node's own defaults.
 const START_TIMEOUT: Duration = Duration::from_secs(90);

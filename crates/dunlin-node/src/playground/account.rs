@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::event::{Event, Return};
-use crate::observed::Status;
-use crate::world::ClientId;
+use crate::playground::event::{Event, Return};
+use crate::playground::observed::Status;
+use crate::playground::world::ClientId;
 
 /// Larger groups are shown as a count instead of by name.
 const NAMES_MAX: usize = 3;

@@ -20,12 +20,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::TaskTracker;
 
-use crate::event::Event;
-use crate::observed::Observed;
-use crate::packets::{Direction, Found, Packets};
-use crate::playground::{Playground, Target};
-use crate::report::Ports;
-use crate::world::{ClientId, ConnectionId, Network};
+use crate::playground::event::Event;
+use crate::playground::observed::Observed;
+use crate::playground::packets::{Direction, Found, Packets};
+use crate::playground::report::Ports;
+use crate::playground::run::{Playground, Target};
+use crate::playground::world::{ClientId, ConnectionId, Network};
 
 const CONNECTIONS_MAX: usize = 400;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -17,10 +17,10 @@ use dunlin_wire::{
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::event::{Event, Return, shown};
-use crate::packets::{Direction, Found};
-use crate::replicas::Replicas;
-use crate::subscriptions::Subscriptions;
+use crate::playground::event::{Event, Return, shown};
+use crate::playground::packets::{Direction, Found};
+use crate::playground::replicas::Replicas;
+use crate::playground::subscriptions::Subscriptions;
 
 /// Maximum number of pending requests tracked.
 const PENDING_MAX: usize = 1024;

@@ -22,13 +22,13 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::nodes::Nodes;
-use crate::options::{Options, Project};
-use crate::process::{Process, describe};
-use crate::simulated::Simulated;
-use crate::types::{Types, Watched};
-use crate::world::{ClientId, SharedWorld};
-use crate::{http, proxy};
+use crate::playground::nodes::Nodes;
+use crate::playground::options::{Options, Project};
+use crate::playground::process::{Process, describe};
+use crate::playground::simulated::Simulated;
+use crate::playground::types::{Types, Watched};
+use crate::playground::world::{ClientId, SharedWorld};
+use crate::playground::{http, proxy};
 
 /// Names of the first simulated clients. Later ones add a number.
 const NAMES: [&str; 10] = ["ann", "bob", "cy", "dee", "eli", "fay", "gus", "hal", "ida", "jo"];
@@ -80,7 +80,7 @@ pub(crate) struct Playground {
 }
 
 /// Runs the playground until SIGINT, SIGTERM or SIGHUP. It starts nodes by spawning this binary with the same
-/// command line. In those processes, [`Child::of_this_process`](crate::Child::of_this_process) returns a
+/// command line. In those processes, [`Child::of_this_process`](crate::playground::Child::of_this_process) returns a
 /// role.
 ///
 /// # Errors
@@ -90,7 +90,7 @@ pub(crate) struct Playground {
 /// # Cancel safety
 ///
 /// Dropping the future, and then the runtime, kills the processes.
-pub async fn run(options: &Options, project: Project) -> Result<()> {
+pub(crate) async fn run(options: &Options, project: Project) -> Result<()> {
     raise_descriptor_limit();
     let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
     let mut signals = kinds

@@ -12,32 +12,32 @@ use axum::routing::{get, post};
 use dunlin_port::{admit_local, with_page_headers};
 use serde_json::{Value, json};
 
-use crate::actions::Action;
-use crate::playground::Playground;
-use crate::view::{ViewQuery, view};
+use crate::playground::actions::Action;
+use crate::playground::run::Playground;
+use crate::playground::view::{ViewQuery, view};
 
 /// Maximum request body length. The body may embed a call's payload.
 const BODY_LEN_MAX: usize = 1 << 20;
 
 /// The files served under `/dev/`.
 const FILES: [(&str, &str); 18] = [
-    ("index.html", include_str!("../page/index.html")),
-    ("theme.css", include_str!("../page/theme.css")),
-    ("style.css", include_str!("../page/style.css")),
-    ("api.js", include_str!("../page/api.js")),
-    ("app.js", include_str!("../page/app.js")),
-    ("channels.js", include_str!("../page/channels.js")),
-    ("clients.js", include_str!("../page/clients.js")),
-    ("csharp.js", include_str!("../page/csharp.js")),
-    ("dom.js", include_str!("../page/dom.js")),
-    ("faults.js", include_str!("../page/faults.js")),
-    ("form.js", include_str!("../page/form.js")),
-    ("lists.js", include_str!("../page/lists.js")),
-    ("routes.js", include_str!("../page/routes.js")),
-    ("schema.js", include_str!("../page/schema.js")),
-    ("snippets.js", include_str!("../page/snippets.js")),
-    ("state.js", include_str!("../page/state.js")),
-    ("text.js", include_str!("../page/text.js")),
+    ("index.html", include_str!("page/index.html")),
+    ("theme.css", include_str!("page/theme.css")),
+    ("style.css", include_str!("page/style.css")),
+    ("api.js", include_str!("page/api.js")),
+    ("app.js", include_str!("page/app.js")),
+    ("channels.js", include_str!("page/channels.js")),
+    ("clients.js", include_str!("page/clients.js")),
+    ("csharp.js", include_str!("page/csharp.js")),
+    ("dom.js", include_str!("page/dom.js")),
+    ("faults.js", include_str!("page/faults.js")),
+    ("form.js", include_str!("page/form.js")),
+    ("lists.js", include_str!("page/lists.js")),
+    ("routes.js", include_str!("page/routes.js")),
+    ("schema.js", include_str!("page/schema.js")),
+    ("snippets.js", include_str!("page/snippets.js")),
+    ("state.js", include_str!("page/state.js")),
+    ("text.js", include_str!("page/text.js")),
     ("update.js", dunlin_admin::UPDATE_SCRIPT),
 ];
 
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn every_file_of_the_page_is_served() {
-        for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/page")).unwrap() {
+        for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/src/playground/page")).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
             assert!(file(&name).is_ok(), "{name} is not served");
         }
