@@ -110,7 +110,7 @@ impl Balance {
     /// Reports each kind of load to an operator, with this node's balancing state.
     pub(super) fn load_shares(&self) -> Vec<LoadShare> {
         let is_requested = self.is_requested.load(Ordering::Relaxed);
-        let state = |kind| self.states.lock().get(&kind).copied().filter(|_| !is_requested);
+        let state = |kind| if is_requested { None } else { self.states.lock().get(&kind).copied() };
         let share = |(kind, count)| LoadShare::new(kind, count, state(kind).unwrap_or(State::Checking));
         counts(&self.mesh).into_iter().map(share).collect()
     }
@@ -121,19 +121,25 @@ impl Balance {
         if self.gathering.services().is_empty() {
             return load;
         }
-        let cache = || self.ungathered.lock();
-        let cached = cache().filter(|(at, _)| at.elapsed() < COUNT_CACHE_TIME);
-        if let Some((_, sessions)) = cached {
+
+        let cached = *self.ungathered.lock();
+        if let Some((at, sessions)) = cached
+            && at.elapsed() < COUNT_CACHE_TIME
+        {
             return Load { sessions, ..load };
         }
+
         load.sessions =
             load.sessions.saturating_sub(self.gathering.count_gathered().try_into().unwrap_or(u32::MAX));
-        *cache() = Some((Instant::now(), load.sessions));
+        *self.ungathered.lock() = Some((Instant::now(), load.sessions));
         load
     }
 
     fn usage(&self) -> Option<Usage> {
-        self.plans_relief.then(|| Usage {
+        if !self.plans_relief {
+            return None;
+        }
+        Some(Usage {
             utilization: self.monitor().utilization().total,
             cores: self.monitor().cores(),
             is_stuck: self.is_stuck.load(Ordering::Relaxed),
@@ -161,13 +167,13 @@ fn load(mesh: &Mesh) -> Load {
 
 fn strain(mesh: &Mesh) -> Option<Strain> {
     let rejects_when_full = mesh.app.upgrade()?.gate.rejects_when_full;
-    rejects_when_full.then(|| Strain::of(mesh.router.parts().rooms.monitor.utilization()))
+    if rejects_when_full { Some(Strain::of(mesh.router.parts().rooms.monitor.utilization())) } else { None }
 }
 
 fn counts(mesh: &Mesh) -> BTreeMap<Kind, usize> {
     let load = load(mesh);
     let mut counts = BTreeMap::new();
-    let sessions = is_gate(&mesh.record).then_some((Kind::Sessions, load.sessions));
+    let sessions = if is_gate(&mesh.record) { Some((Kind::Sessions, load.sessions)) } else { None };
     let rooms = load.rooms.iter().map(|(service, count)| (Kind::of(mesh, service), *count));
     for (kind, count) in rooms.chain(sessions) {
         *counts.entry(kind).or_default() += usize::try_from(count).unwrap_or_default();
@@ -182,6 +188,6 @@ impl Subsystem for Arc<Balance> {
 
     fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         // Only nodes may call this route.
-        (call.route == LOAD && call.is_from_server()).then(|| reply(&self.compared_load()))
+        if call.route == LOAD && call.is_from_server() { Some(reply(&self.compared_load())) } else { None }
     }
 }

@@ -100,7 +100,10 @@ fn end_hold(
 /// Returns the fields with which the receiver can tell that a call belongs on another node by now.
 fn routing_fields(key: Option<CallKey>, destination: Destination, position: &Position<'_>) -> frame::Call {
     // Only an unfinished call can change the user before this one starts.
-    let login = destination.login.filter(|_| position.follows_calls());
+    let login = match destination.login {
+        Some(login) if position.follows_calls() => Some(login),
+        _ => None,
+    };
     frame::Call {
         key: key.map_or(0, CallKey::number),
         logouts: login.map(|login| login.logouts),
@@ -111,12 +114,15 @@ fn routing_fields(key: Option<CallKey>, destination: Destination, position: &Pos
 
 /// Converts a node's response, and holds back the later calls if it has rejected the next user's login.
 fn result_of(outcome: frame::Outcome, call: &Call, position: &Position<'_>) -> Result<Reply> {
-    convert::result(outcome).inspect_err(|error| {
-        // A handler that has made the call may recover, and the session then continues.
-        if call.origin() == CallOrigin::Client && call.session().is_next_users_login(error) {
-            position.handle_next_users_login();
-        }
-    })
+    let result = convert::result(outcome);
+    // A handler that has made the call may recover, and the session then continues.
+    if let Err(error) = &result
+        && call.origin() == CallOrigin::Client
+        && call.session().is_next_users_login(error)
+    {
+        position.handle_next_users_login();
+    }
+    result
 }
 
 /// Sends a gap notice before a lost call is retried. A node relies on an ordered call's failure to reveal the
@@ -139,8 +145,11 @@ impl Calls {
     /// Wraps local routes so that calls go to another node if a key, a callback or a room's location says so.
     pub(crate) fn distribute(self: &Arc<Self>, router: Router) -> Router {
         let router = router.with_functions(|info, here| {
-            let dispatch = self.mesh.dispatch.get(service_name(&info.name)).filter(|_| !info.is_room)?;
-            dispatch.is_for_all_nodes().then(|| self.handler(Some(here), None))
+            if info.is_room {
+                return None;
+            }
+            let dispatch = self.mesh.dispatch.get(service_name(&info.name))?;
+            if dispatch.is_for_all_nodes() { Some(self.handler(Some(here), None)) } else { None }
         });
         self.rooms.distribute(router)
     }
@@ -149,7 +158,9 @@ impl Calls {
     fn forwarder(self: &Arc<Self>, route: &str, is_ordered: bool) -> Arc<dyn RouteFn> {
         let service = service_name(route);
         let depends_on_user = self.mesh.dispatch.get(service).is_some_and(Dispatch::is_for_all_nodes);
-        self.handler(None, is_ordered.then(|| Streamed { service: service.into(), depends_on_user }))
+        let ordered =
+            if is_ordered { Some(Streamed { service: service.into(), depends_on_user }) } else { None };
+        self.handler(None, ordered)
     }
 
     /// Returns a route's handler. `here` handles the local calls, if this node is among the service's nodes.
@@ -163,7 +174,7 @@ impl Calls {
             let calls = calls.clone();
             let here = here.clone();
             // A handler's call can't wait for the client's calls, because one of them may be waiting for it.
-            let ordered = ordered.clone().filter(|_| call.origin() == CallOrigin::Client);
+            let ordered = if call.origin() == CallOrigin::Client { ordered.clone() } else { None };
             async move {
                 if here.is_none() {
                     count_forwarded(&call);
@@ -191,7 +202,7 @@ impl Calls {
 
         loop {
             // Route the call.
-            let login = depends_on_user.then(|| Login::of(call.session()));
+            let login = if depends_on_user { Some(Login::of(call.session())) } else { None };
             let choice = Choice { avoided: &failover.avoided, is_here: here.is_some() };
             let routed = match self.keys.kept_key(&call) {
                 Some(key) => {
@@ -293,7 +304,10 @@ impl Calls {
     /// Returns whether the node didn't run the call, because it no longer keeps the key. The next attempt then
     /// looks the key up again.
     fn forget_moved_key(&self, reply: &Reply, key: Option<CallKey>) -> bool {
-        let Some(key) = key.filter(|_| reply.host().is_some()) else { return false };
+        if reply.host().is_none() {
+            return false;
+        }
+        let Some(key) = key else { return false };
         self.keys.forget(key);
         true
     }
@@ -336,7 +350,10 @@ impl Calls {
         avoided: &[NodeId],
     ) -> Result<(Target, Option<CallKey>)> {
         let selected = self.mesh.target_of(app, call, avoided)?;
-        let Some(key) = call.key.filter(|_| self.keys.are_kept()) else { return Ok((selected, None)) };
+        if !self.keys.are_kept() {
+            return Ok((selected, None));
+        }
+        let Some(key) = call.key else { return Ok((selected, None)) };
         let key = CallKey::new(service_name(call.route), key);
         let keeper = self.keys.keeper(key, selected.node(&self.mesh)).await;
         let is_keeper =

@@ -36,12 +36,18 @@ pub(super) struct OverdueGaps {
 impl Endings {
     /// Closes one of a gate's sessions and runs its callbacks. Application hooks run only if `has_hooks`.
     pub(super) fn end_session(&self, gate: &GateLink, id: SessionId, reason: &CloseReason, has_hooks: bool) {
-        let ended = gate.remove_session(id);
+        let Some(session) = gate.remove_session(id) else { return };
         // The session may have moved to another gate.
-        let Some(session) = ended.filter(|session| gate.is_home_of(session)) else { return };
+        if !gate.is_home_of(&session) {
+            return;
+        }
+
         self.keys.end_session(id);
         session.finish(reason, || {
-            for hook in gate.app().hooks.on_closed.iter().filter(|_| has_hooks) {
+            if !has_hooks {
+                return;
+            }
+            for hook in &gate.app().hooks.on_closed {
                 contain("on_closed hook", || hook(&session, reason));
             }
         });

@@ -100,7 +100,11 @@ impl Gaps {
 
     /// Runs the [`App::on_lost`](crate::App::on_lost) hooks for `node`'s services that have no rooms.
     pub(super) fn run_lost_hooks(&self, sessions: &[Session], node: NodeId, record: Option<&NodeRecord>) {
-        let Some(app) = self.mesh.app.upgrade().filter(|app| !app.hooks.on_lost.is_empty()) else { return };
+        let Some(app) = self.mesh.app.upgrade() else { return };
+        if app.hooks.on_lost.is_empty() {
+            return;
+        }
+
         let has_rooms = |service: &str| {
             record.map_or_else(
                 || rooms::has_rooms(&self.mesh, service),
@@ -112,10 +116,13 @@ impl Gaps {
             let others = session.unbind_node(node).into_iter().filter(|service| !has_rooms(service));
             lost.extend(others.map(|service| (session.clone(), service)));
         }
+
         if !lost.is_empty() {
             // Use a task, so that the hooks don't delay the link.
             tokio::spawn(async move {
-                lost.iter().for_each(|(session, service)| app.hooks.lost(session, service));
+                for (session, service) in &lost {
+                    app.hooks.lost(session, service);
+                }
             });
         }
     }

@@ -71,7 +71,10 @@ impl Gathering {
         let app = self.mesh.app.upgrade()?;
         let nodes = self.mesh.nodes();
         app.check_state().ok()?;
-        nodes.get(self.mesh.id()).filter(|own| takes_sessions(own))?;
+        if !takes_sessions(nodes.get(self.mesh.id())?) {
+            return None;
+        }
+
         let gates = nodes.iter().filter(|node| is_gate(node)).count();
         let mut invitation = Invitation::default();
         invitation.gate = self.mesh.id().to_string();
@@ -85,10 +88,14 @@ impl Gathering {
     /// Invites a member that this node hasn't invited yet, or that just left a draining gate. Its search may
     /// have paused there, after a veto or during a rollout.
     fn invite_if_due(&self, invitation: Option<&Invitation>, room: &Room, member: &Session) {
-        let Some(invitation) = invitation.filter(|_| member.can_gather()) else {
-            member.take_scratch::<SeenAt>();
-            return;
+        let invitation = match invitation {
+            Some(invitation) if member.can_gather() => invitation,
+            _ => {
+                member.take_scratch::<SeenAt>();
+                return;
+            }
         };
+
         let gate = member.gate().unwrap_or_else(|| self.mesh.id());
         let Some(before) = member.with_scratch(SeenAt::default, |seen| seen.0.replace(gate)) else { return };
         let is_up =
@@ -143,15 +150,18 @@ impl Gathering {
 impl Gathering {
     /// Whether the invitation's gate hosts the session's room, and could resume the session without loss.
     pub(crate) fn may_move_to(&self, session: &Session, invitation: &Invitation) -> bool {
-        let (Some(app), nodes) = (self.mesh.app.upgrade(), self.mesh.nodes()) else { return false };
+        let Some(app) = self.mesh.app.upgrade() else { return false };
+        let nodes = self.mesh.nodes();
         let other = u64::from_str_radix(&invitation.gate, 16).ok().and_then(|id| nodes.get(NodeId(id)));
         let (Some(own), Some(other)) = (nodes.get(self.mesh.id()), other) else { return false };
         let id = other.node_id();
+
         // A claim that can't reach this gate closes the session. Gates without services link on demand.
         let is_linked = self.mesh.links.peer(id).is_some_and(|peer| peer.takes_new())
             && self.mesh.gate(id).is_none_or(|link| link.is_connected());
         // A canary must not attract players, but those on a draining gate have to leave anyway.
         let is_stopping = *app.is_stop_asked.borrow();
+
         // Room changes aren't pushed, so the invitation may be stale. Following a stale one would undo every
         // move that balancing makes.
         let is_inviting = |membership: &Membership| match membership {
@@ -160,6 +170,7 @@ impl Gathering {
             }
             Membership::Here(_) => false,
         };
+
         session.has_membership(is_inviting)
             && is_linked
             && takes_sessions(other)

@@ -160,12 +160,16 @@ impl Handovers {
     fn session_if(&self, id: SessionId, is_wanted: impl FnOnce(&Residence) -> bool) -> Option<Session> {
         let sessions = self.sessions.lock();
         let entry = sessions.get(&id)?;
-        is_wanted(&entry.residence).then(|| entry.session.clone())
+        if is_wanted(&entry.residence) { Some(entry.session.clone()) } else { None }
     }
 
     fn sessions_if(&self, is_wanted: &dyn Fn(&Residence) -> bool) -> Vec<Session> {
-        let wanted = |entry: &Entry| is_wanted(&entry.residence).then(|| entry.session.clone());
-        self.sessions.lock().values().filter_map(wanted).collect()
+        let sessions = self.sessions.lock();
+        sessions
+            .values()
+            .filter(|entry| is_wanted(&entry.residence))
+            .map(|entry| entry.session.clone())
+            .collect()
     }
 }
 

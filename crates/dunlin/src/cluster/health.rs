@@ -21,7 +21,7 @@ impl Mesh {
             let mut version = RoomVersion::default();
             version.service = name.to_string();
             version.reads = reads;
-            version.writes = (service.count() > 0).then_some(writes);
+            version.writes = if service.count() > 0 { Some(writes) } else { None };
             version
         });
         versions.collect()
@@ -74,6 +74,7 @@ impl Mesh {
                     _ = watched.wait_for(|state| failure(&state.health).is_some()) => {}
                 }
             });
+
             // That task also ends when the node stops.
             ended.await.ok();
             if let Ok(state) = state.wait_for(|state| failure(&state.health).is_some()).await
@@ -82,6 +83,7 @@ impl Mesh {
                 return cause;
             }
         }
+
         std::future::pending().await
     }
 }

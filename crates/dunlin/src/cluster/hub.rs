@@ -72,7 +72,9 @@ impl ClusterHub {
             kicks: kicks.clone(),
             overdue_gaps: parking_lot::Mutex::default(),
         });
+
         let reach = ClusterReach::new(mesh.clone());
+        // Rooms and handovers need each other, so the rooms get a weak reference.
         let handovers = Arc::new_cyclic(|handovers: &Weak<Handovers>| {
             let rooms = DistributedRooms::new(mesh.clone(), gathering.clone(), handovers.clone());
             Handovers::new(mesh.clone(), Arc::new(rooms), reach.clone())
@@ -80,6 +82,7 @@ impl ClusterHub {
         let rooms = handovers.rooms.clone();
         let gaps = handovers.gaps.clone();
         let calls = Arc::new(Calls { mesh: mesh.clone(), keys: keys.clone(), rooms: rooms.clone() });
+
         Self {
             session_calls: Arc::new(SessionCalls::new(&calls, handovers.clone())),
             revocations: Arc::new(SharedRevocations { mesh: mesh.clone() }),
@@ -135,7 +138,9 @@ impl ClusterHub {
 
     /// Starts the features' tasks. Returns the router for this gate's clients.
     pub(crate) fn begin(&self, router: Router) -> Router {
-        self.subsystems().for_each(Subsystem::begin);
+        for subsystem in self.subsystems() {
+            subsystem.begin();
+        }
         self.calls.distribute(router)
     }
 

@@ -21,7 +21,9 @@ pub(crate) async fn leave_when_isolated(app: Weak<AppContext>, mut isolation: wa
         app.rejects_clients.store(is_isolated, Ordering::Release);
         if is_isolated {
             app.revocations.restart_wait();
-            app.inboxes.iter().for_each(|inbox| inbox.send(ShardMessage::Isolated));
+            for inbox in &app.inboxes {
+                inbox.send(ShardMessage::Isolated);
+            }
         }
     }
 }

@@ -180,7 +180,10 @@ impl Keys {
 }
 
 async fn ask_keeper(mesh: &Mesh, node: NodeId, key: CallKey) -> Option<NodeId> {
-    let peer = mesh.links.peer(node).filter(|peer| peer.takes_calls() && !peer.record().is_bridged())?;
+    let peer = mesh.links.peer(node)?;
+    if !peer.takes_calls() || peer.record().is_bridged() {
+        return None;
+    }
     own::ask(&peer, FIND, key.number().to_be_bytes().to_vec(), Instant::now() + FIND_TIMEOUT).await?.host()
 }
 
@@ -212,7 +215,10 @@ impl Subsystem for Arc<Keys> {
     }
 
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
-        let keys = (route == FIND).then(|| self.clone())?;
+        if route != FIND {
+            return None;
+        }
+        let keys = self.clone();
         Some(router.built_in(FIND, route_fn(move |call| find(keys.clone(), call))))
     }
 }

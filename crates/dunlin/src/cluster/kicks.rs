@@ -133,7 +133,9 @@ impl Kicks {
         let deadline = began + ATTEMPT_TIME;
         let Ok(Some(peer)) = timeout_at(deadline, self.mesh.links.connect(node)).await else { return false };
 
-        kicks.iter_mut().for_each(|kick| kick.age = kick.age.saturating_add(began.elapsed()));
+        for kick in kicks.iter_mut() {
+            kick.age = kick.age.saturating_add(began.elapsed());
+        }
         let body = serde_json::to_vec(&kicks).expect("kicks have only texts and numbers");
         own::ask(&peer, ROUTE, body, deadline).await.is_some()
     }
@@ -174,6 +176,6 @@ impl Subsystem for Arc<Kicks> {
     }
 
     fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
-        (call.route == ROUTE && call.is_from_server()).then(|| self.receive(&call.body))
+        if call.route == ROUTE && call.is_from_server() { Some(self.receive(&call.body)) } else { None }
     }
 }

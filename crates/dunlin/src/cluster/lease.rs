@@ -25,6 +25,7 @@ pub(super) fn keep<D: Leased>(directory: Arc<D>, links: &Links) -> impl Future<O
         loop {
             // Never shorten the lease, because a directory can't take back its promises.
             until = until.max(Instant::from_std(lease.borrow_and_update().until()));
+
             let view = if directory.is_cut_off() {
                 owners::read_view::<D>(&registry).await.map(|view| view.number)
             } else {
@@ -38,6 +39,7 @@ pub(super) fn keep<D: Leased>(directory: Arc<D>, links: &Links) -> impl Future<O
                     "strict rooms or logins stay paused, because the list of owners cannot be read"
                 ),
             }
+
             if lease.changed().await.is_err() {
                 return;
             }

@@ -70,8 +70,10 @@ impl UserLogins {
 
     /// Notifies sessions, except `notified`, whose user pushes may be lost with `owner`. Returns the count.
     pub(super) fn report_to_users(&self, owner: &NodeRecord, notified: &[Session]) -> usize {
-        let logins = self.directory.as_ref().filter(|_| owner.can(features::OWNER));
-        let (Some(app), Some(logins)) = (self.mesh.app.upgrade(), logins) else { return 0 };
+        let (Some(app), Some(logins)) = (self.mesh.app.upgrade(), &self.directory) else { return 0 };
+        if !owner.can(features::OWNER) {
+            return 0;
+        }
 
         // A gate without services owns logins only while no node with services can.
         let nodes = self.mesh.nodes();
@@ -155,7 +157,10 @@ impl Subsystem for Arc<UserLogins> {
     }
 
     fn built_in_route(&self, router: &Router, route: &str) -> Option<Arc<RouteEntry>> {
-        let logins = (route == REACH_USER).then(|| self.clone())?;
+        if route != REACH_USER {
+            return None;
+        }
+        let logins = self.clone();
         Some(router.built_in_without_layers(REACH_USER, route_fn(move |call| logins.clone().serve(call))))
     }
 }

@@ -248,8 +248,10 @@ pub(super) async fn answer(
     }
     let request = serde_json::from_slice(&call.body);
     let request = request.map_err(|error| Error::bad_request(error.to_string()))?;
+
     let rooms_here = || mesh.router.parts().rooms.rooms();
-    let (node, stopping) = (mesh.clone(), || Error::unavailable("the node is stopping"));
+    let node = mesh.clone();
+    let stopping = || Error::unavailable("the node is stopping");
     match request {
         Request::List { service, after } => reply(&list(rooms_here(), service.as_deref(), after.as_ref())),
         Request::Unreadable => {

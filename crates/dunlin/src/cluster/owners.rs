@@ -14,7 +14,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::mesh::Mesh;
-use super::mesh::gate_link::GateLink;
 use super::subsystem::Link;
 use crate::context::{Directory, run_timer, unix_ms};
 use crate::error::{self, Error};
@@ -53,6 +52,7 @@ async fn follow<D: HasOwners>(
     let proposer = Proposer::default();
     let began = Instant::now();
     let mut list = List { registry, directory, proposer, began, revision: 0, first };
+
     loop {
         let table = nodes.borrow_and_update().clone();
         list.take_nodes(&table);
@@ -95,6 +95,7 @@ impl<D: HasOwners> List<D> {
         loop {
             let due = self.proposer.next_timeout().map(|at| self.began + at);
             let proposing = sleep_until(due.unwrap_or(self.began));
+
             tokio::select! {
                 changed = nodes.changed() => {
                     if changed.is_err() {
@@ -105,7 +106,8 @@ impl<D: HasOwners> List<D> {
                 }
                 event = watch.next() => {
                     let event = event?;
-                    self.take_entry((event.kind == EventKind::Put).then_some(&event.entry));
+                    let entry = if event.kind == EventKind::Put { Some(&event.entry) } else { None };
+                    self.take_entry(entry);
                 }
                 () = proposing, if due.is_some() => self.propose().await,
             }
@@ -144,9 +146,15 @@ pub(super) fn report_links<D: HasOwners>(mesh: &Mesh, directory: &D) {
     // Do this under the lock, so that a link that closes meanwhile isn't recorded as up.
     directory.with(|state, now| {
         let mut links: Vec<_> = mesh.links.linked_nodes().into_iter().map(Link::To).collect();
-        let open = |gate: &Arc<GateLink>| gate.is_linked().then(|| Link::From(gate.node()));
-        links.extend(mesh.gates.lock().values().filter_map(open));
-        links.into_iter().for_each(|link| D::handle_link(state, now, link, true));
+        for gate in mesh.gates.lock().values() {
+            if gate.is_linked() {
+                links.push(Link::From(gate.node()));
+            }
+        }
+
+        for link in links {
+            D::handle_link(state, now, link, true);
+        }
     });
 }
 
@@ -168,6 +176,7 @@ pub(super) async fn raise_view<D: HasOwners>(
     let registry = mesh.links.relayed_registry();
     let raising = async {
         loop {
+            // Read again after each write, because another node's write may have won.
             let entry = registry.get(D::KEY, Consistency::Linearizable).await?;
             let view = view_of(entry.as_ref());
             let Some(number) = raise.number(view.number) else { return Ok::<_, RegistryError>(view) };
@@ -175,8 +184,10 @@ pub(super) async fn raise_view<D: HasOwners>(
             write_view::<D>(&registry, &View { number, ..view }, revision).await?;
         }
     };
+
     let raised = timeout(WRITE_TIMEOUT, raising).await.map_err(|late| failed().with_cause(late))?;
     let view = raised.map_err(|error| failed().with_cause(error))?;
+
     // Don't wait for the watch, because the caller requests a token next.
     if let Some(directory) = directory {
         directory.handle_view(view);

@@ -154,13 +154,13 @@ impl Subsystem for Arc<SharedRevocations> {
     }
 
     fn handle_link(&self, _: Link, is_up: bool) {
-        if let Some(app) = self.mesh.app.upgrade().filter(|_| is_up) {
+        if is_up && let Some(app) = self.mesh.app.upgrade() {
             app.revocations.restart_wait();
         }
     }
 
     fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
-        (call.route == ROUTE && call.is_from_server()).then(|| self.receive(&call.body))
+        if call.route == ROUTE && call.is_from_server() { Some(self.receive(&call.body)) } else { None }
     }
 }
 

@@ -85,7 +85,7 @@ pub(super) struct DistributedRooms {
 
 impl DistributedRooms {
     pub(super) fn new(mesh: Arc<Mesh>, gathering: Arc<Gathering>, moving: Weak<dyn MovingSessions>) -> Self {
-        let node = (!mesh.record.rooms.is_empty()).then(|| RoomNode::new(mesh.clone()));
+        let node = if mesh.record.rooms.is_empty() { None } else { Some(RoomNode::new(mesh.clone())) };
         Self {
             mesh,
             gathering,

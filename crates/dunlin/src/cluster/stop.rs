@@ -166,7 +166,9 @@ impl ClusterHub {
 
         links.stop(deadline).await;
         let gates = std::mem::take(&mut *self.mesh.gates.lock());
-        gates.values().for_each(|gate| self.end_copies(gate));
+        for gate in gates.values() {
+            self.end_copies(gate);
+        }
     }
 
     /// Tells each gate which sessions lose values, groups, timers or callbacks when this node stops. Then
@@ -180,7 +182,9 @@ impl ClusterHub {
             // Pushes that are still buffered may overtake older ones, so they follow a gap notice.
             let moving = buffering_sessions(gate);
             gate.send_gap(moving.iter().map(Session::id), false);
-            moving.iter().for_each(Session::release_after_move);
+            for session in moving.iter() {
+                session.release_after_move();
+            }
             if let sessions @ 1.. = moving.len() {
                 tracing::warn!(sessions, "sessions were still changing gates at the shutdown deadline");
                 count_gaps(sessions);

@@ -70,6 +70,7 @@ impl LinkThreads {
         let lanes = (0..app.metrics().num_workers()).map(|_| Supervised::start(&app));
         let lanes = lanes.collect::<io::Result<Vec<_>>>()?;
         let runtimes = lanes.iter().map(|lane| lane.runtime.handle().clone()).collect();
+
         let (app_alive, app_ended) = mpsc::channel();
         let (alive, ended) = oneshot::channel::<()>();
         let starting = Arc::new(());
@@ -78,6 +79,7 @@ impl LinkThreads {
             let _alive = alive;
             supervise(lanes, &app_ended, &start);
         })?;
+
         // Dropped in this order, so the supervisor wakes up to a closed channel.
         let app_alive = (app_alive, Unpark(supervisor.thread().clone()));
         app.spawn(async move {
@@ -151,8 +153,12 @@ impl Supervised {
     fn check(&mut self) {
         let before = self.job.take();
         let Some(job) = self.queue.running_job() else { return };
-        let checks = before.filter(|(known, _)| *known == job).map_or(0, |(_, checks)| checks + 1);
+        let checks = match before {
+            Some((known, checks)) if known == job => checks + 1,
+            _ => 0,
+        };
         self.job = Some((job, checks));
+
         let started = match checks {
             0 => Ok(()),
             1..REPLACE_CHECKS => self.queue.start_driver(),

@@ -80,10 +80,12 @@ impl Pool {
         let excess: usize = counts.iter().map(|(_, count)| count.saturating_sub(goal)).sum();
         let least = counts.iter().map(|(_, count)| *count).min().unwrap_or_default();
         let batch = batch_of(count);
+
         self.age = if excess == 0 { NEW_ROUNDS } else { self.age.saturating_add(1) };
         self.rounds_above = if count > limit { self.rounds_above.saturating_add(1) } else { 0 };
         let is_noise =
             self.age >= NEW_ROUNDS && self.rounds_above < LASTING_ROUNDS && count <= noise_max(counts);
+
         self.in_vain = match self.phase {
             Phase::Even if excess > 0 => self.in_vain,
             Phase::Shedding { excess_min } => {
@@ -91,6 +93,7 @@ impl Pool {
             }
             Phase::Even | Phase::Stalled { .. } => 0,
         };
+
         self.phase = match self.phase {
             _ if count <= goal => Phase::Even,
             Phase::Even if count <= limit || is_noise => Phase::Even,
@@ -99,6 +102,7 @@ impl Pool {
             Phase::Shedding { excess_min } => Phase::Shedding { excess_min: excess_min.min(excess) },
             Phase::Even | Phase::Stalled { .. } => Phase::Shedding { excess_min: excess },
         };
+
         match self.phase {
             Phase::Shedding { .. } => Decision::Shed(receivers(own, counts, batch.min(count - goal))),
             Phase::Stalled { .. } if count > limit => Decision::Stalled,

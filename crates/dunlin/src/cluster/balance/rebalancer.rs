@@ -131,8 +131,10 @@ impl Rebalancer {
             Some(State::Off)
         } else if (now < self.quiet_at && !is_full) || self.nodes.iter().any(is_changing) {
             Some(State::Rollout)
+        } else if nodes.iter().any(is_go_backend) {
+            Some(State::Mixed)
         } else {
-            nodes.iter().any(is_go_backend).then_some(State::Mixed)
+            None
         }
     }
 
@@ -275,7 +277,9 @@ async fn shed_sessions(mesh: &Mesh, count: usize) -> usize {
     let mut inboxes = mesh.app.upgrade().map(|app| app.inboxes.to_vec()).unwrap_or_default();
     fastrand::shuffle(&mut inboxes);
     let mut asked = 0;
-    while let Some(inbox) = inboxes.pop().filter(|_| asked < count) {
+    while let Some(inbox) = inboxes.pop()
+        && asked < count
+    {
         let (sender, answer) = oneshot::channel();
         inbox.send(ShardMessage::Shed((count - asked).div_ceil(inboxes.len() + 1), sender));
         asked += timeout(SHARD_TIME, answer).await.ok().and_then(Result::ok).unwrap_or_default();

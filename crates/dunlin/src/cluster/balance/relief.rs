@@ -160,7 +160,7 @@ impl Sender {
 impl Receiver {
     fn of(&member: &Member) -> Option<Self> {
         let utilization = member.usage.utilization;
-        (!member.strain.is_full()).then_some(Self { member, utilization, has_received: false })
+        if member.strain.is_full() { None } else { Some(Self { member, utilization, has_received: false }) }
     }
 
     /// Adds a room if it fits.

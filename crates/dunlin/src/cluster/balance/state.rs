@@ -17,7 +17,10 @@ pub(super) enum Kind {
 impl Kind {
     pub(super) fn of(mesh: &Mesh, service: &str) -> Self {
         let category = mesh.router.parts().rooms.get(service).map(|rooms| rooms.table().options.category);
-        category.filter(|name| *name != Self::Rooms.name()).map_or(Self::Rooms, Self::Category)
+        match category {
+            Some(name) if name != Self::Rooms.name() => Self::Category(name),
+            _ => Self::Rooms,
+        }
     }
 
     pub(super) const fn name(self) -> &'static str {
@@ -73,12 +76,14 @@ impl State {
         if before.unwrap_or(Self::Off) == self {
             return;
         }
+
         let kind = kind.name();
         let (state, reason) = self.texts();
         if let Some(before) = before {
             gauge!("dunlin_balance_state", "kind" => kind, "state" => before.texts().0).set(0.0);
         }
         gauge!("dunlin_balance_state", "kind" => kind, "state" => state).set(1.0);
+
         match self {
             Self::Moving => tracing::info!(kind, count, "rebalancing the load"),
             Self::Even => tracing::info!(kind, count, "this node has no more than its share of the load"),

@@ -80,14 +80,18 @@ impl<'a> Survey<'a> {
 
         let len = |count: &u32| usize::try_from(*count).ok();
         let count = match key.0 {
-            Kind::Sessions => len(&load.sessions).filter(|_| load.resumes == own_load.resumes),
+            Kind::Sessions if load.resumes != own_load.resumes => None,
+            Kind::Sessions => len(&load.sessions),
             Kind::Rooms | Kind::Category(_) => {
                 self.pools.get(key).into_iter().flatten().map(|service| len(load.rooms.get(service)?)).sum()
             }
         };
 
         let version = |node: NodeId| self.nodes.get(node).and_then(|node| node.labels.get("version"));
-        count.filter(|_| version(node) == version(self.own)).ok_or(State::Mixed)
+        match count {
+            Some(count) if version(node) == version(self.own) => Ok(count),
+            _ => Err(State::Mixed),
+        }
     }
 }
 

@@ -128,7 +128,7 @@ impl Stage {
     async fn reconnected(self) -> Option<()> {
         let Self::Queued(peer, generation) = self else { return None };
         peer.wait_up().await;
-        (peer.generation() == generation).then_some(())
+        if peer.generation() == generation { Some(()) } else { None }
     }
 }
 
@@ -174,7 +174,7 @@ impl<'a> Position<'a> {
             let mut unsettled = queue.lock();
             let backlog = unsettled.backlog_of(service)?;
             let is_elsewhere = backlog.destination != Some(destination);
-            is_elsewhere.then(|| backlog.end.get_or_insert_default().subscribe())
+            if is_elsewhere { Some(backlog.end.get_or_insert_default().subscribe()) } else { None }
         };
         let Some(mut end) = self.queue.as_ref().and_then(find) else { return false };
         self.set(Stage::Draining);
@@ -194,12 +194,14 @@ impl<'a> Position<'a> {
         if self.queue.is_none() {
             self.queue = self.session.read_scratch(Queue::clone);
         }
+
         let find = |queue: &Queue| {
             let unsettled = queue.lock();
             let is_earlier = |entry: &&Entry| self.id.is_none_or(|id| entry.id < id);
             Some(unsettled.entries.iter().filter(is_earlier).rfind(|entry| blocks(entry))?.stage.subscribe())
         };
         let Some(mut blocker) = self.queue.as_ref().and_then(find) else { return false };
+
         self.set(stage);
         // Boxed, because it is rare.
         Box::pin(async move {

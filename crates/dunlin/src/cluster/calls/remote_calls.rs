@@ -92,9 +92,9 @@ impl Runner {
         let entry = self.router.own(&call.route).or_else(|| built_in(&call.route));
         let entry = entry.or_else(|| self.router.fallback(&call.route));
         // Gates don't know which routes are internal, so client calls to them are rejected here.
-        let Some(entry) = entry.filter(|entry| origin != CallOrigin::Forwarded || !entry.is_internal())
-        else {
-            return self.reject_unknown_route(&call, session.as_ref().ok());
+        let entry = match entry {
+            Some(entry) if origin != CallOrigin::Forwarded || !entry.is_internal() => entry,
+            _ => return self.reject_unknown_route(&call, session.as_ref().ok()),
         };
         let session = match session {
             Ok(session) => session,
@@ -200,7 +200,9 @@ impl Runner {
             self.gate.begin_call();
             let ready = self.take_ready(remote);
             drop(sessions);
-            self.spawn_others(session, ready).into_iter().for_each(|job| self.spawn_waiting(session, job));
+            if let Some(job) = self.spawn_others(session, ready) {
+                self.spawn_waiting(session, job);
+            }
         } else {
             drop(sessions);
             self.gate.app().stats.overloads.add(1);
@@ -296,11 +298,13 @@ impl Runner {
         let remote = sessions.get_mut(&session.id())?;
         change(remote);
         let ready = self.take_ready(remote);
-        let other_copy = (!remote.session.is_same(session)).then(|| remote.session.clone());
+        let other_copy = if remote.session.is_same(session) { None } else { Some(remote.session.clone()) };
         drop(sessions);
 
         // If the caller has outlived its copy of the session, the queued calls belong to the next copy.
-        if let Some(next_copy) = other_copy.filter(|_| session.is_closed()) {
+        if let Some(next_copy) = other_copy
+            && session.is_closed()
+        {
             let job = self.spawn_others(&next_copy, ready)?;
             self.spawn_waiting(&next_copy, job);
             return None;
@@ -327,9 +331,13 @@ impl Runner {
         }
 
         // One timer at a time is enough: new deadlines are later, and the next one is set when it fires.
-        let deadline = waiting.deadline().filter(|_| *timer_at <= now);
-        *timer_at = deadline.unwrap_or(*timer_at);
-        Ready { check_after: deadline.map(|deadline| Duration::from_millis(deadline.since(now))), ..ready }
+        if let Some(deadline) = waiting.deadline()
+            && *timer_at <= now
+        {
+            *timer_at = deadline;
+            ready.check_after = Some(Duration::from_millis(deadline.since(now)));
+        }
+        ready
     }
 
     /// Spawns the timer and all calls but the last one, which it returns.
@@ -338,7 +346,10 @@ impl Runner {
         session: &Session,
         Ready { last, others, check_after }: Ready,
     ) -> Option<Job> {
-        others.into_iter().for_each(|job| self.spawn_waiting(session, job));
+        for job in others {
+            self.spawn_waiting(session, job);
+        }
+
         if let Some(delay) = check_after {
             let runner = self.clone();
             let session = session.clone();

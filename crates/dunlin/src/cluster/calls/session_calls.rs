@@ -78,7 +78,9 @@ impl SessionCalls {
         } else {
             rooms.routes_calls_of(session)
         };
-        if let Some(gate) = session.gate().filter(|_| !is_here) {
+        if let Some(gate) = session.gate()
+            && !is_here
+        {
             drop(pin);
             return self.ask(gate, call).await;
         }
@@ -94,7 +96,10 @@ impl SessionCalls {
     /// Sends a call to a gate, and waits for the response.
     async fn ask(&self, gate: NodeId, call: SessionCall) -> Result<Reply> {
         let unreachable = || Error::unavailable("the client's gate cannot be reached");
-        let gate = self.mesh.gate(gate).filter(|_| call.hops < HOPS_MAX).ok_or_else(unreachable)?;
+        if call.hops >= HOPS_MAX {
+            return Err(unreachable());
+        }
+        let gate = self.mesh.gate(gate).ok_or_else(unreachable)?;
         if gate.is_bridged {
             return Err(Error::unavailable("the client's gate does not support calls as a session"));
         }

@@ -159,7 +159,7 @@ impl Handovers {
         request.received = claim.received;
         let claim = GateClaim {
             token,
-            request: (!claim.is_offered).then_some(request),
+            request: if claim.is_offered { None } else { Some(request) },
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
             answer,

@@ -114,7 +114,9 @@ impl Handovers {
             None => self.rehome_without_copy(gate, rehome, announcement),
         }
 
-        if let Some(session) = gate.known_session(id).filter(|session| gate.is_home_of(session)) {
+        if let Some(session) = gate.known_session(id)
+            && gate.is_home_of(&session)
+        {
             session.report_holding();
         }
     }

@@ -108,6 +108,7 @@ impl Shell<'_> {
     fn run_effect(&self, effect: Effect) {
         let Self { handovers, mesh, session, .. } = self;
         let id = session.id();
+
         match effect {
             Effect::Leave(gate) => self.leave(gate),
             Effect::SendDone(gate, nodes) => self.send_done(gate, &nodes),

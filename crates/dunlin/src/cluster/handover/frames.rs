@@ -143,7 +143,7 @@ pub(super) fn read_arrival(
 
     let queue = std::mem::take(&mut state.queue).into_iter().map(queued).collect();
     let call = |Call { id, route, body, is_notify, waited_ms, .. }| MovedCall {
-        reply_to: ReplyTo::new((!is_notify).then_some(id)),
+        reply_to: ReplyTo::new(if is_notify { None } else { Some(id) }),
         route,
         body,
         waited_ms,

@@ -58,7 +58,10 @@ impl Handovers {
 
         // Don't follow a redirect. It means that the client has already reconnected to another gate.
         let (peer, claimed) = timeout(CLAIM_TIMEOUT, self.ask(from, claim)).await.ok()??;
-        let state = claimed.state.filter(|_| claimed.status == i32::from(ClaimStatus::Ok))?;
+        if claimed.status != i32::from(ClaimStatus::Ok) {
+            return None;
+        }
+        let state = claimed.state?;
         let arrival = read_arrival(*state, peer, abilities, &resume_token)?;
 
         let free: Vec<_> = app.inboxes.iter().filter(|inbox| !inbox.pulse.is_blocked()).collect();

@@ -120,7 +120,7 @@ impl Handovers {
     fn handle_revoke(&self, gate: NodeId, Revoke { session, epoch, reason }: Revoke) {
         let id = SessionId::of(session);
         let has_ended = !reason.is_empty();
-        let event = Event::Revoked(gate, epoch, has_ended.then_some(reason));
+        let event = Event::Revoked(gate, epoch, if has_ended { Some(reason) } else { None });
         // Record it first, so that a concurrent installation sees it either way. A repetition has no effect.
         if has_ended {
             let mut ended = self.ended.lock();

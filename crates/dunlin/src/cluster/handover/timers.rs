@@ -27,7 +27,10 @@ impl Timers {
 
     fn take_due(&self, now: Time) -> Option<SessionId> {
         let mut deadlines = self.deadlines.lock();
-        deadlines.first().filter(|(time, _)| *time <= now)?;
+        let (time, _) = deadlines.first()?;
+        if *time > now {
+            return None;
+        }
         deadlines.pop_first().map(|(_, id)| id)
     }
 }

@@ -198,9 +198,10 @@ impl NodeCluster for ClusterHub {
             return Err(NotReady::Unreached);
         }
         self.has_reached_all.store(true, Ordering::Relaxed);
+
         let is_fit =
             !*self.mesh.links.isolation().borrow() && self.mesh.nodes().is_fit_for_clients(self.mesh.id());
-        is_fit.then_some(()).ok_or(NotReady::Unfit)
+        if is_fit { Ok(()) } else { Err(NotReady::Unfit) }
     }
 
     fn voter_failure(&self) -> Option<String> {

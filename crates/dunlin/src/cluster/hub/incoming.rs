@@ -87,6 +87,7 @@ impl Incoming {
                 if convert::is_ended_by_logout(&ended) {
                     session.set_ended_by_logout();
                 }
+
                 let reason = convert::reason(ended);
                 self.hub.endings.end_session(gate, session.id(), &reason, true);
                 if reason == CloseReason::GateLost {
@@ -157,7 +158,9 @@ impl Incoming {
 impl ClusterHub {
     fn set_linked(&self, gate: &GateLink, is_up: bool) {
         gate.set_linked(is_up);
-        self.subsystems().for_each(|subsystem| subsystem.handle_link(Link::From(gate.node()), is_up));
+        for subsystem in self.subsystems() {
+            subsystem.handle_link(Link::From(gate.node()), is_up);
+        }
     }
 
     fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {

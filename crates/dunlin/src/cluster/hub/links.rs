@@ -55,6 +55,7 @@ impl LinkEvents {
             copied: CopiedSessions::default(),
             is_parting: AtomicBool::new(false),
         };
+
         let hub = Arc::new(ClusterHub::new(Arc::new(mesh), is_balanced));
         assert!(self.hub.set(Arc::downgrade(&hub)).is_ok(), "a node joins once");
         app.room_cluster.set(hub.rooms.clone()).ok();
@@ -97,7 +98,9 @@ impl Host for LinkEvents {
         if let Some(gate) = gate {
             hub.end_copies(&gate);
         }
-        hub.subsystems().for_each(|subsystem| subsystem.handle_gate_lost(node));
+        for subsystem in hub.subsystems() {
+            subsystem.handle_gate_lost(node);
+        }
     }
 
     fn leave(&self, peer: &Peer) {
@@ -122,7 +125,9 @@ impl Host for LinkEvents {
 
     fn linked(&self, peer: &Peer) {
         let Some(hub) = self.hub() else { return };
-        hub.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), true));
+        for subsystem in hub.subsystems() {
+            subsystem.handle_link(Link::To(peer.node_id()), true);
+        }
         // A node of another version may differ in which routes name rooms.
         hub.rooms.orders.learn(&peer.record());
         hub.routes.write().clear();
@@ -130,7 +135,9 @@ impl Host for LinkEvents {
 
     fn unlinked(&self, peer: &Peer) {
         let Some(hub) = self.hub() else { return };
-        hub.subsystems().for_each(|subsystem| subsystem.handle_link(Link::To(peer.node_id()), false));
+        for subsystem in hub.subsystems() {
+            subsystem.handle_link(Link::To(peer.node_id()), false);
+        }
     }
 
     fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {

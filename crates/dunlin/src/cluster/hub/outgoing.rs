@@ -150,9 +150,9 @@ impl ClusterHub {
         match loss {
             // The node has already listed the sessions that lose anything besides rooms.
             Loss::Stopped => {
-                sessions
-                    .iter()
-                    .for_each(|session| lose_rooms(session, |membership| membership.host() == Some(node)));
+                for session in &sessions {
+                    lose_rooms(session, |membership| membership.host() == Some(node));
+                }
                 self.gaps.run_lost_hooks(&sessions, node, Some(&record));
             }
             _ => sessions = self.gaps.report_node_lost(sessions, &record),

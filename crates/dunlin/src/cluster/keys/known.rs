@@ -47,9 +47,11 @@ impl KnownKeys {
     /// Returns a key's keeper: `None` on a cache miss, and `Some(None)` if the hash decides.
     pub(super) fn get(&self, key: CallKey) -> Option<Option<NodeId>> {
         let keys = self.keys.read();
-        let known = keys
-            .get(&key)
-            .filter(|known| known.until.load(Ordering::Relaxed) > self.after(Duration::ZERO))?;
+        let known = keys.get(&key)?;
+        if known.until.load(Ordering::Relaxed) <= self.after(Duration::ZERO) {
+            return None;
+        }
+
         if known.node.is_some() {
             known.until.store(self.after(NODE_TIME), Ordering::Relaxed);
         }

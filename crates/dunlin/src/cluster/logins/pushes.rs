@@ -291,7 +291,7 @@ impl UserLogins {
     pub(super) fn handle_unlinked(&self, gate: NodeId) {
         let in_flight = |(key, queue): (&Key, &Queue)| {
             let sent = queue.sent?;
-            (queue.gate == gate).then(|| (key.clone(), sent.id))
+            if queue.gate == gate { Some((key.clone(), sent.id)) } else { None }
         };
 
         let batches: Vec<_> = self.pushes.queues.lock().iter().filter_map(in_flight).collect();
@@ -322,9 +322,9 @@ impl UserLogins {
         }
 
         // A parting node closes its links without waiting for a response.
-        let Some(gate) = self.mesh.gate(gate).filter(|gate| gate.is_linked() && !self.mesh.is_parting())
-        else {
-            return Some(Response::Unlinked);
+        let gate = match self.mesh.gate(gate) {
+            Some(gate) if gate.is_linked() && !self.mesh.is_parting() => gate,
+            _ => return Some(Response::Unlinked),
         };
 
         gate.send(batch).err().map(|_| Response::Lost)
@@ -334,7 +334,9 @@ impl UserLogins {
     fn report_gap(&self, gate: NodeId, id: SessionId) {
         if let Some(gate) = self.mesh.gate(gate) {
             gate.send_gap([id], false);
-        } else if let Some(session) = self.session(id).filter(|_| gate == self.mesh.id()) {
+        } else if let Some(session) = self.session(id)
+            && gate == self.mesh.id()
+        {
             self.gaps.report_missed(&session, Some(gate));
         }
     }

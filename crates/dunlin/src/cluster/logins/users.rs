@@ -123,13 +123,15 @@ impl UserLogins {
         }
 
         let sessions = places.iter().map(|place| place.session.get()).collect();
-        Ok(is_owner.then_some(ToUserResult { is_owner, sessions, refused, missing }))
+        if is_owner { Ok(Some(ToUserResult { is_owner, sessions, refused, missing })) } else { Ok(None) }
     }
 
     fn kick(&self, Place { gate, session }: Place, reason: CloseReason) {
         if let Some(gate) = self.mesh.gate(gate) {
             gate.request_end(session, &reason);
-        } else if let Some(session) = self.session(session).filter(|_| gate == self.mesh.id()) {
+        } else if let Some(session) = self.session(session)
+            && gate == self.mesh.id()
+        {
             // The session may already be closed.
             session.end(reason).ok();
         }
@@ -163,5 +165,5 @@ async fn ask_owner(
 
     let result = ToUserResult::decode(reply.into_body())
         .map_err(|error| Error::internal("malformed response from a node").with_cause(error))?;
-    Ok(Some(result).filter(|result| result.is_owner))
+    if result.is_owner { Ok(Some(result)) } else { Ok(None) }
 }

@@ -121,6 +121,7 @@ pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason, has_cl
         CloseReason::Expired => (EXPIRED, ""),
         CloseReason::Relogin => (EXPIRED, RELOGIN),
     };
+
     Ended { session: session.get(), cause, detail: detail.to_owned() }
 }
 
@@ -227,7 +228,7 @@ pub(in crate::cluster) fn announcement(call: &frame::Call) -> Option<Box<Announc
     let stay = call.stay.as_deref();
     let stay = stay.map(|stay| StayBody::new(stay.id, &call.route, stay.ticket.as_deref(), stay.opens));
     let is_followed = call.is_followed;
-    (is_followed || stay.is_some()).then(|| Box::new(Announcement { is_followed, stay }))
+    if is_followed || stay.is_some() { Some(Box::new(Announcement { is_followed, stay })) } else { None }
 }
 
 pub(in crate::cluster) fn stay_frame(stay: &StayBody) -> frame::Stay {

@@ -37,7 +37,7 @@ impl Choice<'_> {
             return Some(Target::Here);
         }
         let peer = peers.iter().find(|peer| peer.node_id() == node)?;
-        takes_calls(peer, self.avoided).then(|| Target::Peer(peer.clone()))
+        if takes_calls(peer, self.avoided) { Some(Target::Peer(peer.clone())) } else { None }
     }
 }
 
@@ -123,7 +123,9 @@ impl Mesh {
         let policy = match self.dispatch.get(service) {
             Some(Dispatch::Choice(choice)) => {
                 let mut records: Vec<_> = peers.iter().filter(is_usable).map(|peer| peer.record()).collect();
-                records.extend(is_here.then(|| self.record.clone()));
+                if is_here {
+                    records.push(self.record.clone());
+                }
                 // Sort, so that the callback sees the same list on every gate.
                 records.sort_unstable_by_key(|record| record.id);
                 return choice(call, &records).map(NodeId).and_then(target).ok_or_else(unreached);
@@ -142,7 +144,8 @@ impl Mesh {
         }
 
         let others = peers.iter().filter(is_usable).cloned().map(Target::Peer);
-        let usable = others.chain(is_here.then_some(Target::Here)).collect();
+        let here = if is_here { Some(Target::Here) } else { None };
+        let usable = others.chain(here).collect();
         let key = self.key(service, call);
         let target = Target::choose(self, usable, policy, bound, key.as_deref()).ok_or_else(unreached)?;
 

@@ -215,7 +215,7 @@ impl GateLink {
     ) -> Option<Session> {
         // A bridged gate would never resend the state, so create the copy without it.
         let is_possible = client.is_some() || self.is_bridged;
-        is_possible.then(|| Session::new(seed(id, Home::Gate(self.clone()), client)))
+        if is_possible { Some(Session::new(seed(id, Home::Gate(self.clone()), client))) } else { None }
     }
 
     pub(in crate::cluster) fn is_home_of(&self, session: &Session) -> bool {
@@ -338,7 +338,7 @@ impl RemoteGate for GateLink {
         session: &'a Session,
         uid: &'a Arc<str>,
     ) -> Option<BoxFuture<'a, Result<(), BindError>>> {
-        self.has_logins().then(|| -> BoxFuture<'a, _> { Box::pin(self.ask_to_log_in(session, uid)) })
+        if self.has_logins() { Some(Box::pin(self.ask_to_log_in(session, uid))) } else { None }
     }
 }
 

@@ -25,7 +25,7 @@ pub(in crate::cluster) enum Sent {
 
 impl Mesh {
     pub(in crate::cluster) fn targets(&self, app: &AppContext, route: &str) -> Vec<Target> {
-        let here = app.serves(route).then_some(Target::Here);
+        let here = if app.serves(route) { Some(Target::Here) } else { None };
         let peers = self.links.peers_with(service_name(route));
         here.into_iter().chain(peers.iter().cloned().map(Target::Peer)).collect()
     }
@@ -43,7 +43,7 @@ impl Mesh {
         targets.retain(|target| target.takes_calls(avoided));
         let policy = if call.key.is_some() { Policy::Hash } else { Policy::Sticky };
         // Without a key, prefer this node if it serves the route.
-        let preferred = call.key.is_none().then(|| self.id());
+        let preferred = if call.key.is_none() { Some(self.id()) } else { None };
         Target::choose(self, targets, policy, preferred, call.key).ok_or_else(unreached)
     }
 }

@@ -97,9 +97,11 @@ impl ClusterReach {
         let confirmation = state.sources.confirmation(now, key);
 
         // A move merges the memberships of the two gates itself.
-        let may_be_second =
-            |session: &&Session| state.subscribers.has_holder(key) && !state.transits.is_moving(session.id());
-        let Some(session) = new_member.filter(may_be_second) else { return confirmation };
+        let Some(session) = new_member else { return confirmation };
+        let may_be_second = state.subscribers.has_holder(key) && !state.transits.is_moving(session.id());
+        if !may_be_second {
+            return confirmation;
+        }
         state.takeovers.0.entry(key).or_default().push(session.id());
         drop(state);
 
@@ -149,7 +151,7 @@ impl ClusterReach {
         let state = self.state.lock();
         let is_settled =
             !state.transits.is_moving(id) && !state.takeovers.contains(keys::of_group(&takeover.group), id);
-        (is_same && is_settled).then_some((group, member))
+        if is_same && is_settled { Some((group, member)) } else { None }
     }
 
     fn gate_of(&self, session: &Session) -> u64 {
@@ -160,7 +162,10 @@ impl ClusterReach {
 impl RunningTakeover {
     async fn run(self) {
         let Self { reach, group, session, .. } = &self;
-        let Some(reach) = reach.upgrade().filter(|_| group.member(session.id()).is_some()) else { return };
+        let Some(reach) = reach.upgrade() else { return };
+        if group.member(session.id()).is_none() {
+            return;
+        }
 
         let takeover = Takeover {
             group: group.name().to_owned(),

@@ -232,8 +232,10 @@ impl ClusterReach {
         // More pushes can follow while the lock is released, so loop until a pass finds none.
         loop {
             let state = self.state.lock();
-            let arriving =
-                state.transits.arriving.get(&session.id()).filter(|arriving| arriving.from == from)?;
+            let arriving = state.transits.arriving.get(&session.id())?;
+            if arriving.from != from {
+                return None;
+            }
             let recipient = arriving.recipient(session, late);
             let journal = state.subscribers.journal();
             let (pushes, has_gap) = recipient.missed_in(journal, number);

@@ -128,7 +128,10 @@ impl ClusterReach {
     ) -> Vec<Session> {
         let node = peer.node_id();
         let record = peer.record();
-        let Some(app) = self.mesh.app.upgrade().filter(|_| !record.is_bridged()) else { return Vec::new() };
+        if record.is_bridged() {
+            return Vec::new();
+        }
+        let Some(app) = self.mesh.app.upgrade() else { return Vec::new() };
 
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -145,8 +148,10 @@ impl ClusterReach {
 
         sessions.extend(moved.into_iter().map(|session| (session.id(), session)));
         // A graceful shutdown has notified no one here.
-        for session in notified.iter().filter(|_| loss != Loss::Stopped) {
-            sessions.remove(&session.id());
+        if loss != Loss::Stopped {
+            for session in notified {
+                sessions.remove(&session.id());
+            }
         }
 
         let lacking: Vec<Session> =

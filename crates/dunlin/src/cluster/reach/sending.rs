@@ -38,7 +38,7 @@ impl ClusterReach {
         author: Option<SessionId>,
     ) -> Result<(), BroadcastError> {
         let app = self.mesh.app.upgrade().ok_or(BroadcastError::Closed)?;
-        let author = author.filter(|_| !push.to.groups().is_empty());
+        let author = if push.to.groups().is_empty() { None } else { author };
         let Dispatched { sessions, skipped, keys, holds_author, .. } =
             self.dispatch(&app, push, author, false);
         push.send(&app, &sessions, &skipped)?;
@@ -162,7 +162,7 @@ impl ClusterReach {
         };
         let has_ended =
             state.sources.get(node).is_some_and(Source::has_stopped) || nodes.iter().any(is_successor);
-        (!has_ended).then(|| record.name.clone())
+        if has_ended { None } else { Some(record.name.clone()) }
     }
 
     /// Lets the sessions that have just changed gates fetch this node's last pushes before it stops.

@@ -273,7 +273,7 @@ impl Source {
         };
 
         if must_ask || number > latest {
-            let request = must_ask.then_some(CatchUpRequest { id: request_id, began: now });
+            let request = if must_ask { Some(CatchUpRequest { id: request_id, began: now }) } else { None };
             let cursor = Cursor { recipient: recipient.clone(), number, request };
             if let SourceLink::Open(peer) = &self.link {
                 cursor.send_request(peer);

@@ -202,7 +202,9 @@ impl Sources {
         }
 
         let confirmed = self.confirmed(now);
-        while let Some(oldest) = self.waiting.first_entry().filter(|oldest| *oldest.key() <= confirmed) {
+        while let Some(oldest) = self.waiting.first_entry()
+            && *oldest.key() <= confirmed
+        {
             oldest.remove();
         }
     }

@@ -53,7 +53,11 @@ impl DistributedRooms {
     pub(in crate::cluster) fn distribute(self: &Arc<Self>, router: Router) -> Router {
         router.with_functions(|info, function| {
             let may_move = info.may_move;
-            info.is_room.then(|| self.handler(Some(Here { function, may_move }), info.names_room))
+            if info.is_room {
+                Some(self.handler(Some(Here { function, may_move }), info.names_room))
+            } else {
+                None
+            }
         })
     }
 
@@ -69,7 +73,7 @@ impl DistributedRooms {
             let here = here.clone();
             async move {
                 let reentry = Reentry::of(&call);
-                let opener = names_room.then(|| call.session().clone());
+                let opener = if names_room { Some(call.session().clone()) } else { None };
                 let attempt = EntryAttempt::begin(&call);
 
                 let outcome = rooms.call_room(call, here, names_room).await;
@@ -97,7 +101,10 @@ impl DistributedRooms {
         let is_usable = |node: &NodeId| reached(&self.mesh, *node).is_some_and(|peer| peer.takes_new());
         let other = || self.mesh.target_of(app, call, &[]).map(|target| target.node(&self.mesh));
         let any = || if app.serves(call.route) { Ok(self.mesh.id()) } else { other() };
-        let first = cached.as_ref().and_then(|cached| cached.host).filter(is_usable).map_or_else(any, Ok)?;
+        let first = match cached.as_ref().and_then(|cached| cached.host) {
+            Some(host) if is_usable(&host) => host,
+            _ => any()?,
+        };
 
         let mut answered = call_from(&self.mesh, app, call, first).await.transpose();
         if answered.is_none() {
@@ -108,7 +115,11 @@ impl DistributedRooms {
         let answered = answered.unwrap_or_else(|| Err(room_refusal::lost()));
 
         if let Some(cached) = cached {
-            cached.set(answered.as_ref().ok().map(|(_, node)| *node).filter(|node| *node != self.mesh.id()));
+            let host = match &answered {
+                Ok((_, node)) if *node != self.mesh.id() => Some(*node),
+                _ => None,
+            };
+            cached.set(host);
         }
         answered.map(|(reply, _)| reply)
     }
@@ -241,6 +252,7 @@ async fn call_from(
             None => None,
         };
         let Some(reply) = reply else { return Ok(None) };
+
         match reply.host() {
             Some(host) => node = host,
             None => return Ok(Some((reply, node))),
@@ -281,7 +293,8 @@ fn expired_host(mesh: &Mesh, session: &Session, service: &str) -> Option<NodeId>
     let host = session.with_copies(|copies| copies.peers().find(is_expired).map(|peer| peer.node_id()))??;
     let is_there =
         |membership: &Membership| membership.host() == Some(host) && membership.service() == service;
-    with_session_rooms(session, |rooms| rooms.all().any(is_there))?.then_some(host)
+    let is_in_room = with_session_rooms(session, |rooms| rooms.all().any(is_there))?;
+    if is_in_room { Some(host) } else { None }
 }
 
 fn any_node(mesh: &Mesh, call: &Call) -> Result<NodeId> {

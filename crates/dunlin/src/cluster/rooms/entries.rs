@@ -43,7 +43,8 @@ pub(super) fn record(session: &Session, service: &Arc<str>, room: RoomToken, num
 /// Returns the number of the latest entry in a service, if it led into this room.
 pub(super) fn number_in(session: &Session, service: &str, room: RoomToken) -> Option<u64> {
     session.read_scratch(|entries: &Entries| {
-        entries.of(service).filter(|entry| entry.room == room).map(|entry| entry.number)
+        let entry = entries.of(service)?;
+        if entry.room == room { Some(entry.number) } else { None }
     })?
 }
 

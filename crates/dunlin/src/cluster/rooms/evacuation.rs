@@ -114,7 +114,11 @@ impl DistributedRooms {
         mut rooms: Vec<RoomId>,
         patience: Patience,
     ) -> bool {
-        let Some(node) = self.node.as_ref().filter(|_| !rooms.is_empty()) else { return false };
+        if rooms.is_empty() {
+            return false;
+        }
+        let Some(node) = self.node.as_ref() else { return false };
+
         let services = rooms.iter().map(|room| room.key.service.clone()).collect();
         let mut evacuation =
             Evacuation { node, services, began: Instant::now(), patience, logged: BTreeSet::new() };

@@ -95,8 +95,9 @@ impl DistributedRooms {
             return send_absent(&self.mesh, session.id(), next);
         }
 
-        let Some(gate) = session.gate().filter(|_| !self.routes_calls_of(session)) else {
-            return self.follow_room(session, next);
+        let gate = match session.gate() {
+            Some(gate) if !self.routes_calls_of(session) => gate,
+            _ => return self.follow_room(session, next),
         };
         match self.mesh.gate(gate) {
             Some(gate) if gate.is_bridged => self.follow_room(session, next),

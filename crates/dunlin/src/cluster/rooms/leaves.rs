@@ -80,8 +80,9 @@ impl Leaves {
         let Some((service, key)) = RoomOrder::room_of_push(orders.iter(), &push.route, &push.body) else {
             return;
         };
+
         let leaver = |(session, room): &(SessionId, RemoteRoom)| {
-            (*room.key == *key && *room.service == *service).then_some(*session)
+            if *room.key == *key && *room.service == *service { Some(*session) } else { None }
         };
         let leavers: HashSet<_> = self.unanswered.lock().by_number.values().filter_map(leaver).collect();
         let is_back = |session: &Session| {
@@ -95,7 +96,7 @@ impl DistributedRooms {
     /// Removes a local session from a remote room.
     pub(super) fn send_leave(&self, session: &Session, room: &RemoteRoom, why: Left) {
         // An ongoing move waits for the response. Once it is announced, the host rejects this gate's calls.
-        let pin = session.is_remote().then(|| self.pin_rooms(session));
+        let pin = if session.is_remote() { Some(self.pin_rooms(session)) } else { None };
         // Leave this to the session's gate. This node only hosted the room before it moved.
         if self.takes_address(session) {
             return;
@@ -106,7 +107,9 @@ impl DistributedRooms {
         let order = self.orders.get(&self.mesh, &room.service);
         let number = {
             let mut unanswered = self.leaves.unanswered.lock();
-            if let Some(order) = order.filter(|order| !unanswered.orders.contains(order)) {
+            if let Some(order) = order
+                && !unanswered.orders.contains(&order)
+            {
                 unanswered.orders = unanswered.orders.iter().cloned().chain([order]).collect();
                 self.leaves.has_orders.store(true, Ordering::Release);
             }
@@ -201,6 +204,8 @@ pub(super) async fn leave(call: Call) -> Result<Reply> {
         Membership::Away(_) => false,
     };
     let left = with_session_rooms(call.session(), |rooms| rooms.leave_where(is_meant));
-    left.iter().flatten().for_each(|membership| membership.leave_because(call.session(), why));
+    for membership in left.iter().flatten() {
+        membership.leave_because(call.session(), why);
+    }
     Ok(Reply::empty())
 }

@@ -60,11 +60,14 @@ impl Location<'_> {
             return;
         }
         let mut period = self.cache.period.lock();
-        let is_same = |period: &&mut Period| (period.revision, period.began) == self.period;
-        let Some(period) = period.as_mut().filter(is_same) else { return };
-        match host.filter(|_| period.hosts.len() < ENTRIES_MAX) {
-            Some(host) => period.hosts.insert(self.room, host),
-            None => period.hosts.remove(&self.room),
+        let Some(period) = period.as_mut() else { return };
+        if (period.revision, period.began) != self.period {
+            return;
+        }
+
+        match host {
+            Some(host) if period.hosts.len() < ENTRIES_MAX => period.hosts.insert(self.room, host),
+            _ => period.hosts.remove(&self.room),
         };
     }
 }

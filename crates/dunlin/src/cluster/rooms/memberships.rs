@@ -220,7 +220,10 @@ impl DistributedRooms {
     /// Returns the gate that now routes the calls of a session that left this one. Sessions of a bridged gate
     /// never move, so this node tracks their rooms.
     pub(in crate::cluster) fn gate_after_move(&self, session: &Session) -> Option<Arc<GateLink>> {
-        let gate = session.gate().filter(|_| !self.routes_calls_of(session))?;
+        let gate = session.gate()?;
+        if self.routes_calls_of(session) {
+            return None;
+        }
         self.mesh.gate(gate).filter(|gate| !gate.is_bridged)
     }
 }
@@ -260,7 +263,7 @@ pub(in crate::cluster) fn awaiting_rooms(mesh: &Mesh, states: &[RoomState]) -> O
     let rooms = &app.own_routes().ok()?.parts().rooms;
     let find = |state: &RoomState| {
         let room = rooms.room(&state.service, &state.key, token_of(&state.token)?)?;
-        room.awaits_follower(SessionId::of(state.session)).then_some(room)
+        if room.awaits_follower(SessionId::of(state.session)) { Some(room) } else { None }
     };
     states.iter().filter(|state| state.from == mesh.id().0).map(find).collect()
 }

@@ -191,7 +191,7 @@ impl RoomNode {
                 let len = value.as_ref().map_or(0, Bytes::len);
                 state.moved_len_max = state.moved_len_max.max(len);
                 let may_carry = state.moves.get_mut(&id).is_none_or(|pending| pending.begin_carry(len));
-                state.directory.handle_stopped(now, &id, value.filter(|_| may_carry));
+                state.directory.handle_stopped(now, &id, if may_carry { value } else { None });
             });
             drop(is_stopping);
         });

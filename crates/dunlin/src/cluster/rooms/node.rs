@@ -231,8 +231,16 @@ impl Directory for RoomNode {
 
         match output {
             RoomOutput::Open(room) => self.open(&room),
-            RoomOutput::End(room) => self.room(&room).iter().for_each(Room::supersede),
-            RoomOutput::Confirmed(room) => self.room(&room).iter().for_each(Room::resume),
+            RoomOutput::End(room) => {
+                if let Some(room) = self.room(&room) {
+                    room.supersede();
+                }
+            }
+            RoomOutput::Confirmed(room) => {
+                if let Some(room) = self.room(&room) {
+                    room.resume();
+                }
+            }
             RoomOutput::Discard(room) => {
                 if let Some(service) = self.service(&room) {
                     service.discard(&room.key.key, room.token);

@@ -56,7 +56,10 @@ struct Halt {
 impl DistributedRooms {
     /// Returns the fault of a joining node that can't read the cluster's rooms.
     pub(in crate::cluster) async fn check_readability(self: Arc<Self>) -> Option<NodeFault> {
-        self.mesh.app.upgrade().filter(|app| app.gate.checks_rooms)?;
+        if !self.mesh.app.upgrade()?.gate.checks_rooms {
+            return None;
+        }
+
         let mut unreadable = Vec::new();
         // One service at a time, so that the samples take little memory.
         for service in &self.mesh.record.rooms {
@@ -70,9 +73,13 @@ impl DistributedRooms {
                 unreadable.push(service.name.clone());
             }
         }
+        if unreadable.is_empty() {
+            return None;
+        }
+
         // Health checks show the reason, so it must not quote a room.
         let reason = format!("it cannot read the cluster's {} rooms; see its log", unreadable.join(", "));
-        (!unreadable.is_empty()).then(|| NodeFault::new(FaultKind::RoomVersion, &reason, unreadable))
+        Some(NodeFault::new(FaultKind::RoomVersion, &reason, unreadable))
     }
 
     async fn fails_to_read(self: Arc<Self>, name: String) -> bool {
@@ -94,7 +101,9 @@ impl DistributedRooms {
         let failing = run_decoding(service, len, move |service| failing_samples(service, batches)).await;
         let Some(failing) = failing else { return before.is_unreadable };
         let halt = self.find_halt(&name, failing, &mut hosts).await;
-        if let Some(Halt { key, error }) = halt.as_ref().filter(|_| !before.is_unreadable) {
+        if let Some(Halt { key, error }) = halt.as_ref()
+            && !before.is_unreadable
+        {
             let hint = "deploy a release that can read them; `node.checks_rooms = false` joins anyway";
             tracing::error!(
                 service = &*name,
@@ -126,7 +135,10 @@ impl DistributedRooms {
         }
 
         let storage = self.mesh.router.parts().rooms.storage.as_ref();
-        if let Some(storage) = storage.filter(|_| is_saved && !hosts.is_empty()) {
+        if let Some(storage) = storage
+            && is_saved
+            && !hosts.is_empty()
+        {
             batches.push(storage.sample(name).await);
         }
 
@@ -159,7 +171,7 @@ impl DistributedRooms {
             let by_host: Vec<_> =
                 by_host.filter_map(|(host, found)| Some((host.node_id(), &**found.get(index)?))).collect();
             let halting = own.into_iter().find(|mismatch| sample.halts(mismatch, &by_host))?;
-            let key = sample.declared.is_none().then(|| sample.key.clone());
+            let key = if sample.declared.is_none() { Some(sample.key.clone()) } else { None };
             Some(Halt { key, error: halting.error })
         })
     }
@@ -170,6 +182,7 @@ impl DistributedRooms {
         let slowness = self.mesh.waits.slowness;
         let replies =
             join_all(hosts.iter().map(|host| exchange::ask(host, SAMPLES, body.clone(), slowness))).await;
+
         let mut responses = Vec::new();
         for (host, reply) in std::mem::take(hosts).into_iter().zip(replies) {
             if let Some(response) = reply.and_then(|reply| decode(&reply)) {

@@ -28,7 +28,10 @@ impl Reentry {
     pub(super) fn of(call: &Call) -> Self {
         let applies =
             call.entry().room_order.is_some() && matches!(*call.session().home(), Home::Shard { .. });
-        Self(applies.then(|| (call.session().clone(), call.entry().clone(), call.body().clone())))
+        if !applies {
+            return Self(None);
+        }
+        Self(Some((call.session().clone(), call.entry().clone(), call.body().clone())))
     }
 
     /// Records the outcome of entering and leaving, and corrects a write's error.

@@ -89,7 +89,7 @@ async fn follow(
     loop {
         let event = watch.next().await?;
         if let Some(room) = room_in(&event.entry) {
-            let record = record_in(&event.entry).filter(|_| event.kind == EventKind::Put);
+            let record = if event.kind == EventKind::Put { record_in(&event.entry) } else { None };
             rooms.handle_shared_strikes(room, record);
         }
     }

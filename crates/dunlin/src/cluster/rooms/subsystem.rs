@@ -156,7 +156,7 @@ impl RoomCluster for DistributedRooms {
 
     fn better_creator(&self, key: &RoomKey) -> Option<NodeId> {
         let node = self.with_node(|state, _| state.directory.better_creator(key))??;
-        self.mesh.links.peer(node).filter(|peer| peer.takes_new()).map(|_| node)
+        if self.mesh.links.peer(node)?.takes_new() { Some(node) } else { None }
     }
 
     fn raise_tokens(&self, raise: Raise) -> BoxFuture<'_, Result<()>> {
@@ -234,7 +234,9 @@ impl RoomCluster for DistributedRooms {
 
     fn send_left(&self, gate: NodeId, session: &Session, room: &Room, why: Left) {
         let state = if why == Left::LoggedOut { StayState::LoggedOut } else { StayState::Ended };
-        if let Some(gate) = self.mesh.gate(gate).filter(|gate| !gate.is_bridged) {
+        if let Some(gate) = self.mesh.gate(gate)
+            && !gate.is_bridged
+        {
             gate.send(state_of(session, room, state)).ok();
         }
     }

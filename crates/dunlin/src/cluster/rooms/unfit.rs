@@ -28,11 +28,14 @@ pub(super) fn unfit_hosts(nodes: &NodeTable) -> Unfit {
     let mut unfit = Unfit::default();
     for node in nodes.iter().filter(|node| node.state() == NodeState::Up) {
         let id = node.node_id();
-        unfit.cut_off.extend(nodes.is_cut_off(id).then_some(id));
+        if nodes.is_cut_off(id) {
+            unfit.cut_off.insert(id);
+        }
         for service in node.rooms.iter().filter(|service| !nodes.is_fit_for(id, &service.name)) {
             unfit.avoided.entry(service.name.as_str().into()).or_default().insert(id);
         }
     }
+
     let absent = nodes.absent().iter().filter(|node| !node.rooms.is_empty());
     unfit.absent = absent.map(|node| (node.node_id(), in_memory(node, nodes))).collect();
     unfit

@@ -127,7 +127,7 @@ impl Queue {
     pub(super) fn watch_if_idle(&self, started: &mut u64) -> bool {
         let mut state = self.state.lock();
         let is_idle = std::mem::replace(started, state.taken) == state.taken && state.running.is_none();
-        state.watcher = is_idle.then(std::thread::current);
+        state.watcher = if is_idle { Some(std::thread::current()) } else { None };
         is_idle
     }
 
@@ -207,8 +207,10 @@ impl Queue {
                     state.blocked -= 1;
                     return;
                 }
+
                 // Return to the runtime after each slice, or a steady stream of jobs would starve the links.
-                let Some(job) = (began.elapsed() < SLICE).then(|| state.jobs.pop_front()).flatten() else {
+                let job = if began.elapsed() < SLICE { state.jobs.pop_front() } else { None };
+                let Some(job) = job else {
                     state.running = None;
                     // Dismiss the driver, because only one thread at a time can drive the runtime.
                     if state.has_driver {
@@ -216,6 +218,7 @@ impl Queue {
                     }
                     break;
                 };
+
                 state.taken += 1;
                 state.running.get_or_insert_with(|| own.clone());
                 // Wake a parked supervisor before the job starts, or it wouldn't notice the job blocking.
@@ -224,6 +227,7 @@ impl Queue {
                 if let Some(watcher) = watcher {
                     watcher.unpark();
                 }
+
                 // Run like an application task, with its timers and a budget that makes a busy call yield.
                 self.app.block_on(async { job.run() });
             }
