@@ -412,7 +412,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     #[doc(alias = "keep_final_state")]
     pub fn lingers(mut self, time: Duration) -> Self {
-        self.options.lingers = Some(time).filter(|time| !time.is_zero());
+        self.options.lingers = if time.is_zero() { None } else { Some(time) };
         self.options.keeps_keys_finished = true;
         self
     }
@@ -431,7 +431,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     #[must_use]
     pub fn version(mut self, number: u32, migrate: fn(EarlierRoom<'_>) -> Result<S>) -> Self {
         let migrate: Migrate = Box::new(move |earlier| migrate(earlier).map(AnyValue::new));
-        self.spec.version = (number > 1).then_some(Version { number, migrate });
+        self.spec.version = if number > 1 { Some(Version { number, migrate }) } else { None };
         self
     }
 
@@ -627,15 +627,15 @@ impl RoomSpec {
             presence: self.presence,
             synced,
             is_converted: codec.as_ref().is_some_and(Codec::is_converted),
-            codec: codec.filter(|_| survival.moves()),
+            codec: if survival.moves() { codec } else { None },
             external: self.external,
             arriving: Mutex::default(),
             quarantine: Quarantine::default(),
             history_check,
         });
 
-        let sync_routes = options.has_parts.then(|| sync_routes::specs(options.has_many));
-        let wake_route = (needs.room_store && options.wakes).then(waking::route);
+        let sync_routes = if options.has_parts { Some(sync_routes::specs(options.has_many)) } else { None };
+        let wake_route = if needs.room_store && options.wakes { Some(waking::route()) } else { None };
         let built_in = sync_routes.into_iter().flatten().chain([seats::route()]).chain(wake_route);
         for route in routes.into_iter().chain(built_in.map(|spec| AddedRoute::new(spec, None))) {
             let AddedRoute { method, function, mut spec, serializer } = route;

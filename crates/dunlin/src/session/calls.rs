@@ -136,8 +136,9 @@ impl Session {
         let running = Running::begin(&call)?;
         let deadline = deadline_in(app.gate.request_timeout);
 
-        let pending_seat = self.pending_seat(call.entry()).filter(|_| caller.waits_for_seat(call.entry()));
-        let _seating = call.info().may_seat.then(|| self.begin_seating(call.entry()));
+        let pending_seat =
+            if caller.waits_for_seat(call.entry()) { self.pending_seat(call.entry()) } else { None };
+        let _seating = if call.info().may_seat { Some(self.begin_seating(call.entry())) } else { None };
         if let Some(seat) = pending_seat {
             timeout_at(deadline, seat.wait()).await.map_err(|_| expired())?;
         }

@@ -157,7 +157,7 @@ impl Session {
 
         let reported = self.with_copies(|copies| {
             let copy = copies.nodes.iter().find(|copy| copy.peer.node_id() == node)?;
-            (!copy.peer.record().is_bridged()).then_some(copy.holding)
+            if copy.peer.record().is_bridged() { None } else { Some(copy.holding) }
         });
         reported.flatten().unwrap_or(Holding::State)
     }
@@ -211,10 +211,12 @@ impl Session {
         if state.is_over {
             return Err(SessionClosed);
         }
+
         let copy = state.copies.get_or_insert_default().renew(peer);
         let needs_state = copy != CopyState::Current;
 
-        let sent = send(copy, needs_state.then(|| self.describe(state)));
+        let client = if needs_state { Some(self.describe(state)) } else { None };
+        let sent = send(copy, client);
         // The link has rejected the state along with the call, so the next call must carry it.
         if needs_state && sent.is_err() {
             state.copies.get_or_insert_default().outdate(peer.node_id());

@@ -59,13 +59,18 @@ pub(crate) fn token_of(bytes: &[u8]) -> Option<LoginToken> {
 /// Decodes a frame's login fields. Returns `None` if they are unset.
 fn login_of(token: &[u8], class: &str, since_us: u64) -> Option<SessionLogin> {
     let token = token_of(token);
-    (token.is_some() || since_us != 0).then(|| SessionLogin { token, class: class.into(), since_us })
+    if token.is_some() || since_us != 0 {
+        Some(SessionLogin { token, class: class.into(), since_us })
+    } else {
+        None
+    }
 }
 
 /// Fills in the replicated fields. `epoch` is that in which this node became the session's gate.
 pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
     let encode = |Version { epoch, counter, writer }| frame::Version { epoch, counter, writer: writer.0 };
-    let field = |version| (version != Version::default()).then(|| encode(version));
+    let field = |version| if version == Version::default() { None } else { Some(encode(version)) };
+
     let Login { logouts, user, token, claims, renewal, approval } = &replica.login;
     let Approval { at_ms, kept, kept_since_ms } = approval.clone();
     let mut versions = Versions {
@@ -82,6 +87,7 @@ pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
         ..Versions::default()
     };
     versions.values.extend(replica.values.iter().map(|(name, value)| (name.clone(), encode(value.1))));
+
     let login = token.0.as_ref();
     Client {
         uid: user.0.as_deref().map(str::to_owned),
@@ -93,7 +99,11 @@ pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
         logouts: *logouts,
         grants: replica.grants.0.clone(),
         versions: Some(Box::new(versions)),
-        approval: (at_ms > 0).then(|| Box::new(frame::Approval { at_ms, kept, kept_since_ms })),
+        approval: if at_ms > 0 {
+            Some(Box::new(frame::Approval { at_ms, kept, kept_since_ms }))
+        } else {
+            None
+        },
         ..Client::default()
     }
 }
@@ -105,12 +115,14 @@ pub(super) fn replica_of(client: &Client) -> Option<Replica> {
         let frame::Version { epoch, counter, writer } = version.unwrap_or_default();
         Version { epoch, counter, writer: NodeId(writer) }
     };
+
     // Writes that crossed can together exceed the limit for shared values, so only the frame's limit applies.
     // Decoding from a slice copies the values, which would otherwise keep the link's whole buffer alive.
     let mut live = Attributes::decode(&*client.attributes).ok()?.values;
     let token = login_of(&client.login_token, &client.login_class, client.login_since_us);
     let frame::Approval { at_ms, kept, kept_since_ms } =
         client.approval.as_deref().cloned().unwrap_or_default();
+
     let mut replica = Replica {
         login: Login {
             logouts: client.logouts,
@@ -126,6 +138,7 @@ pub(super) fn replica_of(client: &Client) -> Option<Replica> {
         forgotten: decode(versions.forgotten),
         ..Replica::default()
     };
+
     for (name, version) in &versions.values {
         replica.values.insert(name.clone(), Versioned(live.remove(name), decode(Some(*version))));
     }

@@ -413,10 +413,8 @@ impl Session {
     /// exempt from the one-session limit, because each of a user's tabs has its own session.
     pub(super) fn own_logins(&self) -> Option<&Arc<LoginDirectory>> {
         match *self.home() {
-            Home::Shard { .. } => {
-                self.app().logins.as_ref().filter(|_| self.abilities() != ClientAbilities::ENTRANCE)
-            }
-            Home::Gate(_) | Home::NoClient(_) => None,
+            Home::Shard { .. } if self.abilities() != ClientAbilities::ENTRANCE => self.app().logins.as_ref(),
+            Home::Shard { .. } | Home::Gate(_) | Home::NoClient(_) => None,
         }
     }
 

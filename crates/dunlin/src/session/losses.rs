@@ -110,7 +110,7 @@ impl ClientLoss {
             // This is a kick, because a reconnect would take the seat back.
             return Some(CloseReason::Replaced);
         }
-        (self.has_lost_state || !self.seats.is_empty()).then_some(CloseReason::Stranded)
+        if self.has_lost_state || !self.seats.is_empty() { Some(CloseReason::Stranded) } else { None }
     }
 }
 
@@ -202,7 +202,10 @@ impl Session {
                 backlog.has_task = backlog.loss.is_some();
                 backlog.loss.take()
             });
-            let Some(loss) = next.flatten().filter(|_| !self.is_closed()) else { return };
+            let Some(loss) = next.flatten() else { return };
+            if self.is_closed() {
+                return;
+            }
 
             if self.run_loss_hook(loss.clone()).await == Recovery::Unhandled {
                 self.close_if_stranded(&loss);

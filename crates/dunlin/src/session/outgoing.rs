@@ -186,7 +186,7 @@ impl<'a> Outgoing<'a> {
             if !self.app.push_filters.pass(session, &self.content.route, &mut body) {
                 return Ok(None);
             }
-            filtered = (body != self.content.body).then_some(body);
+            filtered = if body == self.content.body { None } else { Some(body) };
         }
 
         let is_text = self.content.is_text;

@@ -51,6 +51,7 @@ impl Session {
         replication.get_or_insert_with(|| {
             let mut replica = Replica::default();
             let version = self.clock(0);
+
             if uid.is_some() {
                 replica.login.user = Versioned(uid.clone(), version);
                 replica.login.token = Versioned(login.as_deref().cloned(), version);
@@ -68,6 +69,7 @@ impl Session {
             replica.values.extend(
                 shared.iter().map(|(name, value)| (name.clone(), Versioned(Some(value.clone()), version))),
             );
+
             Box::new(Replication { replica, ..Replication::default() })
         })
     }
@@ -94,9 +96,11 @@ impl Session {
         if state.is_over || (state.replication.is_none() && !self.is_remote()) {
             return;
         }
+
         let Replication { replica, epoch, .. } = &mut **state.replication.get_or_insert_default();
         let version = replica.next_version(self.clock(*epoch));
         let token = Versioned(state.login.as_deref().cloned(), version);
+
         match change {
             SessionChange::Bound => {
                 replica.login.user = Versioned(state.uid.clone(), version);
@@ -122,6 +126,7 @@ impl Session {
                 }
             }
         }
+
         self.pass_on(state, Source::Local);
     }
 
@@ -137,14 +142,17 @@ impl Session {
         if peers.is_empty() && (gate.is_none() || gate == sender) {
             return;
         }
+
         let update = self.update_frame(state);
         if let Some(cluster) = self.app().cluster.get() {
-            peers.iter().for_each(|peer| cluster.update_copy(peer, update.clone()));
+            for peer in &peers {
+                cluster.update_copy(peer, update.clone());
+            }
         }
         if let Home::Gate(gate) = &*self.home()
             && Some(gate.node()) != sender
         {
-            let holding = sender.is_none().then(|| state.begin_write_report().into());
+            let holding = if sender.is_none() { Some(state.begin_write_report().into()) } else { None };
             gate.update(Altered { holding, ..update });
         }
     }
@@ -185,7 +193,7 @@ impl Session {
             *remote_logouts = after.login.logouts;
         }
 
-        let ended = changes.generation.then(|| self.take_grants(state));
+        let ended = if changes.generation { Some(self.take_grants(state)) } else { None };
         self.show(state, &after, changes);
         self.pass_on(state, if ends_generation { Source::Local } else { source });
         drop(guard);
@@ -197,7 +205,9 @@ impl Session {
 
     fn apply_changes(&self, before: &Replica, after: &Replica, changes: Changes, ended: Option<EndedGrants>) {
         let has_user_left = changes.logout && before.login.user.0.is_some();
-        if let Some(logins) = self.own_logins().filter(|_| changes.logout) {
+        if let Some(logins) = self.own_logins()
+            && changes.logout
+        {
             logins.log_out(self.id());
         }
         if has_user_left {
@@ -237,14 +247,18 @@ impl Session {
         if changes.logout {
             self.clear_user(state);
         }
-        if let Some(uid) = login.user.0.as_ref().filter(|_| changes.login) {
+        if let Some(uid) = login.user.0.as_ref()
+            && changes.login
+        {
             state.uid = Some(uid.clone());
             state.bound_at = Some(Instant::now());
             self.app().sessions.insert(uid.clone(), self.without_call());
             self.begin_proof(state, uid);
         }
         let replica::Approval { at_ms, kept, kept_since_ms } = login.approval.clone();
-        state.approval = (at_ms > 0).then(|| Box::new(Approval { at_ms, kept, kept_since_ms }));
+        state.approval =
+            if at_ms > 0 { Some(Box::new(Approval { at_ms, kept, kept_since_ms })) } else { None };
+
         if changes.token {
             state.login = login.token.0.clone().map(Box::new);
         }
@@ -314,9 +328,9 @@ impl Session {
     /// they are ordered with its calls.
     pub(crate) fn has_next_user_since(&self, logouts: u32) -> bool {
         let state = self.state();
-        let replication =
-            state.as_ref().filter(|state| state.uid.is_some()).and_then(|state| state.replication.as_deref());
-        replication.is_some_and(|replication| replication.remote_logouts > logouts)
+        let Some(state) = state.as_ref() else { return false };
+        state.uid.is_some()
+            && state.replication.as_ref().is_some_and(|replication| replication.remote_logouts > logouts)
     }
 }
 

@@ -65,7 +65,8 @@ impl Session {
     pub fn share_all(&self, changes: &Map<String, Value>) -> Result<(), ShareError> {
         let mut encoded = Vec::with_capacity(changes.len());
         for (name, value) in changes {
-            encoded.push((&**name, (!value.is_null()).then(|| encode(name, value)).transpose()?));
+            let value = if value.is_null() { None } else { Some(encode(name, value)?) };
+            encoded.push((&**name, value));
         }
         if encoded.is_empty() { Ok(()) } else { self.change_shared(&encoded) }
     }
@@ -142,14 +143,17 @@ impl Session {
     pub fn serialize_shared_values<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let trial = self.trial();
         let staged = trial.as_ref().map(|trial| trial.staged.lock());
-        let state = staged.is_none().then(|| self.state());
+        let state = if staged.is_none() { Some(self.state()) } else { None };
         let kept = state.as_ref().and_then(|state| state.as_deref()).map(|state| &state.shared);
         let values = staged.as_ref().map(|staged| &staged.shared).or(kept).into_iter().flatten();
+
         let mut map = serializer.serialize_map(None)?;
         // Values from other nodes may not be valid JSON.
         for (name, value) in values {
             if exact::is_tagged(value) {
-                exact::read::<Value>(value).map_or(Ok(()), |value| map.serialize_entry(name, &value))?;
+                if let Ok(value) = exact::read::<Value>(value) {
+                    map.serialize_entry(name, &value)?;
+                }
             } else if let Ok(value) = serde_json::from_slice::<&RawValue>(value) {
                 map.serialize_entry(name, value)?;
             }

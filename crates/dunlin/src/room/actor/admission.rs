@@ -47,9 +47,11 @@ impl MountedService {
 
     /// Whether the node has the memory for a room that is being carried here.
     pub(super) fn admits_move(&self) -> bool {
-        let Some(started) = self.table.started().ok().filter(|_| self.rejects_when_full()) else {
+        let Ok(started) = self.table.started() else { return true };
+        if !self.rejects_when_full() {
             return true;
-        };
+        }
+
         let rooms = &started.parts.rooms;
         let can_wait = self.is_stored() && !self.table.storage().is_some_and(|storage| storage.is_failing());
         let priority = if can_wait { Priority::Stored } else { Priority::Unsaved };
@@ -72,7 +74,7 @@ impl MountedService {
 
     /// Enforces `rooms_max`, and evicts a room if that helps.
     pub(super) fn make_space(&self, rooms: &mut OpenRooms, origin: &Origin) -> Result<()> {
-        let app = self.app().filter(|_| is_application_name(&self.table.name));
+        let app = if is_application_name(&self.table.name) { self.app() } else { None };
         let default_max = app.map_or(ROOMS_MAX_DEFAULT, |app| app.gate.rooms_max);
         if rooms.make_space(self.table.options.rooms_max.unwrap_or(default_max)) {
             return Ok(());

@@ -141,7 +141,7 @@ impl RoomCall {
 
     /// The role in which the call seats its session, if it does. The server's calls have no one to seat.
     pub(in crate::room) fn entering_role(&self) -> Option<Role> {
-        self.access.role().filter(|_| self.call.origin() != CallOrigin::Server)
+        if self.call.origin() == CallOrigin::Server { None } else { self.access.role() }
     }
 
     /// Runs a quick call on this thread if the room is idle, and otherwise queues it.
@@ -342,7 +342,11 @@ impl Job<Instance> for QueuedRoomCall {
     }
 
     fn entering(&self) -> Option<&Session> {
-        (self.room_call.entering_role() == Some(Role::Member)).then(|| self.room_call.call.session())
+        if self.room_call.entering_role() == Some(Role::Member) {
+            Some(self.room_call.call.session())
+        } else {
+            None
+        }
     }
 
     fn is_for_other_room(&self, instance: &Instance) -> bool {

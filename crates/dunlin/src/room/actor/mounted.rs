@@ -133,7 +133,7 @@ impl MountedService {
 /// Counts the time of a room's task toward the node's utilization.
 fn timed<F: Future>(parts: &AppParts, task: F) -> impl Future<Output = F::Output> + use<F> {
     let monitor = parts.rooms.monitor.clone();
-    let mut timer = monitor.is_measuring().then(|| TaskTimer::new(&monitor.work));
+    let mut timer = if monitor.is_measuring() { Some(TaskTimer::new(&monitor.work)) } else { None };
     let mut task = Box::pin(task);
     poll_fn(move |context| match &mut timer {
         Some(timer) => timer.time(&monitor.work, || task.as_mut().poll(context)),
@@ -172,7 +172,9 @@ impl LocalService for MountedService {
     }
 
     fn decoding_tasks(&self, state_len: usize) -> Option<Tasks> {
-        self.codec.as_ref().filter(|codec| codec.is_converted() || is_large(state_len))?;
+        if !self.codec.as_ref()?.is_converted() && !is_large(state_len) {
+            return None;
+        }
         Some(self.table.started().ok()?.parts.tasks.clone())
     }
 
@@ -192,11 +194,11 @@ impl LocalService for MountedService {
 
         let id = RoomId { key: RoomKey::new(self.table.name.clone(), key.clone()), token };
         let decode = || {
-            self.decode(codec, &id, state).inspect_err(|error| {
-                if matches!(error, CodecError::Strike(_)) {
-                    self.quarantine.handle_strike(key, runtime_unix_ms());
-                }
-            })
+            let decoded = self.decode(codec, &id, state);
+            if matches!(decoded, Err(CodecError::Strike(_))) {
+                self.quarantine.handle_strike(key, runtime_unix_ms());
+            }
+            decoded
         };
         let Some(decoded) = self.quarantine.admit(key, runtime_unix_ms(), decode) else { return false };
 

@@ -26,7 +26,7 @@ impl Quarantine {
         let lock = self.reading.lock().entry(key.clone()).or_default().clone();
         let guard = lock.lock();
         let is_struck = self.struck_at_ms.lock().get(key).is_some_and(|at_ms| is_recent(*at_ms, now_ms));
-        let result = (!is_struck).then(read);
+        let result = if is_struck { None } else { Some(read()) };
         drop(guard);
 
         // References are only added and dropped under the map's lock, so the last read removes the entry.

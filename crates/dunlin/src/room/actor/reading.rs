@@ -32,20 +32,23 @@ impl MountedService {
         id: &RoomId,
         state: &[u8],
     ) -> Result<PackedRoom<AnyValue>, CodecError> {
-        let (mut room, unread) = codec.read(state, ReadPurpose::Run).inspect_err(|error| {
-            if let CodecError::Strike(strike) = error {
-                self.table.strike(id, &strike.to_string());
-            }
-        })?;
+        let read = codec.read(state, ReadPurpose::Run);
+        if let Err(CodecError::Strike(strike)) = &read {
+            self.table.strike(id, &strike.to_string());
+        }
+        let (mut room, unread) = read?;
 
-        let app = self.app().filter(|app| app.gate.checks_rooms);
-        let error = app.and_then(|app| {
+        let error = if let Some(app) = self.app()
+            && app.gate.checks_rooms
+        {
             let lost_fields = codec.check_unread(&mut room, &unread).err();
             // Only deadlines are validated when they are set, and retried forever. A timer that never fit its
             // handler must not lock its room.
             let mut deadlines = room.scheduled.iter().filter(|call| call.deadline.is_some());
             lost_fields.or_else(|| deadlines.find_map(|call| call_error(&app, call)))
-        });
+        } else {
+            None
+        };
         if let Some(error) = error {
             contain("dropping a room", || drop(room));
             return Err(error);
@@ -115,11 +118,13 @@ impl MountedService {
         let mut rooms = self.rooms_to_sample().into_iter();
         let began = Instant::now();
         let mut deadline = began + SAMPLE_TIME;
+
         // Each room holds a reference while it is being serialized.
         let sampling = Arc::new(());
         let mut copying = FuturesUnordered::new();
         let declared = self.codec.as_ref().and_then(Codec::writable);
         let mut samples = Vec::from_iter(declared.map(Sample::of_declared));
+
         while !Sample::is_full(&samples) {
             for room in rooms.by_ref().take(INSPECTIONS_MAX - copying.len()) {
                 copying.push(self.clone().copy(room, Arc::downgrade(&sampling)));

@@ -102,8 +102,13 @@ pub(in crate::room) async fn follow_store(service: Weak<MountedService>, parts: 
     loop {
         sleep(ORIGIN_EVERY).await;
         let has_rooms = service.upgrade().is_some_and(|service| !service.table.lock().by_key.is_empty());
-        let Some(parts) = parts.upgrade().filter(|parts| !parts.losses.is_stopping()) else { return };
-        if let Some(storage) = parts.rooms.storage.as_ref().filter(|_| has_rooms)
+        let Some(parts) = parts.upgrade() else { return };
+        if parts.losses.is_stopping() {
+            return;
+        }
+
+        if let Some(storage) = parts.rooms.storage.as_ref()
+            && has_rooms
             && storage.check_origin().await
         {
             for room in parts.rooms.rooms().iter().filter(|room| room.table().is_saved()) {
@@ -130,9 +135,9 @@ pub(in crate::room) async fn keep_holding(storage: Weak<Storage>, parts: Weak<Ap
 /// Makes the next room's token exceed the stored one. This room keeps its token, since it may be superseded.
 async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
     let stored = storage.token(&room.id()).await.map_err(refusal::not_loaded)?;
-    let raise = match stored.filter(|stored| *stored > room.token()) {
-        Some(stored) => Raise::above(stored.view(), unix_ms()),
-        None => Raise::guess(room.token().view(), unix_ms()),
+    let raise = match stored {
+        Some(stored) if stored > room.token() => Raise::above(stored.view(), unix_ms()),
+        _ => Raise::guess(room.token().view(), unix_ms()),
     };
 
     room.app()?.raise_room_tokens(raise).await?;
@@ -171,7 +176,7 @@ impl Actor {
         }
 
         let epoch = storage.epoch();
-        let unstored_since = (beginning == Beginning::New).then_some(now);
+        let unstored_since = if beginning == Beginning::New { Some(now) } else { None };
         if beginning == Beginning::New
             && let Some(cluster) = room.cluster()
         {
@@ -210,18 +215,22 @@ impl Actor {
 
         saver.running = None;
         room.record(Event::Saved(result));
-        if let Some(since) = saver.unstored_since.filter(|_| result == Saved::Ok) {
+        if let Some(since) = saver.unstored_since
+            && result == Saved::Ok
+        {
             let is_stored = match room.cluster() {
                 Some(cluster) => cluster.handle_stored(&room.id(), since),
                 None => true,
             };
-            saver.unstored_since = (!is_stored).then(Instant::now);
+            saver.unstored_since = if is_stored { None } else { Some(Instant::now()) };
         }
     }
 
     /// Lets other servers open a saved room that has ended here. A shutdown releases all rooms at once.
     pub(super) fn release(&self) {
-        if let Some(storage) = self.mounted.table.storage().filter(|_| !self.parts.losses.is_stopping()) {
+        if let Some(storage) = self.mounted.table.storage()
+            && !self.parts.losses.is_stopping()
+        {
             // The next room with this key need not wait, because it has a greater token.
             tokio::spawn(storage.clone().release(self.instance.room.id()));
         }

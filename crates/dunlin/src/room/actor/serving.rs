@@ -69,7 +69,10 @@ impl Actor {
             }
         }
 
-        if let Some(session) = job.entering().filter(|_| !job.is_for_other_room(&self.instance)).cloned() {
+        if let Some(session) = job.entering()
+            && !job.is_for_other_room(&self.instance)
+        {
+            let session = session.clone();
             if let Err(refusal) = self.instance.room.make_place(&session) {
                 return job.refuse(Some(&refusal));
             }

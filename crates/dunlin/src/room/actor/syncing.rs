@@ -16,8 +16,11 @@ impl MountedService {
     /// Creates a room's syncer, or returns `None` if the service has no parts.
     pub(super) fn syncer(&self, room: &Room, moved: Option<&PackedSync>) -> Option<Box<Syncer>> {
         let options = self.table.options;
-        let follows_tick = || self.hooks.has_tick(options.sync_every);
-        options.has_parts.then(|| Box::new(Syncer::new(&self.synced, room, follows_tick(), moved)))
+        if !options.has_parts {
+            return None;
+        }
+        let follows_tick = self.hooks.has_tick(options.sync_every);
+        Some(Box::new(Syncer::new(&self.synced, room, follows_tick, moved)))
     }
 }
 

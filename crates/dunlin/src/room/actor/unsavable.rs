@@ -43,7 +43,7 @@ impl Actor {
             && !table.is_saved()
             && !room.is_built_in()
             && room.cluster().is_some();
-        self.move_check_at = is_checked.then(|| Instant::now() + MOVE_CHECK_EVERY);
+        self.move_check_at = if is_checked { Some(Instant::now() + MOVE_CHECK_EVERY) } else { None };
     }
 
     /// A due check doesn't wake the room, so an unchanged one costs nothing.

@@ -83,7 +83,11 @@ impl Session {
         // A stay's own call leaves its announcement behind if it doesn't reach a room.
         let mut announcement = self.take_scratch::<Announcement>()?;
         announcement.stay.take_if(|stay| *stay.route != **entry.name());
-        (announcement.is_followed || announcement.stay.is_some()).then(|| Box::new(announcement))
+        if announcement.is_followed || announcement.stay.is_some() {
+            Some(Box::new(announcement))
+        } else {
+            None
+        }
     }
 }
 

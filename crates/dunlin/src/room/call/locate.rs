@@ -29,7 +29,7 @@ pub(in crate::room) enum Located {
 
 impl Located {
     fn if_remote(host: NodeId, cluster: &dyn RoomCluster) -> Option<Self> {
-        (host != cluster.node()).then_some(Self::At(host))
+        if host == cluster.node() { None } else { Some(Self::At(host)) }
     }
 }
 
@@ -86,14 +86,19 @@ impl MountedService {
     /// the client's gate forwards the call, so it is forwarded at most once.
     fn better_creator(&self, key: &str, session: &Session) -> Option<NodeId> {
         let is_at_gate = session.gate().is_none() && !session.is_placeholder();
-        session.app().room_cluster.get().filter(|_| is_at_gate)?.better_creator(&self.key_of(key))
+        if !is_at_gate {
+            return None;
+        }
+        session.app().room_cluster.get()?.better_creator(&self.key_of(key))
     }
 
     /// Returns the remote node on which one of this gate's sessions entered the room. A gate that was cut off
     /// may still have an older room with the same key, or an outdated directory.
     fn host_of_member(&self, key: &str, session: &Session) -> Option<NodeId> {
-        let cluster =
-            session.app().room_cluster.get().filter(|_| !session.is_remote() && !session.is_placeholder())?;
+        if session.is_remote() || session.is_placeholder() {
+            return None;
+        }
+        let cluster = session.app().room_cluster.get()?;
         let (host, token) =
             with_session_rooms(session, |rooms| match rooms.find(&self.table.name, Some(key))? {
                 Membership::Away(room) => Some((room.host, room.token)),
@@ -102,7 +107,7 @@ impl MountedService {
 
         // The room may have moved here.
         let is_latest = self.table.lock().by_key.get(key).is_none_or(|here| here.token() < token);
-        (is_latest && host != cluster.node()).then_some(host)
+        if is_latest && host != cluster.node() { Some(host) } else { None }
     }
 
     async fn room_of(&self, session: &Session) -> Result<Located> {

@@ -249,7 +249,7 @@ impl RoomTarget {
             Self::Enter(key) => key == ticket.key && !may_start_over(call),
             _ => false,
         };
-        is_bound.then(|| Self::Join(ticket.key.to_owned()))
+        if is_bound { Some(Self::Join(ticket.key.to_owned())) } else { None }
     }
 
     /// Whether a call scheduled by the room `own` targets that same room.
@@ -272,8 +272,10 @@ async fn leave_schedule(due: DueCall) -> Result<()> {
 
 /// Rejects a call to the room that makes it, because the room would wait for itself.
 fn check_caller(call: &Call, target: &RoomTarget) -> Result<()> {
-    let caller = call.calling_room.as_ref().filter(|caller| caller.service == call.info().service());
-    let Some(caller) = caller else { return Ok(()) };
+    let Some(caller) = &call.calling_room else { return Ok(()) };
+    if caller.service != call.info().service() {
+        return Ok(());
+    }
 
     let is_own = match target {
         RoomTarget::OfSession => call.session().room_for(call.info()).as_ref() == Some(&caller.key),

@@ -185,6 +185,7 @@ pub fn deferral<T: IntoReply + Send + 'static>(
         sender.send(output.map_err(|error| handler_error(call, error))?).ok();
         Ok(Reply::empty())
     };
+
     let finish = move |reply| -> BoxFuture<'static, Result<Reply>> {
         Box::pin(async move {
             match receiver.try_recv() {
@@ -194,5 +195,6 @@ pub fn deferral<T: IntoReply + Send + 'static>(
             }
         })
     };
+
     (defer, finish)
 }

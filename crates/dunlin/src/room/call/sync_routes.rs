@@ -29,18 +29,23 @@ pub(in crate::room) fn specs(has_many: bool) -> [RouteSpec; 2] {
 /// Returns the key in a `$sync` or `$ack` payload, which the gate uses to pick among the session's rooms.
 pub(crate) fn synced_room(call: &Call) -> Option<String> {
     let (_, method) = call.route().rsplit_once('.')?;
-    [SYNC_METHOD, ACK_METHOD].contains(&method).then(|| read::<SyncBody>(call).ok()?.room)?
+    if ![SYNC_METHOD, ACK_METHOD].contains(&method) {
+        return None;
+    }
+    read::<SyncBody>(call).ok()?.room
 }
 
 async fn request_snapshot(call: Call) -> Result<Reply> {
     let body = if call.body().is_empty() { None } else { read::<Option<SyncBody>>(&call)? };
-    let target = match body.and_then(|body| body.room).filter(|_| call.info().names_room) {
+    let key = if call.info().names_room { body.and_then(|body| body.room) } else { None };
+    let target = match key {
         None => RoomTarget::OfSession,
         Some(key) => match locate(&call, Some(&key)).await?.ok_or_else(refusal::not_in_room)? {
             Located::Here(_) => RoomTarget::To(key),
             Located::At(node) => return Ok(Reply::address(node)),
         },
     };
+
     let work: Work = Box::new(|_, room, call| {
         let requested = room.request_snapshot(call.session(), SyncRequest::Asked);
         Box::pin(std::future::ready(requested.map(|()| Reply::text("{}"))))
@@ -69,20 +74,26 @@ fn read<T: DeserializeOwned>(call: &Call) -> Result<T> {
 async fn locate(call: &Call, key: Option<&str>) -> Result<Option<Located>> {
     let session = call.session();
     let service = call.info().service();
-    let key = key.filter(|_| call.info().names_room);
+    let key = if call.info().names_room { key } else { None };
     match with_session_rooms(session, |rooms| rooms.find(service, key).cloned()).flatten() {
         Some(Membership::Here(room)) => return Ok(Some(Located::Here(room))),
         Some(Membership::Away(room)) => return Ok(Some(Located::At(room.host))),
         None => {}
     }
+
     // A Go gate ignores the key, and may send the call to the host of any of the session's rooms.
-    let cluster = session.app().room_cluster.get().filter(|_| session.is_remote());
-    let Some((cluster, key)) = cluster.zip(key) else { return Ok(None) };
+    if !session.is_remote() {
+        return Ok(None);
+    }
+    let (Some(cluster), Some(key)) = (session.app().room_cluster.get(), key) else { return Ok(None) };
     session.app().wait_until_joined().await;
+
     let key = RoomKey::new(service, room_key(key)?);
     if let Some(node) = cluster.detour(&key, session) {
         return Ok(Some(Located::At(node)));
     }
-    let host = cluster.find_room(key, FindMode::Look).await?;
-    Ok(host.filter(|host| *host != cluster.node()).map(Located::At))
+    match cluster.find_room(key, FindMode::Look).await? {
+        Some(host) if host != cluster.node() => Ok(Some(Located::At(host))),
+        _ => Ok(None),
+    }
 }

@@ -67,7 +67,10 @@ async fn keep_waking(cluster: Cluster, services: Vec<Arc<str>>) {
         let Ok(app) = cluster.app() else { return };
         let Ok(parts) = app.own_routes().map(Router::parts) else { return };
         let is_running = !parts.losses.is_stopping() && !parts.tasks.is_over();
-        let Some(storage) = parts.rooms.storage.as_ref().filter(|_| is_running) else { return };
+        if !is_running {
+            return;
+        }
+        let Some(storage) = parts.rooms.storage.as_ref() else { return };
 
         // A claim hides a room from the other nodes, so the node at which a rollout has halted makes none.
         if app.room_cluster.get().is_some_and(|cluster| cluster.is_joining()) {

@@ -164,8 +164,10 @@ impl Review {
 
         let mut locked = room.lock();
         // A closed session's seat may be kept for its user, who has to pass `admit` to take it.
-        let kept = locked.clearances.find(session.id(), clearance).filter(|_| !session.is_closed());
-        let Some(kept) = kept else { return };
+        if session.is_closed() {
+            return;
+        }
+        let Some(kept) = locked.clearances.find(session.id(), clearance) else { return };
         if matches!(verdict, Verdict::Admitted) {
             kept.passed = *digest;
             return;

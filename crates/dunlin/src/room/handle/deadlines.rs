@@ -35,8 +35,11 @@ impl Room {
             let wake_ms = runtime_unix_ms().saturating_add(u64::try_from(wait.as_millis()).ok()?);
             Some(wake_ms - wake_ms % WAKE_STEP_MS)
         });
-        let cleanup_ms = (!locked.life.outlives_members())
-            .then(|| cleanup_time(runtime_unix_ms(), locked.life.idle, locked.identity.number));
+        let cleanup_ms = if locked.life.outlives_members() {
+            None
+        } else {
+            Some(cleanup_time(runtime_unix_ms(), locked.life.idle, locked.identity.number))
+        };
         deadline_ms.into_iter().chain(cleanup_ms).min()
     }
 
@@ -61,8 +64,10 @@ impl Room {
             EndReason::Stopped => is_deadline && !self.0.table.is_saved(),
             EndReason::Closed | EndReason::Refused | EndReason::Superseded | EndReason::Aborted => false,
         };
+
         let mut dropped: Vec<_> = self.lock().schedule.calls().map(|(_, call)| call.clone()).collect();
         dropped.retain(|call| is_lost(call.is_deadline()));
+
         for call in dropped {
             let route = call.route.as_str();
             let key = self.key();

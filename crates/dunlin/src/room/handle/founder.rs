@@ -45,5 +45,5 @@ pub(in crate::room) fn limited_address(session: &Session) -> Option<IpAddr> {
     let address = session.remote_addr()?.ip();
     let is_limited =
         if is_internal(address) { gate.limits_private_addresses } else { gate.limits_public_addresses };
-    is_limited.then_some(address)
+    if is_limited { Some(address) } else { None }
 }

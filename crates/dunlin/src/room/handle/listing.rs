@@ -139,7 +139,7 @@ impl Room {
     pub(super) fn update_entry(&self, mut locked: MutexGuard<'_, Locked>) {
         let Locked { life, state, listing, .. } = &mut *locked;
         let has_entry = listing.visibility == Visibility::Listed && life.is_open();
-        let members = has_entry.then(|| state.taken());
+        let members = if has_entry { Some(state.taken()) } else { None };
         let has_changed = std::mem::replace(&mut listing.members, members) != members;
         drop(locked);
         if has_changed {

@@ -181,8 +181,10 @@ impl Room {
             rejoins: options.rejoin.is_some(),
             is_built_in: table.name.starts_with('$'),
         };
-        let opening = (!rules.is_built_in).then(|| Opening::at(Duration::ZERO));
+
+        let opening = if rules.is_built_in { None } else { Some(Opening::at(Duration::ZERO)) };
         let identity = Identity { number: opening.map_or(0, |opening| opening.id), creator: None };
+
         Ok(Self(Arc::new(Inner {
             group: LocalGroup::new(key.clone(), app),
             key,
@@ -205,7 +207,7 @@ impl Room {
                 watched_seats: BTreeMap::new(),
                 clearances: Clearances::default(),
                 founder: None,
-                presence: options.has_presence_hooks.then(Box::default),
+                presence: if options.has_presence_hooks { Some(Box::default()) } else { None },
                 tick: TickTime::default(),
             }),
             changes: Notify::new(),

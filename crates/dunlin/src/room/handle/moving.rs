@@ -136,7 +136,11 @@ impl Room {
         // A loaded room can be saved before its first call has run `#[left]` for its previous members.
         let awaited = locked.moving.iter().flat_map(|moving| moving.following.clone());
         let awaited = awaited.filter_map(|(session, Follower { role, uid })| {
-            (role == Role::Member).then_some(PackedMember { session, uid, wait: None, is_dropped: false })
+            if role == Role::Member {
+                Some(PackedMember { session, uid, wait: None, is_dropped: false })
+            } else {
+                None
+            }
         });
 
         let mut members: Vec<_> = locked.state.known_members().map(member).chain(awaited).collect();

@@ -73,9 +73,11 @@ impl Room {
     /// Removes the members that an entering session replaces. Their `#[left]` must run before its call.
     pub(in crate::room) fn make_place(&self, session: &Session) -> Result<()> {
         self.end_previous_users_seat(session);
-        let Some(user) = session.uid().filter(|_| !session.is_closed() && !self.contains(session)) else {
+        let Some(user) = session.uid() else { return Ok(()) };
+        if session.is_closed() || self.contains(session) {
             return Ok(());
-        };
+        }
+
         if self.replace_expected(&user) {
             self.lock().state.promise_place(session.id().get());
             return Ok(());
@@ -83,6 +85,7 @@ impl Room {
         if !self.table().options.replaces_sessions {
             return Ok(());
         }
+
         let members = session.app().sessions.of_uid(&user).into_iter().filter(|other| self.contains(other));
         let members = members.map(predecessor).collect();
         let is_full = !self.lock().state.has_place(session, Instant::now());

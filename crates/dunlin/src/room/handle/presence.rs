@@ -73,7 +73,7 @@ impl Room {
         };
         let seats = self.members().into_iter().map(seat).collect();
         let hooks = self.lock().presence.as_mut()?.poll(now, seats);
-        (!hooks.is_empty()).then_some(hooks)
+        if hooks.is_empty() { None } else { Some(hooks) }
     }
 
     /// Returns whether a hook from [`poll_presence`](Self::poll_presence) must still run. During an earlier

@@ -87,7 +87,8 @@ impl Room {
 
     /// How long the room would keep this member's seat.
     fn rejoin_time(&self, member: &Session) -> Option<Duration> {
-        self.table().options.rejoin.filter(|_| member.uid().is_some())
+        let time = self.table().options.rejoin?;
+        if member.uid().is_some() { Some(time) } else { None }
     }
 
     /// Handles a member whose session has closed, but whose user may return with a new one. Returns `false`
@@ -145,12 +146,18 @@ impl Room {
     /// Removes the members that didn't return in time.
     pub(in crate::room) fn drop_overdue(&self) {
         let overdue = self.lock().state.overdue(Instant::now());
-        let rejoin = self.table().options.rejoin.filter(|time| !time.is_zero());
-        let extension = rejoin.filter(|time| !self.was_reachable_for(*time));
+        let extension = match self.table().options.rejoin {
+            Some(time) if !time.is_zero() && !self.was_reachable_for(time) => Some(time),
+            _ => None,
+        };
+
         for (member, why) in overdue {
-            if !extension.is_some_and(|time| self.expect_for(&member, time)) {
-                self.leave_with(&member, why, Parting::AtOnce);
+            if let Some(time) = extension
+                && self.expect_for(&member, time)
+            {
+                continue;
             }
+            self.leave_with(&member, why, Parting::AtOnce);
         }
     }
 

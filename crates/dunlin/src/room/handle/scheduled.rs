@@ -41,7 +41,10 @@ impl RoomAddress {
 
 /// The scheduled call for which this session was created, if any.
 pub(crate) fn due_call(session: &Session) -> Option<DueCall> {
-    match session.is_placeholder().then(|| session.get::<RoomAddress>())?? {
+    if !session.is_placeholder() {
+        return None;
+    }
+    match session.get::<RoomAddress>()? {
         RoomAddress::Room(due) => Some(due),
         RoomAddress::Key(_) => None,
     }
@@ -227,7 +230,7 @@ impl Room {
 
         let due =
             Instant::now().checked_add(delay).ok_or_else(|| Error::internal("the delay is too long"))?;
-        let turn = matches!(kind, Kind::Turn(_)).then_some(delay);
+        let turn = if matches!(kind, Kind::Turn(_)) { Some(delay) } else { None };
         let call =
             ScheduledCall { name: name.map(str::to_owned), route: route.to_owned(), body, failures, turn };
         if !self.lock().schedule.add(due, call) {
@@ -250,12 +253,13 @@ impl Room {
         let locked = self.lock();
         let kept = locked.schedule.calls().filter(|(_, call)| name.is_none() || call.name.as_deref() != name);
         let len = body.len() + kept.map(|(_, call)| call.body.len()).sum::<usize>();
-        (len > SCHEDULED_LEN_MAX).then(|| {
-            format!(
-                "the room's timers would have {len} bytes of data, over the limit of {SCHEDULED_LEN_MAX}: keep \
-                 the data in its state, and pass an ID"
-            )
-        })
+        if len <= SCHEDULED_LEN_MAX {
+            return None;
+        }
+        Some(format!(
+            "the room's timers would have {len} bytes of data, over the limit of {SCHEDULED_LEN_MAX}: keep \
+             the data in its state, and pass an ID"
+        ))
     }
 
     fn log_undecodable(&self, route: &str, error: &Error) {

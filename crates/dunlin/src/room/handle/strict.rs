@@ -23,7 +23,7 @@ impl Room {
 
     /// The cluster, if the room is strict.
     fn strict_cluster(&self) -> Option<Arc<dyn RoomCluster>> {
-        self.0.table.options.is_strict.then(|| self.cluster())?
+        if self.0.table.options.is_strict { self.cluster() } else { None }
     }
 
     /// Whether the room lacks a lease, and so must not start a handler or tick.

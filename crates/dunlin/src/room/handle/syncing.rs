@@ -186,7 +186,9 @@ impl Room {
         content: PushContent<'static>,
         mut receivers: Option<Vec<Session>>,
     ) -> Result<(), BroadcastError> {
-        receivers.iter_mut().for_each(|receivers| sort_for_delivery(receivers));
+        if let Some(receivers) = &mut receivers {
+            sort_for_delivery(receivers);
+        }
         let limits = self.app().map_err(|_| BroadcastError::Closed)?.gate.send_queue;
 
         let mut inbox = self.open_inbox().ok_or(BroadcastError::Closed)?;

@@ -46,8 +46,11 @@ impl Room {
 
     /// Whether a call returns to this very room. `None` if it has no ticket for the room's key.
     pub(in crate::room) fn accepts_ticket(&self, call: &Call, is_creator: bool) -> Option<bool> {
-        let ticket = ticket_of(call).filter(|ticket| ticket.key == self.key())?;
-        let creation = is_creator.then(|| digest_of(call));
+        let ticket = ticket_of(call)?;
+        if ticket.key != self.key() {
+            return None;
+        }
+        let creation = if is_creator { Some(digest_of(call)) } else { None };
         Some(self.lock().identity.accepts(ticket, creation.as_ref()))
     }
 

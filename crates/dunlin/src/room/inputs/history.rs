@@ -68,9 +68,12 @@ impl<T> History<T> {
         let oldest = self.entries.front()?.0;
         let newest = self.entries.back()?.0;
         let is_beyond_bound = time < self.reach(newest);
-        if let Some(service) = self.service.as_ref().filter(|_| is_beyond_bound) {
+        if let Some(service) = self.service.as_ref()
+            && is_beyond_bound
+        {
             counter!("dunlin_room_rewinds_beyond_bound_total", "service" => service.to_string()).increment(1);
         }
+
         let time = time.min(newest).max(self.reach(newest)).max(oldest);
         let next = self.entries.partition_point(|(recorded, _)| *recorded <= time);
         let (from, before) = self.entries.get(next.checked_sub(1)?)?;

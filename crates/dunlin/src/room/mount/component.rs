@@ -24,8 +24,10 @@ impl Component for RoomComponent {
         if self.0.table.options.is_durable {
             metrics::gauge!("dunlin_rooms_durable", "service" => self.0.table.name.to_string()).set(1.0);
         }
+
         let mounted: Weak<MountedService> = Arc::downgrade(&self.0);
         parts.rooms.add(self.0.table.name.clone(), mounted);
+
         if let Some((storage, time)) = self.0.table.storage().cloned().zip(self.0.table.options.expires) {
             let service = self.0.table.name.clone();
             parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;

@@ -159,12 +159,14 @@ impl Rooms {
         reservation: Reservation,
     ) -> BoxFuture<'a, Result<Bytes>> {
         Box::pin(async move {
-            if let Some(room) =
-                own_room().filter(|room| **room.service() == *service && room.key() == reservation.key)
+            if let Some(room) = own_room()
+                && **room.service() == *service
+                && room.key() == reservation.key
                 && Arc::ptr_eq(&room.app()?, &self.cluster().app()?)
             {
                 return reservation.apply(&room);
             }
+
             let body = serde_json::to_vec(&reservation);
             let body = body.map_err(|error| Error::internal("internal error").with_cause(error))?;
             let route = format!("{service}.{METHOD}");

@@ -271,14 +271,17 @@ impl Codec {
 
     /// Declares what this release can read. A conversion that has declared no names only has its samples.
     pub(in crate::room) fn readable(&self) -> Option<Declared> {
-        let shape = self.conversion.is_none().then(|| self.shape().clone());
-        let names = self.names.clone().or_else(|| shape.is_some().then(BTreeSet::new))?;
-        Some(Declared { version: self.newest_version(), names, shape: shape.unwrap_or_default() })
+        let (names, shape) = if self.conversion.is_none() {
+            (self.names.clone().unwrap_or_default(), self.shape().clone())
+        } else {
+            (self.names.clone()?, Shape::default())
+        };
+        Some(Declared { version: self.newest_version(), names, shape })
     }
 
     /// Declares what this release can write. The type of a downgrade has no known shape.
     pub(in crate::room) fn writable(&self) -> Option<Declared> {
-        self.readable().filter(|_| self.downgrade.is_none())
+        if self.downgrade.is_none() { self.readable() } else { None }
     }
 
     /// Serializes a room. `value` isn't modified; it is `&mut` because it may cross threads and isn't `Sync`.
@@ -287,14 +290,19 @@ impl Codec {
         mut room: PackedRoom<()>,
         value: &mut AnyValue,
     ) -> CodecResult<Bytes> {
-        room.version = Some(self.written_version()).filter(|number| *number > 1);
+        let version = self.written_version();
+        room.version = if version > 1 { Some(version) } else { None };
+
         let written = with_enough_stack(move |depth_max| {
             let write = |format| self.write_checked(&room, value, format, depth_max);
-            match (!room.needs_format_2()).then(|| write(Format::Plain)) {
-                None | Some(Err(CodecError::Value(_) | CodecError::Unreadable(_))) => write(Format::Tagged),
+            if room.needs_format_2() {
+                return write(Format::Tagged);
+            }
+            match write(Format::Plain) {
+                Err(CodecError::Value(_) | CodecError::Unreadable(_)) => write(Format::Tagged),
                 // `migrate` reads a downgraded value back, so an unreadable one fails with this error.
-                Some(Err(CodecError::Migration { .. })) => write(Format::Tagged),
-                Some(written) => written,
+                Err(CodecError::Migration { .. }) => write(Format::Tagged),
+                written => written,
             }
         });
         written.map(Bytes::from)
@@ -347,6 +355,7 @@ impl Codec {
             }
             (None, None) => (self.write)(value, format, depth_max)?,
         };
+
         // The value is the first field. Splicing it in avoids compiling the other fields once per room type.
         let others = exact::write_as(room, format, depth_max)?;
         let (before, after) = others.split_once("null").expect("the room has a placeholder for its value");
@@ -399,7 +408,9 @@ impl Codec {
         let read = |depth_max| {
             let (mut room, mut unread) = self.read_within(state, depth_max)?;
             unread.unknown.extend(self.find_ignored(state, &room, depth_max).unwrap_or_default());
-            if let Some(conversion) = self.conversion.as_ref().filter(|_| room.finished.is_none()) {
+            if let Some(conversion) = self.conversion.as_ref()
+                && room.finished.is_none()
+            {
                 room.value = (conversion.read)(room.value, room.version.unwrap_or(1), purpose)
                     .map_err(|error| CodecError::of_read(&error))?;
             }

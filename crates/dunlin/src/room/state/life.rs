@@ -294,7 +294,7 @@ impl Life {
 
     /// The save schedule. A room without a successful call has none, because it must not be stored.
     pub(in crate::room) fn saves(&self) -> Option<&Saves> {
-        self.saves.as_deref().filter(|_| self.is_used())
+        if self.is_used() { self.saves.as_deref() } else { None }
     }
 
     pub(in crate::room) const fn outlives_members(&self) -> bool {
@@ -376,7 +376,7 @@ impl Life {
 
     /// Until when a finished room handles the calls for its key on this node.
     pub(in crate::room) fn lingers_until(&self) -> Option<Instant> {
-        self.finished_until.filter(|_| self.may_linger())
+        if self.may_linger() { self.finished_until } else { None }
     }
 
     pub(in crate::room) fn is_gone(&self) -> bool {

@@ -251,7 +251,11 @@ impl<M: Member> RoomState<M> {
     /// The session whose call is about to bring it into the room.
     pub(super) fn newcomer(&self) -> Option<M> {
         let session = &self.entrant.as_ref()?.session;
-        (!self.includes(session.id()) || self.is_expected(session.id())).then(|| session.clone())
+        if !self.includes(session.id()) || self.is_expected(session.id()) {
+            Some(session.clone())
+        } else {
+            None
+        }
     }
 
     /// The number of occupied or reserved seats.
@@ -347,8 +351,11 @@ impl<M: Member> RoomState<M> {
         }
         self.release(session.id());
 
-        self.entrant =
-            (!self.contains(session.id())).then(|| Entrant { session: session.clone(), removal: None });
+        self.entrant = if self.contains(session.id()) {
+            None
+        } else {
+            Some(Entrant { session: session.clone(), removal: None })
+        };
         Ok(())
     }
 
@@ -483,7 +490,8 @@ impl<M: Member> RoomState<M> {
     /// Removes a member or a spectator, and returns which it was.
     pub(super) fn remove(&mut self, id: u64, why: Left) -> Option<Role> {
         if self.spectators.remove(&id).is_none() {
-            return self.leave(id, why).then_some(Role::Member);
+            let was_member = self.leave(id, why);
+            return if was_member { Some(Role::Member) } else { None };
         }
         self.was_vacated = true;
         Some(Role::Spectator)

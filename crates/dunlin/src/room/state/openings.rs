@@ -37,7 +37,8 @@ pub(in crate::room) struct Attempt {
 
 impl Attempt {
     pub(in crate::room) fn new(key: &RoomKey, scope: LimitScope, now: Instant) -> Self {
-        let limit = hash((scope == LimitScope::Service).then_some(&key.service));
+        let service = if scope == LimitScope::Service { Some(&key.service) } else { None };
+        let limit = hash(service);
         Self { key: hash(key), limit: (limit >> 32) as u32, at: now, misses: 0 }
     }
 }

@@ -247,7 +247,9 @@ impl<V> PackedRoom<V> {
 
         // A deadline keeps its wall-clock time however old its save is, unless a turn is paused.
         for call in &mut self.scheduled {
-            if let Some(deadline) = call.deadline.as_mut().filter(|deadline| deadline.turn.is_none()) {
+            if let Some(deadline) = call.deadline.as_mut()
+                && deadline.turn.is_none()
+            {
                 let due_ms = std::mem::take(&mut deadline.saved_at_ms).saturating_add(ms(call.wait));
                 call.wait = Duration::from_secs(due_ms / 1_000);
             }

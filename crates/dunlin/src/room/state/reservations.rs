@@ -68,16 +68,23 @@ impl Reservations {
     }
 
     pub(super) fn handle_admitted(&mut self, user: &str) {
-        if let Some(seat) = self.0.get_mut(user).filter(|seat| seat.member.is_none()) {
+        if let Some(seat) = self.0.get_mut(user)
+            && seat.member.is_none()
+        {
             seat.is_claimed = true;
         }
     }
 
     pub(super) fn handle_entered(&mut self, user: &str, member: u64) {
-        match self.0.get_mut(user).filter(|seat| seat.member.is_none()) {
-            Some(seat) if !seat.is_claimed => seat.member = Some(member),
-            Some(_) => drop(self.0.remove(user)),
-            None => {}
+        let Some(seat) = self.0.get_mut(user) else { return };
+        if seat.member.is_some() {
+            return;
+        }
+
+        if seat.is_claimed {
+            self.0.remove(user);
+        } else {
+            seat.member = Some(member);
         }
     }
 

@@ -34,7 +34,10 @@ pub(in crate::room) struct SaveGroups {
 impl SaveGroups {
     /// Adds a room, and returns the instant that its group's intervals are aligned to.
     pub(in crate::room) fn join(&mut self, now: Instant) -> Instant {
-        let (origin, len) = self.newest.filter(|(_, len)| *len < GROUP_LEN).unwrap_or((now, 0));
+        let (origin, len) = match self.newest {
+            Some((origin, len)) if len < GROUP_LEN => (origin, len),
+            _ => (now, 0),
+        };
         self.newest = Some((origin, len + 1));
         origin
     }
@@ -139,7 +142,7 @@ impl Saves {
     /// room was superseded. An urgent save is due now, unless a save has just failed.
     pub(in crate::room) fn due(&self, is_urgent: bool, now: Instant) -> Option<Instant> {
         let at = if is_urgent || self.is_requested { now.max(self.retry) } else { self.next };
-        (self.has_changes && !self.is_saving && !self.is_refused).then_some(at)
+        if self.has_changes && !self.is_saving && !self.is_refused { Some(at) } else { None }
     }
 
     pub(in crate::room) fn begin(&mut self, now: Instant) {

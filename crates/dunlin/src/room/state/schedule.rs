@@ -105,14 +105,18 @@ impl Schedule {
         let found = self.calls.iter().find(|(id, (call, _))| is_meant(**id, call));
         let Some((&id, &(_, stage))) = found else { return false };
         self.has_deadline_change |= self.calls.remove(&id).is_some_and(|(call, _)| call.is_deadline());
-        self.cancelled.extend(matches!(stage, Stage::Sent | Stage::Queued).then_some(id));
+        if matches!(stage, Stage::Sent | Stage::Queued) {
+            self.cancelled.push(id);
+        }
         self.has_changed = true;
         true
     }
 
     /// Whether the call was canceled in flight. Call this once, when it has an outcome.
     pub(in crate::room) fn take_cancelled(&mut self, id: CallId) -> bool {
-        self.cancelled.iter().position(|other| *other == id).map(|at| self.cancelled.remove(at)).is_some()
+        let Some(at) = self.cancelled.iter().position(|other| *other == id) else { return false };
+        self.cancelled.remove(at);
+        true
     }
 
     /// When to send the next call.
@@ -128,7 +132,7 @@ impl Schedule {
     /// When a timer is due, unless it is suspended.
     pub(in crate::room) fn due_of(&self, name: &str) -> Option<Instant> {
         let (due, call) = self.calls().find(|(_, call)| call.name.as_deref() == Some(name))?;
-        (!self.is_suspended(call)).then_some(due)
+        if self.is_suspended(call) { None } else { Some(due) }
     }
 
     const fn is_suspended(&self, call: &ScheduledCall) -> bool {
@@ -222,7 +226,9 @@ impl Schedule {
 
     /// Returns the next due call, and marks it as sent.
     pub(in crate::room) fn send(&mut self, now: Instant) -> Option<(CallId, ScheduledCall)> {
-        self.due().filter(|due| *due <= now)?;
+        if self.due()? > now {
+            return None;
+        }
         let id = self.next_to_send()?;
         let (call, stage) = self.calls.get_mut(&id)?;
         *stage = Stage::Sent;
@@ -267,9 +273,14 @@ impl Schedule {
             self.paused_until = Some(now + SCHEDULED_PAUSE);
             return Outcome::NotRun;
         }
+
         self.has_changed = true;
         self.has_deadline_change |= call.is_deadline();
-        let Some(failures) = call.failures.filter(|_| !is_ok) else { return Outcome::Removed };
+        if is_ok {
+            return Outcome::Removed;
+        }
+        let Some(failures) = call.failures else { return Outcome::Removed };
+
         let pause = DEADLINE_RETRY_MIN.saturating_mul(2_u32.saturating_pow(failures)).min(DEADLINE_RETRY_MAX);
         call.failures = Some(failures.saturating_add(1));
         self.calls.insert(CallId(now + pause, id.1), (call, Stage::Waiting));

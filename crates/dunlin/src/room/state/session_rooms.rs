@@ -54,8 +54,11 @@ impl<R: PartialEq + Clone> SessionRooms<R> {
 
     /// Replaces a room that has moved. Returns `false` if the session isn't in it.
     pub(crate) fn replace(&mut self, room: &R, next: R) -> bool {
-        let entered = self.rooms.iter_mut().find(|(_, entered)| entered == room);
-        entered.map(|(_, entered)| *entered = next).is_some()
+        let Some((_, entered)) = self.rooms.iter_mut().find(|(_, entered)| entered == room) else {
+            return false;
+        };
+        *entered = next;
+        true
     }
 
     pub(crate) fn leave(&mut self, room: &R) {

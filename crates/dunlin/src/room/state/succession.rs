@@ -47,6 +47,7 @@ pub(in crate::room) fn replaced<M>(
             _ => others.push(earlier),
         }
     }
+
     if is_full && replaced.is_empty() {
         let oldest = others.into_iter().min_by_key(|other| (!other.is_absent, other.connected_at));
         replaced.extend(oldest.map(|oldest| oldest.member));

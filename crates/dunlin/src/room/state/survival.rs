@@ -41,7 +41,7 @@ impl Survival {
 
     /// A room without synchronized state has no result to keep.
     pub(in crate::room) fn default_lingers(self, has_parts: bool) -> Option<Duration> {
-        self.save_interval().filter(|_| has_parts).map(|_| LINGERS_DEFAULT)
+        if has_parts && self.save_interval().is_some() { Some(LINGERS_DEFAULT) } else { None }
     }
 }
 

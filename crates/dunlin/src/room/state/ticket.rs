@@ -33,7 +33,9 @@ pub(in crate::room) struct CallDigest(String);
 impl CallDigest {
     pub(in crate::room) fn new(route: &str, payload: &[u8]) -> Self {
         let mut hash = Sha1::new();
-        [route.as_bytes(), b"\0", payload].iter().for_each(|part| hash.update(part));
+        for part in [route.as_bytes(), b"\0", payload] {
+            hash.update(part);
+        }
         Self(hash.digest().to_string())
     }
 }
@@ -48,8 +50,11 @@ pub(in crate::room) struct Ticket<'a> {
 
 impl Identity {
     pub(in crate::room) fn ticket<'a>(&'a self, key: &'a str, is_creator: bool) -> Ticket<'a> {
-        let creator = self.creator.as_deref().filter(|_| is_creator);
-        Ticket { key, number: self.number, secret: creator.map_or("", |creator| &creator.secret) }
+        let secret = match self.creator.as_deref() {
+            Some(creator) if is_creator => &*creator.secret,
+            _ => "",
+        };
+        Ticket { key, number: self.number, secret }
     }
 
     /// Whether a ticket for this room's key is for this room. A call to a `create` route passes its digest.

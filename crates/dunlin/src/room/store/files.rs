@@ -463,7 +463,9 @@ struct RoomFile {
 impl RoomFile {
     fn new(dir: &Arc<Dir>, service: &str, key: &str) -> Self {
         let mut hash = Sha1::new();
-        [service, "\0", key].iter().for_each(|part| hash.update(part.as_bytes()));
+        for part in [service, "\0", key] {
+            hash.update(part.as_bytes());
+        }
         let [first, ..] = hash.digest().bytes();
         // Keys can contain any character. The prefix is for people, and the hash makes the name unique.
         let name = format!("{}-{}-{}.room", readable(service), readable(key), hash.digest());
@@ -514,6 +516,7 @@ impl RoomFile {
         let since_epoch = wake.map(|time| time.duration_since(UNIX_EPOCH).unwrap_or_default());
         let wake_at_ms = since_epoch.map(ms);
         let header = Header { format: FORMAT, service, key, token: token.to_string(), wake_at_ms };
+
         let write = || {
             let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
             let mut line = serde_json::to_vec(&header)?;

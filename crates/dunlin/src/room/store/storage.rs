@@ -224,7 +224,8 @@ impl Storage {
         let holder = self.holder();
         let due = UNIX_EPOCH + Duration::from_millis(now_ms) + DEADLINE_NEAR;
         match answer(WAKE_EVERY, self.store.claim_pause(services, due, &holder)).await {
-            Ok(pause) => (!pause.is_zero()).then_some(now_ms.saturating_add(ms(pause))),
+            Ok(pause) if pause.is_zero() => None,
+            Ok(pause) => Some(now_ms.saturating_add(ms(pause))),
             Err(error) => {
                 tracing::debug!(error = chain(&error), "failed to ask the room store for a polling pause");
                 None
@@ -272,7 +273,7 @@ impl Storage {
         value: Option<Bytes>,
         wake_ms: Option<u64>,
     ) -> Change {
-        let wake_ms = wake_ms.filter(|_| self.can_wake);
+        let wake_ms = if self.can_wake { wake_ms } else { None };
         let wake_at = wake_ms.and_then(|ms| UNIX_EPOCH.checked_add(Duration::from_millis(ms)));
         Change { room, number: self.last.fetch_add(1, Ordering::Relaxed) + 1, value, wake_at }
     }
@@ -357,6 +358,7 @@ impl Storage {
             loop {
                 attempts.push(self.change(change));
                 let mut next = Instant::now() + LAST_SAVE_PATIENCE + allowance;
+
                 loop {
                     let may_add = attempts.len() < LAST_SAVE_ATTEMPTS_MAX;
                     tokio::select! {
@@ -370,6 +372,7 @@ impl Storage {
                 }
             }
         };
+
         self.while_working(LAST_SAVE_TIME + allowance, changing).await.unwrap_or(Saved::Failed)
     }
 

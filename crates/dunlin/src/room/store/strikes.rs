@@ -31,7 +31,7 @@ impl Storage {
         let rows: Vec<_> =
             records.iter().map(|(room, record)| (&*room.service, &*room.key, record)).collect();
         let json = serde_json::to_vec(&rows).map_err(RoomStoreError::failed)?;
-        let value = (!rows.is_empty()).then(|| json.into());
+        let value = if rows.is_empty() { None } else { Some(json.into()) };
         answer(LOAD_TIME, self.store.save_in_order(SERVICE, KEY, ID, value)).await
     }
 }

@@ -138,9 +138,12 @@ where
         without_panic(&mut || {
             let key = key(room, member);
             let last = self.by_key.get(&key);
-            if let Some(last) = last.filter(|last| last.changes == changes) {
+            if let Some(last) = last
+                && last.changes == changes
+            {
                 return last.encoded.clone();
             }
+
             let version = version.map(|version| version(room, member, &key));
             let encoded = match last.map(|last| (&last.encoded, last.version)) {
                 Some((Ok(same), last)) if version.is_some() && version == last => Ok(same.clone()),
@@ -149,6 +152,7 @@ where
                     encode(room, member, &key, previous).map_err(PartError::Serialize)
                 }),
             };
+
             self.by_key.insert(key, Value { encoded: encoded.clone(), version, changes });
             encoded
         })

@@ -97,7 +97,7 @@ impl<'a, M: Clone> Pushes<'a, M> {
     /// Adds the push that turns a member's `bases` into `values`, or a snapshot if it has no bases. `last` is
     /// the time of the member's previous push.
     pub(super) fn add(&mut self, member: &M, last: u64, bases: &[Encoded], values: &[Encoded]) -> Added {
-        let distance = NonZeroU64::new(self.time - last).filter(|_| !bases.is_empty());
+        let distance = if bases.is_empty() { None } else { NonZeroU64::new(self.time - last) };
         let mut content = Content { distance, operations: SmallVec::new() };
         for (part, value) in values.iter().enumerate() {
             if let Some(operation) = self.operation(part, bases.get(part), value) {

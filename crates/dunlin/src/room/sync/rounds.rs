@@ -115,12 +115,13 @@ impl<M> Subscriber<M> {
     }
 
     fn retry_due(&self) -> Option<u64> {
-        (!self.failed.is_empty()).then_some(self.retry_from)
+        if self.failed.is_empty() { None } else { Some(self.retry_from) }
     }
 
     /// When it next needs a round, even if no change or acknowledgement arrives.
     fn due(&self) -> Option<u64> {
-        self.window.probe_due().into_iter().chain(self.retry_due().filter(|_| !self.is_stale)).min()
+        let retry_due = if self.is_stale { None } else { self.retry_due() };
+        self.window.probe_due().into_iter().chain(retry_due).min()
     }
 }
 
@@ -189,6 +190,7 @@ impl<M: Clone> Rounds<M> {
             has_returned: false,
             returned_at: None,
         });
+
         subscriber.has_returned = false;
         subscriber.bases.clear();
         subscriber.failed.clear();
@@ -235,7 +237,10 @@ impl<M: Clone> Rounds<M> {
     }
 
     pub(super) fn due(&self) -> Option<u64> {
-        (!self.members.is_empty()).then_some(self.needed_from?.max(self.allowed_from?))
+        if self.members.is_empty() {
+            return None;
+        }
+        Some(self.needed_from?.max(self.allowed_from?))
     }
 
     /// Runs a round. The caller must send its pushes before those of the next round.
@@ -397,8 +402,10 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         while let Err(error) = self.add_push(subscriber) {
             // Replace the largest part with its base, and then with null, until the push fits.
             let part = self.largest_part();
-            let base = subscriber.bases.get(part).filter(|_| !subscriber.failed.contains(&part));
-            let replacement = base.cloned().unwrap_or_else(null);
+            let replacement = match subscriber.bases.get(part) {
+                Some(base) if !subscriber.failed.contains(&part) => base.clone(),
+                _ => null(),
+            };
             *self.values.get_mut(part).expect("each part has a value") = replacement;
             self.fail(subscriber, part, error);
         }
@@ -465,7 +472,7 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
     fn list_failed(&mut self, Subscriber { failed, bases, .. }: &Subscriber<M>) {
         self.values.truncate(self.parts.len());
         let base = bases.get(self.parts.len());
-        let tick = self.is_tick_failing.then_some(FAILED_TICK);
+        let tick = if self.is_tick_failing { Some(FAILED_TICK) } else { None };
         if base.is_some() || !failed.is_empty() || tick.is_some() {
             let names: Vec<_> =
                 failed.iter().map(|part| self.name_of(*part)).chain(tick.map(Cow::Borrowed)).collect();
@@ -478,17 +485,25 @@ impl<M: Clone, S: Source<M>> Round<'_, M, S> {
         if self.values_len() > ENCODED_LEN_MAX {
             return Err(PartError::StateTooLong);
         }
+
         // A patch cannot add a part either.
         let may_patch = subscriber.bases.len() == self.values.len() && !self.needs_last_snapshot(subscriber);
         let Subscriber { member, bases, window, snapshots_until, .. } = subscriber;
-        let patch = may_patch.then(|| self.pushes.add(member, window.last(), bases, &self.values));
-        let patch = patch.filter(|added| *added != Added::TooLong);
-        match patch.unwrap_or_else(|| self.pushes.add(member, window.last(), &[], &self.values)) {
+        let patch =
+            if may_patch { Some(self.pushes.add(member, window.last(), bases, &self.values)) } else { None };
+        let is_snapshot = matches!(patch, None | Some(Added::TooLong));
+        let added = match patch {
+            Some(added) if !is_snapshot => added,
+            _ => self.pushes.add(member, window.last(), &[], &self.values),
+        };
+
+        match added {
             Added::Push(len) => window.handle_push(self.time, len),
             Added::Unchanged => {}
             Added::TooLong => return Err(PartError::SnapshotTooLong),
         }
-        if patch.is_none() {
+
+        if is_snapshot {
             // Snapshots that replace long patches aren't rate limited, so cap how long they can delay a
             // requested one.
             let ahead = self.time + SNAPSHOTS_AHEAD * SNAPSHOT_PAUSE_MS;

@@ -54,6 +54,7 @@ impl Syncer {
     ) -> Self {
         let (id, time) = moved.map_or_else(|| (fastrand::u32(..), 0), |moved| (moved.stream, moved.time_ms));
         let time = time.max(room.time()).min(MOVED_TIME_MAX);
+
         let (names, parts) = spec.iter().map(|(name, part)| (name.clone(), part.open())).unzip();
         let service = room.service().clone();
         let key = Arc::from(room.key());
@@ -168,6 +169,7 @@ impl Syncer {
 
     fn take_calls(&mut self) {
         let Some(calls) = self.room.take_sync_calls(self.follows_tick) else { return };
+
         for (id, time) in calls.acks {
             self.rounds.handle_ack(id.get(), time);
         }
@@ -177,6 +179,7 @@ impl Syncer {
         for id in calls.returned {
             self.rounds.handle_return(self.now(), id.get());
         }
+
         for (member, why) in calls.requests {
             let now = self.now();
             let id = member.id().get();
@@ -185,6 +188,7 @@ impl Syncer {
                 SyncRequest::Asked => self.rounds.handle_request(now, id, member),
             }
         }
+
         if calls.needs_round {
             self.handle_change();
         }
@@ -209,6 +213,7 @@ impl Syncer {
         let time = self.tick.round_time(now, self.room.table().options.sync_every);
         let (pushes, report) = self.rounds.run(time, reach, &mut source);
         self.send_round(pushes, &report);
+
         // A round that only checked windows read no values, so it can't tell which keys are unused.
         if report.compared > 0 {
             for part in &mut self.parts {
@@ -216,6 +221,7 @@ impl Syncer {
             }
             self.meter.seconds.record(began.elapsed());
         }
+
         if !self.follows_tick {
             // Count from the end of the round, so that slow rounds leave time for calls.
             self.rounds.allow_from(self.now() + ms(self.room.table().options.sync_every));

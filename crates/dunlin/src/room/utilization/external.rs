@@ -44,9 +44,11 @@ impl ExternalUsage {
     }
 
     pub(super) fn heap(&self) -> Option<MemorySample> {
-        let kind = MemoryKind::Heap(self.pid);
-        (self.heap_bytes_max > 0).then_some(MemorySample {
-            kind,
+        if self.heap_bytes_max == 0 {
+            return None;
+        }
+        Some(MemorySample {
+            kind: MemoryKind::Heap(self.pid),
             used: self.heap_bytes,
             limit: self.heap_bytes_max,
             empty: self.heap_bytes_empty,

@@ -95,9 +95,9 @@ impl Limits {
 
 impl Detected {
     fn cores(self, declared: DeclaredLimits) -> Limit<f64> {
-        let limit = match self.container_cores.filter(|quota| *quota < self.whole_cores + 1.0) {
-            Some(amount) => Limit { amount, source: "container" },
-            None => Limit { amount: self.whole_cores, source: "machine" },
+        let limit = match self.container_cores {
+            Some(amount) if amount < self.whole_cores + 1.0 => Limit { amount, source: "container" },
+            _ => Limit { amount: self.whole_cores, source: "machine" },
         };
         limit.or_tighter(declared.cores.filter(|cores| *cores > 0.0), "setting")
     }

@@ -270,7 +270,10 @@ impl Rule {
     fn decide_by_pace(&self, activity: Activity) -> Decision {
         let is_paced =
             activity == Activity::Ticking && self.simulated.is_none() && !self.ignores_measured_cpu;
-        let Some(slow_start) = self.slow_start.as_ref().filter(|_| is_paced) else { return Decision::Admit };
+        if !is_paced {
+            return Decision::Admit;
+        }
+        let Some(slow_start) = self.slow_start.as_ref() else { return Decision::Admit };
 
         match slow_start.forecast(self.admitted().ticking) {
             Forecast::Fits => Decision::Admit,

@@ -24,7 +24,7 @@ impl Session {
     pub fn approved_at(&self, is_needed: &dyn Fn(&str) -> bool) -> Option<Duration> {
         let Approval { at_ms, kept, kept_since_ms } = *self.state().as_ref()?.approval.clone()?;
         let time_ms = if kept.iter().any(|name| is_needed(name)) { kept_since_ms } else { at_ms };
-        (time_ms > 0).then(|| Duration::from_millis(time_ms))
+        if time_ms > 0 { Some(Duration::from_millis(time_ms)) } else { None }
     }
 
     /// Records a validation that began at `at_ms`, and sends it to the session's other nodes.

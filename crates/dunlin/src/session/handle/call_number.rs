@@ -90,7 +90,10 @@ impl Session {
     /// Returns the current user, or an error if that user has replaced the one of this handle's call.
     pub(crate) fn uid_of_call(&self) -> Result<Option<Arc<str>>> {
         let guard = self.state();
-        let Some(state) = guard.as_ref().filter(|state| state.uid.is_some()) else { return Ok(None) };
+        let Some(state) = guard.as_ref() else { return Ok(None) };
+        if state.uid.is_none() {
+            return Ok(None);
+        }
 
         match (state.scratch.get::<Logout>(), self.1) {
             (Some(logout), Some(call)) if logout.outdates(call) => Err(user_changed()),

@@ -55,11 +55,13 @@ impl Resumable {
             self.count_dropped(1);
             return Err(Refused::Full);
         }
+
         let result = if self.is_detached && limits.when_full == WhenFull::Coalesce {
             outbox.push_newest(packet, key, limits)
         } else {
             outbox.push(packet, key, limits)
         };
+
         let dropped = match result {
             Ok(Pushed::Displaced { dropped }) => dropped,
             Err(Refused::FullAfterDrops { dropped }) => dropped + 1,

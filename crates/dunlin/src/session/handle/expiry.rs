@@ -74,7 +74,9 @@ impl Session {
     /// Returns whether an expiry was already set.
     fn replace_expiry(&self, expiry: Option<Expiry>) -> bool {
         let earlier = std::mem::replace(&mut self.state().get_or_insert_default().expiry, expiry);
-        earlier.map(|earlier| earlier.timer.stop()).is_some()
+        let Some(earlier) = earlier else { return false };
+        earlier.timer.stop();
+        true
     }
 
     /// Returns when the login expires, in Unix milliseconds, or 0 if it never does.
@@ -83,8 +85,9 @@ impl Session {
     }
 
     pub(crate) fn set_expires_ms(&self, ms: u64) {
-        let at = UNIX_EPOCH.checked_add(Duration::from_millis(ms)).filter(|_| ms > 0);
-        if let Some(at) = at {
+        if ms > 0
+            && let Some(at) = UNIX_EPOCH.checked_add(Duration::from_millis(ms))
+        {
             // A session that has just ended needs no timer.
             self.expires_at(at).ok();
         }

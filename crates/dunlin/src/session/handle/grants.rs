@@ -67,7 +67,9 @@ impl Session {
     /// Runs a new session's validators, and records what they grant.
     pub(crate) async fn record_grants<T>(&self, validation: impl Future<Output = T>) -> T {
         let outcome = VALIDATED.scope(self.id(), validation).await;
-        if let Some(state) = self.state().as_mut().filter(|state| state.grants.is_some()) {
+        if let Some(state) = self.state().as_mut()
+            && state.grants.is_some()
+        {
             self.replicate(state, SessionChange::Granted);
         }
 

@@ -131,7 +131,7 @@ impl Session {
     pub(crate) fn unconfirmed_holding(&self) -> Option<Holding> {
         self.read_scratch(|reports: &Reports| {
             let holding = if reports.has_write { Holding::State } else { reports.last };
-            (reports.unconfirmed > 0).then_some(holding)
+            if reports.unconfirmed > 0 { Some(holding) } else { None }
         })?
     }
 }

@@ -141,7 +141,9 @@ impl Session {
             }
 
             // This call chose the user, so it may act for that user even if it began before a logout.
-            if let Some(state) = self.state().as_mut().filter(|state| state.uid.as_ref() == Some(&uid)) {
+            if let Some(state) = self.state().as_mut()
+                && state.uid.as_ref() == Some(&uid)
+            {
                 self.exempt_call(state);
             }
             Ok(())
@@ -281,7 +283,10 @@ impl Session {
     /// Records a forwarded request during which the user has changed. Only the first one to finish counts,
     /// because the others were behind it.
     pub(crate) fn note_login_route(&self, route: &str) {
-        let Some(uid) = self.uid().filter(|_| self.is_bound_by_handler()) else { return };
+        let Some(uid) = self.uid() else { return };
+        if !self.is_bound_by_handler() {
+            return;
+        }
         if self.read_scratch(|known: &LoginRoute| known.uid == uid) != Some(true) {
             self.take_scratch::<LoginRoute>();
             self.with_scratch(|| LoginRoute { route: route.into(), uid }, |_| ());
@@ -295,8 +300,8 @@ impl Session {
     /// Whether a request is likely to be the next user's login, so that no later call may overtake it.
     pub(crate) fn is_login_route(&self, route: &str) -> bool {
         let guard = self.state();
-        let known = guard.as_ref().filter(|state| state.uid.is_some()).and_then(|state| state.scratch.get());
-        known.is_some_and(|known: &LoginRoute| *known.route == *route)
+        let Some(state) = guard.as_ref() else { return false };
+        state.uid.is_some() && state.scratch.get::<LoginRoute>().is_some_and(|known| *known.route == *route)
     }
 
     /// Returns the login's fencing token, which is greater than those of the user's previous logins. A
@@ -316,7 +321,11 @@ impl Session {
     /// Sets a bound session's login on its gate, and sends the change to other nodes.
     pub(crate) fn renew_login(&self, login: &SessionLogin) {
         let mut guard = self.state();
-        let Some(state) = guard.as_mut().filter(|state| state.uid.is_some()) else { return };
+        let Some(state) = guard.as_mut() else { return };
+        if state.uid.is_none() {
+            return;
+        }
+
         let is_known = |known: &SessionLogin| known == login || login.token.is_none();
         if !state.login.as_deref().is_some_and(is_known) {
             state.login = Some(Box::new(login.clone()));
@@ -326,8 +335,11 @@ impl Session {
 
     /// Whether this node knows a session with the same user and device class, and a greater token.
     pub(crate) fn is_outdated(&self) -> bool {
-        let login = self.login().filter(|login| login.token.is_some());
-        let (Some(login), Some(uid)) = (login, self.uid()) else { return false };
+        let (Some(login), Some(uid)) = (self.login(), self.uid()) else { return false };
+        if login.token.is_none() {
+            return false;
+        }
+
         let is_later = |other: SessionLogin| other.class == login.class && other.token > login.token;
         self.app().sessions.of_uid(&uid).iter().any(|other| other.login().is_some_and(is_later))
     }
@@ -364,7 +376,10 @@ impl Session {
 
     /// Returns the tag for `user/1`, which is empty unless a validator bound the user.
     pub(crate) fn user_tag(&self) -> String {
-        self.uid().filter(|_| self.is_bound_by_validator()).as_deref().map(tag_of).unwrap_or_default()
+        match self.uid() {
+            Some(uid) if self.is_bound_by_validator() => tag_of(&uid),
+            _ => String::new(),
+        }
     }
 
     /// Stores the current connection's headers for login renewals.

@@ -95,8 +95,10 @@ impl Out {
         is_relayed: bool,
         limits: &SendQueue,
     ) -> Result<Pushed, Refused> {
-        let rare = self.rare.as_mut().filter(|rare| !is_relayed || rare.detour.is_none());
-        let buffered = rare.and_then(|rare| rare.buffered.as_mut());
+        let buffered = match &mut self.rare {
+            Some(rare) if !is_relayed || rare.detour.is_none() => rare.buffered.as_mut(),
+            _ => None,
+        };
         let outbox = buffered.map_or(&mut self.outbox, |buffered| &mut buffered.packets);
         match &mut self.resumable {
             Some(resumable) => resumable.push(outbox, packet, key, limits),
@@ -336,7 +338,11 @@ impl Session {
             return None;
         }
         let mut out = self.out();
-        let buffered = out.buffered().filter(|buffered| buffered.has_contents || !is_here)?;
+        let buffered = out.buffered()?;
+        if !buffered.has_contents && is_here {
+            return None;
+        }
+
         buffered.has_contents = true;
         let generation = self.generation();
         if buffered.budget.admit(outgoing.content(), self.app()) {

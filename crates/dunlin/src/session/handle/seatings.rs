@@ -62,7 +62,7 @@ impl Session {
             let running = seatings.0.iter().filter(|(route, _)| is_affected(route));
             running.map(|(_, settled)| settled.clone()).collect()
         })?;
-        (!pending.is_empty()).then_some(PendingSeat(pending))
+        if pending.is_empty() { None } else { Some(PendingSeat(pending)) }
     }
 
     fn change_seatings(&self, change: impl FnOnce(&mut Seatings)) {

@@ -36,7 +36,10 @@ struct BufferedPush {
 impl Session {
     /// Starts a per-room call. Call [`end_room_call`](Self::end_room_call) after its response.
     pub(crate) fn begin_room_call(&self, call: PerRoomCall, entry: &RouteEntry) {
-        if let Some(order) = entry.room_order.as_ref().filter(|_| call.enters_or_leaves()).cloned() {
+        if let Some(order) = &entry.room_order
+            && call.enters_or_leaves()
+        {
+            let order = order.clone();
             let call = Subscribing { strand: call.strand, order, is_revoked: false, buffer: None };
             self.out().add_subscribing(call);
         }
@@ -87,13 +90,15 @@ impl Session {
         let mut out = self.out();
         let (index, call) =
             out.subscribing().iter_mut().enumerate().find(|(_, call)| call.strand == strand)?;
-        let buffer = call.buffer.as_mut().map(std::mem::take);
-        let pushes = buffer.map(|buffer| buffer.pushes).filter(|pushes| !pushes.is_empty());
-        if pushes.is_none() {
-            out.remove_subscribing(index);
-            self.0.is_buffering.store(out.is_buffering(), Ordering::Release);
+        if let Some(buffer) = call.buffer.as_mut().map(std::mem::take)
+            && !buffer.pushes.is_empty()
+        {
+            return Some(buffer.pushes);
         }
-        pushes
+
+        out.remove_subscribing(index);
+        self.0.is_buffering.store(out.is_buffering(), Ordering::Release);
+        None
     }
 
     /// Fails all pending subscriptions, because they were made for a previous user or page.

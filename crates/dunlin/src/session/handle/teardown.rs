@@ -114,7 +114,7 @@ impl Session {
     /// stops the timers, by dropping their set.
     fn drop_values(&self) {
         // After a logout, `#[left]` reads the claims of the user who has left.
-        let claims = self.get::<Claims>().filter(|_| self.is_ended_by_logout());
+        let claims = if self.is_ended_by_logout() { self.get::<Claims>() } else { None };
 
         let mut guard = self.state();
         let Some(state) = guard.as_mut() else { return };

@@ -97,7 +97,10 @@ impl Session {
     /// Returns this session's trial if the caller is one of its validators.
     #[inline]
     pub(crate) fn trial(&self) -> Option<Arc<Trial>> {
-        TRIAL.try_with(|trial| Arc::ptr_eq(&trial.session.0, &self.0).then(|| trial.clone())).ok().flatten()
+        let own = |trial: &Arc<Trial>| {
+            if Arc::ptr_eq(&trial.session.0, &self.0) { Some(trial.clone()) } else { None }
+        };
+        TRIAL.try_with(own).ok().flatten()
     }
 
     /// Runs the validators for this session, and applies their changes if they admit its user.
@@ -186,10 +189,14 @@ impl Trial {
     pub(crate) fn is_member(&self, name: &str) -> Option<bool> {
         let staged = self.staged.lock();
         let latest = staged.groups.iter().rev().find_map(|change| match change {
-            GroupChange::Join(group) => (group.name() == name).then_some(true),
-            GroupChange::Leave(group) => (group.name() == name).then_some(false),
+            GroupChange::Join(group) if group.name() == name => Some(true),
+            GroupChange::Leave(group) if group.name() == name => Some(false),
+            GroupChange::Join(_) | GroupChange::Leave(_) => None,
         });
-        latest.or_else(|| self.granted.groups.contains(name).then(|| staged.grants.groups.contains(name)))
+        if latest.is_none() && self.granted.groups.contains(name) {
+            return Some(staged.grants.groups.contains(name));
+        }
+        latest
     }
 
     /// Whether the session has moved, or has a newer connection or another user than when the trial began.
@@ -230,7 +237,7 @@ impl Trial {
 
     /// Returns throwaway timers for the validators of a resume, so that they don't add duplicates.
     pub(super) fn own_timers(&self) -> Option<Timers> {
-        self.endpoint().is_some().then(|| self.timers.timers().clone())
+        if self.endpoint().is_some() { Some(self.timers.timers().clone()) } else { None }
     }
 
     /// Stages [`Session::bind`]. If a different user resumes, the error doesn't reveal the session's user.
@@ -241,8 +248,10 @@ impl Trial {
             staged.is_other_user = true;
             return Err(BindError::Closed);
         }
-        if let Some(bound) = staged.uid.clone().filter(|bound| *bound != uid) {
-            return Err(BindError::AlreadyBound { uid: bound });
+        if let Some(bound) = &staged.uid
+            && *bound != uid
+        {
+            return Err(BindError::AlreadyBound { uid: bound.clone() });
         }
         staged.uid = Some(uid);
         staged.has_bound = true;
@@ -256,7 +265,11 @@ impl Trial {
         let ends_login = !staged.has_unbound && !matches!(self.occasion, Occasion::OtherPage(_));
         staged.has_unbound = true;
 
-        let uid = staged.uid.take().or_else(|| self.user.clone().filter(|_| ends_login))?;
+        let uid = match staged.uid.take() {
+            Some(uid) => uid,
+            None if ends_login => self.user.clone()?,
+            None => return None,
+        };
         staged.has_bound = false;
         staged.expiry = None;
         staged.values.remove::<Claims>();
@@ -284,9 +297,11 @@ impl Trial {
         let is_renewal = is_same_user && matches!(self.occasion, Occasion::Renewal);
 
         let attempt = Attempt { is_renewal, ..self.attempt };
-        match staged.uid.as_deref().filter(|_| staged.has_bound) {
-            None => self.session.proof_after(self.identity.proof, attempt, None, None),
-            uid => self.session.proof_after(before, attempt, uid, staged.values.get()),
+        match staged.uid.as_deref() {
+            Some(uid) if staged.has_bound => {
+                self.session.proof_after(before, attempt, Some(uid), staged.values.get())
+            }
+            _ => self.session.proof_after(self.identity.proof, attempt, None, None),
         }
     }
 
@@ -309,7 +324,9 @@ impl Trial {
         let session = &self.session;
         let is_renewal = matches!(self.occasion, Occasion::Renewal);
 
-        if let Some(uid) = uid.filter(|_| has_bound) {
+        if let Some(uid) = uid
+            && has_bound
+        {
             session.bind_admitted(uid).await?;
         }
         if let Some(time) = expiry {
@@ -364,7 +381,7 @@ impl Trial {
 
         let mut guard = self.session.state();
         let state = guard.get_or_insert_default();
-        state.grants = (*grants != Grants::default()).then(|| Box::new(grants.clone()));
+        state.grants = if *grants != Grants::default() { Some(Box::new(grants.clone())) } else { None };
         let unused =
             if state.is_forgotten { values } else { state.attributes.replace_with(values, is_ended) };
 

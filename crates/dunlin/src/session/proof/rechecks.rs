@@ -32,7 +32,10 @@ impl Rechecks {
 
     /// Returns the user's latest recheck if it was among the first `count` to arrive, and otherwise 0.
     pub(in crate::session) fn latest_among(&self, user: &str, count: u64) -> Stamp {
-        self.by_user.get(user).filter(|entry| entry.number <= count).map_or(0, |entry| entry.stamp)
+        match self.by_user.get(user) {
+            Some(entry) if entry.number <= count => entry.stamp,
+            _ => 0,
+        }
     }
 
     pub(crate) fn next_stamp(&self, now_ms: u64, user: &str) -> Stamp {

@@ -85,7 +85,10 @@ impl Bucket {
             .iter()
             .map(|((subject, uid), span)| (&**subject, &**uid, span.from_us, span.until_us))
             .collect();
-        let stored = (!records.is_empty()).then_some(Stored { format: FORMAT, records })?;
+        if records.is_empty() {
+            return None;
+        }
+        let stored = Stored { format: FORMAT, records };
         Some(serde_json::to_vec(&stored).expect("records have only texts and numbers"))
     }
 
@@ -109,7 +112,7 @@ impl Bucket {
         if next.erasures_len() > self.erasures_len().max(ERASURES_LEN_MAX) {
             return Err(LogError::Full);
         }
-        Ok((next != *self).then_some(next))
+        if next == *self { Ok(None) } else { Ok(Some(next)) }
     }
 
     fn erasures_len(&self) -> usize {

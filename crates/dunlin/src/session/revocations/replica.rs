@@ -75,7 +75,8 @@ impl RevocationReplica {
 
     /// Returns the store in which a cluster keeps a copy of its log, for a single server that replaces it.
     pub(super) fn copy(&self) -> Option<&Arc<dyn RevocationLog>> {
-        self.registry.get().and(self.stores.first()).filter(|store| store.is_shared())
+        let store = self.stores.first()?;
+        if self.registry.get().is_some() && store.is_shared() { Some(store) } else { None }
     }
 
     pub(super) fn is_loaded(&self) -> bool {
@@ -139,7 +140,9 @@ impl AppContext {
     }
 
     async fn notify_listener(self: &Arc<Self>, records: Vec<Revocation>) {
-        if let Some(listener) = self.revocations.listener.as_ref().filter(|_| !records.is_empty()) {
+        if let Some(listener) = self.revocations.listener.as_ref()
+            && !records.is_empty()
+        {
             // A channel that is stuck must not keep the whole node behind. Its call stays queued.
             timeout(CATCH_UP_TIME / 2, listener(Cluster::new(Arc::downgrade(self)), records)).await.ok();
         }

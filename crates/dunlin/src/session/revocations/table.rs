@@ -123,7 +123,11 @@ impl Table {
         let expires_us = expires_us.min(now_us.saturating_add(ms(TOKEN_LIFETIME_MAX) * 1_000));
         let span = Span { from_us: now_us, until_us: expires_us.saturating_add(ms(KEEP_TIME) * 1_000) };
         let is_needed = expires_us > self.tokens_expire_us(now_us);
-        is_needed.then(|| Revocation { subject: TOKENS.to_owned(), uid: String::new(), span })
+        if is_needed {
+            Some(Revocation { subject: TOKENS.to_owned(), uid: String::new(), span })
+        } else {
+            None
+        }
     }
 }
 

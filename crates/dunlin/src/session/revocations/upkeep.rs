@@ -91,6 +91,7 @@ impl AppContext {
     async fn save_bucket(&self, bucket: u8, only: Option<&Revocation>) -> Result<(), LogError> {
         let replica = &self.revocations;
         let log = replica.log().ok_or(LogError::Unsupported)?;
+
         let saving = async {
             let _turn =
                 replica.writing.get(usize::from(bucket)).expect("each bucket has a lock").lock().await;
@@ -98,6 +99,7 @@ impl AppContext {
             records.retain(|record| {
                 only.is_none_or(|only| only.subject == record.subject && only.uid == record.uid)
             });
+
             // Even without records, the log must say whether it keeps any.
             log.write(&records).await?;
             if replica.copy().is_some() {
@@ -108,6 +110,7 @@ impl AppContext {
                 }
                 replica.has_unsaved.notify_one();
             }
+
             replica.table.lock().handle_saved(bucket, records);
             Ok(())
         };
@@ -118,7 +121,10 @@ impl AppContext {
     async fn copy_bucket(&self, bucket: u8) -> bool {
         let replica = &self.revocations;
         let records = replica.uncopied.lock().unsaved(bucket);
-        let Some(store) = replica.copy().filter(|_| !records.is_empty()) else { return true };
+        if records.is_empty() {
+            return true;
+        }
+        let Some(store) = replica.copy() else { return true };
         if let Err(error @ LogError::Failed(_)) = within(WRITE_TIME, store.write(&records)).await {
             self.warn_of_log("cannot copy a revocation from the registry to the store; retrying", &error);
             return false;
@@ -213,7 +219,10 @@ async fn load_stores(app: Weak<AppContext>) {
 async fn reread(app: Weak<AppContext>) {
     for _ in 0..REREADS {
         sleep(REREAD_EVERY).await;
-        let Some(app) = app.upgrade().filter(|app| !*app.is_stop_asked.borrow()) else { return };
+        let Some(app) = app.upgrade() else { return };
+        if *app.is_stop_asked.borrow() {
+            return;
+        }
         if let Some(log) = app.revocations.log()
             && let Err(error) = app.read_store(log).await
         {

@@ -33,7 +33,7 @@ impl Session {
         let task_of = |membership: &Membership| {
             let Membership::Here(room) = membership else { return None };
             let OnRenewal { task, follows_values } = room.table().options.on_renewal?;
-            (is_renewal || follows_values).then(|| (room.clone(), task))
+            if is_renewal || follows_values { Some((room.clone(), task)) } else { None }
         };
         let tasks = self.read_scratch(|rooms: &SessionRooms<Membership>| {
             rooms.all().filter_map(task_of).collect::<Vec<_>>()
@@ -144,10 +144,14 @@ impl Room {
         let kept = {
             let locked = self.lock();
             let id = session.id().get();
-            locked.state.member(id).filter(|_| locked.state.is_expected(id)).cloned()
+            if locked.state.is_expected(id) { locked.state.member(id).cloned() } else { None }
         };
-        let kept = kept.filter(|kept| kept.uid() != session.uid());
-        kept.is_some_and(|kept| self.leave_with(&kept, Left::LoggedOut, Parting::AtOnce))
+        match kept {
+            Some(kept) if kept.uid() != session.uid() => {
+                self.leave_with(&kept, Left::LoggedOut, Parting::AtOnce)
+            }
+            _ => false,
+        }
     }
 
     /// Returns whether this node must tell the client.

@@ -61,7 +61,7 @@ impl Membership {
     /// Returns the client's notice that a handler has replaced this room with `next_key`, if that is another
     /// room. No response can tell the client, whose own request may even have failed.
     pub(crate) fn change_notice(&self, next_key: &str) -> Option<RoomLeft> {
-        (self.key() != next_key).then(|| self.left_notice())
+        if self.key() == next_key { None } else { Some(self.left_notice()) }
     }
 
     /// Returns the client's notice that the server has taken it out of this room, on its way to another.

@@ -95,9 +95,10 @@ impl LocalServices {
 
     /// Deletes a parked room from the store, and frees its key. Returns `false` if it isn't parked.
     pub(super) async fn remove_parked(&self, table: &Table, key: &str) -> Result<bool> {
-        let Some(record) = table.strikes_of(key).filter(|record| record.is_parked()) else {
+        let Some(record) = table.strikes_of(key) else { return Ok(false) };
+        if !record.is_parked() {
             return Ok(false);
-        };
+        }
         let room = RoomId { key: RoomKey::new(table.name.clone(), key), token: record.token() };
 
         if let Some(storage) = table.storage() {

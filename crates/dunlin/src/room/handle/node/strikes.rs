@@ -66,8 +66,10 @@ impl Room {
 impl Table {
     /// Returns the node's rooms, if this service's rooms can be parked.
     pub(in crate::room) fn parking_services(&self) -> Option<&LocalServices> {
-        let parts = &self.started().ok().filter(|_| is_application_name(&self.name))?.parts;
-        Some(&parts.rooms)
+        if !is_application_name(&self.name) {
+            return None;
+        }
+        Some(&self.started().ok()?.parts.rooms)
     }
 
     /// Counts a strike. Call [`LocalServices::share_strikes`] afterward.
@@ -152,7 +154,8 @@ impl LocalServices {
 
     /// The store in which a standalone server keeps its strikes.
     fn strike_storage(&self) -> Option<&Arc<Storage>> {
-        self.storage.as_ref().filter(|storage| storage.keeps_strikes && self.board.registry.get().is_none())
+        let storage = self.storage.as_ref()?;
+        if storage.keeps_strikes && self.board.registry.get().is_none() { Some(storage) } else { None }
     }
 
     /// Writes this node's changes. After a failure, they count here until a later call writes them.
@@ -168,7 +171,9 @@ impl LocalServices {
     async fn write_strikes(&self) -> Result<()> {
         let _writing = self.board.writing.lock().await;
         let changes = self.board.strikes.lock().unshared();
-        if let Some(storage) = self.strike_storage().filter(|_| !changes.is_empty()) {
+        if let Some(storage) = self.strike_storage()
+            && !changes.is_empty()
+        {
             self.save_strikes(storage).await?;
         }
 

@@ -44,7 +44,7 @@ impl Life {
                 // Posted work can still close the room, which changes how it ends.
                 Phase::Running if self.is_ending() => Transition {
                     next: Phase::Ending(Step::Prepare),
-                    effect: facts.is_external.then_some(Effect::Drain),
+                    effect: if facts.is_external { Some(Effect::Drain) } else { None },
                 },
                 Phase::Running if facts.is_cut_off => {
                     Transition::to(Phase::Paused(Pause::Queuing { until: now + CUT_OFF_WAIT }))
@@ -74,8 +74,10 @@ impl Life {
             Some(Effect::CheckStore)
         } else if facts.seats.expected_until.is_some_and(|until| until <= now) {
             Some(Effect::DropOverdue)
+        } else if facts.seats.has_leavers && !self.may_be_replaced(facts.is_cut_off) {
+            Some(Effect::RunLeft)
         } else {
-            (facts.seats.has_leavers && !self.may_be_replaced(facts.is_cut_off)).then_some(Effect::RunLeft)
+            None
         }
     }
 
@@ -114,7 +116,7 @@ impl Life {
         let times = [
             save_due,
             idle_until,
-            facts.next_scheduled.filter(|_| self.has_begun),
+            if self.has_begun { facts.next_scheduled } else { None },
             facts.seats.reserved_until,
             facts.seats.expected_until,
             self.turns.check_at,
@@ -170,8 +172,11 @@ impl Life {
 
         let may_save =
             matches!(self.phase, Phase::Moving { may_save: true, .. }) && now < until && !self.is_ending();
-        let requested = self.saves().filter(|saves| may_save && saves.is_requested);
-        if self.begin_save(requested.and_then(|saves| saves.due(true, now)), now) {
+        let due = match self.saves() {
+            Some(saves) if may_save && saves.is_requested => saves.due(true, now),
+            _ => None,
+        };
+        if self.begin_save(due, now) {
             return Transition::to(Phase::Moving { until, may_save: false }).with(Effect::Save);
         }
 
@@ -300,7 +305,7 @@ impl Life {
     }
 
     fn removal(&self) -> Option<Effect> {
-        self.saves.is_some().then_some(Effect::Write(Content::Nothing))
+        if self.saves.is_some() { Some(Effect::Write(Content::Nothing)) } else { None }
     }
 
     /// Starts a save and returns `true` if `due` has passed.

@@ -73,7 +73,11 @@ impl WakeTimes {
         let times = self.clone();
         let dir = dir.to_owned();
         let scanning = spawn_blocking(move || {
-            times.scan(&dir).inspect_err(|_| times.has_scan_begun.store(false, Ordering::Relaxed))
+            let scanned = times.scan(&dir);
+            if scanned.is_err() {
+                times.has_scan_begun.store(false, Ordering::Relaxed);
+            }
+            scanned
         });
         Ok(scanning.await.map_err(RoomStoreError::failed)??)
     }
