@@ -35,7 +35,9 @@ impl<T: Entry> OrderedSet<T> {
             Self::List(entries) if entries.len() < LIST_MAX => entries.push(entry),
             Self::List(entries) => {
                 let mut indexed = Indexed { last: 0, entries: BTreeMap::new(), numbers: HashMap::default() };
-                std::mem::take(entries).into_iter().chain([entry]).for_each(|entry| indexed.push(entry));
+                for entry in std::mem::take(entries).into_iter().chain([entry]) {
+                    indexed.push(entry);
+                }
                 *self = Self::Indexed(Box::new(indexed));
             }
             Self::Indexed(indexed) => indexed.push(entry),

@@ -210,6 +210,7 @@ impl Timers {
         if period.is_zero() {
             return Err(TimerError::ZeroPeriod);
         }
+
         self.add(name, |state| async move {
             let period = period.min(PERIOD_MAX);
             let mut ticks = interval_at(Instant::now() + period, period);

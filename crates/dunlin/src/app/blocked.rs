@@ -35,7 +35,8 @@ impl BlockedLog {
         let parts = Arc::downgrade(parts);
         let (alive, ended) = mpsc::channel();
         // Log to the caller's subscriber. Without one, use the global subscriber once that is installed.
-        let subscriber = dispatcher::get_default(|own| (!own.is::<NoSubscriber>()).then(|| own.clone()));
+        let subscriber =
+            dispatcher::get_default(|own| if !own.is::<NoSubscriber>() { Some(own.clone()) } else { None });
         std::thread::Builder::new().name("dunlin-blocked".to_owned()).spawn(move || {
             let _subscriber = subscriber.as_ref().map(dispatcher::set_default);
             observe(&parts, &shards, pool, sampler, &ended);
@@ -66,7 +67,9 @@ fn observe(
             check_shard(shard, pulse, seconds);
         }
         // This follows all checks, so that a woken shard sees which others are late.
-        shards.iter().for_each(|pulse| pulse.wake_resting());
+        for pulse in shards.iter() {
+            pulse.wake_resting();
+        }
         parts.tasks.set_room_threads_blocked(pool.as_mut().is_some_and(PoolWatch::check));
 
         let aged = |run| {

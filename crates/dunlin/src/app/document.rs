@@ -106,18 +106,21 @@ impl Writer {
         let name = &info.name;
         let service = info.service();
         let mut route = json!({ "kind": info.kind, "docs": info.docs });
+
         let place = format!("the payload of {name}");
         if let Some(schema) =
             types.payload.and_then(|payload| self.schema(service, Direction::In, payload, place))
         {
             route["in"] = schema;
         }
+
         if let Some(room) = types.room {
             route["room"] = json!({ "target": room.target });
             if let Some(field) = room.field {
                 route["room"]["field"] = json_name(field, types.payload).into();
             }
         }
+
         if info.kind == RouteKind::Request {
             let answer = types.answer.unwrap_or(Type { name: "Reply", schema: None });
             if let Some(schema) =
@@ -137,6 +140,7 @@ impl Writer {
             let place = format!("the details of {}{name} in {}", error.name, route.name);
             self.output(route.service(), field, place)
         };
+
         match error.fields.as_slice() {
             [] => {}
             [("", whole)] => written["details"] = field("", *whole),

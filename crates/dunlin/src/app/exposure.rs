@@ -63,7 +63,7 @@ impl StopDelay {
     /// Returns the delay for a shutdown. The default is only for load balancers, so it needs a chance of one.
     pub(super) fn decide(self, cause: StopCause) -> Option<Duration> {
         let may_be_watched = self.exposure == Exposure::FixedPort && cause != StopCause::CtrlC;
-        self.configured.filter(|_| self.is_set || may_be_watched)
+        if self.is_set || may_be_watched { self.configured } else { None }
     }
 }
 

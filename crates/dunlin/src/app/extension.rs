@@ -36,7 +36,7 @@ pub(super) struct Extensions(Vec<Box<dyn AnyExtension>>);
 
 impl Extensions {
     pub(super) fn take_first(&mut self) -> Option<Box<dyn AnyExtension>> {
-        (!self.0.is_empty()).then(|| self.0.remove(0))
+        if self.0.is_empty() { None } else { Some(self.0.remove(0)) }
     }
 }
 

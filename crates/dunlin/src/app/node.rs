@@ -367,7 +367,9 @@ impl Node {
             self.shared().is_stop_asked.send_replace(true);
             let delay = self.shared().decided_stop_delay.get_or_init(|| self.parts.stop_delay.decide(cause));
             if delay.is_none() {
-                self.shared().inboxes.iter().for_each(|inbox| inbox.stop_accepting());
+                for inbox in &self.shared().inboxes {
+                    inbox.stop_accepting();
+                }
             }
             let mut ending = self.ending.lock().await;
             ending.run(self.shared(), &self.last_work, &self.runtimes, self.parts.stop_timeout).await
@@ -464,6 +466,7 @@ impl Node {
             }
             std::future::pending::<Result<(), ServeError>>().await
         };
+
         let outcome = tokio::select! {
             () = signals.first() => Ok(()),
             () = self.stop_asked() => {
@@ -476,6 +479,7 @@ impl Node {
         if let Err(error) = &outcome {
             tracing::error!(%error, "the node cannot continue");
         }
+
         tracing::info!("stopping gracefully; send another signal to exit immediately");
         let cause = signals.stop_cause();
         let stopped = tokio::select! {

@@ -48,10 +48,15 @@ impl PoolWatch {
 
     /// Returns whether the pool has had no free thread for at least a second.
     pub(super) fn check(&mut self) -> bool {
-        let Some((_, checks)) = self.probe.as_mut().filter(|(task, _)| !task.is_finished()) else {
-            self.probe = (!is_parked(&self.runtime)).then(|| (self.runtime.spawn(async {}), 0));
-            return false;
+        let checks = match &mut self.probe {
+            Some((task, checks)) if !task.is_finished() => checks,
+            _ => {
+                self.probe =
+                    if is_parked(&self.runtime) { None } else { Some((self.runtime.spawn(async {}), 0)) };
+                return false;
+            }
         };
+
         *checks += 1;
         let seconds = *checks / Pulse::CHECKS_PER_SECOND;
         if checks.is_multiple_of(Pulse::CHECKS_PER_SECOND) {

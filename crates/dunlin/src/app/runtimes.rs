@@ -42,7 +42,7 @@ impl Runtimes {
     pub(super) fn new(end_with_node: bool) -> Self {
         Self {
             slots: Vec::new(),
-            next_owner: (!end_with_node).then(Handle::current),
+            next_owner: if end_with_node { None } else { Some(Handle::current()) },
             blocking_work: Vec::new(),
         }
     }
@@ -79,7 +79,10 @@ impl RuntimeSlot {
 
 impl Drop for Runtimes {
     fn drop(&mut self) {
-        let Some(owner) = self.next_owner.as_ref().filter(|_| !self.slots.is_empty()) else { return };
+        if self.slots.is_empty() {
+            return;
+        }
+        let Some(owner) = self.next_owner.as_ref() else { return };
         let inherited = Inherited(std::mem::take(&mut self.slots));
         owner.spawn(async move {
             let _inherited = inherited;

@@ -79,6 +79,9 @@ impl Guests {
     pub(super) fn close(self) -> Option<impl Future<Output = ()>> {
         let Self(sender, mut receiver) = self;
         drop(sender);
-        (!receiver.is_closed()).then_some(async move { receiver.recv().await.unwrap_or_default() })
+        if receiver.is_closed() {
+            return None;
+        }
+        Some(async move { receiver.recv().await.unwrap_or_default() })
     }
 }

@@ -139,7 +139,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let exposure = apply_exposure(&listens, &addrs, &shared, &lifecycle);
 
     let blocked_log =
-        with_sockets.then(|| start_threads(&shared, &lifecycle, pool_size, &mut runtimes)).transpose()?;
+        if with_sockets { Some(start_threads(&shared, &lifecycle, pool_size, &mut runtimes)?) } else { None };
     #[cfg(feature = "cluster")]
     cluster.prepare(&shared).await?;
     lifecycle.start(deadline_in(start_timeout)).await.map_err(Arc::new)?;
@@ -147,7 +147,9 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     shared.own_routes.set(router.for_shard());
     let mut guard = AbortGuard(Some(shared.clone()));
     #[cfg(feature = "cluster")]
-    let router = match cluster.join(&shared, router, with_sockets.then_some(&listens)).await {
+    let gate_listens = if with_sockets { Some(&*listens) } else { None };
+    #[cfg(feature = "cluster")]
+    let router = match cluster.join(&shared, router, gate_listens).await {
         Ok(router) => router,
         Err(error) => return Err(give_up(&shared, lifecycle, stop_timeout, error).await),
     };
@@ -189,13 +191,15 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let node = Node::new(parts, lifecycle, runtimes, blocked_log);
     guard.0.take();
     node.follow_tls_files();
-    on_started.iter().for_each(|hook| contain("on_started hook", || hook(&node)));
+    for hook in on_started.iter() {
+        contain("on_started hook", || hook(&node));
+    }
     Ok(node)
 }
 
 /// Limits connections to what the process's file descriptors allow, after raising their limit.
 fn connection_limiter(parts: &Parts, with_sockets: bool) -> Arc<ConnectionLimiter> {
-    let descriptors_max = with_sockets.then(descriptors::raise_limit).flatten();
+    let descriptors_max = if with_sockets { descriptors::raise_limit() } else { None };
     let limits = parts.config.accept_limits(descriptors_max);
     if with_sockets {
         descriptors::reserve_table(limits.connections_max, descriptors_max);
@@ -219,7 +223,9 @@ fn apply_exposure(
 
 /// Does for a standalone server what joining does for a cluster's node.
 async fn begin_alone(shared: &AppContext, router: &Router) {
-    if let Some(logins) = shared.logins.as_ref().filter(|logins| logins.cluster().is_none()) {
+    if let Some(logins) = shared.logins.as_ref()
+        && logins.cluster().is_none()
+    {
         logins.begin_alone(unix_ms());
         tokio::spawn(run_timer(Arc::downgrade(logins)));
     }
@@ -244,7 +250,9 @@ struct AbortGuard(Option<Arc<AppContext>>);
 impl Drop for AbortGuard {
     fn drop(&mut self) {
         #[cfg(feature = "cluster")]
-        self.0.as_deref().and_then(crate::cluster::ClusterHub::of).inspect(|hub| hub.links().abort());
+        if let Some(hub) = self.0.as_deref().and_then(crate::cluster::ClusterHub::of) {
+            hub.links().abort();
+        }
     }
 }
 
@@ -281,7 +289,10 @@ fn threads_or_cores(setting: usize) -> usize {
 
 /// An in-process application opens no sockets. Without this warning, nothing would explain a failed connect.
 fn warn_of_unbound(listens: &[Listen], with_sockets: bool) {
-    for Listen { addr, .. } in listens.iter().filter(|_| !with_sockets) {
+    if with_sockets {
+        return;
+    }
+    for Listen { addr, .. } in listens {
         tracing::warn!(
             addr,
             "not listening on this address because the application runs in-process; use `App::start` to \
@@ -325,9 +336,11 @@ fn assemble(
     let dictionary = parts.dictionary()?;
     let validator = in_order(parts.first_checks.into_iter().chain(parts.validators).collect());
     let groups = Groups::new();
+
     parts.services.call_timeout(parts.config.request_timeout);
     let logs = parts.services.revocation_log().into_iter().chain(parts.revocation_log).collect();
     let services = parts.services.build(groups.clone())?;
+
     let started_at_ms = unix_ms();
     let shared = Arc::new_cyclic(|weak| {
         groups.set_app(weak.clone());
@@ -373,6 +386,7 @@ fn assemble(
             shard_stats: (0..shard_count).map(|_| Arc::default()).collect(),
         }
     });
+
     Ok(Assembled { shared, router: services.router, lifecycle: services.lifecycle })
 }
 
@@ -382,6 +396,7 @@ fn shard_handles(shared: &Arc<AppContext>, router: &Router) -> Vec<Arc<ShardHand
         let routes_by_code =
             shared.dictionary.as_ref().map(|dictionary| router.resolve_dictionary(dictionary));
         let routes_by_code = routes_by_code.unwrap_or_default();
+
         let inbox = inbox.clone();
         let app = shared.clone();
         let stats = stats.clone();
@@ -399,6 +414,7 @@ fn shard_handles(shared: &Arc<AppContext>, router: &Router) -> Vec<Arc<ShardHand
             has_sent_on,
         })
     };
+
     shared.inboxes.iter().zip(&shared.shard_stats).enumerate().map(of_shard).collect()
 }
 
@@ -408,12 +424,14 @@ fn bind_all(listens: &[Listen], shard_count: usize) -> Result<Bound, StartError>
     let mut bound: Vec<Vec<BoundListener>> = (0..shard_count).map(|_| Vec::new()).collect();
     let mut addrs = Vec::new();
     let mut acceptors = Vec::new();
+
     for listen in listens {
         let tls = match &listen.tls {
             None => None,
             Some(files) => Some(Arc::new(ServerTls::load(files.clone()).map_err(Arc::new)?)),
         };
         acceptors.extend(tls.clone());
+
         let proxies = proxies(listen)?.map(Arc::new);
         let bind_error = |source| StartError::Bind { addr: listen.addr.clone(), source: Arc::new(source) };
         let (sockets, addr) = bind_shards(&listen.addr, shard_count).map_err(bind_error)?;
@@ -468,6 +486,7 @@ async fn run_threads(
     let failed = |source| StartError::Shard(Arc::new(source));
     let mut shards = Vec::new();
     let mut runtimes = Vec::new();
+
     for (handle, listeners) in handles.into_iter().zip(ShardListeners::share(bound)) {
         let (done, is_done) = oneshot::channel();
         let (ready, is_ready) = oneshot::channel();
@@ -478,6 +497,7 @@ async fn run_threads(
             ended: ended.clone(),
             done,
         };
+
         let run = move || run_shard(handle, listeners, gate, ready, exit);
         std::thread::Builder::new().name("dunlin-runtime".to_owned()).spawn(run).map_err(failed)?;
         let runtime =
@@ -562,10 +582,12 @@ fn run_local(
 ) -> (Vec<oneshot::Receiver<()>>, MemoryConnector) {
     let (net, connector) = MemoryNet::new();
     let mut shards = Vec::new();
+
     if let Some(handle) = handles.into_iter().next() {
         let (done, is_done) = oneshot::channel();
         let ended = ended.clone();
         let shard = Shard::new(net, handle);
+
         tokio::spawn(async move {
             if let Err(error) = shard.run().await {
                 tracing::error!(%error, "the in-process shard failed");

@@ -112,13 +112,14 @@ impl Ending {
                 lifecycle.before_shutdown(deadline).await;
                 parts.report_open_rooms();
                 // In a cluster, the other nodes share these leases, so only a standalone node releases them.
-                if let Some(storage) =
-                    parts.rooms.storage.as_ref().filter(|_| app.room_cluster.get().is_none())
+                if let Some(storage) = parts.rooms.storage.as_ref()
+                    && app.room_cluster.get().is_none()
                 {
                     storage.release_all().await;
                 }
             }
         }));
+
         // Clients are still connected, so they receive what hooks and rooms push.
         timeout_at(halfway_to(deadline), &mut hooks).await.ok();
         for inbox in &app.inboxes {

@@ -49,18 +49,25 @@ impl UpgradeHeaders {
                 _ => headers.push(name.clone()),
             }
         }
+
         let selects_cookies =
             !cookies.is_empty() && !headers.iter().any(|name| name.eq_ignore_ascii_case(COOKIE));
-        headers.extend(selects_cookies.then(|| COOKIE.to_owned()));
+        if selects_cookies {
+            headers.push(COOKIE.to_owned());
+        }
+
         let mut values = dunlin_wire::ws::header_values(head, &headers);
         if selects_cookies && let Some(all) = values.remove(COOKIE) {
             let is_named =
                 |pair: &&str| pair.split_once('=').is_some_and(|(name, _)| cookies.contains(&name));
             let named: Vec<&str> = all.split(';').map(str::trim).filter(is_named).collect();
-            values.extend((!named.is_empty()).then(|| (COOKIE.to_owned(), named.join("; "))));
+            if !named.is_empty() {
+                values.insert(COOKIE.to_owned(), named.join("; "));
+            }
         }
+
         let len: usize = values.values().map(String::len).sum();
-        (len <= len_max).then_some(Self(values))
+        if len <= len_max { Some(Self(values)) } else { None }
     }
 
     /// Returns a header's value. `name` must be lowercase.

@@ -64,7 +64,7 @@ impl ApiVersions {
     pub(crate) fn replacement_of(&self, client: &str) -> Option<&str> {
         let mut served = self.own.iter().chain(self.listed.as_ref()?).peekable();
         let current = *served.peek()?;
-        served.all(|version| version != client).then_some(current.as_str())
+        if served.any(|version| version == client) { None } else { Some(current.as_str()) }
     }
 
     /// Counts the handshake of a new session.

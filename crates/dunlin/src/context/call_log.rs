@@ -94,6 +94,7 @@ impl CallLog {
             CallKind::Request => return,
         };
         let Some(left_out) = admitted else { return };
+
         let (session, user) = who();
         let user = user.map(display);
         let code = error.code();

@@ -328,7 +328,8 @@ impl AppContext {
     ) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {
         Box::pin(async move {
             let cluster = self.joined_cluster();
-            let here = OptionFuture::from(self.serves(call.route).then(|| self.call_here(call)));
+            let here = if self.serves(call.route) { Some(self.call_here(call)) } else { None };
+            let here = OptionFuture::from(here);
             let others = OptionFuture::from(cluster.map(|cluster| cluster.call_others(call)));
             let (here, others) = join(here, others).await;
             let node = cluster.map_or(0, |cluster| cluster.id().0);
@@ -370,6 +371,7 @@ impl AppContext {
         let deadline = deadline_in(timeout);
         let router = self.own_routes()?;
         let entry = router.own(route).ok_or_else(Error::unknown_route)?;
+
         let session = Session::placeholder(self.clone());
         // A scheduled call may wait indefinitely, because it has no caller that could retry it.
         let wait = match room {
@@ -379,6 +381,7 @@ impl AppContext {
         if let Some(room) = room {
             session.set(room);
         }
+
         let _ending = EndsWithCall(session.clone());
         let mut call = Call::new(CallOrigin::Server, session, entry, CallKind::Request, body);
         call.wait = wait;

@@ -217,6 +217,7 @@ impl ClientLog {
             _ => return,
         };
         let Some(left_out) = limit.admit() else { return };
+
         let (session, user) = session.map(who).unzip();
         let user = user.flatten().map(display);
         let client = client().map(display);

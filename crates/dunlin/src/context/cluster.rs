@@ -130,7 +130,8 @@ impl AppContext {
 
     /// Returns the cluster once this node has joined it.
     pub(crate) fn joined_cluster(&self) -> Option<&dyn NodeCluster> {
-        self.cluster.get().filter(|_| !self.is_joining()).map(Arc::as_ref)
+        let cluster = self.cluster.get()?;
+        if self.is_joining() { None } else { Some(cluster.as_ref()) }
     }
 
     /// Returns `false` while a cluster's node starts, until it has read the list of nodes.
@@ -143,7 +144,9 @@ impl AppContext {
 
     /// Delays a call while the node joins. Returns `false` on timeout. The wait is boxed because it is rare.
     pub(crate) async fn wait_until_joined(&self) -> bool {
-        let Some(join) = self.join.get().filter(|join| !join.initialized()) else { return true };
-        Box::pin(timeout(JOIN_WAIT, join.wait())).await.is_ok()
+        match self.join.get() {
+            Some(join) if !join.initialized() => Box::pin(timeout(JOIN_WAIT, join.wait())).await.is_ok(),
+            _ => true,
+        }
     }
 }

@@ -98,7 +98,9 @@ pub(crate) trait Directory: Send + Sync + Sized + 'static {
             shell.timer.notify_one();
         }
         drop(locked);
-        effects.into_iter().for_each(|effect| self.apply(effect));
+        for effect in effects {
+            self.apply(effect);
+        }
         result
     }
 }

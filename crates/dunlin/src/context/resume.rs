@@ -227,8 +227,11 @@ impl AppContext {
     /// A request must not be queued for a blocked shard. Its sender would give up, and the shard would later
     /// hand the session to a connection or gate that is no longer waiting for it.
     pub(crate) fn check_shard(&self, token: &Token) -> Result<(), ShardBlocked> {
-        let inbox = self.inboxes.get(usize::from(token.shard));
-        let Some(inbox) = inbox.filter(|inbox| inbox.pulse.is_blocked()) else { return Ok(()) };
+        let Some(inbox) = self.inboxes.get(usize::from(token.shard)) else { return Ok(()) };
+        if !inbox.pulse.is_blocked() {
+            return Ok(());
+        }
+
         if self.gate.resume.is_some_and(|limits| inbox.pulse.silence() < limits.blocked_wait) {
             return Err(ShardBlocked::TryAgain);
         }

@@ -107,7 +107,7 @@ impl AppContext {
     /// Finds the protocol adapter for a request. Pages take precedence, except for WebSocket upgrades.
     pub(crate) fn entrance_for(&self, request: &RequestHead<'_>) -> Option<&EntrancePath> {
         let entrance = self.entrances.iter().find(|entrance| entrance.takes(request.path_only()))?;
-        (request.is_upgrade || !self.pages.contains(request.path_only())).then_some(entrance)
+        if request.is_upgrade || !self.pages.contains(request.path_only()) { Some(entrance) } else { None }
     }
 
     /// Checks a request's origin against `policy`, or else the gate's policy. Counts and logs a rejection.

@@ -190,6 +190,7 @@ impl GateStats {
             forwarded_in: stats.forwarded_in.get(),
             ..Self::default()
         };
+
         for shard in shards {
             snapshot.connections_opened += shard.connections.get();
             snapshot.connections_closed += shard.connections_closed.get();

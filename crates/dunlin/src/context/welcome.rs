@@ -134,15 +134,24 @@ impl AppContext {
         let mut sys = ServerSys {
             heartbeat: Some(self.gate.heartbeat_secs()),
             servertime: SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs()),
-            // pitaya clients require this field, but can't read compressed routes.
-            dict: is_pitaya.then(BTreeMap::new),
-            // Without this field, pomelo clients would encode with their cached descriptors.
-            protos: has_protos.then(|| json!({ "version": 0, "client": {}, "server": {} })),
-            serializer: (is_pitaya || !caps.is_empty()).then(|| self.serializer.name().to_owned()),
-            send_limit: (!caps.is_empty()).then_some(self.gate.packet_body_in_max),
-            caps,
             ..ServerSys::default()
         };
+        if is_pitaya {
+            // pitaya clients require this field, but can't read compressed routes.
+            sys.dict = Some(BTreeMap::new());
+        }
+        if has_protos {
+            // Without this field, pomelo clients would encode with their cached descriptors.
+            sys.protos = Some(json!({ "version": 0, "client": {}, "server": {} }));
+        }
+        if is_pitaya || !caps.is_empty() {
+            sys.serializer = Some(self.serializer.name().to_owned());
+        }
+        if !caps.is_empty() {
+            sys.send_limit = Some(self.gate.packet_body_in_max);
+        }
+        sys.caps = caps;
+
         if let Some(current) = api_version.and_then(|version| self.api_versions.replacement_of(&version)) {
             put_outdated(&mut sys, current);
         }

@@ -107,11 +107,13 @@ impl AsyncRead for MemoryPipe {
         if len == 0 {
             return if state.is_server_gone { Poll::Ready(Ok(())) } else { Poll::Pending };
         }
+
         let (front, back) = state.to_client.as_slices();
         let front = front.get(..len).unwrap_or(front);
         buffer.put_slice(front);
         buffer.put_slice(back.get(..len - front.len()).unwrap_or_default());
         state.to_client.drain(..len);
+
         let key = if state.wants_writable { state.key } else { None };
         drop(state);
         self.notify(key, false);

@@ -38,7 +38,7 @@ impl Pulse {
 
     /// Counts one check by the observer.
     pub(crate) fn check(&self) {
-        let next = |count: u32| (count > 0).then(|| count.saturating_add(1));
+        let next = |count: u32| if count > 0 { Some(count.saturating_add(1)) } else { None };
         // The error means that the shard is not running.
         self.checks.try_update(Ordering::Relaxed, Ordering::Relaxed, next).ok();
     }

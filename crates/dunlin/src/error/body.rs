@@ -70,12 +70,14 @@ impl ErrorEncoder {
             encode_protobuf(error, form, out);
             return false;
         }
+
         let start = out.len();
         let written = match (form, &self.custom) {
             (ClientForm::Pitaya, _) => serializer.serialize(&PitayaError::new(error), out),
             (ClientForm::Standard, Some(custom)) => serializer.serialize(&custom(error), out),
             (ClientForm::Standard, None) => serializer.serialize(&StandardError::new(error), out),
         };
+
         if let Err(failure) = written {
             tracing::error!(error = %dunlin_files::chain(&failure), "cannot serialize an error body");
             out.truncate(start);

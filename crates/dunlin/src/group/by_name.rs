@@ -39,7 +39,8 @@ impl Groups {
 
     /// Returns a handle for a handler, whose response waits for the changes that it makes with it.
     pub(crate) fn for_call_of(&self, session: SessionId) -> Self {
-        Self(self.0.clone(), Some(session).filter(|session| *session != SessionId::NONE))
+        let caller = if session == SessionId::NONE { None } else { Some(session) };
+        Self(self.0.clone(), caller)
     }
 
     #[inline]

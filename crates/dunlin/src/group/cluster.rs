@@ -54,15 +54,18 @@ impl LocalGroup {
     }
 
     pub(super) fn note_keyed_call(&self, session: &Session) {
-        let cluster = session.app().cluster.get().filter(|_| self.0.is_named);
-        if cluster.is_some_and(|cluster| cluster.is_in_keyed_call(session)) {
+        if self.0.is_named
+            && let Some(cluster) = session.app().cluster.get()
+            && cluster.is_in_keyed_call(session)
+        {
             self.0.members.lock().is_keyed = true;
         }
     }
 
     pub(super) fn note_removal(&self, session: &Session) {
-        if let Some(cluster) =
-            session.app().cluster.get().filter(|_| self.0.is_named && !self.contains(session))
+        if let Some(cluster) = session.app().cluster.get()
+            && self.0.is_named
+            && !self.contains(session)
         {
             cluster.handle_absent_member(session, self.name());
         }

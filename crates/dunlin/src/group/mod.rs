@@ -352,7 +352,7 @@ impl GroupInner {
 
     /// Returns the name that is registered in [`Groups`], or `None` for a room's member group.
     pub(crate) fn name(&self) -> Option<&Arc<str>> {
-        self.is_named.then_some(&self.name)
+        if self.is_named { Some(&self.name) } else { None }
     }
 
     fn insert(&self, session: &Session) -> Result<Effect, GroupError> {
@@ -393,7 +393,8 @@ impl GroupInner {
         }
 
         if !app.hooks.on_group_changed.is_empty()
-            && let Some(group) = app.groups.find(name).filter(|group| Arc::ptr_eq(&group.0, self))
+            && let Some(group) = app.groups.find(name)
+            && Arc::ptr_eq(&group.0, self)
         {
             app.hooks.group_changed(&group);
         }
@@ -437,6 +438,7 @@ pub(crate) fn deliver(
     let mut too_long = None;
     let mut wakeups = Wakeups { app, by_shard: vec![Vec::new(); app.inboxes.len()] };
     let mut remote = RemoteBatch::default();
+
     for session in sessions {
         if !filter(session) {
             continue;
@@ -448,6 +450,7 @@ pub(crate) fn deliver(
             remote.add(gate, session, outgoing, &mut delivery);
             continue;
         }
+
         let offered = session.offer(outgoing);
         match offered.result {
             Ok(_) => delivery.queued += 1,
@@ -458,6 +461,7 @@ pub(crate) fn deliver(
                 }
             }
         }
+
         if offered.must_wake
             && let Home::Shard { shard, slot } = &*session.home()
             && let Some(slots) = wakeups.by_shard.get_mut(shard.index)
@@ -468,6 +472,7 @@ pub(crate) fn deliver(
             slots.push(*slot);
         }
     }
+
     remote.send(outgoing, &mut delivery);
     match too_long {
         // The packet's length depends on the client. It's an error only if no client could take it.
@@ -516,6 +521,7 @@ impl<'a> RemoteBatch<'a> {
                 delivery.refused += 1;
             }
         }
+
         let count = sessions.len();
         if count == 0 {
             return;

@@ -77,8 +77,10 @@ impl Group {
         let is_new = self.local.add(session)?;
 
         let app = session.app();
-        if let Some(cluster) = app.cluster.get().filter(|_| session.trial().is_none())
-            && let Some(joining) = cluster.handle_join(&self.local, is_new.then_some(session))
+        let new_member = if is_new { Some(session) } else { None };
+        if let Some(cluster) = app.cluster.get()
+            && session.trial().is_none()
+            && let Some(joining) = cluster.handle_join(&self.local, new_member)
         {
             self.track(session, Box::pin(joining.map(Ok)));
         }
@@ -259,7 +261,9 @@ impl Group {
     pub async fn count(&self) -> Result<usize> {
         // Until this call's joins are complete, another node may count the same members.
         let app = self.app()?;
-        if let Some(author) = self.author().filter(|author| app.groups.pending().delays(*author)) {
+        if let Some(author) = self.author()
+            && app.groups.pending().delays(author)
+        {
             app.groups.pending().delay(&[author], ()).await;
         }
 

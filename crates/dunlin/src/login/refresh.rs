@@ -17,7 +17,11 @@ use crate::session::{Occasion, Session};
 
 pub(crate) fn built_in_route(app: &AppContext, router: &Router, name: &str) -> Option<Arc<RouteEntry>> {
     let has_logins = app.validator.is_some() || app.logins.is_some();
-    (has_logins && name == REFRESH_ROUTE).then(|| router.built_in_concurrent(name, route_fn(refresh)))
+    if has_logins && name == REFRESH_ROUTE {
+        Some(router.built_in_concurrent(name, route_fn(refresh)))
+    } else {
+        None
+    }
 }
 
 async fn refresh(call: Call) -> Result<Reply> {

@@ -116,8 +116,13 @@ impl Attributes {
     fn set(&self, session: &Session) -> Result<(), ShareError> {
         let before = |name: &String| (name.clone(), session.shared(name).unwrap_or_default());
         let before: Map<String, Value> = self.values.keys().map(before).collect();
-        // The previous values fit, so the rollback fails only if the session has ended.
-        replace(session, &self.values).inspect_err(|_| drop(replace(session, &before)))
+
+        let result = replace(session, &self.values);
+        if result.is_err() {
+            // The previous values fit, so the rollback fails only if the session has ended.
+            replace(session, &before).ok();
+        }
+        result
     }
 }
 

@@ -46,7 +46,9 @@ impl Request for GroupCounts {
     }
 
     fn merge(&self, sum: &mut Vec<usize>, other: Vec<usize>) {
-        sum.iter_mut().zip(other).for_each(|(sum, other)| *sum += other);
+        for (sum, other) in sum.iter_mut().zip(other) {
+            *sum += other;
+        }
     }
 }
 

@@ -125,7 +125,10 @@ impl Request for Removal {
         let member = app.groups.find(&self.group).and_then(|group| group.member(id));
         // On the session's gate, the membership may still arrive from the previous gate.
         let session = member.or_else(|| app.open_sessions.get(id));
-        let Some(session) = session.filter(|session| session.generation() <= self.generation) else { return };
+        let Some(session) = session else { return };
+        if session.generation() > self.generation {
+            return;
+        }
 
         let group = app.groups.group(&self.group);
         if self.is_relayed && !session.is_remote() {

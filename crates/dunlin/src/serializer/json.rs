@@ -23,6 +23,7 @@ pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, out: &mut Vec<u8>) -> 
         type_name: type_name::<T>(),
         detail: error.to_string(),
     })?;
+
     // A zero-sized type such as `()` would be `null`. Clients access fields on what they receive, so send an
     // empty object instead.
     if size_of_val(value) == 0 && out.get(start..) == Some(b"null".as_slice()) {

@@ -62,7 +62,9 @@ impl Outline {
     /// `values_per_item` is 2 in a map.
     fn items(&mut self, len: Option<usize>, values_per_item: usize) -> Items<'_> {
         len.hash(&mut self.hasher);
-        if let Some(len) = len.filter(|len| *len <= WHOLE_ITEMS_MAX - self.whole_items) {
+        if let Some(len) = len
+            && len <= WHOLE_ITEMS_MAX - self.whole_items
+        {
             self.whole_items += len;
             return Items { outline: self, is_partial: false, remaining: len * values_per_item };
         }

@@ -54,7 +54,9 @@ impl Shape {
         let mut index_by_visitor = BTreeMap::new();
         let mut unexplored = VecDeque::from([(Vec::new(), None::<(usize, String)>)]);
 
-        while let Some((path, owner)) = unexplored.pop_front().filter(|_| types.len() < TYPES_MAX) {
+        while let Some((path, owner)) = unexplored.pop_front()
+            && types.len() < TYPES_MAX
+        {
             let Some(Finding { visitor, kind, names }) = probe(&path) else { continue };
             let known = visitor.and_then(|visitor| index_by_visitor.get(visitor).copied());
             let index = known.unwrap_or(types.len());

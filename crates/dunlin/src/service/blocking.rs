@@ -89,7 +89,7 @@ impl Threads {
             let last = note.last.lock();
             let id = (Arc::as_ptr(note).addr(), note.run.load(Ordering::Relaxed));
             let is_own = id.1 != 0 && last.threads.as_ptr() == Arc::as_ptr(&self.0);
-            is_own.then(|| SeenRun { id, code: last.code, name: last.name.clone() })
+            if is_own { Some(SeenRun { id, code: last.code, name: last.name.clone() }) } else { None }
         };
         notes.iter().filter_map(run_of).collect()
     }
@@ -106,17 +106,22 @@ impl Run {
             if note.is_running() {
                 return false;
             }
+
             let mut last = note.last.lock();
-            if let Some(threads) = threads.filter(|threads| last.threads.as_ptr() != Arc::as_ptr(threads)) {
+            if let Some(threads) = threads
+                && last.threads.as_ptr() != Arc::as_ptr(threads)
+            {
                 last.threads = add(threads, note);
             }
             last.code = code;
             name.clone_into(&mut last.name);
             session.set(caller);
+
             runs.set(runs.get() + 1);
             note.run.store(runs.get(), Ordering::Relaxed);
             true
         };
+
         // The thread-local may already be destroyed if the thread is exiting.
         Self { is_outermost: OWN.try_with(begin).unwrap_or(false) }
     }
@@ -124,7 +129,7 @@ impl Run {
 
 /// Returns the session whose call this thread is running. A stored [`Group`](crate::Group) can't know it.
 pub(crate) fn running_session() -> Option<SessionId> {
-    let session = OWN.try_with(|own| own.session.get().filter(|_| own.note.is_running()));
+    let session = OWN.try_with(|own| if own.note.is_running() { own.session.get() } else { None });
     session.ok().flatten().filter(|session| *session != SessionId::NONE)
 }
 

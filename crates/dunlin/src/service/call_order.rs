@@ -354,7 +354,7 @@ impl<C> CallQueue<C> {
     ) {
         let is_barrier =
             patience == Patience::Unlimited || (role == CallRole::Write && !self.seems_stalled(strand));
-        let barrier = is_barrier.then_some(patience);
+        let barrier = if is_barrier { Some(patience) } else { None };
 
         match self.strands.iter_mut().find(|calls| calls.strand == strand) {
             Some(calls) => {

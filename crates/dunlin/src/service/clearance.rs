@@ -30,7 +30,7 @@ impl Clearance {
 
         Some(Box::new(Self {
             route: call.route().to_owned(),
-            payload: (call.body().len() <= PAYLOAD_LEN_MAX).then(|| call.body().to_vec()),
+            payload: if call.body().len() <= PAYLOAD_LEN_MAX { Some(call.body().to_vec()) } else { None },
             is_from_handler: call.origin() == CallOrigin::Handler,
             is_guest: call.session().uid().is_none(),
             digest: call.session().grants_digest(),

@@ -157,6 +157,7 @@ macro_rules! impl_handler {
                 $($arg::needs(&mut needs);)*
                 $needs::<Fut::Output>(&mut needs);
                 options.schema.into_iter().chain(options.errors).for_each(|declare| declare(&mut needs));
+
                 let function = Arc::new(self);
                 let begin = move |call: &mut Call| {
                     let _ = &call;
@@ -164,6 +165,7 @@ macro_rules! impl_handler {
                     Ok(function($($arg),*))
                 };
                 let function = split_route_fn(begin, $finish);
+
                 PendingRoute {
                     name,
                     kind: RouteKind::$kind,

@@ -177,6 +177,7 @@ impl<'a> Mount<'a> {
     ) {
         let mut needs = Needs::default();
         (spec.needs)(&mut needs);
+
         self.set.routes.push(PendingRoute {
             name: format!("{}.{method}", self.name),
             kind: spec.kind,

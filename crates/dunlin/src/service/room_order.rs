@@ -136,7 +136,7 @@ impl RoomOrder {
 
     /// Returns the declared field if it doesn't hold `key`, which the handler read from the same payload.
     pub(crate) fn wrong_field(&self, body: &[u8], key: &str) -> Option<&str> {
-        (read_field(body, &self.field).as_deref() != Some(key)).then_some(self.field.as_str())
+        if read_field(body, &self.field).as_deref() == Some(key) { None } else { Some(self.field.as_str()) }
     }
 
     /// Returns the service and key of the room that sent a push, if it belongs to one of these services.
@@ -149,8 +149,11 @@ impl RoomOrder {
         let mut field = None;
         let mut value = None;
         for order in orders {
-            let pushes = order.pushes.as_ref().filter(|pushes| route.starts_with(&pushes.route_prefix));
-            let Some(pushes) = pushes else { continue };
+            let Some(pushes) = &order.pushes else { continue };
+            if !route.starts_with(&pushes.route_prefix) {
+                continue;
+            }
+
             if field.replace(&pushes.field) != Some(&pushes.field) {
                 value = read_field(body, &pushes.field);
             }

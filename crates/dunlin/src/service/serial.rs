@@ -164,7 +164,7 @@ impl<S> dyn Job<S> {
             self.refuse(Some(&error));
             return None;
         }
-        (!is_abandoned).then_some(self)
+        if is_abandoned { None } else { Some(self) }
     }
 }
 

@@ -181,7 +181,8 @@ impl ServiceSet {
 
     /// Returns the room store if it can keep a revocation log, even if no room is saved.
     pub(crate) fn revocation_log(&self) -> Option<Arc<dyn RevocationLog>> {
-        Some(self.storage.clone().filter(|storage| storage.keeps_revocations)?)
+        let storage = self.storage.as_ref()?;
+        if storage.keeps_revocations { Some(storage.clone()) } else { None }
     }
 
     /// Sets the room store, unless one is already set.
@@ -302,10 +303,12 @@ impl ServiceSet {
         let mut saved = self.components.iter().filter(|pending| pending.needs.room_store);
         let saves_rooms = saved.clone().next().is_some();
         let required = saved.find(|pending| !pending.needs.is_room_store_optional);
-        if let Some(pending) = required.filter(|_| self.storage.is_none()) {
+        if let Some(pending) = required
+            && self.storage.is_none()
+        {
             return Err(BuildError::MissingRoomStore { service: pending.component.name().to_string() });
         }
-        let mut rooms = LocalServices::new(self.storage.filter(|_| saves_rooms));
+        let mut rooms = LocalServices::new(if saves_rooms { self.storage } else { None });
         let orders = self.components.iter().filter_map(|pending| pending.needs.room_order.clone());
         rooms.orders.extend(orders.map(|order| (order.service.clone(), order)));
         let tagging = self.components.iter().filter(|pending| pending.needs.tags_bytes);

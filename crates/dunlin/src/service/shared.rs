@@ -108,7 +108,9 @@ impl Component for SharedComponent {
 
     fn enter(&mut self, stage: Stage) -> BoxFuture<'_, Result<()>> {
         if stage == Stage::Shutdown {
-            self.ticking.drain(..).for_each(|timer| timer.stop());
+            for timer in self.ticking.drain(..) {
+                timer.stop();
+            }
         }
         Box::pin(async move {
             let Some(parts) = &self.parts else {
@@ -136,6 +138,7 @@ impl SharedComponent {
 
     fn begin_ticks(&mut self) -> Result<()> {
         let Some(parts) = &self.parts else { return Err(Error::unavailable("the service is not started")) };
+
         for (period, tick) in self.hooks.ticks.iter().cloned() {
             let name = self.name.clone();
             let service = self.service.clone();
@@ -153,6 +156,7 @@ impl SharedComponent {
                         ticking.as_mut().poll(context)
                     });
                     let outcome = outcome.await;
+
                     let owner = TickOwner { parts: &app, service: &name, key: None, is_external: false };
                     owner.report(period, began.elapsed(), outcome);
                 }

@@ -56,7 +56,10 @@ impl PerRoomCall {
     /// Returns `None` for calls to other services and to concurrent routes.
     #[inline]
     pub(crate) fn of(entry: &RouteEntry, body: &[u8]) -> Option<Self> {
-        let order = entry.room_order.as_ref().filter(|_| !entry.is_concurrent())?;
+        if entry.is_concurrent() {
+            return None;
+        }
+        let order = entry.room_order.as_ref()?;
         Some(Self::read(order, entry.name(), body))
     }
 

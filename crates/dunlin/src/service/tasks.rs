@@ -164,12 +164,14 @@ impl Tasks {
             Some(handle) => handle.clone(),
             None => Handle::try_current().map_err(|_| TasksEnded::NotStarted)?,
         };
+
         // Register before spawning, so that a concurrent `end` either rejects the task or waits for it.
         let entry = Entry { tasks: self.clone(), id: self.enter()? };
         let id = entry.id;
         // Spawn without the lock: a runtime that has shut down drops the task right here, and dropping
         // `entry` locks. Use `map`, because an async block would double the future's size.
         let handle = runtime.spawn(task.map(move |()| drop(entry)));
+
         let mut set = self.0.set.lock();
         if set.is_over {
             // `end` or `abort` ran since `enter` and may have missed this task, which had no handle yet.

@@ -70,7 +70,9 @@ impl<H: Clone> Ticks<H> {
         let Some(&Tick { period, due, .. }) = self.0.iter().min_by_key(|tick| tick.period) else { return };
         let until_period_ends = following(origin, period, due) - due;
         let delay = remainder(until_period_ends, (period / BEATS_MIN).min(BEAT_MAX));
-        self.0.iter_mut().for_each(|tick| tick.due += delay);
+        for tick in &mut self.0 {
+            tick.due += delay;
+        }
     }
 
     /// Returns the time until each tick is due.
@@ -112,7 +114,7 @@ impl<H: Clone> Ticks<H> {
             run_limited("tick", Some((Code::Tick, owner.service)), owner.parts, start(&tick.work)).await;
         let ended = EndedTick { period: tick.period, delay: began - tick.due, time: began.elapsed() };
         let outcome = outcome.and_then(|outcome| outcome);
-        tick.failed_at = outcome.is_err().then_some(tick.failed_at.unwrap_or(tick.due));
+        tick.failed_at = if outcome.is_err() { Some(tick.failed_at.unwrap_or(tick.due)) } else { None };
         tick.due = following(tick.due, tick.period, began + ended.time);
         owner.report(ended.period, ended.time, outcome);
         Some(ended)

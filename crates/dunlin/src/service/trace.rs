@@ -45,6 +45,7 @@ impl tower_service::Service<Call> for Traced {
         if !tracing::enabled!(Level::DEBUG) {
             return self.0.call(call);
         }
+
         let kind = match call.kind() {
             CallKind::Request => "request",
             CallKind::Notify => "notify",
@@ -60,6 +61,7 @@ impl tower_service::Service<Call> for Traced {
             otel.status_code = Empty,
             otel.status_description = Empty,
         );
+
         let status = Status { span: span.clone(), is_set: false };
         let future = self.0.call(call);
         Box::pin(logged(future, status).instrument(span))

@@ -49,7 +49,7 @@ impl Wait {
 
     /// Returns how much longer the call can wait and still start, or `None` without a limit.
     pub(crate) fn left_ms(self) -> Option<u64> {
-        (self.max_ms < u32::MAX).then(|| self.max_ms.saturating_sub(self.ms).into())
+        if self.max_ms < u32::MAX { Some(self.max_ms.saturating_sub(self.ms).into()) } else { None }
     }
 }
 

@@ -157,13 +157,17 @@ impl ClusterSettings {
         if router.parts().rooms.storage.as_ref().is_some_and(|storage| !storage.is_shared) {
             return Err(StartError::RoomStoreNotShared);
         }
+
         let threads = listens.map(|_| LinkThreads::start()).transpose();
         let (threads, _starting) = threads.map_err(|source| StartError::Thread(Arc::new(source)))?.unzip();
         let join = shared.join.get_or_init(SetOnce::new);
+
         let routes = router.infos();
         let is_gate = listens.is_none_or(|listens| !listens.is_empty());
         let mut offer = offer(&routes, is_gate, shared.logins.is_some());
-        offer.features.extend(shared.gate.resume.map(|_| features::OFFERS.to_owned()));
+        if shared.gate.resume.is_some() {
+            offer.features.push(features::OFFERS.to_owned());
+        }
         offer.features.extend(self.cluster_wide);
         offer.features.extend(serializer_features(&router, &shared.serializer));
         offer.features.extend(ordered_features(&router));
@@ -172,19 +176,26 @@ impl ClusterSettings {
         if self.dispatch.values().any(|dispatch| matches!(dispatch, Dispatch::Key(_))) {
             offer.features.push(features::BY_KEY.to_owned());
         }
+
         for service in &mut offer.rooms {
             let Some(rooms) = router.parts().rooms.get(&service.name) else { continue };
             service.is_strict = rooms.table().options.is_strict;
-            offer.features.extend(rooms.is_stored().then(|| stored_feature(&service.name)));
-            offer.features.extend(rooms.outlasts_logout().then(|| logout_feature(&service.name)));
+            if rooms.is_stored() {
+                offer.features.push(stored_feature(&service.name));
+            }
+            if rooms.outlasts_logout() {
+                offer.features.push(logout_feature(&service.name));
+            }
         }
         offer.features.extend(router.parts().rooms.orders.values().filter_map(|order| order_feature(order)));
+
         // Strict rooms and logins rely on the full lease, so their node must not be removed before it
         // expires.
         let has_strict_logins = shared.logins.as_ref().is_some_and(|logins| logins.is_strict());
         if !has_strict_logins && !offer.rooms.iter().any(|service| service.is_strict) {
             offer.features.push(features::ANSWERS.to_owned());
         }
+
         let waits = config.timing.waits();
         let is_balanced = self.is_balanced.unwrap_or(true);
         let settings =
@@ -194,6 +205,7 @@ impl ClusterSettings {
         let app = shared.clone();
         let attach = Box::new(move |links| link_events.attach(&app, links, settings));
         let options = StartOptions { bridge: BRIDGE, attach: Some(attach) };
+
         let host = events.clone();
         let joining = Box::pin(async move { Links::start(&config, offer, options, host).await });
         let links = match &events.threads {
@@ -202,6 +214,7 @@ impl ClusterSettings {
         };
         let ended = || StartError::Thread(Arc::new(io::Error::other("it ended while the node was joining")));
         let links = links.ok_or_else(ended)?.map_err(StartError::Cluster)?;
+
         shared.session_ids.set_node(u16::try_from(links.joined_record().number).unwrap_or_default());
         stop_at_conflict(&links, shared);
         links.spawn(leave_when_isolated(Arc::downgrade(shared), links.isolation()));
@@ -220,7 +233,9 @@ fn stop_at_conflict(links: &Links, shared: &Arc<AppContext>) {
         tracing::error!(%error, "shutting down because this node doesn't match the running cluster");
         if let Some(shared) = shared.upgrade() {
             // A graceful shutdown would hand this node's rooms to nodes that it conflicts with.
-            ClusterHub::of(&shared).iter().for_each(|hub| hub.links().abort());
+            if let Some(hub) = ClusterHub::of(&shared) {
+                hub.links().abort();
+            }
             shared.is_stop_asked.send_replace(true);
         }
     });
@@ -268,7 +283,9 @@ fn room_services(routes: &[Arc<RouteInfo>]) -> Vec<RoomService> {
                 RoomService { name: name.to_owned(), may_move: route.may_move, ..RoomService::default() };
             services.push(service);
         }
-        if let Some(service) = services.last_mut().filter(|_| route.names_room) {
+        if let Some(service) = services.last_mut()
+            && route.names_room
+        {
             service.naming_routes.push(route.name.to_string());
         }
     }

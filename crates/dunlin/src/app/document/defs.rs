@@ -66,6 +66,7 @@ impl Defs {
                 defs.insert(reference, Def { scope: scope.clone(), name: identifier(&name), schema });
             }
         }
+
         let names = names(&defs);
         let mut rename = |reference: &mut String| {
             if let Some(name) = names.get(reference) {
@@ -73,6 +74,7 @@ impl Defs {
             }
         };
         for_each_reference(document, &mut rename);
+
         let mut named = Map::new();
         for (reference, mut def) in defs {
             for_each_reference(&mut def.schema, &mut rename);
@@ -87,6 +89,7 @@ fn names(defs: &ByReference) -> BTreeMap<String, String> {
     let mut in_order: Vec<_> = defs.iter().collect();
     in_order.sort_by_key(|(_, def)| (&def.name, def.scope.1, &def.scope.0));
     let mut taken: BTreeSet<_> = defs.values().map(|def| def.name.clone()).collect();
+
     let mut names = BTreeMap::new();
     for same_name in in_order.chunk_by(|(_, a), (_, b)| a.name == b.name) {
         // Among types with equal schemas, the first represents them all.
@@ -94,6 +97,7 @@ fn names(defs: &ByReference) -> BTreeMap<String, String> {
         let first_of = |at: usize| contents.iter().position(|other| *other == contents[at]).unwrap_or(at);
         let distinct = (0..same_name.len()).filter(|at| first_of(*at) == *at);
         let distinct: Vec<_> = distinct.map(|at| same_name[at].1).collect();
+
         for (at, (reference, def)) in same_name.iter().enumerate() {
             let name = names.get(same_name[first_of(at)].0).cloned();
             names
@@ -109,8 +113,11 @@ fn name_among(def: &Def, distinct: &[&Def], taken: &mut BTreeSet<String>) -> Str
     let has_twin = distinct.iter().any(|other| other.scope.1 == *direction && other.scope != def.scope);
     let is_input =
         *direction == Direction::In && distinct.iter().any(|other| other.scope.1 == Direction::Out);
+
     let mut prefix = if has_twin { identifier(owner) } else { String::new() };
-    prefix.get_mut(..1).map(str::make_ascii_uppercase);
+    if let Some(first) = prefix.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
     let wanted = format!("{prefix}{}{}", def.name, if is_input { "Input" } else { "" });
     // The plain name is reserved for this group.
     if distinct.iter().all(|other| other.scope != def.scope || std::ptr::eq(*other, def))
@@ -118,6 +125,7 @@ fn name_among(def: &Def, distinct: &[&Def], taken: &mut BTreeSet<String>) -> Str
     {
         return wanted;
     }
+
     let numbered = (2..).map(|number: u32| format!("{wanted}{number}"));
     std::iter::once(wanted.clone())
         .chain(numbered)
@@ -134,7 +142,9 @@ fn content<'a>(defs: &'a ByReference, reference: &str) -> Vec<(&'a str, Value)> 
         for_each_reference(&mut schema, &mut |reference| {
             if defs.contains_key(reference) {
                 let at = found.iter().position(|known| known == reference).unwrap_or(found.len());
-                found.extend((at == found.len()).then(|| reference.clone()));
+                if at == found.len() {
+                    found.push(reference.clone());
+                }
                 *reference = at.to_string();
             }
         });
@@ -145,7 +155,11 @@ fn content<'a>(defs: &'a ByReference, reference: &str) -> Vec<(&'a str, Value)> 
 
 fn for_each_reference(value: &mut Value, visit: &mut impl FnMut(&mut String)) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| for_each_reference(item, visit)),
+        Value::Array(items) => {
+            for item in items {
+                for_each_reference(item, visit);
+            }
+        }
         Value::Object(fields) => {
             for (key, field) in fields {
                 match field {

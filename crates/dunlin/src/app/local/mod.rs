@@ -109,10 +109,12 @@ impl LocalClient {
             .push_backpressure()
             .push_queue(push_queue);
         let pushes = Mutex::new(builder.subscribe_all());
+
         let client = builder.connect_over(pipe).await?;
         // The server opens the session when it reads the handshake acknowledgment. An error means that the
         // connection is already closed, which the first request reports.
         client.flush().await.ok();
+
         let handshake = client.handshake();
         Ok(Self { client, pushes, app: Arc::downgrade(app), serializer: app.serializer.clone(), handshake })
     }

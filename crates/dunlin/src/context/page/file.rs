@@ -149,5 +149,5 @@ fn compress(content_type: &str, body: &[u8]) -> Option<Bytes> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(body).expect("writing to a vector cannot fail");
     let compressed = encoder.finish().expect("writing to a vector cannot fail");
-    (compressed.len() <= body.len() / 10 * 9).then(|| compressed.into_boxed_slice().into())
+    if compressed.len() <= body.len() / 10 * 9 { Some(compressed.into_boxed_slice().into()) } else { None }
 }

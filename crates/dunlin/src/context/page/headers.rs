@@ -82,7 +82,7 @@ impl Headers<'_> {
         for (name, _) in self.iter() {
             checksum.update(name.as_bytes());
         }
-        (checksum.amount() > 0).then(|| checksum.sum())
+        if checksum.amount() > 0 { Some(checksum.sum()) } else { None }
     }
 }
 

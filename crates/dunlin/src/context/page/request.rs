@@ -97,7 +97,10 @@ impl<'a> PageRequest<'a> {
         }
 
         let ranges = self.headers.get("range").and_then(|header| parse_range_header(header).ok());
-        let Some(ranges) = ranges.filter(|ranges| ranges.len() == 1) else { return WantedRange::Whole };
+        let Some(ranges) = ranges else { return WantedRange::Whole };
+        if ranges.len() != 1 {
+            return WantedRange::Whole;
+        }
         match ranges.validate(body_len as u64).as_deref() {
             Ok([range]) => WantedRange::Part { first: *range.start() as usize, last: *range.end() as usize },
             _ => WantedRange::Unsatisfiable,

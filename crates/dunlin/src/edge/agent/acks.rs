@@ -19,11 +19,13 @@ impl Agent {
         if !resumable.acks.is_next(&self.packets, bytes) {
             return false;
         }
+
         let taken = match resumable.acks.decode(bytes) {
             Ok(Some(count)) => resumable.handle_ack(count),
             Ok(None) => return true,
             Err(error) => Err(error),
         };
+
         self.protocol.handle_life(ctx.now);
         match taken {
             Ok(()) => drop(self.count_packet(ctx)),

@@ -226,7 +226,9 @@ impl Agent {
 
     /// Takes over another agent's unprocessed input.
     pub(super) fn adopt_input(&mut self, other: Option<Box<Backlog>>) {
-        if let Some(other) = other.filter(|other| other.remainder.is_some()) {
+        if let Some(other) = other
+            && other.remainder.is_some()
+        {
             let backlog = self.backlog.get_or_insert_default();
             backlog.input = other.input;
             backlog.remainder = other.remainder;

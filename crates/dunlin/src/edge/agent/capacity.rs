@@ -124,6 +124,6 @@ impl Agent {
         if has_input && let Some(unread) = self.unread() {
             return Some(unread.since);
         }
-        (self.is_full(app) || self.is_at_hard_limit(app)).then_some(ctx.now)
+        if self.is_full(app) || self.is_at_hard_limit(app) { Some(ctx.now) } else { None }
     }
 }

@@ -29,10 +29,12 @@ impl Agent {
             self.state = ConnState::Sending(AfterResponse::Close);
             return;
         }
+
         let was_websocket = self.state == ConnState::WebSocket;
         if self.is_detached() || self.detach(reason, ctx) {
             return self.close_detached(reason, was_websocket, ctx);
         }
+
         let own_code = self.run_entrance(ctx, |entrance, effects| entrance.handle_close(reason, effects));
         let mut packet = Vec::new();
         let encoded = match reason {
@@ -58,6 +60,7 @@ impl Agent {
         if encoded.is_ok() && !packet.is_empty() {
             self.write_packet(&packet, ctx);
         }
+
         if self.state == ConnState::WebSocket {
             ws::encode_close(
                 &mut ctx.out.bytes,
@@ -66,6 +69,7 @@ impl Agent {
                 None,
             );
         }
+
         let next = match self.state {
             // A client that isn't reading wouldn't receive the remaining output either.
             _ if *reason == CloseReason::TooSlow => ConnState::Closed,
@@ -117,18 +121,21 @@ impl Agent {
     pub(super) fn handle_close_frame(&mut self, frame: Option<&CloseFrame>, ctx: &mut AgentContext<'_>) {
         let reason = self.session_end_reason(&CloseReason::ByClient);
         self.run_entrance(ctx, |entrance, effects| entrance.handle_close(&CloseReason::ByClient, effects));
+
         // Only code 1000 means that the client is done. Browsers send other codes when a page closes or goes
         // offline. Clients of protocol adapters never resume their sessions.
         let is_final = frame.is_some_and(|frame| frame.code == 1000) || self.entered.is_some();
         if is_final {
             self.note_client_left();
         }
+
         let is_detached = !is_final && self.detach(&reason, ctx);
         if reason == CloseReason::Shutdown {
             ws::encode_close(&mut ctx.out.bytes, reason.websocket_code(), &reason.to_string(), None);
         } else {
             ws::encode_close(&mut ctx.out.bytes, frame.map_or(1000, |frame| frame.code), "", None);
         }
+
         if !is_detached && !self.keep_for_calls(ctx) {
             self.end_session(&reason, ctx);
             self.linger(ctx);
@@ -175,6 +182,7 @@ impl Agent {
             self.session = None;
             return;
         }
+
         if *reason == CloseReason::Shutdown {
             self.count_if_stranded(ctx);
         }
@@ -186,18 +194,21 @@ impl Agent {
                 ending.zip(self.resumable()).map(|(ending, resumable)| resumable.tombstone(ending, false));
             self.leave_tombstone(tombstone, ctx);
         }
+
         if *reason == CloseReason::Shutdown {
             self.give_up_backlog(ctx);
             if let (ConnState::Detached, Some(session)) = (self.state, &self.session) {
                 ctx.app().client_log.absent_client(session);
             }
         }
+
         self.backlog = None;
         self.protocol.refuse();
         if matches!(reason, CloseReason::Protocol { .. }) {
             ctx.app().stats.protocol_faults.add(1);
         }
         ctx.app().client_log.ended(reason, self.session.as_ref(), || ctx.peer());
+
         let Some(session) = self.session.take() else { return };
         session.finish(reason, || {
             if self.is_opened {

@@ -227,12 +227,14 @@ impl Agent {
             sequence: Sequence::Application,
             page: self.page(),
         };
+
         let shard = ctx.shard.clone();
         let delayed = async move {
             seat.wait().await;
             call.session().uid_of_call()?;
             shard.router.run(call).await
         };
+
         self.track_call(&label, Started::polled(Box::pin(delayed)), ctx);
     }
 
@@ -387,25 +389,15 @@ impl Agent {
     pub(super) fn enqueue_moved(&mut self, call: MovedCall, ctx: &mut AgentContext<'_>) {
         let MovedCall { reply_to, route, body, waited_ms } = call;
         let name = RouteBytes::Name(route.as_bytes());
-        match resolve_name(name, ctx.shard).filter(|entry| !entry.is_internal()) {
-            Some(entry) => {
-                let per_room = PerRoomCall::of(&entry, &body);
-                let wait = ctx.app().gate.wait.of_kind(reply_to.kind).plus(waited_ms);
-                self.enqueue(
-                    QueuedCall {
-                        entry,
-                        reply_to,
-                        body,
-                        per_room,
-                        wait,
-                        announcement: None,
-                        context: ctx.now,
-                    },
-                    ctx,
-                );
-            }
-            None => self.reject_unknown_route(name, reply_to, ctx),
-        }
+        let entry = match resolve_name(name, ctx.shard) {
+            Some(entry) if !entry.is_internal() => entry,
+            _ => return self.reject_unknown_route(name, reply_to, ctx),
+        };
+
+        let per_room = PerRoomCall::of(&entry, &body);
+        let wait = ctx.app().gate.wait.of_kind(reply_to.kind).plus(waited_ms);
+        let call = QueuedCall { entry, reply_to, body, per_room, wait, announcement: None, context: ctx.now };
+        self.enqueue(call, ctx);
     }
 
     /// Starts queued calls until none is ready, the socket is blocked or a budget is exhausted.

@@ -88,10 +88,12 @@ impl Agent {
             // A call that starts late in the shutdown would be cut off halfway.
             return self.start_calls_within(patience_ms / 2, ctx);
         }
+
         let serves_requests = !ctx.app().entrances.is_empty() || ctx.app().stop_delay().is_some();
         if self.entered.is_some() || (self.awaits_request() && serves_requests) {
             return self.drain_entrance(patience_ms, ctx);
         }
+
         // The agent closes after the last call that started here. The new gate waits for those responses.
         if self.has_left() {
             return;
@@ -102,6 +104,7 @@ impl Agent {
         if self.is_detached() {
             return self.abort(&CloseReason::Shutdown, ctx);
         }
+
         if self.is_closing() || self.is_close_pending || self.drain_phase != DrainPhase::Inactive {
             return;
         }
@@ -111,6 +114,7 @@ impl Agent {
             session.end(CloseReason::Shutdown).ok();
             return;
         }
+
         let is_silent = self.is_opened && !self.is_active;
         if self.unanswered > 0 || is_silent || self.protocol.abilities().takes_away() {
             self.enter_drain_phase(DrainPhase::AwaitingAnswers, patience_ms, ctx);

@@ -79,9 +79,8 @@ pub(super) fn encode_error(error: &Error) -> Vec<u8> {
 
 fn decode_error(body: &[u8]) -> Error {
     match serde_json::from_slice::<(u32, String, Option<Value>)>(body) {
-        Ok((code, message, details)) => {
-            details.into_iter().fold(Error::new(code, message), Error::with_details)
-        }
+        Ok((code, message, Some(details))) => Error::new(code, message).with_details(details),
+        Ok((code, message, None)) => Error::new(code, message),
         Err(cause) => Error::internal("internal error").with_cause(cause),
     }
 }
@@ -93,8 +92,10 @@ impl Agent {
         ctx: &mut AgentContext<'_>,
         input: impl FnOnce(&mut dyn Entrance, &mut Effects<'_>) -> T,
     ) -> Option<T> {
-        let is_connected = !self.is_closing() && !self.is_leaving();
-        Some(self.entered.as_mut().filter(|_| is_connected)?.run(ctx, input))
+        if self.is_closing() || self.is_leaving() {
+            return None;
+        }
+        Some(self.entered.as_mut()?.run(ctx, input))
     }
 
     pub(super) fn enter(
@@ -107,18 +108,22 @@ impl Agent {
         let entrance = (path.open)();
         let refusal = if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(bytes)) {
             Some(Error::rate_limited("too many connections from this address"))
+        } else if !ctx.app().allows_origin(path.origin.as_ref(), head, entrance.origins_setting()) {
+            Some(Error::forbidden("origin not allowed"))
         } else {
-            let is_allowed = ctx.app().allows_origin(path.origin.as_ref(), head, entrance.origins_setting());
-            (!is_allowed).then(|| Error::forbidden("origin not allowed"))
+            None
         };
+
         // The lookup costs a system call, so skip it for requests with a body.
-        let address = (!head.has_body).then(|| ctx.peer()).flatten().map(|peer| peer.ip());
+        let address = if head.has_body { None } else { ctx.peer().map(|peer| peer.ip()) };
         let request = Request { head, bytes, address, unix_ms: unix_ms(), refusal };
+
         let actions = Vec::new();
         let message = Vec::new();
         self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0, counted: None }));
         self.state = ConnState::Responding;
         self.deadline = Millis::MAX;
+
         self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
         if self.drain_phase != DrainPhase::Inactive {
             self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
@@ -130,9 +135,11 @@ impl Agent {
 
     /// Executes the pending actions, but not the ones they cause. Returns whether there were any.
     fn act(&mut self, ctx: &mut AgentContext<'_>) -> bool {
-        let Some(entered) = self.entered.as_mut().filter(|entered| !entered.actions.is_empty()) else {
+        let Some(entered) = self.entered.as_mut() else { return false };
+        if entered.actions.is_empty() {
             return false;
-        };
+        }
+
         // During a shutdown, a call may record that the client received everything, so wait for the socket.
         if ctx.is_blocked
             && self.state == ConnState::WebSocket
@@ -141,6 +148,7 @@ impl Agent {
         {
             return false;
         }
+
         for action in std::mem::take(&mut entered.actions) {
             match action {
                 _ if self.is_closing() || self.is_leaving() => break,
@@ -219,9 +227,12 @@ impl Agent {
         let Some(session) = self.session.clone() else { return };
         self.take_upgrade_headers();
         self.is_opened = true;
-        if let Some(entered) = self.entered.as_mut().filter(|entered| entered.counted.is_none()) {
+        if let Some(entered) = self.entered.as_mut()
+            && entered.counted.is_none()
+        {
             entered.counted = Some(ctx.app().adapter_clients.add(entered.entrance.protocol()));
         }
+
         ctx.app().hooks.opened(&session, &ctx.app().stats);
         if self.state == ConnState::WebSocket {
             ctx.wake_by(self.protocol.next_tick(ctx.app().gate.heartbeat_interval_ms));
@@ -263,6 +274,7 @@ impl Agent {
             // The next request waits for this response.
             _ => taken = 0,
         }
+
         Remainder { unframed: 0, raw: input.len() - taken }
     }
 

@@ -79,7 +79,10 @@ impl Agent {
     /// Returns the secret for offering a disconnected client's session. Returns `None` while the client is
     /// connected or reconnecting, here or on another gate.
     fn absent_secret(&self) -> Option<Secret> {
-        match self.resume_state.as_deref().filter(|_| self.state == ConnState::Detached)? {
+        if self.state != ConnState::Detached {
+            return None;
+        }
+        match self.resume_state.as_deref()? {
             ResumeState::Active(resumable) => Some(resumable.secret()),
             ResumeState::Frozen(frozen) if !frozen.has_client => Some(frozen.resumable.secret()),
             _ => None,

@@ -120,6 +120,7 @@ impl Agent {
         if self.is_closing() {
             return;
         }
+
         let stats = &ctx.app().stats;
         let refusal = match outcome {
             RunResult::Returned(Verdict::Admitted(admitted)) => {
@@ -146,6 +147,7 @@ impl Agent {
                 Refusal::new(503, "the node is overloaded; try again later")
             }
         };
+
         self.refuse(&refusal, &CloseReason::Refused { code: refusal.code() }, ctx);
     }
 
@@ -168,11 +170,16 @@ impl Agent {
     /// Sends the rejection and closes the connection.
     pub(super) fn refuse(&mut self, refusal: &Refusal, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         if self.entered.is_some() {
-            let error = Error::new(refusal.code().into(), refusal.message().to_owned());
-            return self.refuse_entrance(refusal.user().into_iter().fold(error, Error::with_details), ctx);
+            let mut error = Error::new(refusal.code().into(), refusal.message().to_owned());
+            if let Some(details) = refusal.user() {
+                error = error.with_details(details);
+            }
+            return self.refuse_entrance(error, ctx);
         }
+
         ctx.app().stats.handshakes_refused.add(1);
         ctx.app().client_log.refused_login(refusal, ctx.peer());
+
         let is_pitaya = self.session.as_ref().is_some_and(Session::is_pitaya);
         // pitaya uses 400 where pomelo uses 500.
         let code = if is_pitaya && refusal.code() == 500 { 400 } else { refusal.code() };
@@ -180,8 +187,9 @@ impl Agent {
             code,
             message: Some(refusal.message().to_owned()),
             user: refusal.user().cloned(),
-            sys: is_pitaya.then(Default::default),
+            sys: if is_pitaya { Some(Default::default()) } else { None },
         };
+
         let mut body = Vec::with_capacity(64);
         response.encode(&mut body);
         self.write_handshake(body.into(), ctx);

@@ -33,12 +33,14 @@ impl Agent {
         if self.is_detached() || !self.is_opened || !self.has_unhandled_calls() {
             return false;
         }
+
         self.leave_tombstone(None, ctx);
         self.protocol.refuse();
         self.drop_input();
         self.discard_queued_responses();
         self.state = ConnState::Leaving;
         ctx.app().api_versions.remove_client(&mut self.api_label);
+
         let time_ms = ms(ctx.app().gate.request_timeout);
         self.deadline = ctx.now.plus(time_ms);
         ctx.wake_by(self.deadline);

@@ -13,7 +13,10 @@ impl Agent {
     /// Handles the error of a notification, which has no response that could carry it.
     pub(super) fn handle_failed_notification(&self, route: &str, error: &Error, ctx: &AgentContext<'_>) {
         // A protocol adapter would take the notice for missing pushes.
-        let Some(session) = self.session.as_ref().filter(|_| self.entered.is_none()) else { return };
+        if self.entered.is_some() {
+            return;
+        }
+        let Some(session) = self.session.as_ref() else { return };
 
         let is_lost = match resolve_name(RouteBytes::Name(route.as_bytes()), ctx.shard) {
             Some(entry) => is_lost(&entry, error),

@@ -15,8 +15,8 @@ impl Agent {
     /// Suspends the session if its client owes a proof. A new session is checked again when it opens.
     #[cold]
     pub(crate) fn enforce_recheck(&mut self, ctx: &mut AgentContext<'_>) {
-        let Some(session) = self.session.clone().filter(Session::owes_proof) else { return };
-        if !self.is_opened || self.has_left() || session.is_closed() {
+        let Some(session) = self.session.clone() else { return };
+        if !session.owes_proof() || !self.is_opened || self.has_left() || session.is_closed() {
             return;
         }
 

@@ -17,10 +17,11 @@ const MOVE_WITHIN_MS: u64 = 250;
 impl Agent {
     /// Whether the client can continue its session on another gate.
     pub(super) fn can_move(&mut self, ctx: &AgentContext<'_>) -> bool {
-        let session = self.session.clone().filter(|session| self.is_opened && !session.is_closed());
-        let cluster = ctx.app().gate_cluster.get();
-        self.resumable().is_some()
-            && session.zip(cluster).is_some_and(|(session, cluster)| cluster.can_hand_over(&session))
+        let Some(session) = self.session.clone() else { return false };
+        if !self.is_opened || session.is_closed() || self.resumable().is_none() {
+            return false;
+        }
+        ctx.app().gate_cluster.get().is_some_and(|cluster| cluster.can_hand_over(&session))
     }
 
     /// Asks the client to resume its session on another gate. A detached session just waits to be claimed.

@@ -17,11 +17,13 @@ impl Agent {
             self.is_replaced = true;
             self.drop_backlog();
         }
+
         if self.unanswered > 0 {
             // Checked again when the next call has finished.
             session.clear_dirty();
             return true;
         }
+
         // Flush queued pushes together with the last responses.
         session.raise_dirty();
         self.take_output(usize::MAX, ctx);

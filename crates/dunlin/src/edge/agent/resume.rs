@@ -121,15 +121,23 @@ impl Agent {
 
     /// Returns this agent's session, if the claim's token is valid for it.
     pub(crate) fn session_for_claim(&mut self, claim: &ResumeClaim) -> Option<Session> {
-        self.resumable().filter(|resumable| resumable.opens_with(&claim.token.secret))?;
+        if !self.resumable()?.opens_with(&claim.token.secret) {
+            return None;
+        }
         self.session.clone()
     }
 
     /// Returns the kick that is about to end the session, if the secret is valid.
     pub(crate) fn pending_kick(&mut self, secret: &Secret) -> Option<Ending> {
-        self.resumable().filter(|resumable| resumable.opens_with(secret))?;
+        if !self.resumable()?.opens_with(secret) {
+            return None;
+        }
         let ending = Ending::of(&self.session.as_ref()?.close_reason()?)?;
-        matches!(ending.reason, ResumeReason::Kicked | ResumeReason::Replaced).then_some(ending)
+        if matches!(ending.reason, ResumeReason::Kicked | ResumeReason::Replaced) {
+            Some(ending)
+        } else {
+            None
+        }
     }
 
     /// Grants or denies a claim to this agent's session.
@@ -141,15 +149,17 @@ impl Agent {
         let abilities = claim.abilities();
         let Some(session) = self.session.clone() else { return Err(Denied::Over(ResumeReason::Unknown)) };
         let has_changed = abilities != session.abilities();
-        let Some(resumable) = self.resumable().filter(|_| !session.is_closed()) else {
+        if session.is_closed() {
             return Err(Denied::Over(ResumeReason::Unknown));
-        };
+        }
+        let Some(resumable) = self.resumable() else { return Err(Denied::Over(ResumeReason::Unknown)) };
         if !resumable.opens_with(&claim.token.secret) {
             return Err(Denied::Moved);
         }
         if has_changed {
             return Err(Denied::Over(ResumeReason::Changed));
         }
+
         let dropped = session.dropped_while_away();
         resumable.handle_reconnect(&claim.request, &claim.token.secret, secret, dropped)
     }
@@ -165,9 +175,11 @@ impl Agent {
         if let Some(number) = self.resumable().and_then(|resumable| resumable.detached_as.take()) {
             ctx.detached.remove(number);
         }
+
         self.drop_input();
         let headers = newcomer.take_upgrade_headers();
         self.adopt_input(newcomer.backlog);
+
         self.protocol = newcomer.protocol;
         self.packets = newcomer.packets;
         self.frames = newcomer.frames;
@@ -179,12 +191,14 @@ impl Agent {
         self.drain_phase = newcomer.drain_phase;
         self.deadline = ctx.now.plus(ctx.app().gate.handshake_timeout_ms);
         ctx.wake_by(self.deadline);
+
         let Some(session) = self.session.clone() else { return };
         session.move_to(self.endpoint(ctx));
         session.keep_upgrade_headers(headers);
         if ctx.app().logins.is_some() && is_manual(&claim.handshake.sys) == Some(true) {
             session.set_manual(true);
         }
+
         let answer = self.resume_answer(*secret, Some(*returned), ctx);
         let wanted = ctx.app().wanted_by(&claim.handshake.sys);
         session.set_login_notices(&wanted);
@@ -203,6 +217,7 @@ impl Agent {
         let Some(back) = self.resumable().and_then(|resumable| resumable.handle_established(now)) else {
             return;
         };
+
         let state = self.state;
         if let Some(resumable) = self.resumable() {
             for packet in resumable.replay() {
@@ -212,6 +227,7 @@ impl Agent {
                 self.forget_page();
             }
         }
+
         ctx.is_blocked = false;
         let Some(session) = &self.session else { return };
         session.raise_dirty();
@@ -219,6 +235,7 @@ impl Agent {
         // Rooms must resend their time even if this gate never noticed the disconnect.
         session.announce(SessionChange::Detached(false));
         session.report_resume();
+
         let Returned { lost, replayed, reason, .. } = back.returned;
         ctx.app().stats.sessions_resumed.add(1);
         ctx.app().stats.pushes_lost.add(lost);
@@ -253,14 +270,19 @@ impl Agent {
     /// end with its connection.
     pub(super) fn detach(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) -> bool {
         let can_detach = self.is_opened && self.drain_phase.keeps_session();
-        let Some(session) = self.session.clone().filter(|session| !session.is_closed()) else { return false };
-        let Some(ResumeLimits { grace_ms, .. }) = ctx.shard.app.gate.resume else { return false };
-        let Some(loss) = Loss::of(reason).filter(|_| can_detach && self.resumable().is_some()) else {
+        let Some(session) = self.session.clone() else { return false };
+        if session.is_closed() {
             return false;
-        };
+        }
+        let Some(ResumeLimits { grace_ms, .. }) = ctx.shard.app.gate.resume else { return false };
+        let Some(loss) = Loss::of(reason) else { return false };
+        if !can_detach || self.resumable().is_none() {
+            return false;
+        }
         if self.state == ConnState::Detached {
             return true;
         }
+
         self.state = ConnState::Detached;
         ctx.app().api_versions.remove_client(&mut self.api_label);
         self.protocol.refuse();
@@ -270,6 +292,7 @@ impl Agent {
         self.is_close_pending = false;
         // The client resends whatever we haven't decoded.
         self.drop_input();
+
         let Some(resumable) = self.resumable() else { return false };
         resumable.detached_as = Some(ctx.detached.insert(ctx.key));
         let is_new = resumable.handle_loss(ctx.now, grace_ms, loss);
@@ -358,8 +381,12 @@ impl Agent {
 
     /// Stops counting the session's output against the limits for detached sessions.
     pub(super) fn stop_counting_absence(&mut self, ctx: &AgentContext<'_>) {
-        let absent = self.resumable().filter(|resumable| resumable.absence().is_some());
-        let Some(kept_len) = absent.map(|resumable| resumable.absent_len()) else { return };
+        let Some(resumable) = self.resumable() else { return };
+        if resumable.absence().is_none() {
+            return;
+        }
+
+        let kept_len = resumable.absent_len();
         if let Some(session) = &self.session {
             ctx.shard.detached_bytes.change(session.end_absence() + kept_len, 0);
             ctx.app().stats.absences_ended.add(1);

@@ -127,7 +127,8 @@ impl Agent {
         claim: ResumeClaim,
         ctx: &mut AgentContext<'_>,
     ) {
-        match ctx.app().validator.clone().filter(|_| step == Step::Validate) {
+        let validator = if step == Step::Validate { ctx.app().validator.clone() } else { None };
+        match validator {
             // A recheck has overtaken the validation, and needs newer credentials than this connection's.
             Some(_) if claim.admitted.is_some() => self.refuse_for_now(ctx),
             Some(validator) => self.validate_resume(validator, session, claim, ctx),

@@ -38,6 +38,7 @@ impl Agent {
             // The event loop's write timeout ends a response that stalls.
             return self.check_download(ctx);
         }
+
         if self.state == ConnState::Closing {
             if ctx.now >= self.deadline {
                 self.state = ConnState::Closed;
@@ -50,6 +51,7 @@ impl Agent {
             }
             return self.deadline;
         }
+
         if self.is_close_pending && ctx.now >= self.deadline {
             let reason =
                 self.session.as_ref().and_then(Session::close_reason).unwrap_or(CloseReason::TooSlow);
@@ -59,6 +61,7 @@ impl Agent {
         if ctx.now >= self.deadline && self.drain_phase.has_deadline() {
             self.handle_drain_deadline();
         }
+
         let has_heartbeats = self.entered.is_none() || self.tick_entrance(ctx);
         let next_tick = if has_heartbeats { self.keep_alive(interval_ms, ctx) } else { Millis::MAX };
         let has_deadline = self.is_close_pending || self.drain_phase.has_deadline();
@@ -75,6 +78,7 @@ impl Agent {
             // A heartbeat would only queue behind other output. The write timeout covers this client.
             return ctx.now.plus((interval_ms / 4).max(1));
         }
+
         let mut next_sign = Millis::MAX;
         if !self.accepts_input(ctx.app()) {
             // We aren't reading the socket, so the client's heartbeats may be waiting in it.
@@ -88,6 +92,7 @@ impl Agent {
                 next_sign = ctx.now.plus(UNREAD_HEARTBEAT_MS);
             }
         }
+
         match self.protocol.handle_tick(ctx.now, interval_ms) {
             Some(Liveness::Dead) => {
                 self.close(&CloseReason::Silent, ctx);

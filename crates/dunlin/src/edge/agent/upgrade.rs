@@ -46,11 +46,13 @@ impl Agent {
         backlog.page = None;
         let begun_len = backlog.head.len();
         backlog.head.extend_from_slice(input);
+
         let news = backlog.head.get(begun_len.saturating_sub(HEAD_END.len())..).unwrap_or_default();
         if begun_len > 0 && backlog.head.len() < HEAD_LEN_MAX && !may_end_head(news) {
             // Without this check, a head in small pieces would be parsed once for each piece.
             return;
         }
+
         let mut head = std::mem::take(&mut backlog.head);
         let consumed = match ws::parse_request(&head) {
             Ok(Some((request, consumed))) => {
@@ -69,6 +71,7 @@ impl Agent {
             Err(error) => return self.refuse_request(None, error.status(), &error.to_string(), ctx),
         };
         self.free_empty_backlog();
+
         let rest = head.get_mut(consumed..).unwrap_or_default();
         if !rest.is_empty() {
             self.handle_bytes(rest, ctx);
@@ -87,6 +90,7 @@ impl Agent {
         if !request.is_upgrade {
             return self.serve_page(request, head, ctx);
         }
+
         if self.drain_phase != DrainPhase::Inactive {
             return self.refuse_http(503, "the node is stopping", ctx);
         }
@@ -96,6 +100,7 @@ impl Agent {
         if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(head)) {
             return self.refuse_http(429, "too many connections from this address", ctx);
         }
+
         if let Err(error) = request.check_upgrade() {
             return self.refuse_request(Some(request.path_only()), error.status(), &error.to_string(), ctx);
         }
@@ -109,6 +114,7 @@ impl Agent {
         let Some(key) = request.websocket_key else {
             return self.refuse_request(Some(request.path_only()), 400, "no WebSocket key", ctx);
         };
+
         if ctx.app().validator.is_some() && !gate.upgrade_headers.is_empty() {
             let Some(headers) = UpgradeHeaders::of(head, &gate.upgrade_headers, gate.upgrade_headers_len_max)
             else {
@@ -121,6 +127,7 @@ impl Agent {
             };
             self.backlog.get_or_insert_default().upgrade_headers = Some(headers);
         }
+
         ws::encode_accept(key, &mut ctx.out.bytes);
         self.state = ConnState::WebSocket;
         if let Some(hint) = hint_in(request.path) {

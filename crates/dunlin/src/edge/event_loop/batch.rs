@@ -96,7 +96,7 @@ impl<N: Net> EventLoop<N> {
     /// Passes a batch's inputs, concatenated in `bytes`, to their agents, and writes the responses.
     fn handle_inputs(&mut self, inputs: &mut Vec<Segment>, mut bytes: &mut [u8], now: Millis) {
         // A single connection delays no other, so it needn't read the clock.
-        let began = (inputs.len() > 1).then(Instant::now);
+        let began = if inputs.len() > 1 { Some(Instant::now()) } else { None };
         for &Segment { key, len } in &*inputs {
             let input = bytes.split_off_mut(..len).expect("the buffer has the bytes of all inputs");
             // Handle at least one packet for each connection that was read.

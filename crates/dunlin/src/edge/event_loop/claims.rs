@@ -101,6 +101,7 @@ impl<N: Net> EventLoop<N> {
     fn handle_claimed(&mut self, done: Completed<ClaimOutcome, Option<ResumeClaim>>, now: Millis) {
         let Completed { key, label, outcome } = done;
         let Some(mut claim) = label else { return };
+
         let ending = match outcome {
             RunResult::Returned(ClaimOutcome::Granted(arrival)) => {
                 // Install the session even if the client has gone, because the other gate has given it up.
@@ -116,6 +117,7 @@ impl<N: Net> EventLoop<N> {
                 ResumeReason::GateLost.into()
             }
         };
+
         self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
     }
 

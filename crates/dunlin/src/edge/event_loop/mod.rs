@@ -131,6 +131,7 @@ impl<N: Net> EventLoop<N> {
         let timeout = shard.app.gate.request_timeout;
         let grace_ms = shard.app.gate.resume.map_or(0, |limits| limits.grace_ms);
         let tombstones_max = TOMBSTONES_MAX / shard.app.inboxes.len().max(1);
+
         Self {
             net,
             table: Table::new(),
@@ -206,7 +207,7 @@ impl<N: Net> EventLoop<N> {
     fn is_held(&mut self, now: Millis) -> bool {
         let until = self.held_until.unwrap_or_else(|| now.plus(ms(CATCH_UP_TIME)));
         let is_held = now < until && !self.table.is_empty() && self.shard.app.is_behind_on_revocations();
-        self.held_until = is_held.then_some(until);
+        self.held_until = if is_held { Some(until) } else { None };
         is_held
     }
 

@@ -39,6 +39,7 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn route_claim(&mut self, key: SlotKey, now: Millis) {
         let Some(claim) = self.table.get_mut(key).and_then(|slot| slot.agent.take_claim()) else { return };
         let Some(claim) = self.find_gate(key, claim, now) else { return };
+
         if usize::from(claim.token.shard) == self.shard.index {
             self.resume_claim(key, claim, now);
         } else if let Err(blocked) = self.shard.app.check_shard(&claim.token) {
@@ -51,6 +52,7 @@ impl<N: Net> EventLoop<N> {
             let Some(mut slot) = self.table.remove(key) else { return };
             let Some(mut conn) = slot.conn.take() else { return };
             self.net.deregister(&mut conn);
+
             let Slot { permit, unsent, agent, .. } = slot;
             let handoff = Box::new(Handoff { conn, permit, unsent, agent, claim });
             inbox.send(ShardMessage::Connection(handoff));
@@ -88,7 +90,10 @@ impl<N: Net> EventLoop<N> {
         let Ok(handoff) = handoff.downcast::<Handoff<N::Conn>>() else { return };
         let Handoff { conn, permit, mut unsent, mut agent, claim } = *handoff;
         agent.change_clock(now, &self.shard.app);
-        unsent.iter_mut().for_each(|unsent| unsent.progress_at = now);
+        if let Some(unsent) = &mut unsent {
+            unsent.progress_at = now;
+        }
+
         let key = self.table.insert(Slot::new(conn, permit, agent));
         if self.register(key, unsent) {
             self.schedule_timer(key, now.0.saturating_add(self.shard.app.gate.handshake_timeout_ms));
@@ -113,17 +118,20 @@ impl<N: Net> EventLoop<N> {
         if !self.awaits_answer(key) {
             return;
         }
+
         // Another gate may have claimed the session. Settle who owns it before anything changes it.
         let Some(claim) = self.take_back(key, claim, now) else { return };
         if self.is_back_by_own_url(&claim) {
             return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
         }
+
         let token = claim.token;
         let is_other_page = claim.is_other_page();
         // Check for a kick first, even a pending one, or the client could escape it with a new session.
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
             return self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, ending, ctx));
         }
+
         // Validate before `handle_reconnect`, so that a rejected client can't displace the connected one.
         if let Some(owner) = self.table.owner_of(&token)
             && let Some(session) = owner.agent.session_for_claim(&claim)
@@ -135,6 +143,7 @@ impl<N: Net> EventLoop<N> {
                     .run_agent(key, now, |agent, ctx| agent.prove_identity(step, session, claim, ctx));
             }
         }
+
         let owner = self.table.owner_of(&token);
         let (Some(owner), Some(secret)) = (owner, self.shard.app.tokens.secret()) else {
             let ending = ResumeReason::Unknown.into();
@@ -151,6 +160,7 @@ impl<N: Net> EventLoop<N> {
                 reason
             }
         };
+
         self.run_agent(key, now, |agent, ctx| agent.start_new_session(claim, reason.into(), ctx));
     }
 
@@ -172,12 +182,14 @@ impl<N: Net> EventLoop<N> {
         let Some(mut arrived) = self.table.remove(newcomer) else { return };
         let Some(mut conn) = arrived.conn.take() else { return };
         self.net.deregister(&mut conn);
+
         self.release_conn(owner, true, now);
         let Some(slot) = self.table.get_mut(owner) else { return };
         slot.conn = Some(conn);
         slot.permit = arrived.permit;
         slot.is_read_closed = arrived.is_read_closed;
         slot.has_unread_input = true;
+
         let is_registered = self.register(owner, arrived.unsent);
         self.run_agent(owner, now, |agent, ctx| {
             agent.adopt_connection(arrived.agent, grant, ctx);
@@ -185,6 +197,7 @@ impl<N: Net> EventLoop<N> {
                 agent.abort(&CloseReason::ByClient, ctx);
             }
         });
+
         // Bytes that arrived before the registration cause no event.
         if let Some(slot) = self.table.get_mut(owner) {
             slot.queue_read(owner, &mut self.read_queue);
@@ -240,10 +253,12 @@ impl<N: Net> EventLoop<N> {
         if !slot.agent.is_leaving() {
             slot.permit = None;
         }
+
         if let Some(mut conn) = slot.conn.take() {
             conn.shutdown_write();
             self.close_conn(conn, is_stuck, self.shard.app.gate.write_timeout_ms);
         }
+
         if let Some(slot) = self.table.get_mut(key)
             && slot.agent.has_work(false, &self.shard.app)
         {
@@ -257,7 +272,10 @@ impl<N: Net> EventLoop<N> {
         for _ in 0..DETACHED_ENDS_MAX {
             let is_over = self.detached.len() > limits.detached_max
                 || self.shard.detached_bytes.get() > limits.detached_bytes_max;
-            let Some(key) = self.detached.oldest().filter(|_| is_over) else { return };
+            if !is_over {
+                return;
+            }
+            let Some(key) = self.detached.oldest() else { return };
             self.run_agent(key, now, |agent, ctx| agent.end_detached(ResumeReason::Memory, false, ctx));
         }
     }

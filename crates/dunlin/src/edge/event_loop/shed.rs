@@ -18,7 +18,9 @@ impl<N: Net> EventLoop<N> {
         if asked.is_closed() || self.drain.is_some() {
             return;
         }
+
         let mut keys = fastrand::choose_multiple(self.table.keys(), EXAMINED_MAX);
+        // The sample is random, but its order isn't.
         fastrand::shuffle(&mut keys);
         let Some(is_gathered) = self.shard.app.cluster.get().map(|cluster| cluster.gathered()) else {
             return;
@@ -31,6 +33,7 @@ impl<N: Net> EventLoop<N> {
             })
         };
         let keys: Vec<_> = keys.into_iter().filter(can_leave).take(count).collect();
+
         for key in &keys {
             self.run_agent(*key, now, |agent, ctx| agent.ask_to_move(ctx));
         }

@@ -80,6 +80,7 @@ impl<N: Net> EventLoop<N> {
             drain.deadline = deadline;
             return;
         }
+
         let gate = &self.shard.app.gate;
         let remaining: VecDeque<SlotKey> = self.table.keys().into();
         let time_ms = ms(deadline.saturating_duration_since(Instant::now()));
@@ -100,6 +101,7 @@ impl<N: Net> EventLoop<N> {
             settled_at: now,
             offers: std::collections::BTreeMap::new(),
         }));
+
         if accepts_until.is_none() {
             self.net.stop_accepting();
         }
@@ -111,20 +113,23 @@ impl<N: Net> EventLoop<N> {
         let Some(drain) = self.drain.as_mut() else { return };
         let count = drain.pace.due(now).min(drain.remaining.len());
         let batch: Vec<SlotKey> = drain.remaining.drain(..count).collect();
-        if let Some(until) = drain.accepts_until.as_mut().filter(|_| drain.pace.is_over()) {
+
+        if let Some(until) = drain.accepts_until.as_mut()
+            && drain.pace.is_over()
+        {
             *until = (*until).min(now.plus(SETTLE_MS));
         }
         if self.shard.has_sent_on.swap(false, Ordering::Relaxed) {
             drain.settled_at = now.plus(RETURN_MS);
         }
         let settled_at = drain.settled_at;
-        if drain
-            .accepts_until
-            .take_if(|until| settled_at.clamp(*until, until.plus(RETURN_MS)) <= now)
-            .is_some()
+        if let Some(until) = drain.accepts_until
+            && settled_at.clamp(until, until.plus(RETURN_MS)) <= now
         {
+            drain.accepts_until = None;
             self.close_listeners(now);
         }
+
         for key in batch {
             self.drain_connection(key, now);
         }
@@ -175,14 +180,19 @@ impl<N: Net> EventLoop<N> {
     /// Offers sessions to other gates if their clients haven't moved in time.
     fn offer_sessions(&mut self, now: Millis) {
         let first = self.drain.as_mut().and_then(|drain| drain.offers.first_entry());
-        let Some(mut keys) = first.filter(|first| *first.key() <= now).map(|first| first.remove()) else {
+        let Some(first) = first else { return };
+        if *first.key() > now {
             return;
-        };
+        }
+
+        let mut keys = first.remove();
         keys.retain(|key| self.table.get_mut(*key).is_some_and(|slot| slot.agent.awaits_next_gate()));
         for key in &keys {
             self.run_agent(*key, now, |agent, ctx| agent.offer_session(ctx));
         }
-        if let Some(drain) = self.drain.as_mut().filter(|_| !keys.is_empty()) {
+        if let Some(drain) = self.drain.as_mut()
+            && !keys.is_empty()
+        {
             drain.offers.entry(now.plus(OFFER_INTERVAL_MS)).or_default().append(&mut keys);
         }
     }
@@ -192,22 +202,26 @@ impl<N: Net> EventLoop<N> {
         let Some(drain) = &mut self.drain else { return false };
         let deadline = drain.deadline;
         let is_accepting = drain.accepts_until.is_some();
+
         if drain.has_waiting && Instant::now() + WAIT_MARGIN >= deadline {
             drain.has_waiting = false;
             for key in self.table.keys() {
                 self.run_agent(key, now, |agent, ctx| agent.end_waiting(ctx));
             }
         }
+
         let calls = self.user.calls.count();
         if Instant::now() < deadline {
             return self.table.is_empty() && calls == 0 && !is_accepting;
         }
+
         for key in self.table.keys() {
             self.run_agent(key, now, |agent, ctx| {
                 agent.close(&CloseReason::Shutdown, ctx);
                 agent.abort(&CloseReason::Shutdown, ctx);
             });
         }
+
         if calls > 0 {
             tracing::warn!(calls, "canceled client calls that were still running at the shutdown deadline");
             self.shard.router.parts().losses.count(|losses| losses.calls += calls);

@@ -33,11 +33,13 @@ impl<N: Net> EventLoop<N> {
             Some(timer) if *timer == at => *timer = 0,
             _ => return,
         }
+
         let write_timeout_ms = self.shard.app.gate.write_timeout_ms;
         let Some(key) = self.table.key_at(index) else { return };
         if self.is_overdue(key, now) && !self.catch_up(key, now) {
             return self.schedule_timer(key, now.0);
         }
+
         let Some(slot) = self.table.get_mut(key) else { return };
         let write_deadline = slot.write_deadline(write_timeout_ms);
         let mut next = write_deadline;
@@ -50,6 +52,7 @@ impl<N: Net> EventLoop<N> {
                 next = Some(next.map_or(wanted, |deadline| deadline.min(wanted)));
             }
         });
+
         if let Some(next) = next {
             self.schedule_timer(key, next.0);
         }

@@ -49,6 +49,7 @@ impl Unsent {
             let written = write_all_now(conn, piece)?;
             part.advance(written);
             total += written;
+
             if part.is_empty() {
                 self.parts.pop_front();
             }
@@ -56,6 +57,7 @@ impl Unsent {
                 break;
             }
         }
+
         self.len -= total;
         Ok(total)
     }
@@ -69,7 +71,9 @@ pub(super) fn front(bytes: &[u8], len_max: usize) -> &[u8] {
 #[inline]
 pub(super) fn write_all_now(conn: &mut impl Conn, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
-    while let Some(rest) = bytes.get(written..).filter(|rest| !rest.is_empty()) {
+    while let Some(rest) = bytes.get(written..)
+        && !rest.is_empty()
+    {
         match conn.write(rest) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(len) => written += len,

@@ -157,7 +157,7 @@ fn continue_write(
     if written == out.front().len().min(WRITE_LEN_MAX) {
         unsent.write_to(conn, WRITE_LEN_MAX - written)?;
     }
-    Ok((unsent.len() > 0 || conn.has_buffered_output()).then_some(unsent))
+    Ok(if unsent.len() > 0 || conn.has_buffered_output() { Some(unsent) } else { None })
 }
 
 struct WriteProgress {

@@ -243,6 +243,7 @@ impl Resumable {
             // acknowledgement was lost. Commit that offer, because the client's counts now build on it.
             self.accept_offer();
         }
+
         // Only compute the replay here. If this response is lost, the retry needs the buffer unchanged.
         let mut replay = self.sent.replay_after(request.received).map_err(|error| {
             Denied::Over(match error {
@@ -252,11 +253,19 @@ impl Resumable {
         })?;
         // Pushes dropped from the send queue never reached the replay buffer, so add them separately.
         replay.lost += dropped - self.dropped_reported;
+
         let reason = match request.received {
             None => Some(ResumeReason::Reloaded),
-            Some(_) => (replay.lost > 0).then_some(ResumeReason::Overflow),
+            Some(_) => {
+                if replay.lost > 0 {
+                    Some(ResumeReason::Overflow)
+                } else {
+                    None
+                }
+            }
         };
         let returned = Returned::with_session(self.received.count(), replay, reason);
+
         // Fence off older connections now, but keep the old token valid until `accept_offer`.
         self.client = request.client;
         self.connection = request.connection;

@@ -49,23 +49,24 @@ impl Resumable {
             // An invalid count is detected later, when the client resumes the session.
             self.sent.handle_ack(received).ok();
         }
+
         let away_ms = self.absence.as_ref().map_or(0, |absence| now.since(absence.since));
-        let moved = MovedSession {
+        let mut moved = MovedSession {
             client: self.client,
             connection: self.connection,
             secret: token,
             received: self.received.count(),
             sent: self.sent.to_state(),
             away_ms,
-            unconfirmed: self.offer.as_ref().filter(|_| request.is_none()).map(|offer| Unconfirmed {
-                secret: offer.secret,
-                received: offer.received,
-                dropped: self.unreported(offer.dropped),
-            }),
+            unconfirmed: None,
         };
+
         if let Some(request) = request {
             self.client = request.client;
             self.connection = request.connection;
+        } else if let Some(offer) = &self.offer {
+            let dropped = self.unreported(offer.dropped);
+            moved.unconfirmed = Some(Unconfirmed { secret: offer.secret, received: offer.received, dropped });
         }
         moved
     }
@@ -87,10 +88,12 @@ impl Resumable {
             // No client sees this `returned`: the next resume replaces the offer before it's acknowledged.
             Box::new(Offer { secret, received, dropped, returned: session_ended(ResumeReason::Unknown) })
         });
+
         let sent = SentPackets::from_state(sent)?;
         let since = Millis(now.0.saturating_sub(away_ms));
         let until = now.plus(grace_ms.saturating_sub(away_ms));
         let absence = Absence::new(since, until, Loss::Closed, sent.kept_len());
+
         Some(Self {
             acks: AckDecoder::default(),
             received: ReceivedPackets::from_count(received),

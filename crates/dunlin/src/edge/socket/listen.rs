@@ -160,6 +160,7 @@ pub(crate) fn bind_shards(addr: &str, shards: usize) -> io::Result<(Vec<TcpListe
         .to_socket_addrs()?
         .next()
         .ok_or_else(|| io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name has no address"))?;
+
     if cfg!(not(target_os = "linux")) || shards == 1 {
         let first = bind(addr, false)?;
         let bound = first.local_addr()?;
@@ -170,6 +171,7 @@ pub(crate) fn bind_shards(addr: &str, shards: usize) -> io::Result<(Vec<TcpListe
         sockets.push(TcpListener::from_std(first));
         return Ok((sockets, bound));
     }
+
     // With `SO_REUSEPORT`, the bind would succeed even if another of this user's servers had the port, so
     // bind it exclusively first. Listening also detects a server that has bound the port but isn't listening
     // yet.
@@ -178,6 +180,7 @@ pub(crate) fn bind_shards(addr: &str, shards: usize) -> io::Result<(Vec<TcpListe
     let bound = alone.local_addr()?;
     // Dropping it is not enough: a child process that another thread is spawning has a copy until its `exec`.
     SockRef::from(&alone).shutdown(Shutdown::Both)?;
+
     let sockets =
         (0..shards).map(|_| bind(bound, true).map(TcpListener::from_std)).collect::<io::Result<_>>()?;
     Ok((sockets, bound))

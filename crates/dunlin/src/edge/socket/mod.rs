@@ -116,13 +116,15 @@ impl SocketNet {
                         limiter.reject_unlisted_proxy(from);
                         continue;
                     }
-                    let from = trusted.is_none().then_some(from);
+
+                    let from = if trusted.is_none() { Some(from) } else { None };
                     let Some(permit) = limiter.admit(from, now_ms) else { continue };
                     // Packets are written whole, so Nagle's algorithm would only delay them.
                     if let Err(error) = stream.set_nodelay(true) {
                         tracing::debug!(%error, "dropped a new connection: it was lost before it was accepted");
                         continue;
                     }
+
                     let tls = listener.bound.tls.as_ref();
                     let conn = match trusted {
                         None => SocketConn::new(stream, tls),
@@ -173,6 +175,7 @@ impl Net for SocketNet {
                     }
                     continue;
                 }
+
                 events.push(Event {
                     key,
                     is_readable: event.is_readable(),
@@ -189,14 +192,17 @@ impl Net for SocketNet {
         if now_ms < self.paused_until_ms {
             return None;
         }
+
         let count = self.listeners.len();
         for offset in 0..count {
             let at = (self.first + offset) % count;
-            let Some(listener) = self.listeners.get_mut(at).filter(|listener| listener.may_accept) else {
+            let Some(listener) = self.listeners.get_mut(at) else { continue };
+            if !listener.may_accept {
                 continue;
-            };
+            }
             match Self::accept_from(listener, &self.limiter, now_ms) {
                 Ok(Some(accepted)) => {
+                    // Start with the next listener next time, so that a busy one can't starve the others.
                     self.first = at + 1;
                     return Some(accepted);
                 }
@@ -212,7 +218,9 @@ impl Net for SocketNet {
     }
 
     fn check_listeners(&mut self) {
-        self.listeners.iter_mut().for_each(|listener| listener.may_accept = true);
+        for listener in &mut self.listeners {
+            listener.may_accept = true;
+        }
     }
 
     fn cover_shards(&mut self, is_selected: &dyn Fn(usize) -> bool) {

@@ -34,7 +34,8 @@ impl LoginDirectory {
     /// Returns the session if it is logged in, or is logging in, as this user.
     pub(crate) fn session_of_user(&self, id: SessionId, uid: &str) -> Option<Session> {
         self.shell.read(|state, _| {
-            Some(state.sessions.get(&id).filter(|entry| *entry.key.uid == *uid)?.session.clone())
+            let entry = state.sessions.get(&id)?;
+            if *entry.key.uid == *uid { Some(entry.session.clone()) } else { None }
         })
     }
 

@@ -183,7 +183,7 @@ impl<'a, 'de> Reader<'a, 'de> {
     fn peek_simple_string(&self) -> Option<&'de str> {
         let content = self.rest.strip_prefix('"')?.as_bytes();
         let len = content.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?;
-        self.rest.get(..len + 2).filter(|_| content.get(len) == Some(&b'"'))
+        if content.get(len) == Some(&b'"') { self.rest.get(..len + 2) } else { None }
     }
 
     /// The text of the next value, of any depth.
@@ -234,9 +234,10 @@ impl<'a, 'de> Reader<'a, 'de> {
 
     /// The tag of the next value, with its quotes.
     fn peek_tag(&self) -> Option<&'de str> {
-        let array =
-            self.rest.trim_ascii_start().strip_prefix('[').filter(|_| self.format == Format::Tagged)?;
-        let array = array.trim_ascii_start();
+        if self.format != Format::Tagged {
+            return None;
+        }
+        let array = self.rest.trim_ascii_start().strip_prefix('[')?.trim_ascii_start();
         array.get(..array.strip_prefix("\"$")?.find('"')? + 3)
     }
 
@@ -305,6 +306,7 @@ impl<'a, 'de> Reader<'a, 'de> {
                         visitor.visit_some(&mut *self)
                     }
                 };
+
                 if value.is_ok() {
                     self.close(end)?;
                 }

@@ -88,7 +88,7 @@ impl<'a> Probe<'a> {
     }
 
     fn note(self, visitor: &'static str, kind: Kind, names: Vec<String>) -> Stop {
-        let visitor = (!self.is_variant).then_some(visitor);
+        let visitor = if self.is_variant { None } else { Some(visitor) };
         self.finding.set(Some(Finding { visitor, kind, names }));
         Stop::Ended
     }
@@ -254,7 +254,7 @@ impl<'de> de::SeqAccess<'de> for Elements<'_> {
             return Ok(None);
         }
 
-        let path = self.part.probe.path.filter(|_| self.next == self.part.number);
+        let path = if self.next == self.part.number { self.part.probe.path } else { None };
         self.next += 1;
         seed.deserialize(Probe { path, ..self.part.probe }).map(Some)
     }

@@ -57,15 +57,19 @@ impl Actor {
         let mut alarm = pin!(sleep_until(Instant::now()));
         loop {
             let due = self.ticks.due();
-            if let Some(due) = due.filter(|due| *due != alarm.deadline()) {
+            if let Some(due) = due
+                && due != alarm.deadline()
+            {
                 alarm.as_mut().reset(due);
             }
+
             let next = tokio::select! {
                 biased;
                 control = self.controls.recv() => control.map_or(Next::End, Next::Control),
                 () = alarm.as_mut(), if due.is_some() => Next::Ticks,
                 job = self.jobs.recv(), if self.is_open => job.map_or(Next::Close, Next::Job),
             };
+
             match next {
                 Next::Control(control) => {
                     let is_last = control.stage == Some(Stage::Shutdown);

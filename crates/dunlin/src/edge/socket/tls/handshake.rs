@@ -74,6 +74,7 @@ impl Handshake {
                     return Err(error);
                 }
             };
+
             self.input.drain(..discard);
             len -= discard;
             if is_waiting {

@@ -144,9 +144,11 @@ impl Records {
             if len > RECORD_LEN_MAX {
                 return Err(Error::PeerSentOversizedRecord);
             }
+
             let Some(record) = rest.get_mut(..len) else { break };
             let data = self.handle_record(record)?;
             if !data.is_empty() {
+                // Records are decrypted in place, so move the plaintext next to that of the previous ones.
                 let start = data.as_ptr().addr() - base;
                 let data_len = data.len();
                 buffer.copy_within(start..start + data_len, done.plaintext_len);
@@ -163,15 +165,18 @@ impl Records {
         else {
             return Ok(&[]);
         };
+
         let kind = ContentType::from(kind);
         let version = u16::from_be_bytes([major, minor]).into();
         // The TLS 1.3 cipher assumes this type without checking it.
         if self.is_tls13() && kind != ContentType::ApplicationData {
             return Err(unexpected(kind));
         }
+
         let plain =
             self.decrypter.decrypt(InboundOpaqueMessage::new(kind, version, payload), self.received)?;
         self.received += 1;
+
         match (plain.typ, plain.payload) {
             (ContentType::Handshake, part @ [_, ..]) if self.is_tls13() => self.handle_key_update(part)?,
             (ContentType::Handshake, part @ [_, ..]) => self.handle_client_hello(part)?,
@@ -186,6 +191,7 @@ impl Records {
             (ContentType::Alert, &[level, description]) => self.check_alert(level, description.into())?,
             (kind, _) => return Err(unexpected(kind)),
         }
+
         if self.without_data == WITHOUT_DATA_MAX {
             return Err(PeerMisbehaved::TooManyEmptyFragments.into());
         }
@@ -216,6 +222,7 @@ impl Records {
         if self.renegotiation != Renegotiation::NotRequested {
             return Err(PeerMisbehaved::TooManyRenegotiationRequests.into());
         }
+
         let message = [&std::mem::take(&mut self.fragment), part].concat();
         let len = match message[..] {
             [CLIENT_HELLO, 0, high, low, ..] => 4 + usize::from(u16::from_be_bytes([high, low])),
@@ -225,6 +232,7 @@ impl Records {
         if !(message.len()..=PLAINTEXT_LEN_MAX).contains(&len) {
             return Err(unexpected(ContentType::Handshake));
         }
+
         if message.len() == len {
             self.renegotiation = Renegotiation::Requested;
         } else {

@@ -85,17 +85,21 @@ impl<S: Read + Write> TlsStream<S> {
             if matches!(self.stage, Stage::Over) || buffer.len() <= partial_len {
                 return Ok(0);
             }
+
+            // Leave space at the front for the incomplete record, which is copied only if more bytes arrive.
             let (front, room) = buffer.split_at_mut(partial_len);
             let len = self.socket.read(room)?;
             if len == 0 {
                 return Ok(0);
             }
             self.is_buffer_filled = len == room.len();
+
             front.copy_from_slice(&mem::take(&mut self.partial));
             let plaintext_len = match self.handle_input(buffer.split_at_mut(partial_len + len).0) {
                 Ok(len) => len,
                 Err(error) => return self.finish(error),
             };
+
             // Input can cause output. Return the plaintext even if writing that output fails.
             let flushed = self.flush();
             if plaintext_len > 0 {
