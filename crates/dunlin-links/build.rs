@@ -1,5 +1,5 @@
-//! Generates the gRPC client and server for the messages in `src/frame.rs`, so that no protoc and no `.proto`
-//! file is needed.
+//! Generates the gRPC client and server for the frames of `dunlin-cluster-proto`, so that no protoc and no
+//! `.proto` file is needed.
 
 use tonic_build::manual::{Builder, Method, Service};
 
@@ -7,8 +7,8 @@ fn main() {
     let open = Method::builder()
         .name("open")
         .route_name("Open")
-        .input_type("crate::frame::Batch")
-        .output_type("crate::frame::Batch")
+        .input_type("dunlin_cluster_proto::frame::Batch")
+        .output_type("dunlin_cluster_proto::frame::Batch")
         .codec_path("crate::link::BatchCodec")
         .client_streaming()
         .server_streaming()
@@ -16,8 +16,8 @@ fn main() {
     let ask = Method::builder()
         .name("ask")
         .route_name("Ask")
-        .input_type("crate::frame::Batch")
-        .output_type("crate::frame::Batch")
+        .input_type("dunlin_cluster_proto::frame::Batch")
+        .output_type("dunlin_cluster_proto::frame::Batch")
         .codec_path("crate::link::BatchCodec")
         .build();
     let link = Service::builder()

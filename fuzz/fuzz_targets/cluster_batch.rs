@@ -1,8 +1,7 @@
 //! Arbitrary batches of frames between nodes: no panic, and a decoded batch can be encoded and decodes to the same value.
 #![no_main]
 
-use dunlin_links::frame::Batch;
-use dunlin_links::limits::BATCH_FRAMES_MAX;
+use dunlin_cluster_proto::frame::{BATCH_FRAMES_MAX, Batch};
 use libfuzzer_sys::fuzz_target;
 use prost::Message;
 

@@ -10,6 +10,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::Answer;
 use dunlin_ids::NodeId;
 use dunlin_registry::Registry;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
@@ -23,7 +24,6 @@ use tonic::service::RoutesBuilder;
 
 use crate::config::ClusterConfig;
 use crate::core::Replay;
-use crate::frame::Answer;
 use crate::host::{Host, LinkHandler};
 pub use crate::link::{BatchStream, FrameSender, redial_backoff};
 use crate::link::{IncomingLink, Peer, Sequence, send_alive};

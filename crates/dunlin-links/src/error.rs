@@ -23,21 +23,6 @@ pub enum SendError {
     Overloaded,
 }
 
-/// An error decoding frames from another node.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum FrameError {
-    /// A frame in the batch is malformed or incomplete.
-    #[error("malformed batch of frames")]
-    NoFrame,
-    /// The batch has more frames than [`BATCH_FRAMES_MAX`](crate::limits::BATCH_FRAMES_MAX).
-    #[error("the batch has more than {} frames", crate::limits::BATCH_FRAMES_MAX)]
-    TooMany,
-    /// The protobuf encoding is invalid.
-    #[error("malformed frame")]
-    Decode(#[from] prost::DecodeError),
-}
-
 /// An error starting a cluster node.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]

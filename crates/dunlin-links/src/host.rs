@@ -3,13 +3,13 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Call, Frame, Outcome, Refusal};
 use dunlin_registry::nodes::{NodeFault, RoomVersion};
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::core::IsolationRule;
-use crate::frame::{Call, Frame, Outcome, Refusal};
 use crate::link::{IncomingLink, Peer};
 
 /// Owns a node's sessions and services, and handles the frames from its links. Methods must not block or

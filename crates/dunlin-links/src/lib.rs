@@ -9,7 +9,7 @@
 //! - `membership.rs`: which nodes are alive. `relay.rs`: registry access through another node. `waits.rs`:
 //!   the timeouts derived from [`Timing`].
 //! - `fitness.rs`: this node's faults, and whether they make it *unfit* (unhealthy).
-//! - [`frame`]: the messages between nodes. `link.rs` and its folder: the streams that carry them.
+//! - `link.rs` and its folder: the streams that carry [frames](dunlin_cluster_proto::frame) between nodes.
 //! - [`core`]: pure logic with no IO, clock or randomness, such as selecting the node for a call.
 //! - `net.rs` and its folder: connections, over TCP or in memory. `tls.rs`: TLS between nodes. `port.rs`: the
 //!   cluster port. `plain_text.rs` keeps it off the internet unless it has TLS.
@@ -27,7 +27,6 @@ mod config;
 pub mod core;
 mod error;
 mod fitness;
-pub mod frame;
 mod host;
 pub mod limits;
 mod link;
@@ -49,7 +48,7 @@ mod waits;
 
 pub use cluster::{Cluster, StartOptions};
 pub use config::{ClusterConfig, Offer, Timing, VoterConfig};
-pub use error::{FrameError, SendError, StartError};
+pub use error::{SendError, StartError};
 pub use host::{Host, LinkHandler, Loss};
 pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingAnswer};
 pub use net::{Io, Listening, MemoryNetwork, Network, TcpNetwork};

@@ -37,12 +37,6 @@ pub(crate) const BATCHES_AHEAD_MAX: usize = 16;
 /// largest client packet.
 pub const MESSAGE_LEN_MAX: usize = 20 * 1024 * 1024;
 
-/// The maximum number of frames in a received batch. A batch of valid frames hits the size limit first.
-pub const BATCH_FRAMES_MAX: usize = 65_536;
-
-/// A frame's approximate size in bytes, excluding its payload.
-pub const FRAME_OVERHEAD: usize = 32;
-
 /// The maximum number of sessions per frame. Longer lists are split into several frames.
 pub const FRAME_SESSIONS_MAX: usize = 16_384;
 

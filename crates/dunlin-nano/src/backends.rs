@@ -13,11 +13,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::{Answer, Call, Close, Ended, Frame, Outcome, Said};
 use dunlin_files::chain;
 use dunlin_ids::SessionId;
 use dunlin_links::Peer;
 use dunlin_links::bridge::{BridgedPeer, LocalNode, address, redial_backoff};
-use dunlin_links::frame::{Answer, Call, Close, Ended, Frame, Outcome, Said};
 use dunlin_registry::nodes::NodeRecord;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::Frame;
 use dunlin_links::Timing;
 use dunlin_links::bridge::BatchStream;
-use dunlin_links::frame::Frame;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};

@@ -4,9 +4,9 @@
 //! its session IDs are signed.
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::{Call, Ended, Outcome, Push, Refusal, Reply};
 use dunlin_ids::{NodeId, SessionId};
 use dunlin_links::bridge::address;
-use dunlin_links::frame::{Call, Ended, Outcome, Push, Refusal, Reply};
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use prost::Message as _;
 

@@ -10,8 +10,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use dunlin_cluster_proto::frame::{Call, Client, Frame, Said};
 use dunlin_ids::SessionId;
-use dunlin_links::frame::{Call, Client, Frame, Said};
 use dunlin_links::limits::WAITING_CALLS_MAX;
 
 use crate::convert::{self, UnaryCall};
@@ -171,7 +171,7 @@ impl GateSessions {
 
 #[cfg(test)]
 mod tests {
-    use dunlin_links::frame::{Answer, Outcome, Reply};
+    use dunlin_cluster_proto::frame::{Answer, Outcome, Reply};
 
     use super::*;
 

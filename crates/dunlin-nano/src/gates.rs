@@ -17,11 +17,11 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::Frame;
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use dunlin_links::LinkHandler;
 use dunlin_links::bridge::{BatchStream, FrameSender, LocalNode, redial_backoff};
-use dunlin_links::frame::Frame;
 use dunlin_links::limits::HELLO_TIMEOUT;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};

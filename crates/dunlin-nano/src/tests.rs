@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::{Answer, Call, Close, Outcome, Push, Said};
 use dunlin_ids::SessionId;
 use dunlin_links::Lost;
-use dunlin_links::frame::{Answer, Call, Close, Outcome, Push, Said};
 use tokio::time::{Instant, sleep};
 
 use crate::convert::ended;

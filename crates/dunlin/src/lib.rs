@@ -207,7 +207,8 @@ pub use dunlin_client::{
     ChannelItem, ChannelPosition, Erasure, ItemPage, Members, Received, StayEnd, SubscribeOptions,
     Subscription, SubscriptionError, SubscriptionEvent, SyncError, Synced,
 };
-pub use dunlin_directory::{LoginToken, RoomToken};
+pub use dunlin_cluster_proto::logins::LoginToken;
+pub use dunlin_cluster_proto::rooms::RoomToken;
 pub use dunlin_files::{CertificateWarning, UsedCertificate};
 #[cfg(feature = "cluster")]
 pub use dunlin_ids::NodeId;

@@ -14,10 +14,9 @@ const ARROWS: &[Arrows] = &[
     Arrows::of("dunlin-wire", &[], &[]),
     Arrows::of("dunlin-poll", &[], &[]),
     Arrows::of("dunlin-ids", &[], &[]),
-    Arrows::of("dunlin-directory", &["dunlin-ids"], &[]),
+    Arrows::of("dunlin-cluster-proto", &["dunlin-ids"], &[]),
     Arrows::of("dunlin-files", &[], &[]),
     Arrows::of("dunlin-gen", &[], &[]),
-    Arrows::of("dunlin-handover", &["dunlin-ids"], &[]),
     Arrows::of("dunlin-http", &["dunlin-net"], &[]),
     Arrows::of("dunlin-net", &[], &[]),
     Arrows::of("dunlin-raftpb", &[], &[]),
@@ -47,6 +46,7 @@ const ARROWS: &[Arrows] = &[
     Arrows::of(
         "dunlin-links",
         &[
+            "dunlin-cluster-proto",
             "dunlin-files",
             "dunlin-ids",
             "dunlin-net",
@@ -58,7 +58,7 @@ const ARROWS: &[Arrows] = &[
     ),
     Arrows::of(
         "dunlin-nano",
-        &["dunlin-files", "dunlin-ids", "dunlin-links", "dunlin-registry"],
+        &["dunlin-cluster-proto", "dunlin-files", "dunlin-ids", "dunlin-links", "dunlin-registry"],
         &["dunlin-net"],
     ),
     Arrows::of("dunlin-macros", &[], &[]),
@@ -67,9 +67,8 @@ const ARROWS: &[Arrows] = &[
         "dunlin",
         &[
             "dunlin-client",
-            "dunlin-directory",
+            "dunlin-cluster-proto",
             "dunlin-files",
-            "dunlin-handover",
             "dunlin-ids",
             "dunlin-links",
             "dunlin-macros",
@@ -210,6 +209,7 @@ const ARROWS: &[Arrows] = &[
             "dunlin-api",
             "dunlin-channels",
             "dunlin-client",
+            "dunlin-cluster-proto",
             "dunlin-jwt",
             "dunlin-links",
             "dunlin-matchmaking",
@@ -304,9 +304,8 @@ const CLUSTER: &[&str] =
     &["dunlin-links", "dunlin-raft", "dunlin-rafthttp", "dunlin-registry", "h2", "hyper", "prost", "tonic"];
 
 /// Crates with those that they must not depend on, not even indirectly.
-const BANS: [(&str, &[&str]); 6] = [
-    ("dunlin-directory", SIDE_EFFECTS),
-    ("dunlin-handover", SIDE_EFFECTS),
+const BANS: [(&str, &[&str]); 5] = [
+    ("dunlin-cluster-proto", SIDE_EFFECTS),
     ("dunlin-raft", SIDE_EFFECTS),
     ("dunlin-wire", SIDE_EFFECTS),
     ("dunlin-replicated", &["dunlin", "dunlin-registry", "tonic"]),

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::Hello;
 use dunlin_net::own_addresses;
 use dunlin_registry::grpc::{self, RemoteRegistry};
 use dunlin_registry::nodes::{
@@ -27,7 +28,6 @@ use crate::bridge::{ForeignNodes, LocalNode, StartBridge};
 use crate::config::{ClusterConfig, Offer};
 use crate::error::StartError;
 use crate::fitness::{Monitor, Observed};
-use crate::frame::Hello;
 use crate::host::Host;
 use crate::link::{Dialer, IncomingLinks, KnownGroup, service};
 use crate::missing::Reporter;

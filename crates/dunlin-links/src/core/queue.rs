@@ -2,7 +2,8 @@
 
 use std::collections::VecDeque;
 
-use crate::frame::{Batch, Frame};
+use dunlin_cluster_proto::frame::{Batch, Frame};
+
 use crate::limits::{BATCH_LEN_MAX, LINK_QUEUE_LEN_MAX};
 
 /// Why a frame was not queued.
@@ -130,11 +131,10 @@ impl FrameQueue {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use dunlin_cluster_proto::frame::{Call, Ended, FRAME_OVERHEAD, Said};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::frame::{Call, Ended, Said};
-    use crate::limits::FRAME_OVERHEAD;
 
     fn call(id: u64, len: usize) -> Frame {
         Call { id, body: Bytes::from(vec![0; len]), ..Call::default() }.into()

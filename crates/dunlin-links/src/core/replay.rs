@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use dunlin_cluster_proto::frame::{Frame, Gap, Position, Said};
+
 use super::QueueError;
-use crate::frame::{Frame, Gap, Position, Said};
 use crate::limits::{
     ACK_LEN, BATCH_LEN_MAX, FRAME_SESSIONS_MAX, LARGE_FRAMES_LEN_MAX, LINK_QUEUE_LEN_MAX, MESSAGE_LEN_MAX,
     SHORT_ANSWER_LEN_MAX, SMALL_FRAME_LEN_MAX, STALLS_MAX,
@@ -249,15 +250,16 @@ impl Receipt {
 
 #[cfg(test)]
 mod tests {
+    use dunlin_cluster_proto::frame::{Answer, Close, Late, Parting, Ping, Push};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::frame::{Answer, Close, Late, Parting, Ping, Push};
 
     #[test]
     fn a_frame_that_no_connection_can_carry_does_not_block_the_link_for_good() {
         let mut backlog = Backlog::default();
-        let oversized = crate::frame::Call { body: vec![0; MESSAGE_LEN_MAX].into(), ..Default::default() };
+        let oversized =
+            dunlin_cluster_proto::frame::Call { body: vec![0; MESSAGE_LEN_MAX].into(), ..Default::default() };
         assert_eq!(backlog.push(oversized.into()), Err(QueueError::Full));
         backlog.push(push(1, 1)).unwrap();
         let resumes = (0..100).take_while(|_| backlog.poll_frame().is_some() && backlog.handle_link(0));

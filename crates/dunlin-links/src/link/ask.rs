@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::{Answer, Batch, Call, Outcome, Reply, Said};
 use dunlin_ids::NodeId;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Error as ConnectError};
@@ -11,7 +12,6 @@ use tonic::{Code, Status};
 
 use super::generated::link_client::LinkClient;
 use super::incoming::IncomingLinks;
-use crate::frame::{Answer, Batch, Call, Outcome, Reply, Said};
 use crate::limits::MESSAGE_LEN_MAX;
 use crate::net::{Connector, TcpNetwork};
 use crate::tls::{Tls, TlsConfig, TlsError};

@@ -1,11 +1,10 @@
 //! Encodes batches as gRPC messages, and enforces limits when decoding them.
 
 use bytes::Buf as _;
+use dunlin_cluster_proto::frame::Batch;
 use prost::Message as _;
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-
-use crate::frame::Batch;
 
 /// The codec for both directions.
 #[derive(Debug, Clone, Copy, Default)]

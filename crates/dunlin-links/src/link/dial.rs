@@ -6,6 +6,7 @@ use std::io;
 use std::iter::successors;
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Alive, Frame, Hello, Position, Said};
 use dunlin_files::chain;
 use dunlin_net::Backoff;
 use dunlin_registry::nodes::NodeState;
@@ -23,7 +24,6 @@ use super::sender::{BatchStream, FrameSender};
 use super::sequence::Sequence;
 use crate::bridge::LocalNode;
 use crate::core::{DialFailure, Receipt, Replay};
-use crate::frame::{Alive, Frame, Hello, Position, Said};
 use crate::host::{Host, Loss, settled};
 use crate::limits::{
     CALL_DELAY, FRAME_SESSIONS_MAX, MESSAGE_LEN_MAX, NEXT_ADDRESS_DELAY, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN,

@@ -8,6 +8,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Batch, Draining, Frame, Hello, Ping, Pong, Position, Said};
 use dunlin_ids::NodeId;
 use futures_util::StreamExt as _;
 use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _};
@@ -18,7 +19,6 @@ use super::sender::FrameSender;
 use super::sequence::Sequence;
 use crate::bridge::LocalNode;
 use crate::core::{Liveness, Receipt, Sign, until_fallback_ping, until_next_ping};
-use crate::frame::{Batch, Draining, Frame, Hello, Ping, Pong, Position, Said};
 use crate::host::settled;
 use crate::limits::BATCHES_AHEAD_MAX;
 use crate::membership::Membership;

@@ -4,6 +4,7 @@
 
 use std::io;
 
+use dunlin_cluster_proto::frame::{Answer, Batch, Outcome, Refusal, Said};
 use futures_util::{Stream, StreamExt as _, stream};
 use prost::Message as _;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
@@ -12,7 +13,6 @@ use tokio::time::timeout;
 use tokio_util::codec::LengthDelimitedCodec;
 
 use super::exchange::{Batches, Cause};
-use crate::frame::{Answer, Batch, Outcome, Refusal, Said};
 use crate::limits::{BATCH_LEN_MAX, HELLO_TIMEOUT, MESSAGE_LEN_MAX};
 use crate::net::Io;
 

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use dunlin_cluster_proto::frame::{Answer, Batch, Frame, Hello, Parting, Said};
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use dunlin_net::LogLimit;
@@ -27,7 +28,6 @@ use super::sequence::Sequence;
 use crate::bridge::LocalNode;
 use crate::core::{Receipt, Replay};
 use crate::error::SendError;
-use crate::frame::{Answer, Batch, Frame, Hello, Parting, Said};
 use crate::host::{LinkHandler, settled};
 use crate::limits::{ANSWER_DELAY, HELLO_TIMEOUT, MESSAGE_LEN_MAX};
 use crate::net::Io;
@@ -39,8 +39,8 @@ pub struct IncomingLink {
     name: String,
     sequence: Arc<Sequence>,
     is_bridged: bool,
-    /// The last call named in a [`Hurry`](crate::frame::Hurry). The queue's lock synchronizes it with
-    /// responses.
+    /// The last call named in a [`Hurry`](dunlin_cluster_proto::frame::Hurry). The queue's lock synchronizes
+    /// it with responses.
     hurried: AtomicU64,
 }
 
@@ -86,7 +86,8 @@ impl IncomingLink {
     }
 
     /// Sends a frame, in order. Between connections, the frame is buffered for the next one. If a push is
-    /// rejected with [`SendError::Overloaded`], its sessions receive a [`Gap`](crate::frame::Gap).
+    /// rejected with [`SendError::Overloaded`], its sessions receive a
+    /// [`Gap`](dunlin_cluster_proto::frame::Gap).
     ///
     /// # Errors
     ///
@@ -95,8 +96,8 @@ impl IncomingLink {
         self.sequence.send(frame.into(), || false)
     }
 
-    /// Sends the response to a [patient](crate::frame::Call::is_patient) call. A busy link delays it for
-    /// batching, unless the node has asked for it.
+    /// Sends the response to a [patient](dunlin_cluster_proto::frame::Call::is_patient) call. A busy link
+    /// delays it for batching, unless the node has asked for it.
     ///
     /// # Errors
     ///

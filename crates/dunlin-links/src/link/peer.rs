@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::{Answer, Call, Frame, Hurry, Outcome, Position};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use parking_lot::Mutex;
@@ -17,7 +18,6 @@ use super::sender::FrameSender;
 use super::sequence::Sequence;
 use crate::core::{Candidate, LinkState, PeerState};
 use crate::error::SendError;
-use crate::frame::{Answer, Call, Frame, Hurry, Outcome, Position};
 use crate::limits::WAITING_CALLS_MAX;
 
 /// The link ended before a call's response arrived. The call may or may not have been handled.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::{Batch, Frame};
 use futures_util::Stream;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -15,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::core::{Batching, FrameQueue, QueueError};
 use crate::error::SendError;
-use crate::frame::{Batch, Frame};
 
 /// Sends frames on one link.
 #[derive(Debug, Default)]

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Frame, Position};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::sender::FrameSender;
 use crate::core::{Backlog, QueueError, Replay};
 use crate::error::SendError;
-use crate::frame::{Frame, Position};
 
 /// The frames that one end of a link sends, over all of its connections.
 #[derive(Debug)]

@@ -6,8 +6,8 @@ mod replay;
 
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::{Call, Outcome, Push, Said};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Call, Outcome, Push, Said};
 use dunlin_links::{ClusterConfig, Lost, Network as _, SendError};
 use dunlin_registry::Consistency;
 use dunlin_registry::nodes::{NodeRecord, missing_links};

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_links::frame::{Answer, Call, Frame, Outcome, Reply, Said};
+use dunlin_cluster_proto::frame::{Answer, Call, Frame, Outcome, Reply, Said};
 use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, Loss, MemoryNetwork, Offer, Peer, StartError,
     StartOptions,

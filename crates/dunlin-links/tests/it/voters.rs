@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use dunlin_links::frame::{Call, Outcome};
+use dunlin_cluster_proto::frame::{Call, Outcome};
 use dunlin_links::{ClusterConfig, StartError, Timing, TlsConfig, VoterConfig};
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Lock, Registry as _, RegistryExt as _};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_links::frame::{Answer, Call, Frame, Outcome, Refusal, Reply, Said};
+use dunlin_cluster_proto::frame::{Answer, Call, Frame, Outcome, Refusal, Reply, Said};
 use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartOptions,
 };

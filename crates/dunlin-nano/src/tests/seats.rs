@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin_links::frame::{Push, Said};
+use dunlin_cluster_proto::frame::{Push, Said};
 use tokio::time::sleep;
 
 use super::go::{Go, Received};

@@ -14,9 +14,10 @@ pub(super) mod session_calls;
 
 use std::sync::Arc;
 
-use dunlin_directory::CallKey;
+use dunlin_cluster_proto::frame;
+use dunlin_cluster_proto::keys::CallKey;
 use dunlin_ids::NodeId;
-use dunlin_links::{Lost, Peer, PendingAnswer, SendError, frame};
+use dunlin_links::{Lost, Peer, PendingAnswer, SendError};
 
 use self::order::{Destination, Login, Position, Stage};
 use super::keys::Keys;

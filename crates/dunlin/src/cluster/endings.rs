@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::Holding;
 use dunlin_ids::NodeId;
-use dunlin_links::frame::Holding;
 use parking_lot::Mutex;
 
 use super::keys::Keys;

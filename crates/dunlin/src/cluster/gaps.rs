@@ -2,7 +2,7 @@
 //!
 //! Links deliver each push once and in order, even across reconnects. Whatever they can't deliver is reported
 //! here on the gate, in order with that node's pushes. The causes are a lost link
-//! (`hub/outgoing.rs`), a [`Gap`] frame, or an interrupted handover (`dunlin-handover`). The
+//! (`hub/outgoing.rs`), a [`Gap`] frame, or an interrupted handover (`handover.rs`). The
 //! client receives `$room.lost` for its rooms on that node, then `$session.gap`. Both are normal pushes, so
 //! they are queued for an offline client and follow a session to its next gate.
 //!
@@ -10,8 +10,8 @@
 
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Gap, Holding, RoomState};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Gap, Holding, RoomState};
 use dunlin_registry::nodes::NodeRecord;
 
 use super::mesh::Mesh;

@@ -1,4 +1,4 @@
-//! Session handover between gates. `dunlin-handover` makes the decisions, and this module executes them.
+//! Session handover between gates. `dunlin-cluster-proto` decides, and this module executes its decisions.
 //! `docs/design/008-moving-sessions.md` describes the protocol and the lock order.
 //!
 //! - The rest of the cluster calls `handover/subsystem.rs`. The shards, whose agents freeze and resume
@@ -24,11 +24,12 @@ mod timers;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
-use dunlin_handover::event::Event;
-use dunlin_handover::{Residence, Revocation, Time};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::frame::{Claimed, Client, Revoke, RoomState};
+use dunlin_cluster_proto::handover::event::Event;
+use dunlin_cluster_proto::handover::{Residence, Revocation};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Claimed, Client, Revoke, RoomState};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;

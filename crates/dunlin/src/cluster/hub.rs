@@ -16,8 +16,8 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
+use dunlin_cluster_proto::frame::Said;
 use dunlin_links::Cluster as Links;
-use dunlin_links::frame::Said;
 use parking_lot::RwLock;
 
 pub(crate) use self::links::{HubSettings, LinkEvents};

@@ -1,13 +1,12 @@
 //! Key affinity for [`App::dispatch_by`](crate::App::dispatch_by): calls with the same key go to the same
 //! node, even as other nodes start and stop. That node *keeps* the key.
 //!
-//! - `keys/node.rs` runs the key directory on nodes with services, and `keys/frames.rs` encodes its messages.
+//! - `keys/node.rs` runs the key directory on nodes with services.
 //! - `keys/known.rs` caches key locations on a gate.
 //!
 //! On a cache miss, a gate asks the node that the key's hash selects. That node either starts keeping the key
 //! or names the node that does. Every call carries its key, so the keeper knows how long sessions use it.
 
-mod frames;
 mod known;
 mod node;
 
@@ -15,13 +14,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin_directory::CallKey;
+use dunlin_cluster_proto::frame::Said;
+use dunlin_cluster_proto::keys::{CallKey, KeyMessage};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::Said;
 use dunlin_registry::nodes::{NodeTable, features};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::frames::message_of;
 use self::known::KnownKeys;
 use self::node::KeyNode;
 use super::mesh::Mesh;
@@ -207,7 +205,7 @@ impl Subsystem for Arc<Keys> {
     }
 
     fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
-        let (Some(message), Some(node)) = (message_of(&said), self.node.get()) else {
+        let (Some(message), Some(node)) = (KeyMessage::from_frame(&said), self.node.get()) else {
             return Some(said);
         };
         node.with(|state, now| state.directory.handle_message(now, sender.node(), message));

@@ -10,8 +10,8 @@ mod journal;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame;
 use dunlin_ids::NodeId;
-use dunlin_links::frame;
 use dunlin_registry::nodes::NodeRecord;
 use futures_util::future::join_all;
 use parking_lot::Mutex;

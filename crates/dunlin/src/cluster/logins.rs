@@ -1,22 +1,22 @@
 //! Cluster-wide logins: one login per user across all gates.
 //!
-//! This file connects the login directory to the cluster. `logins/frames.rs` encodes its messages,
-//! `logins/users.rs` reaches users on any gate, and `logins/pushes.rs` delivers their pushes.
+//! This file connects the login directory to the cluster. `logins/users.rs` reaches users on any gate, and
+//! `logins/pushes.rs` delivers their pushes.
 
-mod frames;
 mod pushes;
 mod users;
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::{Arc, Weak};
 
-use dunlin_directory::{Located, Message, Placement, Raise, Time, View};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::directory::{Placement, Raise, View};
+use dunlin_cluster_proto::frame::Said;
+use dunlin_cluster_proto::logins::{Located, Message};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::Said;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
 use tokio::time::Instant;
 
-use self::frames::{frame_of, message_of};
 use self::pushes::UserPushes;
 use self::users::REACH_USER;
 use super::gaps::Gaps;
@@ -103,7 +103,7 @@ impl UserLogins {
     /// Returns the frame if it isn't for the login directory.
     fn pass_to_directory(&self, sender: Sender<'_>, frame: Said) -> Option<Said> {
         let Some(logins) = &self.directory else { return Some(frame) };
-        match message_of(frame) {
+        match Message::from_frame(frame) {
             Ok(message) => {
                 logins.with(|state, now| state.directory.handle_message(now, sender.node(), message));
                 None
@@ -167,7 +167,7 @@ impl Subsystem for Arc<UserLogins> {
 
 impl LoginCluster for UserLogins {
     fn send_login(&self, to: NodeId, message: Message) {
-        self.mesh.send_directory(to, message.is_for_owner(), frame_of(message));
+        self.mesh.send_directory(to, message.is_for_owner(), message.into());
     }
 
     fn reach_user<'a>(&'a self, uid: &'a str, action: UserAction<'a>) -> BoxFuture<'a, Result<ReachedUser>> {

@@ -25,8 +25,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use dunlin_cluster_proto::frame::Frame;
 use dunlin_ids::NodeId;
-use dunlin_links::frame::Frame;
 use dunlin_links::{Cluster as Links, Waits};
 use dunlin_registry::nodes::{NodeRecord, NodeRole, NodeState, NodeTable, features};
 use parking_lot::Mutex;

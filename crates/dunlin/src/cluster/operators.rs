@@ -4,7 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_links::{AskError, NodeClient, TlsConfig, TlsError, frame};
+use dunlin_cluster_proto::frame;
+use dunlin_links::{AskError, NodeClient, TlsConfig, TlsError};
 use dunlin_registry::Consistency;
 use dunlin_registry::store::KeyRange;
 use serde::de::DeserializeOwned;

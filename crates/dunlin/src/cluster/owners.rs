@@ -3,9 +3,10 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin_directory::{Proposer, Raise, Time, View};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::directory::{Proposer, Raise, View};
+use dunlin_cluster_proto::frame::Owners;
 use dunlin_ids::NodeId;
-use dunlin_links::frame::Owners;
 use dunlin_registry::nodes::NodeTable;
 use dunlin_registry::store::{Compare, Compared, EventKind, KeyRange, KeyValue, Put, Relation, Txn, TxnStep};
 use dunlin_registry::{Consistency, Registry, RegistryError, RegistryExt as _, Watch};

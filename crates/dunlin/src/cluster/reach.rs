@@ -28,8 +28,8 @@ mod subscribers;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::Said;
 use dunlin_ids::NodeId;
-use dunlin_links::frame::Said;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};

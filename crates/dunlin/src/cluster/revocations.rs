@@ -6,9 +6,9 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame;
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
-use dunlin_links::frame;
 use dunlin_registry::store::{
     Compare, Compared, EventKind, KeyRange, KeyValue, Put, Relation, Txn, TxnOperation, TxnStep,
 };

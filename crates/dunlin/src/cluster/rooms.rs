@@ -1,7 +1,7 @@
 //! Distributes rooms across nodes.
 //!
-//! - `rooms/node.rs` runs the directory that places rooms, and `rooms/frames.rs` encodes its messages.
-//! - `rooms/subsystem.rs` connects links and local rooms to this module. `rooms/lists.rs` encodes room lists.
+//! - `rooms/node.rs` runs the directory that places rooms. `rooms/body.rs` names a room in a call.
+//! - `rooms/subsystem.rs` connects links and local rooms to this module.
 //! - `rooms/calls.rs` routes calls to each room's host, and `rooms/locations.rs` caches those hosts.
 //! - `rooms/moves.rs` moves rooms. Members follow in `rooms/follow.rs`, and `rooms/followers.rs` tracks them.
 //! - `rooms/evacuation.rs` moves all rooms at shutdown.
@@ -19,17 +19,16 @@
 //! with the response to the entering call, and revokes it when the session leaves. So members' calls go
 //! straight to the host.
 
+mod body;
 mod calls;
 mod entries;
 mod evacuation;
 mod exchange;
 mod follow;
 mod followers;
-mod frames;
 mod gates;
 mod holder;
 mod leaves;
-mod lists;
 mod locations;
 mod memberships;
 mod moves;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use dunlin_handover::limits::PASS_TIMEOUT;
+use dunlin_cluster_proto::handover::limits::PASS_TIMEOUT;
 use futures_util::future::{join, join_all};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

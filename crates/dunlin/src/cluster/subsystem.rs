@@ -4,9 +4,9 @@
 
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{self, Said};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{self, Said};
 
 use super::mesh::gate_link::GateLink;
 use crate::error::Result;

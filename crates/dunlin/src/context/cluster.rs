@@ -66,7 +66,7 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
 
     /// Sends a session's changed state to a node with a copy.
     #[cfg(feature = "cluster")]
-    fn update_copy(&self, peer: &dunlin_links::Peer, update: dunlin_links::frame::Altered);
+    fn update_copy(&self, peer: &dunlin_links::Peer, update: dunlin_cluster_proto::frame::Altered);
 
     /// Applies a recheck on all other nodes that respond.
     fn spread_recheck<'a>(&'a self, record: &'a Revocation) -> BoxFuture<'a, Rechecked>;

@@ -1,11 +1,11 @@
-//! Drives a `dunlin-directory` state machine (logins, rooms or keys): adds its lock, clock and timer.
+//! Drives a `dunlin-cluster-proto` state machine (logins, rooms or keys): adds its lock, clock and timer.
 //!
 //! Invariants: messages to a node are sent in the order in which the state machine produced them; application
 //! code never runs under the lock.
 
 use std::sync::{Arc, Weak};
 
-use dunlin_directory::Time;
+use dunlin_cluster_proto::Time;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};

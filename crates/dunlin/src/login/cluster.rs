@@ -1,6 +1,7 @@
 //! The interface from logins to the cluster, which `cluster/logins.rs` implements, and raising login tokens.
 
-use dunlin_directory::{LoginToken, Message, Raise};
+use dunlin_cluster_proto::directory::Raise;
+use dunlin_cluster_proto::logins::{LoginToken, Message};
 use dunlin_ids::NodeId;
 
 use crate::context::unix_ms;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use dunlin_directory::LoginOptions;
+use dunlin_cluster_proto::logins::LoginOptions;
 
 use crate::session::Session;
 

@@ -1,5 +1,6 @@
-//! This node's share of the login directory. It drives the state machine from `dunlin-directory` and applies
-//! the results to sessions. A standalone node owns all logins; `directory/cluster.rs` adds clustering.
+//! This node's share of the login directory. It drives the state machine from `dunlin-cluster-proto` and
+//! applies the results to sessions. A standalone node owns all logins; `directory/cluster.rs` adds
+//! clustering.
 
 mod cluster;
 
@@ -7,10 +8,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use dunlin_directory::limits::NAME_LEN_MAX;
-use dunlin_directory::{
-    Directory as Machine, Login, LoginKey, LoginToken, Outcome, Output, Placement, Time, View,
-};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::directory::{Placement, View};
+use dunlin_cluster_proto::logins::limits::NAME_LEN_MAX;
+use dunlin_cluster_proto::logins::{Directory as Machine, Login, LoginKey, LoginToken, Outcome, Output};
 use dunlin_ids::NodeId;
 use tokio::sync::oneshot;
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! Pending logins: calls to `bind` that are waiting for the directory's decision.
 
-use dunlin_directory::{LoginToken, Outcome};
+use dunlin_cluster_proto::logins::{LoginToken, Outcome};
 use tokio::sync::oneshot;
 
 use super::LoginDirectory;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub(super) use dunlin_directory::limits::{STATE_LEN_MAX, size_allowance};
+pub(super) use dunlin_cluster_proto::rooms::limits::{STATE_LEN_MAX, size_allowance};
 
 /// Maximum room key length in bytes. Clients choose keys, so they must stay short.
 pub(crate) const KEY_LEN_MAX: usize = 128;

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Client, Holding};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Client, Holding};
 use tokio::time::Instant;
 
 use super::{Session, SessionClosed};

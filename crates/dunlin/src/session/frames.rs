@@ -1,11 +1,11 @@
 //! Converts a session's login and replica to and from the frames that nodes exchange.
 
 use bytes::Bytes;
-use dunlin_directory::LoginToken;
-use dunlin_handover::Epoch;
-use dunlin_handover::replica::{Approval, Login, Version, Versioned};
+use dunlin_cluster_proto::frame::{self, Attributes, Client, Versions};
+use dunlin_cluster_proto::handover::Epoch;
+use dunlin_cluster_proto::handover::replica::{Approval, Login, Version, Versioned};
+use dunlin_cluster_proto::logins::{token_bytes, token_of};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{self, Attributes, Client, Versions};
 use prost::Message as _;
 
 use super::handle::Identity;
@@ -46,14 +46,6 @@ impl Session {
         }
         self.catch_up_on_rechecks();
     }
-}
-
-pub(crate) fn token_bytes(token: LoginToken) -> Bytes {
-    Bytes::copy_from_slice(&token.to_bytes())
-}
-
-pub(crate) fn token_of(bytes: &[u8]) -> Option<LoginToken> {
-    bytes.try_into().ok().map(LoginToken::from_bytes)
 }
 
 /// Decodes a frame's login fields. Returns `None` if they are unset.

@@ -82,7 +82,7 @@ pub(crate) trait RemoteGate: Send + Sync {
 
     /// Sends the state of this node's copy. The session is locked meanwhile.
     #[cfg(feature = "cluster")]
-    fn update(&self, update: dunlin_links::frame::Altered);
+    fn update(&self, update: dunlin_cluster_proto::frame::Altered);
 
     /// Whether one of the session's ordered calls is running or queued on this node.
     #[cfg(feature = "cluster")]
@@ -129,7 +129,7 @@ mod tests {
 
     use dunlin_wire::ClientAbilities;
 
-    use dunlin_links::frame::Altered;
+    use dunlin_cluster_proto::frame::Altered;
 
     use super::*;
     use crate::app::App;

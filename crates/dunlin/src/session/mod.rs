@@ -40,7 +40,6 @@ mod users;
 #[cfg(feature = "cluster")]
 pub(crate) use self::{
     copies::{Copies, CopyState},
-    frames::{token_bytes, token_of},
     replication::{Replica, Source},
 };
 pub(crate) use by_id::OpenSessions;

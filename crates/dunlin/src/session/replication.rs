@@ -7,10 +7,10 @@
 //! Invariant: a change is on the links before the session's lock is released, so no later call overtakes it.
 
 use bytes::Bytes;
-use dunlin_handover::Epoch;
-use dunlin_handover::replica::{self, Changes, Version, Versioned};
+use dunlin_cluster_proto::frame::{Altered, Client};
+use dunlin_cluster_proto::handover::Epoch;
+use dunlin_cluster_proto::handover::replica::{self, Changes, Version, Versioned};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Altered, Client};
 use tokio::time::Instant;
 
 use super::frames::{client_of, replica_of};

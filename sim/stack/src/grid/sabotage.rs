@@ -4,7 +4,7 @@
 use std::io;
 
 use clap::ValueEnum;
-use dunlin_links::frame::{Batch, Client, Said, UserPushStatus, Versions};
+use dunlin_cluster_proto::frame::{Batch, Client, Said, UserPushStatus, Versions};
 use dunlin_links::{Io, Listening, MemoryNetwork, Network};
 use futures_util::future::BoxFuture;
 use prost::Message as _;

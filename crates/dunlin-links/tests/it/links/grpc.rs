@@ -1,7 +1,7 @@
 //! Links over gRPC: which nodes use through a proxy that passes only HTTP.
 
+use dunlin_cluster_proto::frame::{Push, Said};
 use dunlin_links::Network as _;
-use dunlin_links::frame::{Push, Said};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 
 use super::call;

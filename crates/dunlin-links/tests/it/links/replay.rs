@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_links::frame::{Push, Said};
+use dunlin_cluster_proto::frame::{Push, Said};
 use dunlin_links::{IncomingLink, Loss, SendError};
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use dunlin_links::frame;
+use dunlin_cluster_proto::frame;
 use tokio::sync::oneshot;
 
 use super::session_calls::SessionCalls;

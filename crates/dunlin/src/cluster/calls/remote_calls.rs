@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame;
 use dunlin_ids::NodeId;
-use dunlin_links::frame;
 use dunlin_wire::RouteBytes;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument as _;

@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::{Answer, Said, SessionCall};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Answer, Said, SessionCall};
 use dunlin_links::{Peer, SendError};
 use tokio::time::timeout;
 use tracing::Instrument as _;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_handover::limits::{CLAIM_TIMEOUT, LINK_QUEUE_LEN_MAX};
-use dunlin_handover::{Residence, Search};
+use dunlin_cluster_proto::frame::{Claim, ClaimStatus, Claimed, SessionState};
+use dunlin_cluster_proto::handover::limits::{CLAIM_TIMEOUT, LINK_QUEUE_LEN_MAX};
+use dunlin_cluster_proto::handover::{Residence, Search};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Claim, ClaimStatus, Claimed, SessionState};
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};

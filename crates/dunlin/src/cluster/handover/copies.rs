@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use dunlin_handover::KnownGate;
-use dunlin_handover::event::{Announcement, CopyEffect, Event};
+use dunlin_cluster_proto::frame::{Call, Client, Rehome};
+use dunlin_cluster_proto::handover::KnownGate;
+use dunlin_cluster_proto::handover::event::{Announcement, CopyEffect, Event};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Call, Client, Rehome};
 use dunlin_wire::ClientAbilities;
 
 use super::Handovers;

@@ -5,11 +5,11 @@
 
 use std::sync::Arc;
 
-use dunlin_handover::Epoch;
-use dunlin_handover::event::{Announcement, Effect, Event, Facts, Step};
+use dunlin_cluster_proto::frame::{Frame, Gap, Installed, Late, Rehome};
+use dunlin_cluster_proto::handover::Epoch;
+use dunlin_cluster_proto::handover::event::{Announcement, Effect, Event, Facts, Step};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Frame, Gap, Installed, Late, Rehome};
 use dunlin_registry::nodes::NodeRecord;
 
 use super::frames::confirmation;

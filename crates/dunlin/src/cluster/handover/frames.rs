@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::{Call, Late, QueuedPacket, SessionState, UnconfirmedResume};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Call, Late, QueuedPacket, SessionState, UnconfirmedResume};
 use dunlin_wire::resume::{Kept, SentState};
 use dunlin_wire::{ClientAbilities, Millis};
 

@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use dunlin_handover::Residence;
-use dunlin_handover::limits::CLAIM_TIMEOUT;
+use dunlin_cluster_proto::frame::{Claim, ClaimStatus, SessionOffer};
+use dunlin_cluster_proto::handover::Residence;
+use dunlin_cluster_proto::handover::limits::CLAIM_TIMEOUT;
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Claim, ClaimStatus, SessionOffer};
 use dunlin_wire::ClientAbilities;
 use tokio::time::timeout;
 

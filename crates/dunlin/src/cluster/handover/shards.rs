@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_handover::event::{Event, Origin};
-use dunlin_handover::limits::CLAIM_TIMEOUT;
-use dunlin_handover::{ClaimDecision as Decision, Reclaim, Residence};
+use dunlin_cluster_proto::frame::{Claim, Client, Installed, SessionOffer, SessionState};
+use dunlin_cluster_proto::handover::event::{Event, Origin};
+use dunlin_cluster_proto::handover::limits::CLAIM_TIMEOUT;
+use dunlin_cluster_proto::handover::{ClaimDecision as Decision, Reclaim, Residence};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Claim, Client, Installed, SessionOffer, SessionState};
 use dunlin_registry::nodes::NodeState;
 use dunlin_wire::ClientAbilities;
 use dunlin_wire::resume::{ResumeReason, ResumeRequest};

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use dunlin_handover::Residence;
-use dunlin_handover::event::{Damage, Event};
+use dunlin_cluster_proto::frame::{Installed, Late, Revoke, Said};
+use dunlin_cluster_proto::handover::Residence;
+use dunlin_cluster_proto::handover::event::{Damage, Event};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Installed, Late, Revoke, Said};
 use dunlin_links::{Loss, Peer};
 
 use super::Handovers;

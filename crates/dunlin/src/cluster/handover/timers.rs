@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use dunlin_handover::Time;
-use dunlin_handover::event::Event;
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::handover::event::Event;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::Altered;
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::Altered;
 use dunlin_wire::gather::Invitation;
 use futures_util::future::join_all;
 use tokio::time::Instant;

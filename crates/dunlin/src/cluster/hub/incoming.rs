@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dunlin_links::frame::{self, Alive, Altered, Frame, Said};
+use dunlin_cluster_proto::frame::{self, Alive, Altered, Frame, Said};
 use dunlin_links::{IncomingLink, LinkHandler};
 use parking_lot::Mutex;
 

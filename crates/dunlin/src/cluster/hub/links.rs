@@ -7,9 +7,9 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock, Weak};
 
+use dunlin_cluster_proto::frame::{Call, Frame, Outcome};
 use dunlin_ids::NodeId;
 use dunlin_links::core::IsolationRule;
-use dunlin_links::frame::{Call, Frame, Outcome};
 use dunlin_links::{Cluster as Links, Host, IncomingLink, LinkHandler, Loss, Peer, Waits};
 use dunlin_registry::nodes::{NodeFault, RoomVersion};
 use parking_lot::Mutex;

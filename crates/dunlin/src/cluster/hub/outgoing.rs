@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use dunlin_handover::event::Event;
+use dunlin_cluster_proto::frame::{Altered, Close, Frame, Gap, Holding, Push, Said};
+use dunlin_cluster_proto::handover::event::Event;
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Altered, Close, Frame, Gap, Holding, Push, Said};
 use dunlin_links::{Loss, Peer};
 use dunlin_wire::sync::PATCH_ROUTE;
 

@@ -6,8 +6,8 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use dunlin_directory::CallKey;
-use dunlin_directory::limits::KEY_TIME;
+use dunlin_cluster_proto::keys::CallKey;
+use dunlin_cluster_proto::keys::limits::KEY_TIME;
 use dunlin_ids::NodeId;
 use parking_lot::RwLock;
 use tokio::time::Instant;

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use dunlin_directory::{CallKey, KeyDirectory, KeyOutput, Placement, Time, View};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::directory::{Placement, View};
+use dunlin_cluster_proto::keys::{CallKey, KeyDirectory, KeyOutput};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::sync::oneshot;
 
-use super::frames::frame_of;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::owners::HasOwners;
 use crate::cluster::subsystem::Link;
@@ -82,7 +83,7 @@ impl Directory for KeyNode {
         while let Some(output) = state.directory.poll_output() {
             match output {
                 KeyOutput::Send { to, message } => {
-                    self.mesh.send_directory(to, message.is_from_opener(), frame_of(message));
+                    self.mesh.send_directory(to, message.is_from_opener(), message.into());
                 }
                 KeyOutput::Found { search, node } => {
                     effects.extend(state.searches.remove(&search).map(|waiting| (waiting, node)));

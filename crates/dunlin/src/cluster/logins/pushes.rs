@@ -10,10 +10,10 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::{Located, Place};
+use dunlin_cluster_proto::frame::{Push, UserPush, UserPushStatus, UserPushed};
+use dunlin_cluster_proto::logins::{Located, Place};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Push, UserPush, UserPushStatus, UserPushed};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::{Located, Place};
+use dunlin_cluster_proto::frame::{self, ToUser, ToUserResult};
+use dunlin_cluster_proto::logins::{Located, Place};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{self, ToUser, ToUserResult};
 use prost::Message as _;
 use tokio::time::{Instant, sleep};
 

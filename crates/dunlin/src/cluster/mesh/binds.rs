@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Altered, Bind, BindResult, BindStatus};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{Altered, Bind, BindResult, BindStatus};
 use dunlin_registry::nodes::features;
 
 use super::gate_link::GateLink;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use dunlin_cluster_proto::frame::{self, Address, Close, Ended, Outcome, Push, Refusal, Reply as SentReply};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{self, Address, Close, Ended, Outcome, Push, Refusal, Reply as SentReply};
 use dunlin_wire::member::StayBody;
 use serde::Serialize;
 

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame;
 use dunlin_ids::NodeId;
 use dunlin_links::core::Policy;
-use dunlin_links::{Peer, PendingAnswer, SendError, frame};
+use dunlin_links::{Peer, PendingAnswer, SendError};
 
 use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};

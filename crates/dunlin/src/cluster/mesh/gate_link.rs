@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use dunlin_handover::KnownGate;
-use dunlin_handover::event::{Announcement, CopyEffect};
+use dunlin_cluster_proto::frame::{Altered, Answer, BindResult, Client, Frame, Gap, Late, Outcome};
+use dunlin_cluster_proto::handover::KnownGate;
+use dunlin_cluster_proto::handover::event::{Announcement, CopyEffect};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Altered, Answer, BindResult, Client, Frame, Gap, Late, Outcome};
 use dunlin_links::limits::FRAME_SESSIONS_MAX;
 use dunlin_links::{Cluster as Links, IncomingLink, SendError};
 use dunlin_registry::nodes::NodeTable;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame;
 use dunlin_ids::NodeId;
 use dunlin_links::core::Policy;
-use dunlin_links::{Peer, SendError, frame};
+use dunlin_links::{Peer, SendError};
 use tokio::time::{Instant, timeout_at};
 
 use super::forward::{lost, overloaded, unreached};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_handover::KnownGate;
+use dunlin_cluster_proto::handover::KnownGate;
 use dunlin_wire::Millis;
 use tokio::time::Instant;
 

@@ -1,7 +1,7 @@
 //! Converts pushes and their results to and from frames.
 
 use bytes::Bytes;
-use dunlin_links::frame::Broadcast;
+use dunlin_cluster_proto::frame::Broadcast;
 
 use crate::group::Delivery;
 use crate::reach::{Push, Recipients};

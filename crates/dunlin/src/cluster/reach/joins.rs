@@ -11,8 +11,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::ReachRequest;
 use dunlin_links::Peer;
-use dunlin_links::frame::ReachRequest;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

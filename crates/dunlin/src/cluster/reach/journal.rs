@@ -9,7 +9,7 @@ mod tests;
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use dunlin_links::frame::Broadcast;
+use dunlin_cluster_proto::frame::Broadcast;
 use prost::Message as _;
 use tokio::time::Instant;
 

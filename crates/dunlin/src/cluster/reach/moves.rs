@@ -9,8 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{Late, SenderPosition, SessionState};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Late, SenderPosition, SessionState};
 use parking_lot::MutexGuard;
 use tokio::time::Instant;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::{Broadcast, CaughtUp, ReachAnswer, ReachRequest, Subscribed};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{Broadcast, CaughtUp, ReachAnswer, ReachRequest, Subscribed};
 use dunlin_links::{Loss, Peer};
 use dunlin_registry::nodes::NodeState;
 use tokio::time::Instant;

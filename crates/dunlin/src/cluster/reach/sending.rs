@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame::Subscribed;
 use dunlin_ids::NodeId;
-use dunlin_links::frame::Subscribed;
 use dunlin_registry::nodes::NodeRecord;
 use tokio::time::{Instant, timeout_at};
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::{CatchUp, CaughtUp, SenderPosition, Subscribe, Subscribed};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{CatchUp, CaughtUp, SenderPosition, Subscribe, Subscribed};
 use dunlin_links::{Loss, Peer};
 use tokio::time::Instant;
 

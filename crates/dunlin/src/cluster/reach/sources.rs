@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame::{SenderPosition, Subscribe, Subscribed};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{SenderPosition, Subscribe, Subscribed};
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};

@@ -8,10 +8,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_ids::NodeId;
-use dunlin_links::frame::{
+use dunlin_cluster_proto::frame::{
     Broadcast, CatchUp, CaughtUp, Frame, ReachAnswer, ReachRequest, Subscribe, Subscribed,
 };
+use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable};
 use tokio::sync::oneshot;
 use tokio::time::Instant;

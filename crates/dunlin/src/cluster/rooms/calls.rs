@@ -9,8 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin_cluster_proto::frame;
 use dunlin_ids::NodeId;
-use dunlin_links::{Peer, SendError, frame};
+use dunlin_links::{Peer, SendError};
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep};
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use dunlin_directory::RoomToken;
+use dunlin_cluster_proto::rooms::RoomToken;
 
 use crate::session::Session;
 

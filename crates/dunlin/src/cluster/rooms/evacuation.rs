@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use dunlin_directory::RoomId;
+use dunlin_cluster_proto::rooms::RoomId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep, timeout};
 

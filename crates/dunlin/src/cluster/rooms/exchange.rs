@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_directory::limits::STATE_LEN_MAX;
+use dunlin_cluster_proto::frame::{ExchangeCall, ExchangeReply};
+use dunlin_cluster_proto::rooms::limits::STATE_LEN_MAX;
 use dunlin_links::Peer;
-use dunlin_links::frame::{ExchangeCall, ExchangeReply};
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use parking_lot::Mutex;

@@ -5,14 +5,15 @@
 //! there, because the room waits for its members, and queued calls may be waiting for the room.
 //! [`NextAddresses`] keeps the session's later calls behind it.
 
-use dunlin_links::frame::{self, RoomState, StayState};
+use dunlin_cluster_proto::frame::{self, RoomState, StayState};
+use dunlin_cluster_proto::rooms::token_bytes;
 use parking_lot::{RwLock, RwLockWriteGuard};
 
 use super::DistributedRooms;
+use super::body::{call_body, named_room};
 use super::calls::reached_by;
 use super::entries;
 use super::followers::send_absent;
-use super::frames::{call_body, named_room, token_bytes};
 use super::memberships::{lose_rooms, state_of};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::error::{Error, Result};

@@ -7,13 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame;
 use dunlin_ids::NodeId;
-use dunlin_links::frame;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::DistributedRooms;
-use super::frames::{call_body, named_room};
+use super::body::{call_body, named_room};
 use crate::cluster::mesh::own;
 use crate::cluster::mesh::{Mesh, convert};
 use crate::context::Directory as _;

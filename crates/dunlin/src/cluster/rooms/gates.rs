@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin_cluster_proto::frame;
 use dunlin_ids::{NodeId, SessionId};
-use dunlin_links::frame;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep_until, timeout_at};
 

@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use dunlin_directory::{RoomId, RoomKey};
+use dunlin_cluster_proto::frame::Push;
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey};
 use dunlin_links::SendError;
-use dunlin_links::frame::Push;
 use dunlin_registry::nodes::features;
 use parking_lot::Mutex;
 use prost::Message;
 
 use super::DistributedRooms;
+use super::body::{call_body, named_room};
 use super::calls::reached_by;
 use super::entries;
-use super::frames::{call_body, named_room};
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::forward::overloaded;
 use crate::error::Result;

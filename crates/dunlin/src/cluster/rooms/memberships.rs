@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use dunlin_cluster_proto::frame::{RoomState, StayState};
+use dunlin_cluster_proto::rooms::{token_bytes, token_of};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{RoomState, StayState};
 
 use super::DistributedRooms;
 use super::entries;
 use super::followers::send_absent;
-use super::frames::{token_bytes, token_of};
 use super::reentry::await_reentry;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::delivery::notify;

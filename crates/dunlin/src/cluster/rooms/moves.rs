@@ -10,10 +10,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_directory::{Find, FindMode, RoomId, RoomMessage, Time};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::frame::{self, Frame, Said};
+use dunlin_cluster_proto::rooms::{Find, FindMode, RoomId, RoomMessage};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_links::frame::{self, Frame, Said};
 use dunlin_registry::nodes::NodeState;
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, FuturesUnordered};
@@ -22,7 +23,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::attempts::Attempts;
 use super::DistributedRooms;
-use super::frames::frame_of;
 use super::node::{RoomNode, State, change_node};
 use crate::cluster::mesh::Mesh;
 use crate::context::Directory as _;
@@ -268,7 +268,7 @@ impl State {
             RoomMessage::Find(Find { key, mode: FindMode::Move(_), .. }) => self.wishes.get(key),
             _ => None,
         };
-        let mut frame = frame_of(message);
+        let mut frame = Frame::from(message);
         if let (Some(Said::Find(find)), Some(next)) = (&mut frame.said, wished) {
             find.next = next.0;
         }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin_directory::{
-    FindMode, Found, HostOffer, Hosts, OpenError, Placement, RoomDirectory, RoomId, RoomKey, RoomOutput,
-    Time, View,
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::directory::{Placement, View};
+use dunlin_cluster_proto::rooms::{
+    FindMode, Found, HostOffer, Hosts, OpenError, RoomDirectory, RoomId, RoomKey, RoomOutput,
 };
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, RoomService, features};
@@ -14,7 +15,6 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, interval};
 
 use super::DistributedRooms;
-use super::frames::error_of;
 use super::moves::{PendingMove, STOPS_MAX};
 use super::unfit::{spared_services, unfit_hosts};
 use crate::cluster::lease::Leased;
@@ -160,7 +160,7 @@ impl RoomNode {
         let id = room.clone();
         let node = self.weak.clone();
         let on_opened = move |result: Result<()>| {
-            let result = result.map_err(|error| OpenError::Failed(error_of(convert::refusal(&error))));
+            let result = result.map_err(|error| OpenError::Failed(convert::refusal(&error).into()));
             change_node(&node, |state, now| state.directory.handle_opened(now, &id, result));
         };
         let service = self.service(room);
@@ -168,7 +168,7 @@ impl RoomNode {
         let error = match opening {
             Some(Ok(())) => return,
             Some(Err(error)) if error.has_reason(&["node_full"]) => {
-                OpenError::Failed(error_of(convert::refusal(&error)))
+                OpenError::Failed(convert::refusal(&error).into())
             }
             Some(Err(_)) | None => OpenError::Refused,
         };

@@ -1,14 +1,14 @@
 //! Lets a gate wait for the notifications that a room on another node has posted. Read first:
 //! `room/call/posted.rs`.
 
-use dunlin_directory::{RoomId, RoomKey};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey};
 use dunlin_links::SendError;
 use dunlin_registry::nodes::features::POSTS_PREFIX;
 use tokio::time::sleep;
 
 use super::DistributedRooms;
+use super::body::{call_body, named_room};
 use super::calls::reached_by;
-use super::frames::{call_body, named_room};
 use crate::error::Result;
 use crate::room::{RemoteRoom, SETTLE_RETRY_PAUSE, SETTLE_ROUTE};
 use crate::service::{Call, CallKind, CallOrigin, Reply, route_fn};

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::RoomKey;
+use dunlin_cluster_proto::rooms::RoomKey;
 use dunlin_files::chain;
 use dunlin_registry::store::{EventKind, KeyRange, KeyValue};
 use dunlin_registry::{Consistency, Registry, RegistryError, RegistryExt as _};

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::{FindMode, Found, ListMessage, Raise, RoomId, RoomKey};
+use dunlin_cluster_proto::directory::Raise;
+use dunlin_cluster_proto::frame::{self, Outcome, Said, StayState};
+use dunlin_cluster_proto::rooms::{FindMode, Found, ListMessage, RoomId, RoomKey, RoomMessage};
 use dunlin_ids::NodeId;
-use dunlin_links::frame::{self, Outcome, Said, StayState};
 use dunlin_registry::nodes::{NodeRecord, NodeState};
 use tokio::time::{Instant, sleep_until};
 
@@ -15,11 +16,9 @@ use super::calls::peer_of;
 use super::followers::{
     ABSENT, CUT_OFF, FOLLOWED, handle_absent, handle_cut_off, send_absent, send_end, send_notice,
 };
-use super::frames::{message_of, refusal};
 use super::gates::{PING, handle_ping, has_had_gate, probe_connections, wait_for_gate};
 use super::holder::share_holder;
 use super::leaves::{LEAVE, leave, logout_feature};
-use super::lists::{self, handle_list_frame};
 use super::memberships::state_of;
 use super::node::RoomNode;
 use super::pauses::watch_for_pauses;
@@ -63,10 +62,14 @@ impl Subsystem for Arc<DistributedRooms> {
         match (sender, said) {
             (Sender::Peer(peer), Said::RoomState(state)) => self.handle_room_state(peer, &state),
             (_, said @ (Said::List(_) | Said::Listed(_))) => {
-                handle_list_frame(&self.mesh, sender.node(), said);
+                if let Some(message) = ListMessage::from_frame(said)
+                    && let Some(app) = self.mesh.app.upgrade()
+                {
+                    self.mesh.router.parts().rooms.handle_list_message(&app, sender.node(), message);
+                }
             }
             (_, said) => {
-                let (Some(message), Some(node)) = (message_of(&said), self.node.as_ref()) else {
+                let (Some(message), Some(node)) = (RoomMessage::from_frame(&said), self.node.as_ref()) else {
                     return Some(said);
                 };
                 node.with(|state, now| state.handle_message(now, sender.node(), message, &said));
@@ -123,7 +126,7 @@ impl RoomCluster for DistributedRooms {
                 Found::NoRoom => Ok(None),
                 Found::Lost => Err(room_refusal::lost()),
                 Found::Failed(error) => {
-                    convert::attributed_result(Outcome::Refusal(refusal(error)), targets_application)
+                    convert::attributed_result(Outcome::Refusal(error.into()), targets_application)
                         .map(|_| None)
                 }
                 Found::NoHost | Found::NewerView | Found::Unavailable => {
@@ -309,15 +312,12 @@ impl RoomCluster for DistributedRooms {
 
     fn send_list_message(&self, to: NodeId, message: ListMessage) -> bool {
         match message {
-            ListMessage::List { service, is_end } => {
+            ListMessage::List { .. } => {
                 // If the link has closed, the next one has a new generation, and this node asks again.
-                let list = frame::List { service: service.to_string(), is_end };
-                self.mesh.send_directory(to, true, list.into());
+                self.mesh.send_directory(to, true, message.into());
                 true
             }
-            ListMessage::Listed(listed) => {
-                self.mesh.gate(to).is_some_and(|reader| reader.send(lists::frame_of(&listed)).is_ok())
-            }
+            ListMessage::Listed(_) => self.mesh.gate(to).is_some_and(|reader| reader.send(message).is_ok()),
         }
     }
 }

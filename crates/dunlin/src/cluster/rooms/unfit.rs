@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use dunlin_directory::Unfit;
+use dunlin_cluster_proto::rooms::Unfit;
 use dunlin_ids::NodeId;
 use dunlin_links::{Cluster as Links, Waits};
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};

@@ -1,8 +1,8 @@
 //! The agent's side of a session handover: freezes a session that another gate claims, and installs one that
 //! this gate has claimed.
 //!
-//! `dunlin-handover` makes the decisions, and `cluster/handover.rs` drives it for the whole node. Calls that
-//! are running when the session leaves finish here, and their responses are forwarded.
+//! `dunlin-cluster-proto` makes the decisions, and `cluster/handover.rs` drives it for the whole node. Calls
+//! that are running when the session leaves finish here, and their responses are forwarded.
 
 use std::fmt;
 

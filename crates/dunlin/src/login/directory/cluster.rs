@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use dunlin_directory::{Located, LoginKey};
+use dunlin_cluster_proto::logins::{Located, LoginKey};
 use dunlin_ids::NodeId;
 
 use super::{LoginDirectory, Machine, SessionEntry};

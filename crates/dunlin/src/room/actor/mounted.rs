@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 
-use dunlin_directory::{RoomId, RoomKey, RoomToken};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey, RoomToken};
 use parking_lot::Mutex;
 
 use super::draining::ExternalRooms;

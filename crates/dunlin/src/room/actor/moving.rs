@@ -2,7 +2,7 @@
 //! then asks its members to *follow*. `ARCHITECTURE.md` has the whole path.
 
 use bytes::Bytes;
-use dunlin_directory::limits::{PIECE_LEN, PIECES_TIMEOUT};
+use dunlin_cluster_proto::rooms::limits::{PIECE_LEN, PIECES_TIMEOUT};
 use tokio::time::{Instant, timeout};
 
 use super::Actor;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
-use dunlin_directory::{RoomId, RoomKey, RoomToken};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey, RoomToken};
 use dunlin_files::chain;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;

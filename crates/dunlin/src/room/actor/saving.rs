@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin_directory::Raise;
+use dunlin_cluster_proto::directory::Raise;
 use dunlin_files::chain;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;

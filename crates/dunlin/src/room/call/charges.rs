@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use dunlin_directory::{FindMode, RoomKey};
+use dunlin_cluster_proto::rooms::{FindMode, RoomKey};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::{FindMode, RoomKey};
+use dunlin_cluster_proto::rooms::{FindMode, RoomKey};
 use dunlin_ids::NodeId;
 
 use super::{RoomTarget, room_key};

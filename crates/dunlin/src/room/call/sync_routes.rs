@@ -4,7 +4,7 @@
 //! `$sync` is an ordinary mailbox call, so it follows a room that moves. `$ack` bypasses the mailbox and runs
 //! no application code.
 
-use dunlin_directory::{FindMode, RoomKey};
+use dunlin_cluster_proto::rooms::{FindMode, RoomKey};
 use dunlin_wire::sync::{ACK_METHOD, AckBody, SYNC_METHOD, SyncBody};
 use serde::de::DeserializeOwned;
 

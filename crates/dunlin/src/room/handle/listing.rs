@@ -5,7 +5,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use dunlin_directory::ListedRoom;
+use dunlin_cluster_proto::rooms::ListedRoom;
 use parking_lot::MutexGuard;
 use serde::Serialize;
 use tokio::time::Instant;

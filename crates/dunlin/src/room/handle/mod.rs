@@ -32,7 +32,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_directory::{RoomId, RoomKey, RoomToken};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey, RoomToken};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;

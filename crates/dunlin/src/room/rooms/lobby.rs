@@ -4,7 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::{RoomList as List, Time};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::rooms::RoomList as List;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

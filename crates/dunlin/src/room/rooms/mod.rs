@@ -5,7 +5,8 @@ pub(super) mod seats;
 
 use std::sync::Arc;
 
-use dunlin_directory::{Raise, RoomKey, RoomToken};
+use dunlin_cluster_proto::directory::Raise;
+use dunlin_cluster_proto::rooms::{RoomKey, RoomToken};
 use serde::de::DeserializeOwned;
 
 use self::lobby::RoomList;

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::IpAddr;
 
-use dunlin_directory::RoomKey;
+use dunlin_cluster_proto::rooms::RoomKey;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 

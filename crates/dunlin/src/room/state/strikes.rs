@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use dunlin_directory::{RoomId, RoomKey, RoomToken};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey, RoomToken};
 use serde::{Deserialize, Serialize};
 
 use crate::context::ms;

@@ -59,7 +59,7 @@ pub(in crate::room) fn replaced<M>(
 mod tests {
     use std::time::Duration;
 
-    use dunlin_directory::LoginToken;
+    use dunlin_cluster_proto::logins::LoginToken;
 
     use super::*;
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use dunlin_directory::RoomToken;
+use dunlin_cluster_proto::rooms::RoomToken;
 use dunlin_files::chain;
 use serde::{Deserialize, Serialize};
 use sha1_smol::Sha1;

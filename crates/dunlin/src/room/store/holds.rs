@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::RoomId;
+use dunlin_cluster_proto::rooms::RoomId;
 use dunlin_files::chain;
 use tokio::time::{sleep, timeout};
 

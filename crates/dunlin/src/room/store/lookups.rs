@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use dunlin_directory::RoomKey;
+use dunlin_cluster_proto::rooms::RoomKey;
 use parking_lot::Mutex;
 
 use super::RoomStoreError;

@@ -14,7 +14,7 @@ use std::future::Future;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use dunlin_directory::RoomToken;
+use dunlin_cluster_proto::rooms::RoomToken;
 
 use self::holds::{Hold, RoomHolder};
 use crate::service::BoxFuture;

@@ -3,7 +3,7 @@
 //! Two servers share the store while a deployment replaces one with the other. So a write first loads its
 //! bucket with a new token, which makes the store reject any save that is based on an older value.
 
-use dunlin_directory::RoomToken;
+use dunlin_cluster_proto::rooms::RoomToken;
 use futures_util::future::try_join_all;
 
 use super::storage::Storage;

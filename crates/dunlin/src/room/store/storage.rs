@@ -8,7 +8,7 @@ use std::sync::{Arc, Once};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use dunlin_directory::{RoomId, RoomKey, RoomToken};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey, RoomToken};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
 use futures_util::StreamExt as _;

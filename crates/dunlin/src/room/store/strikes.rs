@@ -1,7 +1,7 @@
 //! Keeps a standalone server's strikes in its room store, as one value that all later releases must read: a
 //! JSON list with the service, the key and the record of each room.
 
-use dunlin_directory::{RoomKey, RoomToken};
+use dunlin_cluster_proto::rooms::{RoomKey, RoomToken};
 
 use super::storage::{Storage, answer};
 use super::{RoomStoreError, SaveId};

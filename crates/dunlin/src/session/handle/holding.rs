@@ -4,7 +4,7 @@
 //! Invariant: a report is on the link before the session's lock is released, so the gate receives it before
 //! any response or push that follows the change.
 
-use dunlin_links::frame::{Altered, Holding};
+use dunlin_cluster_proto::frame::{Altered, Holding};
 
 use super::{Home, Session, State};
 

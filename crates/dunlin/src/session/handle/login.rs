@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use dunlin_directory::LoginToken;
-use dunlin_directory::limits::NAME_LEN_MAX;
+use dunlin_cluster_proto::logins::LoginToken;
+use dunlin_cluster_proto::logins::limits::NAME_LEN_MAX;
 use sha1_smol::Sha1;
 use tokio::time::Instant;
 

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use dunlin_links::frame::{Call, Client, Frame, Outcome, Push, Said};
+use dunlin_cluster_proto::frame::{Call, Client, Frame, Outcome, Push, Said};
 use dunlin_links::{Host, IncomingLink, LinkHandler, Peer};
 
 #[derive(Default)]

@@ -150,7 +150,7 @@ fn state(node: &Node) -> NodeState {
 }
 
 /// The registry's list of room owners.
-async fn owners(node: &Node) -> dunlin_links::frame::Owners {
+async fn owners(node: &Node) -> dunlin_cluster_proto::frame::Owners {
     let entry = node.registry().unwrap().get("directory/rooms", Consistency::Linearizable).await.unwrap();
     prost::Message::decode(entry.unwrap().value).unwrap()
 }

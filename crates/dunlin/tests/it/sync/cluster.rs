@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::service::RateLimit;
 use dunlin::{App, ClusterConfig, Msg, Result, Room, Session, TestCluster, service};
-use dunlin_links::frame::Outcome;
+use dunlin_cluster_proto::frame::Outcome;
 use dunlin_links::{Cluster, MemoryNetwork, Offer, StartOptions};
 use dunlin_registry::MemoryRegistry;
 use dunlin_wire::sync::Head;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_links::frame::{Answer, Frame, Outcome, Reply, Said};
+use dunlin_cluster_proto::frame::{Answer, Frame, Outcome, Reply, Said};
 use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartOptions,
 };

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use dunlin_directory::limits::CARRY_TIMEOUT;
+use dunlin_cluster_proto::rooms::limits::CARRY_TIMEOUT;
 
 /// The limit for timeouts, and for quick failures in a row.
 const FAILURES_MAX: u32 = 5;

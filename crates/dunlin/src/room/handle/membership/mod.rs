@@ -4,7 +4,7 @@ pub(in crate::room) mod logout;
 
 use std::sync::Arc;
 
-use dunlin_directory::RoomToken;
+use dunlin_cluster_proto::rooms::RoomToken;
 use dunlin_ids::NodeId;
 
 use super::Room;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_directory::{FindMode, ListMessage, Raise, RoomId, RoomKey};
+use dunlin_cluster_proto::directory::Raise;
+use dunlin_cluster_proto::rooms::{FindMode, ListMessage, RoomId, RoomKey};
 use dunlin_ids::{NodeId, SessionId};
 use tokio::time::Instant;
 

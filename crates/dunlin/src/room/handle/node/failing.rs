@@ -6,7 +6,7 @@
 
 use std::fmt::Display;
 
-use dunlin_directory::{RoomId, RoomKey};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey};
 use serde::{Deserialize, Serialize};
 
 use super::LocalServices;

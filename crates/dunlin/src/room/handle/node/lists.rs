@@ -1,12 +1,13 @@
-//! This node's room lists: the `dunlin-directory` state machine behind a lock, and a timer that updates it
-//! while any list is in use.
+//! This node's room lists: the `dunlin-cluster-proto` state machine behind a lock, and a timer that updates
+//! it while any list is in use.
 //!
 //! Invariant: messages to another node are sent in the order in which the state machine created them.
 
 use std::sync::Arc;
 
-use dunlin_directory::limits::LIST_INTERVAL;
-use dunlin_directory::{ListMessage, RoomList, RoomLists, Time};
+use dunlin_cluster_proto::Time;
+use dunlin_cluster_proto::rooms::limits::LIST_INTERVAL;
+use dunlin_cluster_proto::rooms::{ListMessage, RoomList, RoomLists};
 use dunlin_ids::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

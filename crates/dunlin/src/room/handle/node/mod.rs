@@ -16,7 +16,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
-use dunlin_directory::{Raise, RoomId, RoomToken};
+use dunlin_cluster_proto::directory::Raise;
+use dunlin_cluster_proto::rooms::{RoomId, RoomToken};
 use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use dunlin_directory::RoomId;
+use dunlin_cluster_proto::rooms::RoomId;
 use futures_util::future::join_all;
 
 use super::{LocalService, LocalServices};

@@ -10,7 +10,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use dunlin_directory::{RoomId, RoomKey};
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey};
 use dunlin_files::chain;
 use metrics::{counter, gauge};
 use parking_lot::Mutex;

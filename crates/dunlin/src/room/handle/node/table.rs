@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin_directory::{RoomChange, RoomToken};
+use dunlin_cluster_proto::rooms::{RoomChange, RoomToken};
 use dunlin_net::{ErrorLimit, LogLimit};
 use hashbrown::{HashMap, HashSet};
 use parking_lot::{Mutex, MutexGuard};

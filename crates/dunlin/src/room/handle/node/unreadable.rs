@@ -3,7 +3,7 @@
 //! Invariant: such a room is removed with the token of its failed load. The store therefore rejects the
 //! removal if any node has loaded the room since.
 
-use dunlin_directory::RoomId;
+use dunlin_cluster_proto::rooms::RoomId;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 

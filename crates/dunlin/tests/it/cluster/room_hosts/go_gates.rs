@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::service::from_fn;
 use dunlin::{App, ClusterConfig, Node, Session};
-use dunlin_links::frame::Ended;
+use dunlin_cluster_proto::frame::Ended;
 use dunlin_links::{Cluster, MemoryNetwork, Offer, Peer, StartOptions};
 use dunlin_registry::MemoryRegistry;
 use dunlin_registry::nodes::{Announced, NodeRecord, NodeState};

@@ -94,8 +94,9 @@ async fn later_logins_have_greater_tokens_than_a_raised_one() {
 
 #[test]
 fn keys_of_rooms_sort_by_service_and_text_and_saves_by_token_and_number() {
-    let keys = ["Chat", "Table"]
-        .map(|service| ["a", "b", "c", "d", "e"].map(|key| dunlin_directory::RoomKey::new(service, key)));
+    let keys = ["Chat", "Table"].map(|service| {
+        ["a", "b", "c", "d", "e"].map(|key| dunlin_cluster_proto::rooms::RoomKey::new(service, key))
+    });
     assert!(keys.as_flattened().is_sorted());
     let save = |(view, number)| dunlin::SaveId { token: RoomToken::new(view, 1), number };
     assert!([(1, 2), (1, 3), (2, 1)].map(save).is_sorted());
