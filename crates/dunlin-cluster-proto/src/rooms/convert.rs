@@ -46,21 +46,7 @@ impl From<Refusal> for RoomError {
 impl From<RoomMessage> for Frame {
     fn from(message: RoomMessage) -> Self {
         match message {
-            RoomMessage::Find(Find { id, view, key, mode }) => {
-                let (mode, token) = match mode {
-                    FindMode::Look => (frame::FindMode::Look, None),
-                    FindMode::Enter => (frame::FindMode::Enter, None),
-                    FindMode::Create => (frame::FindMode::Create, None),
-                    FindMode::Move(token) => (frame::FindMode::Move, Some(token)),
-                    FindMode::Keep(token) => (frame::FindMode::Keep, Some(token)),
-                    FindMode::Take(token) => (frame::FindMode::Take, Some(token)),
-                    FindMode::Confirm(token) => (frame::FindMode::Confirm, Some(token)),
-                };
-                let service = key.service.to_string();
-                let key = key.key.to_string();
-                let token = token.map(token_bytes).unwrap_or_default();
-                frame::Find { id, view, service, key, mode: mode.into(), token, next: 0 }.into()
-            }
+            RoomMessage::Find(find) => find_frame(find).into(),
             RoomMessage::Found { id, found } => found_frame(id, found).into(),
             RoomMessage::Open(room) => {
                 let (service, key, token) = parts(&room);
@@ -112,6 +98,44 @@ impl From<RoomMessage> for Frame {
     }
 }
 
+fn find_frame(Find { id, view, key, mode }: Find) -> frame::Find {
+    let (mode, token, preferred_host) = match mode {
+        FindMode::Look => (frame::FindMode::Look, None, None),
+        FindMode::Enter => (frame::FindMode::Enter, None, None),
+        FindMode::Create => (frame::FindMode::Create, None, None),
+        FindMode::Move { token, preferred_host } => (frame::FindMode::Move, Some(token), preferred_host),
+        FindMode::Keep(token) => (frame::FindMode::Keep, Some(token), None),
+        FindMode::Take(token) => (frame::FindMode::Take, Some(token), None),
+        FindMode::Confirm(token) => (frame::FindMode::Confirm, Some(token), None),
+    };
+
+    frame::Find {
+        id,
+        view,
+        service: key.service.to_string(),
+        key: key.key.to_string(),
+        mode: mode.into(),
+        token: token.map(token_bytes).unwrap_or_default(),
+        preferred_host: preferred_host.map_or(0, |host| host.0),
+    }
+}
+
+fn find_of(frame: &frame::Find) -> Option<Find> {
+    let token = token_of(&frame.token);
+    let preferred_host = if frame.preferred_host == 0 { None } else { Some(NodeId(frame.preferred_host)) };
+    let mode = match frame::FindMode::try_from(frame.mode).ok()? {
+        frame::FindMode::Look => FindMode::Look,
+        frame::FindMode::Enter => FindMode::Enter,
+        frame::FindMode::Create => FindMode::Create,
+        frame::FindMode::Move => FindMode::Move { token: token?, preferred_host },
+        frame::FindMode::Keep => FindMode::Keep(token?),
+        frame::FindMode::Take => FindMode::Take(token?),
+        frame::FindMode::Confirm => FindMode::Confirm(token?),
+    };
+
+    Some(Find { id: frame.id, view: frame.view, key: RoomKey::new(&*frame.service, &*frame.key), mode })
+}
+
 fn found_frame(id: u64, found: Found) -> frame::Found {
     let empty = frame::Found { id, ..frame::Found::default() };
     let status = match found {
@@ -150,18 +174,7 @@ impl RoomMessage {
     #[must_use]
     pub fn from_frame(said: &Said) -> Option<Self> {
         Some(match said {
-            Said::Find(frame::Find { id, view, service, key, mode, token, .. }) => {
-                let mode = match frame::FindMode::try_from(*mode).ok()? {
-                    frame::FindMode::Look => FindMode::Look,
-                    frame::FindMode::Enter => FindMode::Enter,
-                    frame::FindMode::Create => FindMode::Create,
-                    frame::FindMode::Move => FindMode::Move(token_of(token)?),
-                    frame::FindMode::Keep => FindMode::Keep(token_of(token)?),
-                    frame::FindMode::Take => FindMode::Take(token_of(token)?),
-                    frame::FindMode::Confirm => FindMode::Confirm(token_of(token)?),
-                };
-                Self::Find(Find { id: *id, view: *view, key: RoomKey::new(&**service, &**key), mode })
-            }
+            Said::Find(find) => Self::Find(find_of(find)?),
             Said::Found(found) => Self::Found { id: found.id, found: found_of(found) },
             Said::Open(frame::Open { service, key, token }) => Self::Open(id_of(service, key, token)?),
             Said::Opened(frame::Opened { service, key, token, error, is_refused }) => {
@@ -219,7 +232,8 @@ mod tests {
             find(FindMode::Look),
             find(FindMode::Enter),
             find(FindMode::Create),
-            find(FindMode::Move(room.token)),
+            find(FindMode::Move { token: room.token, preferred_host: None }),
+            find(FindMode::Move { token: room.token, preferred_host: Some(NodeId(6)) }),
             find(FindMode::Keep(room.token)),
             find(FindMode::Take(next)),
             find(FindMode::Confirm(room.token)),

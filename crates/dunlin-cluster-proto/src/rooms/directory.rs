@@ -139,18 +139,11 @@ impl RoomDirectory {
         self.mover.handle_ended(room);
     }
 
-    /// Starts moving a local room to another node. [`RoomOutput::Moved`] or [`RoomOutput::Kept`] reports the
-    /// result.
-    pub fn move_room(&mut self, now: Time, room: RoomId) {
+    /// Starts moving a local room to another node: to `preferred_host` if that can take the room, and
+    /// otherwise to the owner's choice. [`RoomOutput::Moved`] or [`RoomOutput::Kept`] reports the result.
+    pub fn move_room(&mut self, now: Time, room: RoomId, preferred_host: Option<NodeId>) {
         self.now = now;
-        self.mover.start(now, room, &mut self.finder);
-    }
-
-    /// Sets the preferred host for a room's next move. To take effect, this must be called on the room's
-    /// owner before the [`move_room`](Self::move_room) request arrives. The owner picks another host if that
-    /// one can't take the room.
-    pub fn handle_wish(&mut self, key: &RoomKey, next: NodeId) {
-        self.owner.handle_wish(key, next);
+        self.mover.start(now, room, preferred_host, &mut self.finder);
     }
 
     /// Reports the result of [`RoomOutput::Stop`]. The room cannot move if `state` is `None`.

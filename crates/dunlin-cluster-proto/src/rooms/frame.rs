@@ -28,7 +28,7 @@ pub struct Find {
     pub token: Bytes,
     /// ID of the node to which that room should move; 0 leaves the choice to the owner.
     #[prost(fixed64, tag = "7")]
-    pub next: u64,
+    pub preferred_host: u64,
 }
 
 /// The purpose of a lookup.

@@ -126,9 +126,13 @@ pub enum FindMode {
     Enter,
     /// The key is new. Open the room on the sender, or on another host if the sender isn't accepting rooms.
     Create,
-    /// The sender hosts the room with this token and wants to move it. Resolves to the next host and the
-    /// room's token there.
-    Move(RoomToken),
+    /// The sender hosts the room and wants to move it. Resolves to the next host and the room's token there.
+    Move {
+        /// The room's token at the sender.
+        token: RoomToken,
+        /// The host that the owner selects if it can take the room.
+        preferred_host: Option<NodeId>,
+    },
     /// The sender hosts the room with this token, and resumes it unless the next host has taken it. Resolves
     /// to the room's host.
     Keep(RoomToken),

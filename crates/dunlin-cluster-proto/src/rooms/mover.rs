@@ -74,9 +74,15 @@ impl Mover {
     }
 
     /// Starts moving a local room.
-    pub(super) fn start(&mut self, now: Time, room: RoomId, finder: &mut Finder) {
+    pub(super) fn start(
+        &mut self,
+        now: Time,
+        room: RoomId,
+        preferred_host: Option<NodeId>,
+        finder: &mut Finder,
+    ) {
         if !self.leaving.contains_key(&room) {
-            self.ask(now, &room, FindMode::Move(room.token), finder);
+            self.ask(now, &room, FindMode::Move { token: room.token, preferred_host }, finder);
             self.leaving.insert(room, Leaving::Asked);
         }
     }

@@ -42,8 +42,6 @@ pub(super) struct Owner {
     entries: BTreeMap<Partition, BTreeMap<RoomKey, Entry>>,
     /// Entry count per service and host.
     counts: BTreeMap<(Arc<str>, NodeId), u32>,
-    /// Preferred move destinations.
-    wishes: BTreeMap<RoomKey, NodeId>,
     ended: Ended,
     /// Partitions that hosts have reported for a view this node doesn't have yet, each with that view.
     early: BTreeMap<Partition, u64>,
@@ -149,7 +147,6 @@ impl Owner {
             unfit: Unfit::default(),
             entries: BTreeMap::new(),
             counts: BTreeMap::new(),
-            wishes: BTreeMap::new(),
             ended: Ended::default(),
             early: BTreeMap::new(),
             waiting: Vec::new(),
@@ -524,7 +521,6 @@ impl Owner {
         if entries.is_empty() {
             self.entries.remove(&partition);
         }
-        self.wishes.remove(key);
         let counted = (key.service.clone(), entry.host);
         if let Some(count @ 2..) = self.counts.remove(&counted) {
             self.counts.insert(counted, count - 1);

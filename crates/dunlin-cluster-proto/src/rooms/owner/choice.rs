@@ -64,22 +64,21 @@ impl Owner {
     }
 
     /// Selects a room's next host, using the preferred one if it can take the room.
-    pub(super) fn choose_next(&mut self, key: &RoomKey, host: NodeId) -> Option<NodeId> {
-        let wished = self.wishes.remove(key).filter(|next| {
-            self.best_takers(&key.service, Some(host)).contains(next)
-                && Space::of(self.load(&key.service, *next)) == Space::Free
-        });
-        wished.or_else(|| {
-            let tried = self.entry(key).and_then(|entry| entry.tried);
-            next_host(self.loads(&key.service, Some(host)), tried, self.random())
-        })
-    }
-
-    /// Sets the preferred host for a room's next move.
-    pub(in crate::rooms) fn handle_wish(&mut self, key: &RoomKey, next: NodeId) {
-        if self.entry(key).is_some() {
-            self.wishes.insert(key.clone(), next);
+    pub(super) fn choose_next(
+        &mut self,
+        key: &RoomKey,
+        host: NodeId,
+        preferred_host: Option<NodeId>,
+    ) -> Option<NodeId> {
+        if let Some(next) = preferred_host
+            && self.best_takers(&key.service, Some(host)).contains(&next)
+            && Space::of(self.load(&key.service, next)) == Space::Free
+        {
+            return Some(next);
         }
+
+        let tried = self.entry(key).and_then(|entry| entry.tried);
+        next_host(self.loads(&key.service, Some(host)), tried, self.random())
     }
 
     pub(super) fn handle_load(&mut self, host: NodeId, hosted: &Hosted) {

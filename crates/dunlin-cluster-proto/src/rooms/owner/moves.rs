@@ -13,7 +13,7 @@ impl Owner {
     /// The response to a host that asks about its own room or an incoming one.
     pub(super) fn decide_for_host(&mut self, host: NodeId, key: &RoomKey, mode: FindMode) -> Found {
         match mode {
-            FindMode::Move(token) => self.select_next(host, key, token),
+            FindMode::Move { token, preferred_host } => self.select_next(host, key, token, preferred_host),
             FindMode::Keep(token) | FindMode::Confirm(token)
                 if self.entry(key).is_none_or(|entry| entry.token == token)
                     && self.shut_if_replaced(host, key, token) =>
@@ -43,13 +43,19 @@ impl Owner {
         }
     }
 
-    fn select_next(&mut self, host: NodeId, key: &RoomKey, token: RoomToken) -> Found {
+    fn select_next(
+        &mut self,
+        host: NodeId,
+        key: &RoomKey,
+        token: RoomToken,
+        preferred_host: Option<NodeId>,
+    ) -> Found {
         let is_there = |entry: &Entry| (entry.host, entry.token) == (host, token) && entry.opening.is_none();
         if !self.entry(key).is_some_and(is_there) {
             return Found::NoRoom;
         }
 
-        let Some(next) = self.choose_next(key, host) else { return Found::NoHost };
+        let Some(next) = self.choose_next(key, host, preferred_host) else { return Found::NoHost };
         let token = self.next_token();
         self.tenure.reporters.get_mut(next).data.arriving += 1;
         if let Some(entry) = self.entry_mut(key) {

@@ -120,7 +120,7 @@ impl Node {
                 // A node that stops moves its rooms.
                 Phase::Stays(_) if self.stops_at.is_some() && room.is_used && !room.is_moving => {
                     room.is_moving = true;
-                    self.directory.move_room(time, id);
+                    self.directory.move_room(time, id, None);
                 }
                 _ => {}
             }

@@ -57,7 +57,7 @@ impl Pair {
     /// Starts a room's move, and returns the pieces that the host sends at once.
     fn stop(&mut self, key: &str, state: Bytes) -> Vec<Carry> {
         let room = RoomId { key: RoomKey::new("Log", key), token: RoomToken::new(1, 1) };
-        self.host.move_room(self.now, room.clone());
+        self.host.move_room(self.now, room.clone(), None);
         while let Some(output) = self.host.poll_output() {
             if let RoomOutput::Send { message: RoomMessage::Find(Find { id, .. }), .. } = output {
                 let found = Found::At { host: NEXT, token: RoomToken::new(1, 2) };

@@ -45,8 +45,8 @@ fn a_strict_room_whose_move_is_undecided_waits_for_its_owner() {
     host.handle_opened(at(0), &room, Ok(()));
     assert_eq!(host.runs_until(at(1), &room), Some(at(60)));
 
-    host.move_room(at(1), room.clone());
-    let Some((id, FindMode::Move(_))) = outputs(&mut host).0 else {
+    host.move_room(at(1), room.clone(), None);
+    let Some((id, FindMode::Move { .. })) = outputs(&mut host).0 else {
         panic!("the owner selects the next host")
     };
     let found = Found::At { host: NEXT, token: RoomToken::new(1, 2) };

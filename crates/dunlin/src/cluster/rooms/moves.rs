@@ -10,9 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_cluster_proto::Time;
-use dunlin_cluster_proto::frame::{self, Frame, Said};
-use dunlin_cluster_proto::rooms::{Find, FindMode, RoomId, RoomMessage};
+use dunlin_cluster_proto::rooms::RoomId;
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
 use dunlin_registry::nodes::NodeState;
@@ -23,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::attempts::Attempts;
 use super::DistributedRooms;
-use super::node::{RoomNode, State, change_node};
+use super::node::{RoomNode, change_node};
 use crate::cluster::mesh::Mesh;
 use crate::context::Directory as _;
 use crate::room::{LocalService, OnStopped, RemoteRoom, is_large, run_decoding};
@@ -161,8 +159,8 @@ impl RoomNode {
         false
     }
 
-    /// Makes one attempt to move a room, starting with the owner's choice. `wished` is the node to choose.
-    async fn try_move(&self, room: &RoomId, wished: Option<NodeId>) -> bool {
+    /// Makes one attempt to move a room, to `preferred_host` if that can take it.
+    async fn try_move(&self, room: &RoomId, preferred_host: Option<NodeId>) -> bool {
         let (sender, moved) = oneshot::channel();
         self.with(|state, now| {
             // The directory continues an attempt that is still running, so keep its stage.
@@ -171,12 +169,7 @@ impl RoomNode {
             let is_large = carried.is_some_and(|pending| pending.is_large);
             state.moves.insert(room.clone(), PendingMove { sender, stage, is_large });
 
-            if let Some(next) = wished {
-                state.wishes.insert(room.key.clone(), next);
-                // This node may be the owner.
-                state.directory.handle_wish(&room.key, next);
-            }
-            state.directory.move_room(now, room.clone());
+            state.directory.move_room(now, room.clone(), preferred_host);
         });
         moved.await.unwrap_or(true)
     }
@@ -250,7 +243,6 @@ impl RoomNode {
 
         let waiting = self.with(|state, _| {
             *state.moved_counts.entry(room.key.service.clone()).or_default() += usize::from(has_moved);
-            state.wishes.remove(&room.key);
             state.moves.remove(room)
         });
 
@@ -258,30 +250,6 @@ impl RoomNode {
             // The caller may have stopped waiting.
             waiting.sender.send(has_moved).ok();
         }
-    }
-}
-
-impl State {
-    /// Encodes a message. A move request also names the preferred host, if there is one.
-    pub(super) fn frame_with_wish(&self, message: RoomMessage) -> Frame {
-        let wished = match &message {
-            RoomMessage::Find(Find { key, mode: FindMode::Move(_), .. }) => self.wishes.get(key),
-            _ => None,
-        };
-        let mut frame = Frame::from(message);
-        if let (Some(Said::Find(find)), Some(next)) = (&mut frame.said, wished) {
-            find.next = next.0;
-        }
-        frame
-    }
-
-    /// Handles another node's message, including any preferred host in its frame.
-    pub(super) fn handle_message(&mut self, now: Time, from: NodeId, message: RoomMessage, said: &Said) {
-        if let (RoomMessage::Find(find), Said::Find(frame::Find { next: next @ 1.., .. })) = (&message, said)
-        {
-            self.directory.handle_wish(&find.key, NodeId(*next));
-        }
-        self.directory.handle_message(now, from, message);
     }
 }
 

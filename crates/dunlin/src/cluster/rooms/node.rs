@@ -44,8 +44,6 @@ pub(in crate::cluster) struct State {
     /// Pending lookups.
     searches: HashMap<u64, oneshot::Sender<Found>>,
     pub(super) moves: HashMap<RoomId, PendingMove>,
-    /// The preferred next host for some of those rooms.
-    pub(super) wishes: HashMap<RoomKey, NodeId>,
     /// The largest serialized state of any room that has stopped for a move.
     pub(super) moved_len_max: usize,
     /// How many rooms of each service have moved to other nodes since startup.
@@ -107,7 +105,6 @@ impl RoomNode {
             directory,
             searches: HashMap::new(),
             moves: HashMap::new(),
-            wishes: HashMap::new(),
             moved_len_max: 0,
             moved_counts: BTreeMap::new(),
             next_hosts: BTreeSet::new(),
@@ -210,7 +207,7 @@ impl Directory for RoomNode {
         while let Some(output) = state.directory.poll_output() {
             match output {
                 RoomOutput::Send { to, message } => {
-                    self.mesh.send_directory(to, message.is_from_opener(), state.frame_with_wish(message));
+                    self.mesh.send_directory(to, message.is_from_opener(), message.into());
                 }
                 RoomOutput::Found { search, found } => {
                     let waiting = state.searches.remove(&search);

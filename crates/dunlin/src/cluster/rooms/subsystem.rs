@@ -72,7 +72,7 @@ impl Subsystem for Arc<DistributedRooms> {
                 let (Some(message), Some(node)) = (RoomMessage::from_frame(&said), self.node.as_ref()) else {
                     return Some(said);
                 };
-                node.with(|state, now| state.handle_message(now, sender.node(), message, &said));
+                node.with(|state, now| state.directory.handle_message(now, sender.node(), message));
             }
         }
         None
