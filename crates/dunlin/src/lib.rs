@@ -200,8 +200,8 @@ pub use app::{LinkState, TestCluster};
 #[cfg(feature = "cluster")]
 pub use cluster::{LoadShare, MovedRooms, Operator, RunningRoom};
 pub use context::{
-    Admission, Admitted, CallOptions, Cluster, ContentEncoding, GateConfig, GateStats, NodeAnswer, NotReady,
-    Refusal, Resume, Resumed, UpgradeHeaders,
+    Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, NotReady, Refusal, Resume,
+    Resumed, UpgradeHeaders,
 };
 pub use dunlin_client::{
     ChannelItem, ChannelPosition, Erasure, ItemPage, Members, Received, StayEnd, SubscribeOptions,
@@ -227,7 +227,7 @@ pub use dunlin_macros::{ApiError, Event, service};
 pub use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};
 pub use dunlin_wire::ws::{OriginPolicy, WsLimits};
 pub use dunlin_wire::{ClientConfig, ClientSys, HandshakeRequest};
-pub use edge::{Listen, ServerTls, TlsError, TlsFiles};
+pub use edge::{ContentEncoding, Listen, ServerTls, TlsError, TlsFiles};
 pub use error::{ApiError, Error, Result, ResultExt};
 pub use event::{Event, SessionGap};
 pub use group::{BroadcastError, Delivery, Group, GroupError, Groups, LocalGroup};

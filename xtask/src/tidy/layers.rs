@@ -52,12 +52,12 @@ const LAYERS: [&[&str]; 41] = [
 
 /// Imports against the order: the module, the one above it, and the reason.
 const EXCEPTIONS: [(&str, &str, &str); 7] = [
-    ("context", "edge", "the inboxes of shards, and the handshakes and pages that they send"),
+    ("context", "edge", "the inboxes of shards, and their interface to other gates"),
     ("context", "login", "a field of `AppContext`"),
     ("context", "room", "a field of `AppContext`, and the room of an own call"),
     ("group", "edge", "a push goes straight to the shard"),
     ("service", "room", "`AppParts` has the rooms, and `service` re-exports their types"),
-    ("session", "edge", "a push goes straight to the shard"),
+    ("session", "edge", "a push goes straight to the shard, and a handshake sets its notices"),
     ("session", "login", "`bind` asks the directory of logins"),
 ];
 

@@ -21,7 +21,7 @@ use super::start::StartError;
 use super::stop::{Ending, LastWork, Stopped};
 use super::{Shards, StopSignals};
 use crate::context::{AppContext, Cluster, GateStats};
-use crate::edge::{ConnectionLimiter, MemoryConnector, ServerTls, TlsError};
+use crate::edge::{ConnectionLimiter, EdgeContext, MemoryConnector, ServerTls, TlsError};
 use crate::group::Groups;
 use crate::login::LoginStats;
 use crate::room::{FailingRoom, Room, Rooms, UnreadableRoom};
@@ -88,6 +88,7 @@ pub struct Node {
 
 pub(super) struct NodeParts {
     pub(super) shared: Arc<AppContext>,
+    pub(super) edge: Arc<EdgeContext>,
     pub(super) routes: Vec<Arc<RouteInfo>>,
     pub(super) shards: Vec<oneshot::Receiver<()>>,
     pub(super) threads: Shards,
@@ -163,14 +164,14 @@ impl Node {
     /// versions count as `other`.
     #[must_use]
     pub fn clients_by_api(&self) -> BTreeMap<String, u64> {
-        self.shared().api_versions.clients()
+        self.parts.edge.api_versions.clients()
     }
 
     /// Counts connected clients by protocol: `native`, which includes nano and pitaya clients, and each
     /// protocol adapter that has had a client, such as `pusher` or `sse`.
     #[must_use]
     pub fn clients_by_protocol(&self) -> BTreeMap<&'static str, u64> {
-        let mut counts = self.shared().adapter_clients.counts();
+        let mut counts = self.parts.edge.adapter_clients.counts();
         counts.insert("native", self.clients_by_api().values().sum());
         counts
     }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dunlin_files::CertificateWarning;
+use dunlin_wire::RouteDictionary;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -18,15 +19,14 @@ use super::parts::Parts;
 use super::room_threads::{PoolSize, start_room_threads};
 use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};
-use crate::context::run_timer;
 use crate::context::{
-    AdapterClients, AppContext, CallLog, ClientLog, DictionaryFields, EdgeLimits, ShardStats, Stats, Tokens,
-    contain, deadline_in, in_order, unix_ms,
+    AppContext, CallLog, ClientLog, EdgeLimits, ShardStats, Stats, Tokens, contain, deadline_in, in_order,
+    run_timer, unix_ms,
 };
 use crate::edge::{
-    BoundListener, ConnectionLimiter, DetachedBytes, EVENTS_MAX, Inbox, Listen, MemoryConnector, MemoryNet,
-    PageLimiter, Proxies, ServerTls, Shard, ShardHandle, ShardListeners, SocketNet, TlsError, TlsFiles,
-    bind_shards, descriptors,
+    AdapterClients, BoundListener, ConnectionLimiter, DetachedBytes, DictionaryFields, EVENTS_MAX,
+    EdgeContext, Inbox, Listen, MemoryConnector, MemoryNet, PageLimiter, Proxies, ServerTls, Shard,
+    ShardHandle, ShardListeners, SocketNet, TlsError, TlsFiles, bind_shards, descriptors,
 };
 use crate::group::Groups;
 use crate::login::LoginDirectory;
@@ -133,7 +133,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     #[cfg(feature = "cluster")]
     let cluster = std::mem::take(&mut parts.cluster);
     let gate = connection_limiter(&parts, with_sockets);
-    let Assembled { shared, router, mut lifecycle } = assemble(parts, shard_count, &gate)?;
+    let Assembled { shared, edge, router, mut lifecycle } = assemble(parts, shard_count, &gate)?;
     let mut runtimes = Runtimes::new(ends_threads);
     let (bound, addrs, tls) = if with_sockets { bind_all(&listens, shard_count)? } else { Bound::default() };
     let exposure = apply_exposure(&listens, &addrs, &shared, &lifecycle);
@@ -158,7 +158,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
 
     let (ended_sink, ended) = watch::channel(0);
     let ended_sink = Arc::new(ended_sink);
-    let handles = shard_handles(&shared, &router);
+    let handles = shard_handles(&shared, &edge, &router);
     let ((shards, threads), connector) = if with_sockets {
         let serving = match listen_all(&listens, &bound) {
             Ok(()) => run_threads(handles, bound, &gate, &ended_sink, &mut runtimes).await,
@@ -177,6 +177,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let stop_delay = StopDelay { configured: shared.gate.stop_delay, is_set: is_stop_delay_set, exposure };
     let parts = NodeParts {
         shared,
+        edge,
         routes: router.infos(),
         shards,
         threads,
@@ -324,6 +325,7 @@ async fn give_up(
 /// An application whose services have not started yet.
 struct Assembled {
     shared: Arc<AppContext>,
+    edge: Arc<EdgeContext>,
     router: Router,
     lifecycle: Lifecycle,
 }
@@ -341,6 +343,15 @@ fn assemble(
     let logs = parts.services.revocation_log().into_iter().chain(parts.revocation_log).collect();
     let services = parts.services.build(groups.clone())?;
 
+    let edge = Arc::new(EdgeContext {
+        dictionary_fields: dictionary.as_ref().map(DictionaryFields::new),
+        api_versions: parts.api_versions,
+        adapter_clients: AdapterClients::default(),
+        pages: parts.pages,
+        page_limiter: PageLimiter::new(limiter.clone()),
+        entrances: parts.entrances,
+    });
+
     let started_at_ms = unix_ms();
     let shared = Arc::new_cyclic(|weak| {
         groups.set_app(weak.clone());
@@ -351,16 +362,11 @@ fn assemble(
             errors: services.errors,
             push_filters: services.push_filters,
             pipeline: services.pipeline,
-            dictionary_fields: dictionary.as_ref().map(DictionaryFields::new),
+            dictionary_fingerprint: dictionary.as_ref().map_or(0, RouteDictionary::fingerprint),
             dictionary,
             validator,
             hooks: parts.hooks,
-            api_versions: parts.api_versions,
-            adapter_clients: AdapterClients::default(),
             logins: parts.logins.map(LoginDirectory::new),
-            pages: parts.pages,
-            page_limiter: PageLimiter::new(limiter.clone()),
-            entrances: parts.entrances,
             sessions: Arc::new(Sessions::default()),
             open_sessions: OpenSessions::default(),
             process_id: dunlin_ids::NodeId(fastrand::u64(1..)),
@@ -387,10 +393,14 @@ fn assemble(
         }
     });
 
-    Ok(Assembled { shared, router: services.router, lifecycle: services.lifecycle })
+    Ok(Assembled { shared, edge, router: services.router, lifecycle: services.lifecycle })
 }
 
-fn shard_handles(shared: &Arc<AppContext>, router: &Router) -> Vec<Arc<ShardHandle>> {
+fn shard_handles(
+    shared: &Arc<AppContext>,
+    edge: &Arc<EdgeContext>,
+    router: &Router,
+) -> Vec<Arc<ShardHandle>> {
     let of_shard = |(index, (inbox, stats)): (usize, (&Arc<Inbox>, &Arc<ShardStats>))| {
         let router = router.for_shard();
         let routes_by_code =
@@ -406,6 +416,7 @@ fn shard_handles(shared: &Arc<AppContext>, router: &Router) -> Vec<Arc<ShardHand
             index,
             inbox,
             app,
+            edge: edge.clone(),
             router,
             routes_by_code,
             stats,
@@ -607,7 +618,7 @@ impl super::App {
     pub(crate) fn into_shard(self) -> Arc<ShardHandle> {
         let parts = self.take_parts().expect("an application that was not started");
         let limiter = ConnectionLimiter::new(parts.config.accept_limits(None));
-        let Assembled { shared, router, .. } = assemble(parts, 1, &limiter).expect("valid routes");
-        shard_handles(&shared, &router).pop().expect("one shard")
+        let Assembled { shared, edge, router, .. } = assemble(parts, 1, &limiter).expect("valid routes");
+        shard_handles(&shared, &edge, &router).pop().expect("one shard")
     }
 }

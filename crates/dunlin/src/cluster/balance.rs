@@ -158,7 +158,7 @@ fn load(mesh: &Mesh) -> Load {
     let sessions = app.stats.sessions_opened.get().saturating_sub(app.stats.sessions_closed.get());
     Load {
         sessions: sessions.try_into().unwrap_or(u32::MAX),
-        resumes: app.gate.resume.map(|_| app.dictionary_fingerprint()),
+        resumes: app.gate.resume.map(|_| app.dictionary_fingerprint),
         rooms: rooms.map(|(name, count)| (name, count.unwrap_or(u32::MAX))).collect(),
         strain: strain(mesh),
         usage: None,

@@ -216,5 +216,5 @@ impl Subsystem for Arc<Gathering> {
 
 /// The fingerprint as text, because JavaScript would round the number.
 fn dictionary_of(app: &AppContext) -> String {
-    format!("{:016x}", app.dictionary_fingerprint())
+    format!("{:016x}", app.dictionary_fingerprint)
 }

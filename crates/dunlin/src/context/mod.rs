@@ -1,15 +1,11 @@
 //! State that all parts of a running application share. Start with [`AppContext`] in `shared.rs`.
 //!
-//! - Settings: `config.rs`, `resume.rs`, `hooks.rs`, and `page.rs` for static files on the client port.
-//! - Handshakes: `admission.rs` (validators), `welcome.rs` (the response) and `api_versions.rs`.
-//! - Monitoring: `stats.rs`, `readiness.rs`, `call_log.rs`, `client_log.rs`, `adapter_clients.rs`, and
-//!   `logged.rs` for tests.
+//! - Settings: `config.rs`, `resume.rs`, `hooks.rs`, and `admission.rs` for the validators of handshakes.
+//! - Monitoring: `stats.rs`, `readiness.rs`, `call_log.rs`, `client_log.rs`, and `logged.rs` for tests.
 //! - `calls.rs` makes server-side calls, `directory.rs` drives the directories, and `clock.rs` computes
 //!   deadlines. `cluster.rs` is the interface to the cluster.
 
-mod adapter_clients;
 mod admission;
-mod api_versions;
 mod call_log;
 mod calls;
 mod client_log;
@@ -20,18 +16,14 @@ mod directory;
 mod hooks;
 #[cfg(test)]
 mod logged;
-mod page;
 mod readiness;
 mod resume;
 mod shared;
 mod stats;
-mod welcome;
 
-pub(crate) use adapter_clients::AdapterClients;
 pub(crate) use admission::in_order;
 pub use admission::{Admission, Admitted, Refusal, UpgradeHeaders};
 pub(crate) use admission::{Validate, Verdict};
-pub(crate) use api_versions::{ApiLabel, ApiVersions};
 pub(crate) use call_log::{CallLog, Waited, Who, who};
 pub use calls::{CallOptions, Cluster, NodeAnswer};
 pub(crate) use calls::{OwnCall, decode_reply};
@@ -44,8 +36,6 @@ pub(crate) use directory::{Directory, DirectoryShell, run_timer};
 pub(crate) use hooks::{Hooks, contain};
 #[cfg(test)]
 pub(crate) use logged::lines_of;
-pub use page::ContentEncoding;
-pub(crate) use page::{AfterResponse, HttpResponse, PageRequest, Pages};
 pub use readiness::NotReady;
 pub(crate) use resume::Tokens;
 pub use resume::{Resume, Resumed};
@@ -53,4 +43,3 @@ pub(crate) use resume::{ResumeLimits, ShardBlocked};
 pub(crate) use shared::{AppContext, readable};
 pub use stats::GateStats;
 pub(crate) use stats::{Counter, ShardStats, Stats};
-pub(crate) use welcome::{DictionaryFields, Wanted};

@@ -14,11 +14,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{SetOnce, watch};
 
 use super::{
-    AdapterClients, ApiVersions, CallLog, ClientLog, DictionaryFields, EdgeLimits, GateStats, Hooks,
-    NodeCluster, Pages, ShardStats, Stats, Tokens, Validate,
+    CallLog, ClientLog, EdgeLimits, GateStats, Hooks, NodeCluster, ShardStats, Stats, Tokens, Validate,
 };
-use crate::edge::{GateCluster, Inbox, PageLimiter};
-use crate::entrance::EntrancePath;
+use crate::edge::{GateCluster, Inbox};
 use crate::error::{ClientForm, Error, ErrorEncoder};
 use crate::group::Groups;
 use crate::login::LoginDirectory;
@@ -38,16 +36,12 @@ pub(crate) struct AppContext {
     pub(crate) push_filters: PushFilters,
     pub(crate) pipeline: Pipeline,
     pub(crate) dictionary: Option<RouteDictionary>,
-    pub(crate) dictionary_fields: Option<DictionaryFields>,
+    /// The hash that nodes use to compare their dictionaries, or 0 without a dictionary.
+    pub(crate) dictionary_fingerprint: u64,
     pub(crate) validator: Option<Arc<dyn Validate>>,
     pub(crate) hooks: Hooks,
-    pub(crate) api_versions: ApiVersions,
-    pub(crate) adapter_clients: AdapterClients,
     /// `None` without [`App::logins`](crate::App::logins).
     pub(crate) logins: Option<Arc<LoginDirectory>>,
-    pub(crate) pages: Pages,
-    pub(crate) page_limiter: PageLimiter,
-    pub(crate) entrances: Vec<EntrancePath>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) open_sessions: OpenSessions,
     /// Stands in for the node's ID outside a cluster.
@@ -102,12 +96,6 @@ impl AppContext {
     /// Returns how long the node keeps serving new clients in its shutdown.
     pub(crate) fn stop_delay(&self) -> Option<Duration> {
         self.decided_stop_delay.get().copied().unwrap_or(self.gate.stop_delay)
-    }
-
-    /// Finds the protocol adapter for a request. Pages take precedence, except for WebSocket upgrades.
-    pub(crate) fn entrance_for(&self, request: &RequestHead<'_>) -> Option<&EntrancePath> {
-        let entrance = self.entrances.iter().find(|entrance| entrance.takes(request.path_only()))?;
-        if request.is_upgrade || !self.pages.contains(request.path_only()) { Some(entrance) } else { None }
     }
 
     /// Checks a request's origin against `policy`, or else the gate's policy. Counts and logs a rejection.

@@ -12,12 +12,17 @@
 //!   and `pacing.rs` lets busy ones wake less often.
 //! - `pending.rs` polls handlers that aren't ready at once, `inbox.rs` receives messages from other threads,
 //!   and `output.rs` buffers what an agent sends. `cluster.rs` is the interface to other gates.
+//! - `context.rs` holds what all shards share: static files (`page.rs`), the handshake's response
+//!   (`welcome.rs`), and the counts of clients (`api_versions.rs` and `adapter_clients.rs`).
 //!
 //! Invariants: an idle connection owns no buffer; every queue is bounded; a turn stays within its budgets.
 
+mod adapter_clients;
 mod agent;
+mod api_versions;
 mod clock;
 mod cluster;
+mod context;
 mod drain_pace;
 mod event_loop;
 mod inbox;
@@ -26,18 +31,23 @@ mod memory;
 mod net;
 mod output;
 mod pacing;
+mod page;
 mod pending;
 mod pulse;
 mod resume;
 mod shard;
 mod socket;
+mod welcome;
 mod wheel;
 
+pub(crate) use adapter_clients::AdapterClients;
 pub(crate) use agent::{FloodLimit, MoveEvent, ResumeClaim};
+pub(crate) use api_versions::ApiVersions;
 pub(crate) use cluster::{
     Arrival, ArrivalOrigin, ClaimAnswer, ClaimDecision, ClaimOutcome, ClaimResponse, Departure, GateClaim,
     GateCluster, MovedCall, SessionGate, WaitingCalls,
 };
+pub(crate) use context::EdgeContext;
 pub(crate) use event_loop::EVENTS_MAX;
 pub(crate) use inbox::{Inbox, ShardMessage};
 pub(crate) use key::SlotKey;
@@ -46,6 +56,8 @@ pub(crate) use memory::MemoryPipe;
 pub(crate) use memory::{MemoryConnector, MemoryNet};
 pub(crate) use output::Output;
 pub(crate) use pacing::Pacer;
+pub use page::ContentEncoding;
+pub(crate) use page::Pages;
 pub(crate) use pending::{RunResult, run_until};
 pub(crate) use pulse::Pulse;
 pub(crate) use resume::{DetachedBytes, Ending, MovedSession, Secret, Token, Unconfirmed};
@@ -55,3 +67,4 @@ pub(crate) use socket::{
     bind_shards, descriptors,
 };
 pub use socket::{Listen, ServerTls, TlsError, TlsFiles};
+pub(crate) use welcome::{DictionaryFields, Wanted};

@@ -16,7 +16,7 @@ use super::event_loop::{EventLoop, Turn};
 use super::net::Net;
 use super::resume::DetachedBytes;
 use super::wheel::TICK_MS;
-use super::{Inbox, Pacer, Pulse};
+use super::{EdgeContext, Inbox, Pacer, Pulse};
 use crate::context::{AppContext, ShardStats};
 use crate::service::{Router, RoutesByCode};
 
@@ -29,6 +29,7 @@ pub(crate) struct ShardHandle {
     pub(crate) index: usize,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) app: Arc<AppContext>,
+    pub(crate) edge: Arc<EdgeContext>,
     /// The shard's own copy of the routes, so that shards don't contend for reference counts.
     pub(crate) router: Router,
     pub(crate) routes_by_code: RoutesByCode,

@@ -65,7 +65,8 @@ use super::outgoing::{Outgoing, PushError};
 use super::{CloseReason, Pushed, SessionId};
 #[cfg(feature = "cluster")]
 use super::{copies::Copies, replication::Replication};
-use crate::context::{AppContext, Wanted};
+use crate::context::AppContext;
+use crate::edge::Wanted;
 use crate::error::Error;
 use crate::event::Event;
 use crate::group::GroupInner;

@@ -161,7 +161,7 @@ impl Handovers {
             token,
             request: if claim.is_offered { None } else { Some(request) },
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
-            has_same_dictionary: claim.dictionary == app.dictionary_fingerprint(),
+            has_same_dictionary: claim.dictionary == app.dictionary_fingerprint,
             answer,
         };
 
@@ -234,7 +234,7 @@ pub(super) fn new_claim(mesh: &Mesh, resume_token: Bytes, abilities: ClientAbili
     Claim {
         resume_token,
         abilities: abilities.to_bits().into(),
-        dictionary: mesh.app.upgrade().map_or(0, |app| app.dictionary_fingerprint()),
+        dictionary: mesh.app.upgrade().map_or(0, |app| app.dictionary_fingerprint),
         ..Claim::default()
     }
 }

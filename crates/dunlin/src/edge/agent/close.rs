@@ -6,7 +6,7 @@ use dunlin_wire::{KickReason, encode_kick_code};
 use super::super::resume::Ending;
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
-use crate::context::AfterResponse;
+use crate::edge::page::AfterResponse;
 use crate::session::{CloseReason, Session};
 
 impl Agent {
@@ -176,7 +176,7 @@ impl Agent {
     }
 
     pub(super) fn end_session(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
-        ctx.app().api_versions.remove_client(&mut self.api_label);
+        ctx.edge().api_versions.remove_client(&mut self.api_label);
         if self.has_left() {
             // The session continues on another gate.
             self.session = None;

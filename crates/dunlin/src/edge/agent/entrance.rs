@@ -23,7 +23,8 @@ use serde_json::Value;
 use super::backlog::Remainder;
 use super::drain::{DrainPhase, NEXT_MESSAGE_WAIT_MS};
 use super::{Agent, AgentContext, ConnState, OUT_LEN_SOFT_MAX};
-use crate::context::{AfterResponse, AppContext, UpgradeHeaders, unix_ms};
+use crate::context::{AppContext, UpgradeHeaders, unix_ms};
+use crate::edge::page::AfterResponse;
 use crate::entrance::{Action, Effects, Entrance, EntrancePath, Push, Request};
 use crate::error::Error;
 use crate::service::ReplyTo;
@@ -230,7 +231,7 @@ impl Agent {
         if let Some(entered) = self.entered.as_mut()
             && entered.counted.is_none()
         {
-            entered.counted = Some(ctx.app().adapter_clients.add(entered.entrance.protocol()));
+            entered.counted = Some(ctx.edge().adapter_clients.add(entered.entrance.protocol()));
         }
 
         ctx.app().hooks.opened(&session, &ctx.app().stats);

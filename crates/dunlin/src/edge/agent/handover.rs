@@ -292,7 +292,7 @@ impl Agent {
 
     /// Drops a stale copy of a session. Its client has to reconnect.
     fn discard(&mut self, ctx: &mut AgentContext<'_>) {
-        ctx.app().api_versions.remove_client(&mut self.api_label);
+        ctx.edge().api_versions.remove_client(&mut self.api_label);
         self.leave_tombstone(None, ctx);
         let Some(session) = self.session.take() else { return };
         ctx.app().stats.sessions_closed.add(1);

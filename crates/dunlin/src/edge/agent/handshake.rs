@@ -9,7 +9,8 @@ use dunlin_wire::{ClientAbilities, ClientKind, HandshakeRequest, HandshakeRespon
 use super::super::pending::RunResult;
 use super::output::begin_frame;
 use super::{Agent, AgentContext, ConnState, Output};
-use crate::context::{Admitted, Refusal, UpgradeHeaders, Validate, Verdict, Wanted};
+use crate::context::{Admitted, Refusal, UpgradeHeaders, Validate, Verdict};
+use crate::edge::Wanted;
 use crate::error::Error;
 use crate::service::{BoxFuture, Started};
 use crate::session::proof::Fingerprint;
@@ -32,7 +33,7 @@ impl Agent {
 
     /// Starts a new session, if the application's validator accepts the client.
     pub(super) fn begin_session(&mut self, request: HandshakeRequest, ctx: &mut AgentContext<'_>) {
-        ctx.app().api_versions.count_handshake(&request.sys);
+        ctx.edge().api_versions.count_handshake(&request.sys);
         let session =
             self.new_session(ClientAbilities::from(&request.sys), ClientKind::of(&request.sys), ctx);
         if ctx.app().logins.is_some() {
@@ -40,7 +41,7 @@ impl Agent {
         }
         match ctx.app().validator.clone() {
             None => {
-                let wanted = ctx.app().wanted_by(&request.sys);
+                let wanted = ctx.edge().wanted_by(&request.sys);
                 self.admit(Admitted::default(), wanted, ctx);
             }
             Some(validator) => self.validate(validator, session, request, ctx),
@@ -76,7 +77,7 @@ impl Agent {
         request: HandshakeRequest,
         ctx: &mut AgentContext<'_>,
     ) {
-        let wanted = ctx.app().wanted_by(&request.sys);
+        let wanted = ctx.edge().wanted_by(&request.sys);
         let headers = self.upgrade_headers();
         let attempt = ctx.app().begin_attempt(Fingerprint::of(session.id(), &request, headers.as_ref()));
 
@@ -161,8 +162,8 @@ impl Agent {
         session.keep_upgrade_headers(self.take_upgrade_headers());
         session.set_login_notices(&wanted);
         session.repeat_expiry();
-        ctx.app().api_versions.add_client(&mut self.api_label, wanted.api_version());
-        let body = ctx.app().welcome(&session, wanted, admitted.into_user(), resume);
+        ctx.edge().api_versions.add_client(&mut self.api_label, wanted.api_version());
+        let body = ctx.shard.welcome(&session, wanted, admitted.into_user(), resume);
         self.protocol.accept(ctx.now);
         self.write_handshake(body, ctx);
     }

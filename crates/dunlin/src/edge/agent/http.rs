@@ -17,7 +17,8 @@ use dunlin_wire::ws::{self, RequestHead};
 use super::super::socket::Permit;
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
-use crate::context::{AfterResponse, AppContext, HttpResponse, PageRequest};
+use crate::context::AppContext;
+use crate::edge::page::{AfterResponse, HttpResponse, PageRequest, Pages};
 use crate::session::CloseReason;
 
 /// The HTTP keep-alive timeout. It exceeds the 60 s that proxies and load balancers use.
@@ -58,13 +59,13 @@ impl Agent {
             return self.refuse_http(405, "only GET is served here", ctx);
         }
 
-        let app = &ctx.shard.app;
+        let pages = &ctx.shard.edge.pages;
         let request = PageRequest::new(head, bytes);
-        let health = health_response(head.path_only(), app);
+        let health = health_response(head.path_only(), pages, ctx.app());
         let may_keep_alive =
             health.is_none() && request.allows_keep_alive() && self.drain_phase == DrainPhase::Inactive;
         let mut response = health
-            .or_else(|| app.pages.respond(&request))
+            .or_else(|| pages.respond(&request))
             .unwrap_or_else(|| HttpResponse::text("404 Not Found", "no such page"))
             .dated(SystemTime::now());
         if request.is_head() {
@@ -75,7 +76,7 @@ impl Agent {
         let mut page = if is_download { begin_download(bytes, ctx) } else { PageState::default() };
         if may_keep_alive {
             let peer = ctx.peer().map(|peer| peer.ip());
-            page.keep_alive = ctx.app().page_limiter.admit_keep_alive(peer, ctx.now.0);
+            page.keep_alive = ctx.edge().page_limiter.admit_keep_alive(peer, ctx.now.0);
         }
         let after = if page.keep_alive.is_some() { AfterResponse::KeepAlive } else { AfterResponse::Close };
 
@@ -123,10 +124,10 @@ impl Agent {
             return deadline;
         }
 
-        if let Some(permit) = ctx.app().page_limiter.admit_download(client, ctx.now.0) {
+        if let Some(permit) = ctx.edge().page_limiter.admit_download(client, ctx.now.0) {
             page.download = Some(Download::Admitted { _permit: permit });
         } else {
-            ctx.app().page_limiter.report_cut_off(client);
+            ctx.edge().page_limiter.report_cut_off(client);
             self.abort(&CloseReason::ByServer, ctx);
         }
         Millis::MAX
@@ -160,7 +161,7 @@ impl Agent {
 /// Prepares the connection for a long response. None is rejected, because most end within moments.
 fn begin_download(head: &[u8], ctx: &mut AgentContext<'_>) -> PageState {
     let client = ctx.conn.as_ref().and_then(|conn| conn.sender_of(head)).map(|client| client.ip());
-    let Some(permit) = ctx.app().page_limiter.admit_download(client, ctx.now.0) else {
+    let Some(permit) = ctx.edge().page_limiter.admit_download(client, ctx.now.0) else {
         // Any client can hold a connection for this long, even without a request.
         let gate = &ctx.app().gate;
         let deadline = ctx.now.plus(gate.handshake_timeout_ms).plus(gate.linger_ms);
@@ -175,12 +176,12 @@ fn begin_download(head: &[u8], ctx: &mut AgentContext<'_>) -> PageState {
 }
 
 /// Responds to a health check, unless a page has its path.
-fn health_response(path: &str, app: &AppContext) -> Option<HttpResponse> {
-    if app.pages.contains(path) {
+fn health_response(path: &str, pages: &Pages, app: &AppContext) -> Option<HttpResponse> {
+    if pages.contains(path) {
         return None;
     }
 
-    match app.pages.health_aliases.get(path).copied().unwrap_or(path) {
+    match pages.health_aliases.get(path).copied().unwrap_or(path) {
         // This port is public, so the response does not say why a node is not ready.
         "/readyz" if app.check_state().is_err() => {
             Some(HttpResponse::text("503 Service Unavailable", "not ready\n"))

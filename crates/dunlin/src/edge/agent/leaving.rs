@@ -39,7 +39,7 @@ impl Agent {
         self.drop_input();
         self.discard_queued_responses();
         self.state = ConnState::Leaving;
-        ctx.app().api_versions.remove_client(&mut self.api_label);
+        ctx.edge().api_versions.remove_client(&mut self.api_label);
 
         let time_ms = ms(ctx.app().gate.request_timeout);
         self.deadline = ctx.now.plus(time_ms);

@@ -74,8 +74,10 @@ use super::output::Output;
 use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::{ShardHandle, SlotKey};
-use crate::context::{AfterResponse, ApiLabel, AppContext, Verdict, Wanted};
-use crate::edge::ClaimOutcome;
+use crate::context::{AppContext, Verdict};
+use crate::edge::api_versions::ApiLabel;
+use crate::edge::page::AfterResponse;
+use crate::edge::{ClaimOutcome, EdgeContext, Wanted};
 use crate::entrance::Translations;
 use crate::error::Error;
 use crate::service::{CallOrder, PerRoomCall, Reply, ReplyTo, RouteEntry, Starters, Stream};
@@ -141,6 +143,10 @@ pub(crate) struct AgentContext<'a> {
 impl AgentContext<'_> {
     fn app(&self) -> &AppContext {
         &self.shard.app
+    }
+
+    fn edge(&self) -> &EdgeContext {
+        &self.shard.edge
     }
 
     /// Returns the client's address. This costs a system call, so call it only when needed.

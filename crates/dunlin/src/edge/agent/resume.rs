@@ -200,11 +200,11 @@ impl Agent {
         }
 
         let answer = self.resume_answer(*secret, Some(*returned), ctx);
-        let wanted = ctx.app().wanted_by(&claim.handshake.sys);
+        let wanted = ctx.edge().wanted_by(&claim.handshake.sys);
         session.set_login_notices(&wanted);
         let user = claim.admitted.clone().and_then(Admitted::into_user);
-        ctx.app().api_versions.add_client(&mut self.api_label, wanted.api_version());
-        let body = ctx.app().welcome(&session, wanted, user, answer);
+        ctx.edge().api_versions.add_client(&mut self.api_label, wanted.api_version());
+        let body = ctx.shard.welcome(&session, wanted, user, answer);
         self.protocol.accept(ctx.now);
         self.write_handshake(body, ctx);
     }
@@ -284,7 +284,7 @@ impl Agent {
         }
 
         self.state = ConnState::Detached;
-        ctx.app().api_versions.remove_client(&mut self.api_label);
+        ctx.edge().api_versions.remove_client(&mut self.api_label);
         self.protocol.refuse();
         self.packets = PacketDecoder::new();
         self.frames = dunlin_wire::ws::WsDecoder::new();

@@ -15,6 +15,7 @@ use super::flood::FloodMeter;
 use super::resume::ResumeState;
 use super::{Agent, AgentContext};
 use crate::context::{Admitted, AppContext, Refusal, Validate};
+use crate::edge::ShardHandle;
 use crate::session::proof::{Claimant, Fingerprint, Step};
 use crate::session::{CloseReason, Occasion, Session};
 
@@ -105,11 +106,12 @@ impl Agent {
     }
 
     /// Returns what the client still has to do before it may resume the session.
-    pub(crate) fn check_identity(&self, session: &Session, claim: &ResumeClaim, app: &AppContext) -> Step {
+    pub(crate) fn check_identity(&self, session: &Session, claim: &ResumeClaim, shard: &ShardHandle) -> Step {
+        let app = &shard.app;
         let claimant = Claimant {
             fingerprint: Fingerprint::of(session.id(), &claim.handshake, self.upgrade_headers().as_ref()),
             is_other_page: claim.is_other_page(),
-            takes_identity: app.wanted_by(&claim.handshake.sys).takes_identity(),
+            takes_identity: shard.edge.wanted_by(&claim.handshake.sys).takes_identity(),
         };
 
         let has_passed = claim.admitted.is_some() || app.validator.is_none();
@@ -149,7 +151,7 @@ impl Agent {
         let endpoint = self.endpoint(ctx);
         let occasion =
             if claim.is_other_page() { Occasion::OtherPage(endpoint) } else { Occasion::Reconnect(endpoint) };
-        let wanted = ctx.app().wanted_by(&request.sys);
+        let wanted = ctx.edge().wanted_by(&request.sys);
 
         self.resume_state = Some(Box::new(ResumeState::Validating(Box::new(claim))));
         let validation = async move { session.revalidate(&*validator, request, headers, occasion).await };

@@ -137,7 +137,7 @@ impl<N: Net> EventLoop<N> {
             && let Some(session) = owner.agent.session_for_claim(&claim)
             && let Some(newcomer) = self.table.get_mut(key)
         {
-            let step = newcomer.agent.check_identity(&session, &claim, &self.shard.app);
+            let step = newcomer.agent.check_identity(&session, &claim, &self.shard);
             if step != Step::Resume {
                 return self
                     .run_agent(key, now, |agent, ctx| agent.prove_identity(step, session, claim, ctx));

@@ -2,7 +2,7 @@
 //!
 //! `request.rs` reads a request's headers, `file.rs` selects the bytes to send, `headers.rs` has the
 //! application's own headers, and `response.rs` encodes the result. None of them knows about connections; see
-//! `edge/agent/http.rs` for those.
+//! `agent/http.rs` for those.
 
 mod file;
 mod headers;

@@ -13,15 +13,13 @@ use dunlin_wire::{
 };
 use serde_json::{Value, json};
 
-use super::AppContext;
-use crate::edge::Output;
+use super::{EdgeContext, Output, ShardHandle};
 use crate::session::{Session, Transport};
 
 /// The response's dictionary fields. They are encoded once, since thousands of routes take milliseconds.
 #[derive(Debug)]
 pub(crate) struct DictionaryFields {
     version: Value,
-    fingerprint: u64,
     /// For clients without the dictionary. nano clients read `dict`, and some pomelo clients need all five
     /// fields.
     whole: EncodedSys,
@@ -42,12 +40,7 @@ impl DictionaryFields {
             dict_version: Some(version.clone()),
             ..known.clone()
         };
-        Self {
-            version,
-            fingerprint: dictionary.fingerprint(),
-            whole: EncodedSys::from(&whole),
-            known: EncodedSys::from(&known),
-        }
+        Self { version, whole: EncodedSys::from(&whole), known: EncodedSys::from(&known) }
     }
 }
 
@@ -80,12 +73,7 @@ impl Wanted {
     }
 }
 
-impl AppContext {
-    /// Returns the hash that nodes use to compare their dictionaries, or 0 without a dictionary.
-    pub(crate) fn dictionary_fingerprint(&self) -> u64 {
-        self.dictionary_fields.as_ref().map_or(0, |fields| fields.fingerprint)
-    }
-
+impl EdgeContext {
     pub(crate) fn wanted_by(&self, client: &ClientSys) -> Wanted {
         let known = [
             CAP_AWAY,
@@ -104,19 +92,21 @@ impl AppContext {
         let has_protos = client.proto_version.as_ref().is_some_and(|version| version.as_f64() != Some(0.0));
         Wanted { caps, has_dictionary, has_protos, api_version: version_of(client).map(str::to_owned) }
     }
+}
 
+impl ShardHandle {
     fn renewal_for(&self, session: &Session) -> Option<Renewal> {
-        self.validator.as_ref()?;
+        self.app.validator.as_ref()?;
         let reads_headers =
-            !self.gate.upgrade_headers.is_empty() && session.transport() == Transport::WebSocket;
+            !self.app.gate.upgrade_headers.is_empty() && session.transport() == Transport::WebSocket;
         Some(if reads_headers { Renewal::Reconnect } else { Renewal::Request })
     }
 
     /// Returns the services of all nodes that take bytes only within JSON.
     fn services_tagging_bytes(&self) -> BTreeSet<String> {
         let mut services =
-            self.cluster.get().map(|cluster| cluster.services_tagging_bytes()).unwrap_or_default();
-        if let Some(router) = self.own_routes.get() {
+            self.app.cluster.get().map(|cluster| cluster.services_tagging_bytes()).unwrap_or_default();
+        if let Some(router) = self.app.own_routes.get() {
             services.extend(router.parts().rooms.tagging_bytes.iter().cloned());
         }
         services
@@ -132,7 +122,7 @@ impl AppContext {
         let is_pitaya = session.is_pitaya();
         let Wanted { caps, has_dictionary, has_protos, api_version } = wanted;
         let mut sys = ServerSys {
-            heartbeat: Some(self.gate.heartbeat_secs()),
+            heartbeat: Some(self.app.gate.heartbeat_secs()),
             servertime: SystemTime::now().duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs()),
             ..ServerSys::default()
         };
@@ -145,14 +135,15 @@ impl AppContext {
             sys.protos = Some(json!({ "version": 0, "client": {}, "server": {} }));
         }
         if is_pitaya || !caps.is_empty() {
-            sys.serializer = Some(self.serializer.name().to_owned());
+            sys.serializer = Some(self.app.serializer.name().to_owned());
         }
         if !caps.is_empty() {
-            sys.send_limit = Some(self.gate.packet_body_in_max);
+            sys.send_limit = Some(self.app.gate.packet_body_in_max);
         }
         sys.caps = caps;
 
-        if let Some(current) = api_version.and_then(|version| self.api_versions.replacement_of(&version)) {
+        if let Some(current) = api_version.and_then(|version| self.edge.api_versions.replacement_of(&version))
+        {
             put_outdated(&mut sys, current);
         }
         if sys.caps.iter().any(|cap| cap == CAP_USER) {
@@ -178,7 +169,7 @@ impl AppContext {
         let response =
             HandshakeResponse { code: HandshakeResponse::CODE_OK, sys: Some(sys), user, message: None };
         let mut body = Output::from(Vec::with_capacity(256));
-        match &self.dictionary_fields {
+        match &self.edge.dictionary_fields {
             Some(fields) if session.abilities().takes_dictionary() => {
                 let fields = if has_dictionary { &fields.known } else { &fields.whole };
                 body.encode(|bytes, put| response.encode_with(fields, bytes, put));

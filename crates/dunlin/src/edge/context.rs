@@ -1,0 +1,24 @@
+//! [`EdgeContext`]: the tables that all shards share, and that nothing below the edge needs. Built once, at
+//! startup.
+
+use dunlin_wire::ws::RequestHead;
+
+use super::{AdapterClients, ApiVersions, DictionaryFields, PageLimiter, Pages};
+use crate::entrance::EntrancePath;
+
+pub(crate) struct EdgeContext {
+    pub(crate) dictionary_fields: Option<DictionaryFields>,
+    pub(crate) api_versions: ApiVersions,
+    pub(crate) adapter_clients: AdapterClients,
+    pub(crate) pages: Pages,
+    pub(crate) page_limiter: PageLimiter,
+    pub(crate) entrances: Vec<EntrancePath>,
+}
+
+impl EdgeContext {
+    /// Finds the protocol adapter for a request. Pages take precedence, except for WebSocket upgrades.
+    pub(super) fn entrance_for(&self, request: &RequestHead<'_>) -> Option<&EntrancePath> {
+        let entrance = self.entrances.iter().find(|entrance| entrance.takes(request.path_only()))?;
+        if request.is_upgrade || !self.pages.contains(request.path_only()) { Some(entrance) } else { None }
+    }
+}
