@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use dunlin::{Node, UsedCertificate};
+use dunlin::Node;
+use dunlin::internal::UsedCertificate;
 use serde::Serialize;
 
 use crate::PortState;

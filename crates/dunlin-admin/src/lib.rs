@@ -71,7 +71,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use dunlin::{CertificateWarning, Node, ServerTls, TlsFiles};
+use dunlin::internal::ServerTls;
+use dunlin::{CertificateWarning, Node, TlsFiles};
 use dunlin_port::{BoundPort, Port};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use dunlin::{LinkState, NodeId};
+use dunlin::NodeId;
+use dunlin::internal::LinkState;
 
 use crate::families::Kind::{self, Counter, Gauge};
 use crate::families::write_family;

@@ -18,7 +18,7 @@ use crate::actions::Done;
 use crate::inventory::RoomsByNode;
 use crate::probe::ProbeError;
 
-/// A client for the rooms of a single server, which has no cluster port for `dunlin::Operator`.
+/// A client for the rooms of a single server, which has no cluster port for `dunlin::internal::Operator`.
 ///
 /// It uses the port's token, and pins its certificate as [`AdminConfig::probe`] does. If you cancel a change,
 /// the server may still make it.
@@ -35,7 +35,7 @@ impl AdminOperator {
         Self { port, timeout }
     }
 
-    /// Lists the open rooms of a service, or of all. `T` reads the fields of a `dunlin::RunningRoom`.
+    /// Lists the open rooms of a service, or of all. `T` reads the fields of a `dunlin::internal::RunningRoom`.
     ///
     /// # Errors
     ///

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{
-    FailingRoom, LinkState, Node, NodeFault, NodeId, NodeRecord, NodeRole, NodeTable, NotReady, Utilization,
-};
+use dunlin::internal::LinkState;
+use dunlin::{FailingRoom, Node, NodeFault, NodeId, NodeRecord, NodeRole, NodeTable, NotReady, Utilization};
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Consistency, Health, Registry};
 use serde::Serialize;

@@ -51,6 +51,7 @@ pub struct ClusterConfig {
     /// Timeouts and intervals.
     pub timing: Timing,
     /// The network between nodes. Default: TCP.
+    #[doc(hidden)] // Hidden because only tests and the demo replace the network.
     pub network: Arc<dyn Network>,
 }
 
@@ -220,6 +221,7 @@ impl ClusterConfig {
     }
 
     /// Uses a custom network instead of TCP.
+    #[doc(hidden)] // Hidden because only tests and the demo replace the network.
     #[must_use]
     pub fn network(mut self, network: impl Network) -> Self {
         self.network = Arc::new(network);

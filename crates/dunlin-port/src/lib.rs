@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use dunlin::{ServerTls, Shards};
+use dunlin::internal::{ServerTls, Shards};
 use dunlin_net::accept_connections;
 use hyper::body::Incoming;
 use hyper::{Request, Response};

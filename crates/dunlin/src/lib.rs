@@ -163,6 +163,8 @@ mod event;
 mod group;
 #[cfg(test)]
 mod growth;
+#[doc(hidden)] // Hidden because only dunlin's own crates use it.
+pub mod internal;
 mod login;
 mod opaque_cell;
 mod ordered_set;
@@ -191,14 +193,12 @@ pub use metrics;
 
 #[cfg(feature = "schema")]
 pub use app::ApiDocument;
+#[cfg(feature = "cluster")]
+pub use app::TestCluster;
 pub use app::{
     App, CallError, ConnectError, ExpectError, Extension, LocalClient, LocalEnd, Node, Push, ServeError,
-    Shards, StartError, StopSignals, Stopped,
+    StartError, StopSignals, Stopped,
 };
-#[cfg(feature = "cluster")]
-pub use app::{LinkState, TestCluster};
-#[cfg(feature = "cluster")]
-pub use cluster::{LoadShare, MovedRooms, Operator, RunningRoom};
 pub use context::{
     Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, NotReady, Refusal, Resume,
     Resumed, UpgradeHeaders,
@@ -209,29 +209,23 @@ pub use dunlin_client::{
 };
 pub use dunlin_cluster_proto::logins::LoginToken;
 pub use dunlin_cluster_proto::rooms::RoomToken;
-pub use dunlin_files::{CertificateWarning, UsedCertificate};
+pub use dunlin_files::CertificateWarning;
 #[cfg(feature = "cluster")]
 pub use dunlin_ids::NodeId;
 #[cfg(feature = "cluster")]
-#[doc(hidden)] // Hidden because only `dunlin-node` opens its store before it starts the application.
-pub use dunlin_links::check_protocol;
-#[cfg(feature = "cluster")]
 pub use dunlin_links::core::Policy;
 #[cfg(feature = "cluster")]
-pub use dunlin_links::{
-    Cluster as Links, ClusterConfig, Io, Listening, Network, RemoteRegistryError, TcpNetwork, Timing,
-    TlsConfig, VoterConfig, registry_over_tls,
-};
+pub use dunlin_links::{ClusterConfig, Timing, TlsConfig, VoterConfig};
 pub use dunlin_macros::{ApiError, Event, service};
 #[cfg(feature = "cluster")]
 pub use dunlin_registry::nodes::{FaultKind, NodeFault, NodeRecord, NodeRole, NodeState, NodeTable};
 pub use dunlin_wire::ws::{OriginPolicy, WsLimits};
 pub use dunlin_wire::{ClientConfig, ClientSys, HandshakeRequest};
-pub use edge::{ContentEncoding, Listen, ServerTls, TlsError, TlsFiles};
+pub use edge::{ContentEncoding, Listen, TlsError, TlsFiles};
 pub use error::{ApiError, Error, Result, ResultExt};
 pub use event::{Event, SessionGap};
 pub use group::{BroadcastError, Delivery, Group, GroupError, Groups, LocalGroup};
-pub use login::{LoginStats, Logins};
+pub use login::Logins;
 pub use room::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use room::{
     Deferred, EarlierRoom, FailingRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room,

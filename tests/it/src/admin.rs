@@ -11,10 +11,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
+use dunlin::internal::UsedCertificate;
 use dunlin::service::MeterLayer;
-use dunlin::{
-    App, ClusterConfig, Groups, Node, Raw, Session, TestCluster, Timing, TlsFiles, UsedCertificate,
-};
+use dunlin::{App, ClusterConfig, Groups, Node, Raw, Session, TestCluster, Timing, TlsFiles};
 use dunlin_admin::{Admin, AdminConfig, AdminError, ProbeError, Token};
 use dunlin_channels::{Body, ChannelRules, Channels, Item, WithChannels as _};
 use dunlin_client::Client;

@@ -47,7 +47,7 @@ const LAYERS: [&[&str]; 41] = [
     &["cluster/stop"],
     &["cluster"],
     &["app"],
-    &["lib"],
+    &["internal", "lib"],
 ];
 
 /// Imports against the order: the module, the one above it, and the reason.

@@ -26,8 +26,9 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use dunlin::internal::ServerTls;
 use dunlin::service::RouteOptions;
-use dunlin::{App, CertificateWarning, Node, Raw, ServerTls, TlsError, TlsFiles};
+use dunlin::{App, CertificateWarning, Node, Raw, TlsError, TlsFiles};
 use dunlin_port::{BoundPort, Port};
 use futures_util::FutureExt as _;
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use dunlin::{LoadShare, NodeRecord, NodeTable, Operator, TlsConfig};
+use dunlin::internal::{LoadShare, Operator};
+use dunlin::{NodeRecord, NodeTable, TlsConfig};
 use dunlin_registry::Registry;
 use dunlin_registry::nodes::NodeState;
 use futures_util::future::try_join_all;

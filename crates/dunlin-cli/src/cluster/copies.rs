@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use dunlin::{NodeTable, Operator, TlsConfig};
+use dunlin::internal::Operator;
+use dunlin::{NodeTable, TlsConfig};
 use dunlin_files::chain;
 use dunlin_registry::{Registry, RegistryExt as _};
 use futures_util::StreamExt as _;

@@ -2,7 +2,8 @@
 //! database.
 
 use anyhow::{Context, Result, bail};
-use dunlin::{TlsConfig, registry_over_tls};
+use dunlin::TlsConfig;
+use dunlin::internal::registry_over_tls;
 use dunlin_etcd::EtcdRegistry;
 use dunlin_net::masked_url;
 use dunlin_node::config::{Config, ConfigArgs};

@@ -9,7 +9,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use dunlin::{NodeRecord, NodeTable, Operator, RunningRoom, TlsConfig};
+use dunlin::internal::{Operator, RunningRoom};
+use dunlin::{NodeRecord, NodeTable, TlsConfig};
 use dunlin_admin::AdminOperator;
 use dunlin_channels::SERVICE_PREFIX;
 use dunlin_node::cli::escaped;

@@ -125,7 +125,7 @@ pub(super) async fn apply(
 #[cfg(feature = "postgres")]
 async fn check_protocol(cluster: Option<&ClusterConfig>) -> anyhow::Result<()> {
     let Some(cluster) = cluster else { return Ok(()) };
-    dunlin::check_protocol(cluster).await.context("cannot join the cluster")
+    dunlin::internal::check_protocol(cluster).await.context("cannot join the cluster")
 }
 
 #[cfg(feature = "postgres")]

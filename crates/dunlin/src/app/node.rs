@@ -148,6 +148,7 @@ impl Node {
     }
 
     /// Returns the threads that serve clients. Use them for tasks that mostly push to clients.
+    #[doc(hidden)] // Hidden because only dunlin's own HTTP listeners run on these threads.
     #[must_use]
     pub fn shards(&self) -> Shards {
         self.parts.threads.clone()
@@ -189,6 +190,7 @@ impl Node {
     }
 
     /// Returns the login counters, or `None` without [`App::logins`](crate::App::logins).
+    #[doc(hidden)] // Hidden because applications read these counters as metrics.
     #[must_use]
     pub fn logins(&self) -> Option<LoginStats> {
         self.shared().logins.as_ref().map(|logins| logins.stats())
@@ -330,6 +332,7 @@ impl Node {
     }
 
     /// Returns the certificates used for new connections from clients and other nodes.
+    #[doc(hidden)] // Hidden because applications read their expiry as a metric.
     #[must_use]
     pub fn certificates(&self) -> Vec<UsedCertificate> {
         let mut certificates: Vec<UsedCertificate> =

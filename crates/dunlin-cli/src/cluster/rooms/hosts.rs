@@ -4,7 +4,8 @@
 use std::io::{Write as _, stderr};
 
 use anyhow::{Context, Result};
-use dunlin::{FailingRoom, NodeRecord, NodeTable, Operator, RunningRoom, UnreadableRoom};
+use dunlin::internal::{Operator, RunningRoom};
+use dunlin::{FailingRoom, NodeRecord, NodeTable, UnreadableRoom};
 use dunlin_admin::{AdminOperator, ProbeError, RoomsByNode};
 use dunlin_files::chain;
 use futures_util::future::join_all;

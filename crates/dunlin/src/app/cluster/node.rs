@@ -42,6 +42,7 @@ impl Node {
     }
 
     /// Calls `look` with this node's links and its voter, if any. Returns `None` outside a cluster.
+    #[doc(hidden)] // Hidden because the type of the links is internal.
     pub fn with_links<R>(&self, look: impl FnOnce(&Links) -> R) -> Option<R> {
         self.cluster_links().map(look)
     }
@@ -65,6 +66,7 @@ impl Node {
     }
 
     /// Returns the state of the links to other nodes that run services.
+    #[doc(hidden)] // Hidden because applications read this state as metrics.
     #[must_use]
     pub fn links(&self) -> Vec<LinkState> {
         let state = |peer: Arc<Peer>| {
