@@ -77,9 +77,7 @@ pub use self::erasure::Erase;
 pub use self::event::ChannelEvent;
 pub use self::failures::ChannelFailure;
 pub use self::item::{Body, Item, Published};
-pub use self::limits::{
-    ITEM_LEN_MAX, KEY_LEN_MAX, LABEL_LEN_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX, STORE_TIMEOUT,
-};
+pub use self::limits::{ITEM_LEN_MAX, KEY_LEN_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX, STORE_TIMEOUT};
 pub use self::name::{NamespaceError, SERVICE_PREFIX, check_namespace, split_name};
 pub use self::patterns::PatternError;
 pub use self::position::{Position, PositionError};

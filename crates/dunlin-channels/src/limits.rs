@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Maximum size of an item's body, in bytes. Four such bodies fit in a page.
 pub const ITEM_LEN_MAX: usize = 64 << 10;
 /// Maximum length of an item's event name or ID, in bytes.
-pub const LABEL_LEN_MAX: usize = 128;
+pub(crate) const LABEL_LEN_MAX: usize = 128;
 /// Maximum length of a channel's key, in bytes. The same limit applies to all rooms.
 pub const KEY_LEN_MAX: usize = 128;
 /// Maximum number of items or users in one page.

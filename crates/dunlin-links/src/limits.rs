@@ -18,7 +18,7 @@ pub(crate) const SHORT_ANSWER_LEN_MAX: usize = 1024;
 
 /// The receiver acknowledges replayed frames after this many bytes, without waiting for the next ping. It is
 /// a small fraction of the sender's backlog.
-pub const ACK_LEN: usize = 256 * 1024;
+pub(crate) const ACK_LEN: usize = 256 * 1024;
 
 /// The approximate maximum batch size in bytes: large compared to the per-batch overhead, small compared to
 /// the HTTP/2 windows.
@@ -63,18 +63,18 @@ pub(crate) const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(20);
 
 /// The maximum backoff before redialing a node.
-pub const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(1_000);
+pub(crate) const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(1_000);
 
 /// The maximum number of connections to the cluster port.
 pub const CONNECTIONS_MAX: usize = 4_096;
 
 /// The maximum number of concurrent requests per connection to the cluster port. Each registry watch is one
 /// request, and a client may have 16,384 of them. The rest is headroom for other requests.
-pub const STREAMS_MAX: u32 = 32_768;
+pub(crate) const STREAMS_MAX: u32 = 32_768;
 
 /// The maximum number of requests per connection that are canceled before this node handles them. A client
 /// that exceeds it is disconnected.
-pub const STREAMS_PENDING_RESET_MAX: usize = 4_096;
+pub(crate) const STREAMS_PENDING_RESET_MAX: usize = 4_096;
 
 /// The timeout for each shutdown step.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -88,7 +88,7 @@ pub(crate) const SLOWNESS_MAX: u32 = 1_000;
 
 /// How long a service counts as restarting after its last node shut down gracefully: enough for a new process
 /// or container to start.
-pub const RESTART_TIME_MAX: Duration = Duration::from_secs(60);
+pub(crate) const RESTART_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How often a node compares its missing links with its last report.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -113,7 +113,7 @@ pub(crate) const RECOVERY_TIME_MAX: Duration = Duration::from_secs(80);
 pub(crate) const RELAPSE_TIME: Duration = Duration::from_secs(600);
 
 /// How long a starting node waits for links to and from the other nodes.
-pub const FIRST_LINKS_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const FIRST_LINKS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The delay before a starting node retries a registry request.
-pub const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const ANNOUNCE_PAUSE: Duration = Duration::from_millis(200);

@@ -33,7 +33,7 @@ mod ended;
 mod gate_sessions;
 mod gates;
 mod id;
-pub mod limits;
+mod limits;
 mod master;
 mod member;
 mod member_table;

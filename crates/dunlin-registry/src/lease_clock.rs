@@ -55,7 +55,7 @@ struct Known {
 impl LeaseClock {
     /// Creates a clock that will be checked at the given interval.
     #[must_use]
-    pub fn with_interval(interval: Duration) -> Self {
+    pub(crate) fn with_interval(interval: Duration) -> Self {
         Self {
             known: HashMap::new(),
             gap_max: interval.saturating_mul(UNUSUAL_TIMES).max(GAP_MIN),

@@ -17,7 +17,7 @@ pub const STORE_LEN_MAX: usize = 1024 * 1024 * 1024;
 
 /// Approximate per-entry memory overhead in bytes: two pointer words each for the key and value, plus the
 /// revisions.
-pub const ENTRY_OVERHEAD: usize = 128;
+pub(crate) const ENTRY_OVERHEAD: usize = 128;
 
 /// Maximum number of comparisons in a transaction, and of operations in each branch.
 pub const TXN_OPERATIONS_MAX: usize = 128;
@@ -32,7 +32,7 @@ pub const LEASE_TTL_MS_MIN: u64 = 1_000;
 pub const LEASE_TTL_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 
 /// Maximum number of events kept in the history for lagging watches.
-pub const HISTORY_EVENTS_MAX: usize = 100_000;
+pub(crate) const HISTORY_EVENTS_MAX: usize = 100_000;
 
 /// Maximum size of the keys and values in the history, in bytes.
 pub const HISTORY_LEN_MAX: usize = 64 * 1024 * 1024;
@@ -67,36 +67,36 @@ pub const REMOTE_WATCHES_MAX: usize = 16_384;
 
 /// How often a watch advances when its keys don't change. A voter that restarts from a snapshot has no older
 /// events, so a watch can only resume there from a later revision.
-pub const WATCH_PROGRESS: std::time::Duration = std::time::Duration::from_secs(5);
+pub(crate) const WATCH_PROGRESS: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Maximum number of connections to the HTTP service.
-pub const HTTP_CONNECTIONS_MAX: usize = 1_024;
+pub(crate) const HTTP_CONNECTIONS_MAX: usize = 1_024;
 
 /// Timeout for receiving the head or the body of an HTTP request.
-pub const HTTP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+pub(crate) const HTTP_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// Maximum server-side timeout for a gRPC request.
 pub const REQUEST_TIMEOUT_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// How long a client waits after trying every member before starting another round.
-pub const REMOTE_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
+pub(crate) const REMOTE_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// Maximum number of concurrent backups per voter. Each uses a thread and pins old values in memory.
-pub const BACKUPS_MAX: usize = 4;
+pub(crate) const BACKUPS_MAX: usize = 4;
 
 /// How long a client has to read the next chunk of a backup.
 pub const BACKUP_CHUNK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// Maximum number of nodes in a cluster. Session IDs reserve ten bits for the node number, and Go nodes read
 /// them as signed integers.
-pub const NODE_NUMBERS_MAX: u32 = 512;
+pub(crate) const NODE_NUMBERS_MAX: u32 = 512;
 
 /// Maximum number of missing links in a node's report. If the largest cluster is partitioned in half, the
 /// reports total 3 MiB.
 pub const MISSING_LINKS_MAX: usize = 64;
 
 /// Maximum length of a missing link's cause, in characters.
-pub const MISSING_LINK_CAUSE_LEN_MAX: usize = 200;
+pub(crate) const MISSING_LINK_CAUSE_LEN_MAX: usize = 200;
 
 /// HTTP/2 ping interval and ping timeout for connections with pending requests.
 pub const KEEP_ALIVE: std::time::Duration = std::time::Duration::from_secs(5);

@@ -165,7 +165,7 @@ impl LocalRegistry {
 
     /// Subscribes to possible changes in the known identities or members.
     #[must_use]
-    pub fn identity_changes(&self) -> tokio::sync::watch::Receiver<u64> {
+    pub(crate) fn identity_changes(&self) -> tokio::sync::watch::Receiver<u64> {
         self.handle.roster_changes()
     }
 

@@ -290,7 +290,8 @@ impl Store {
     }
 
     /// The keys attached to a lease, in order.
-    pub fn lease_keys(&self, lease: impl Into<LeaseId>) -> impl Iterator<Item = &Bytes> {
+    #[cfg(test)]
+    pub(crate) fn lease_keys(&self, lease: impl Into<LeaseId>) -> impl Iterator<Item = &Bytes> {
         self.leases.keys(lease.into())
     }
 

@@ -214,12 +214,6 @@ impl ClientProtocol {
         self.is_kept_when_sent_away = true;
     }
 
-    /// Whether the server has sent the client away and the connection stays open for pending responses.
-    #[must_use]
-    pub const fn is_sent_away(&self) -> bool {
-        self.is_sent_away
-    }
-
     /// Whether the server has sent the client away only to check its login when the session resumes.
     #[must_use]
     pub const fn is_rechecked(&self) -> bool {

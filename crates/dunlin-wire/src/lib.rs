@@ -66,7 +66,7 @@ pub use kick::{
 };
 pub use limits::{
     INFLATED_LEN_MAX_DEFAULT, KICK_REASON_LEN_MAX, PACKET_BODY_LEN_IN_DEFAULT, PACKET_BODY_LEN_MAX,
-    PACKET_HEADER_LEN, REQUEST_ID_MAX, ROUTE_LEN_MAX,
+    PACKET_HEADER_LEN, ROUTE_LEN_MAX,
 };
 pub use message::{
     EncodeError, Incoming, Message, MessageError, MessageHead, Route, RouteBytes, data_packet_len,

@@ -11,7 +11,7 @@ pub const PACKET_BODY_LEN_MAX: usize = (1 << 24) - 1;
 pub const PACKET_BODY_LEN_IN_DEFAULT: usize = 64 * 1024;
 
 /// The initial buffer size for a body that spans several reads. The buffer grows as bytes arrive.
-pub const PARTIAL_BODY_LEN_START: usize = 64;
+pub(crate) const PARTIAL_BODY_LEN_START: usize = 64;
 
 /// Maximum length of a route name, because the length is one byte.
 pub const ROUTE_LEN_MAX: usize = 255;
@@ -21,20 +21,20 @@ pub const ROUTE_LEN_MAX: usize = 255;
 pub const INFLATED_LEN_MAX_DEFAULT: usize = 4 * PACKET_BODY_LEN_IN_DEFAULT;
 
 /// Shorter payloads are not compressed: the overhead of a zlib stream is more than it saves.
-pub const DEFLATE_LEN_MIN: usize = 64;
+pub(crate) const DEFLATE_LEN_MIN: usize = 64;
 
 /// Maximum length of a kick reason in bytes, both sent and received. It is a sentence for a player; longer
 /// ones are truncated.
 pub const KICK_REASON_LEN_MAX: usize = 1024;
 
 /// Largest request ID that the client uses. Clients and servers in JavaScript use signed 32-bit numbers.
-pub const REQUEST_ID_MAX: u64 = (1 << 31) - 1;
+pub(crate) const REQUEST_ID_MAX: u64 = (1 << 31) - 1;
 
 /// Default limit for in-flight requests, so that a stalled server cannot exhaust the client's memory.
-pub const IN_FLIGHT_MAX_DEFAULT: usize = 1024;
+pub(crate) const IN_FLIGHT_MAX_DEFAULT: usize = 1024;
 
 /// Default limit for bytes that a client has encoded but not yet passed to its socket.
-pub const UNSENT_LEN_MAX_DEFAULT: usize = 4 * 1024 * 1024;
+pub(crate) const UNSENT_LEN_MAX_DEFAULT: usize = 4 * 1024 * 1024;
 
 /// A client's default timeout for the handshake and for each request.
-pub const CLIENT_TIMEOUT_MS_DEFAULT: u64 = 10_000;
+pub(crate) const CLIENT_TIMEOUT_MS_DEFAULT: u64 = 10_000;

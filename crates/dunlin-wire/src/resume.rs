@@ -19,7 +19,7 @@ mod sent;
 #[cfg(test)]
 mod tests;
 
-pub use ack::{ACK_KIND, AckDecoder, AckError, encode_ack};
+pub use ack::{AckDecoder, AckError, encode_ack};
 pub use fields::{
     ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest, Returned, client_of, missed_kick, put_client,
 };

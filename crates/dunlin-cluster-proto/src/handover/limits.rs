@@ -9,11 +9,11 @@ pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a claimed session waits to hear from the new gate before another gate may take it. Clients retry
 /// in the meantime. A healthy gate responds within milliseconds, and a link that stays silent this long has
 /// closed.
-pub const INSTALL_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const INSTALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maximum gates that a new gate asks for one session. Needing more would mean that the session is outrunning
 /// the claim.
-pub const SEARCH_MAX: u8 = 3;
+pub(crate) const SEARCH_MAX: u8 = 3;
 
 /// Maximum bytes queued on the link to the new gate when a session is claimed. Above this, the client retries
 /// later.
@@ -25,4 +25,4 @@ pub const PASS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a new gate waits for confirmations. With default timeouts, links have either delivered their
 /// frames by then or been lost. With a shorter wait, old pushes could arrive after the gap notice.
-pub const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);
+pub(crate) const CONFIRM_TIMEOUT: Duration = Duration::from_secs(4);

@@ -12,13 +12,13 @@ pub const KEYS_MAX: usize = 1_000_000;
 
 /// Maximum keys pinned per session. If a session uses more, such as one per list item, only the most recent
 /// count.
-pub const SESSION_KEYS_MAX: usize = 64;
+pub(crate) const SESSION_KEYS_MAX: usize = 64;
 
 /// Timeout for claiming a key, during which the call waits. A stopping owner is replaced within a second.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Delay before retrying a claim that the owner couldn't decide.
-pub const CLAIM_PAUSE: Duration = Duration::from_millis(50);
+pub(crate) const CLAIM_PAUSE: Duration = Duration::from_millis(50);
 
 /// Maximum keys per report, which amounts to half a megabyte.
-pub const REPORT_KEYS_MAX: usize = 65_536;
+pub(crate) const REPORT_KEYS_MAX: usize = 65_536;

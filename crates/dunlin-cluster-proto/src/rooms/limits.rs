@@ -9,14 +9,14 @@ pub const FIND_TIMEOUT: Duration = Duration::from_secs(9);
 pub(crate) const LAST_FIND_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Delay before retrying a request that the owner couldn't decide.
-pub const FIND_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const FIND_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long an owner holds a request while host reports are missing or the room's host isn't linked to it.
 /// The request then fails; only the host list can declare a host gone.
-pub const HOST_WAIT: Duration = Duration::from_secs(6);
+pub(crate) const HOST_WAIT: Duration = Duration::from_secs(6);
 
 /// How long an owner waits for a host to open a room before trying another.
-pub const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a host waits for the destination to read a moving room. The room's calls wait as well.
 /// For a state in pieces, it limits each wait for an acknowledgment, and starts over after the last one.
@@ -38,7 +38,7 @@ pub const PIECES_WINDOW_LEN: usize = 2 << 20;
 
 /// Total size of the incomplete states that a node keeps for one sender. Smaller states can then overtake the
 /// largest.
-pub const INCOMPLETE_LEN_MAX: usize = 2 * STATE_LEN_MAX;
+pub(crate) const INCOMPLETE_LEN_MAX: usize = 2 * STATE_LEN_MAX;
 
 /// The time that is added to a timeout for reading, saving or loading a state of this size. It suffices at
 /// 4 MiB per second.
@@ -49,14 +49,14 @@ pub const fn size_allowance(len: usize) -> Duration {
 }
 
 /// Maximum rooms per host report, which amounts to a few hundred kilobytes.
-pub const REPORT_ROOMS_MAX: usize = 4_096;
+pub(crate) const REPORT_ROOMS_MAX: usize = 4_096;
 
 /// How often hosts send room changes to subscribed nodes, and nodes update their lists. Fast enough for a
 /// lobby that people browse.
 pub const LIST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long a node keeps a list after the last read. Lobbies read lists every few seconds.
-pub const LIST_TIME: Duration = Duration::from_secs(60);
+pub(crate) const LIST_TIME: Duration = Duration::from_secs(60);
 
 /// Approximate size limit for the rooms in one list message, in bytes. A link buffers 16 MiB.
 pub const LISTED_LEN_MAX: usize = 2 * 1024 * 1024;

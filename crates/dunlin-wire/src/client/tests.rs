@@ -293,10 +293,7 @@ fn being_sent_away_ends_the_connection_of_an_owner_that_does_not_keep_it() {
     let id = client.request(Millis::ZERO, "a", b"", 100).expect("sent");
     client.handle_bytes(Millis(1), &away_packet(3000)).expect("a good server");
     assert_eq!(events(&mut client), [ClientEvent::SentAway { within_ms: 3000 }]);
-    assert_eq!(
-        (client.state(), client.is_sent_away(), client.close()),
-        (ClientState::Closed, false, vec![id])
-    );
+    assert_eq!((client.state(), client.is_sent_away, client.close()), (ClientState::Closed, false, vec![id]));
 }
 
 #[test]
@@ -307,7 +304,7 @@ fn client_that_was_sent_away_asks_nothing_more_and_still_gets_its_answers() {
     client.handle_bytes(Millis(1), &away_packet(3000)).expect("a good server");
     client.handle_bytes(Millis(1), &away_packet(3000)).expect("a repetition changes nothing");
     assert_eq!(events(&mut client), [ClientEvent::SentAway { within_ms: 3000 }]);
-    assert!(client.is_sent_away() && client.in_flight() == 1);
+    assert!(client.is_sent_away && client.in_flight() == 1);
     assert_eq!(client.request(Millis(2), "a", b"", 100), Err(SendError::NotConnected));
     assert_eq!(client.notify("a", b""), Err(SendError::NotConnected));
     let answer = message(&MessageHead::Response { id, is_error: false }, false, b"x");

@@ -70,7 +70,7 @@ pub struct ClientAbilities(u8);
 
 impl ClientAbilities {
     /// Capabilities of a client that sends none.
-    pub const PLAIN: Self = Self(DICTIONARY | ASCII_TEXT);
+    pub(crate) const PLAIN: Self = Self(DICTIONARY | ASCII_TEXT);
 
     /// Capabilities of a session whose packets a protocol adapter translates. No handshake produces this set.
     #[doc(hidden)] // Hidden because only the gate's protocol adapters skip the handshake.

@@ -5,7 +5,7 @@ use crate::message::{MessageError, append_id, split_id};
 use crate::packet::{PacketDecoder, body_len};
 
 /// The first byte of an acknowledgment. These packets only appear on connections that negotiated them.
-pub const ACK_KIND: u8 = 6;
+pub(crate) const ACK_KIND: u8 = 6;
 
 /// The maximum encoded length of a count: 64 bits, seven per byte.
 const COUNT_LEN_MAX: usize = 10;

@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 use serde_json::json;
 
+use super::ack::ACK_KIND;
 use super::*;
 use crate::handshake::{ClientSys, HandshakeRequest, HandshakeResponse, ServerSys};
 use crate::kick::KickReason;

@@ -3,13 +3,13 @@
 use crate::limits::{PACKET_BODY_LEN_MAX, PACKET_HEADER_LEN};
 
 /// Maximum payload length of a Ping, Pong or Close frame, set by RFC 6455.
-pub const CONTROL_LEN_MAX: usize = 125;
+pub(crate) const CONTROL_LEN_MAX: usize = 125;
 
 /// Maximum length of the reason in a Close frame: its payload starts with a status code of two bytes.
-pub const CLOSE_REASON_LEN_MAX: usize = CONTROL_LEN_MAX - 2;
+pub(crate) const CLOSE_REASON_LEN_MAX: usize = CONTROL_LEN_MAX - 2;
 
 /// Maximum length of a frame header: two bytes, an extended length of eight, and a masking key of four.
-pub const FRAME_HEADER_LEN_MAX: usize = 14;
+pub(crate) const FRAME_HEADER_LEN_MAX: usize = 14;
 
 /// Maximum length of an HTTP head. Browsers send about 1 KiB, and applications on the same host add login
 /// cookies of up to 4 KiB each.

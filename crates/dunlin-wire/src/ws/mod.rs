@@ -40,14 +40,11 @@ pub use encode::{
 };
 pub use error::WsError;
 pub use header::{Opcode, Role};
-pub use limits::{
-    CLOSE_REASON_LEN_MAX, CONTROL_LEN_MAX, FRAME_HEADER_LEN_MAX, HEAD_LEN_MAX, HEADER_COUNT_MAX, WsLimits,
-};
+pub use limits::{HEAD_LEN_MAX, HEADER_COUNT_MAX, WsLimits};
 pub use mask::apply_mask;
 pub use origin::OriginPolicy;
 pub use upgrade::request::{HttpError, RequestHead, UpgradeError, header_values, parse_request};
 pub use upgrade::response::{ResponseError, ResponseHead, parse_response};
 pub use upgrade::{
-    UpgradeRequest, UpgradeRequestError, accept_key, encode_accept, encode_refusal, encode_request,
-    websocket_key,
+    UpgradeRequest, UpgradeRequestError, encode_accept, encode_refusal, encode_request, websocket_key,
 };

@@ -62,7 +62,7 @@ pub use call::outside::{AdmitFn, Deferred, admit, copy_call, deferral};
 pub(crate) use call::posted::SETTLE_RETRY_PAUSE;
 pub(crate) use call::posted::{SETTLE_ROUTE, await_posted};
 pub(crate) use call::waking::start_waking;
-pub use call::{RoomTarget, in_room, room_key};
+pub use call::{RoomTarget, in_room};
 pub use handle::Room;
 pub(crate) use handle::membership::with_session_rooms;
 pub use handle::node::failing::{FailingRoom, RoomCondition};

@@ -18,7 +18,7 @@ use crate::context::{CallOptions, Cluster};
 use crate::error::Error;
 pub use crate::room::{
     EncodeFn, KeyField, PartKey, PartValue, RoomTarget, VersionFn, admit, copy_call, deferral, encode_value,
-    hash_version, in_room, room_key, room_of_part,
+    hash_version, in_room, room_of_part,
 };
 use crate::serializer::{FromPayload, SerializerKind, ToPayload};
 

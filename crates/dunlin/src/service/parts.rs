@@ -192,7 +192,7 @@ impl Needs {
     }
 
     /// Declares that the payload is a `T` with its own encoding, regardless of the serializer.
-    pub fn encoded_payload<T: ?Sized>(&mut self) {
+    pub(crate) fn encoded_payload<T: ?Sized>(&mut self) {
         self.payload = Some(ValueType { name: type_name::<T>(), is_serde: false });
     }
 
@@ -203,7 +203,7 @@ impl Needs {
     }
 
     /// Declares that the response is a `T` with its own encoding, regardless of the serializer.
-    pub fn encoded_reply<T: ?Sized>(&mut self) {
+    pub(crate) fn encoded_reply<T: ?Sized>(&mut self) {
         self.reply = Some(ValueType { name: type_name::<T>(), is_serde: false });
     }
 }

@@ -288,7 +288,7 @@ impl ServiceSet {
     }
 
     /// Sets the timeout for each call and tick of a serial service or a room.
-    pub fn call_timeout(&mut self, timeout: Duration) {
+    pub(crate) fn call_timeout(&mut self, timeout: Duration) {
         self.call_timeout = timeout;
     }
 

@@ -1,6 +1,7 @@
 //! The HTTP upgrade, both sides.
 
 use super::*;
+use crate::ws::upgrade::accept_key;
 
 const REQUEST: &str = "GET /chat?room=1 HTTP/1.1\r\nHost: server.example.com\r\nUpgrade: websocket\r\n\
                        Connection: keep-alive, Upgrade\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\

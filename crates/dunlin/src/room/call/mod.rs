@@ -55,7 +55,7 @@ pub enum RoomTarget {
 /// # Errors
 ///
 /// 400 if the key is empty or too long.
-pub fn room_key(key: &(impl AsRef<str> + ?Sized)) -> Result<String> {
+pub(crate) fn room_key(key: &(impl AsRef<str> + ?Sized)) -> Result<String> {
     let key = key.as_ref();
     if key.is_empty() || key.len() > KEY_LEN_MAX {
         Err(Error::bad_request(format!("a room key must be 1 to {KEY_LEN_MAX} bytes long")))
