@@ -27,7 +27,7 @@ mod residence;
 mod search;
 
 pub use known_gate::KnownGate;
-pub use residence::{ClaimDecision, Installation, Reclaim, Residence, Revocation};
+pub use residence::{ClaimDecision, Reclaim, Residence, Revocation};
 pub use search::Search;
 
 /// Numbers a session's moves between gates. Increases with each claim.

@@ -51,7 +51,7 @@ impl KnownGate {
 
     /// Handles a gate's report that it has held the session since `epoch`. Returns `false` if the report is
     /// stale.
-    pub const fn handle_rehome(&mut self, gate: NodeId, epoch: Epoch) -> bool {
+    const fn handle_rehome(&mut self, gate: NodeId, epoch: Epoch) -> bool {
         if epoch <= self.epoch {
             return false;
         }

@@ -19,9 +19,9 @@ use super::event::Origin;
 use super::limits::INSTALL_TIMEOUT;
 use crate::Time;
 
-/// A session at one gate. [`handle`](Self::handle) dispatches its events to the other `handle_*` methods.
-/// Only [`handle_claim`](Self::handle_claim), [`reclaim`](Self::reclaim) and [`end`](Self::end) aren't
-/// events, because their callers need a result.
+/// A session at one gate. [`handle`](Self::handle) takes its events. Only
+/// [`handle_claim`](Self::handle_claim), [`reclaim`](Self::reclaim) and [`end`](Self::end) aren't events,
+/// because their callers need a result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Residence {
     epoch: Epoch,
@@ -140,7 +140,7 @@ pub enum Reclaim {
 
 /// What a gate does when another one confirms that it has installed the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Installation {
+enum Installation {
     /// Hand the session over: send everything it received since the claim, and forward whatever follows.
     Complete,
     /// Do nothing, because it was already handed over.
@@ -159,18 +159,13 @@ impl Default for Residence {
 impl Residence {
     /// A session that this gate has claimed from `previous`.
     #[must_use]
-    pub const fn installed(epoch: Epoch, previous: NodeId) -> Self {
-        Self::new(epoch, Arrival::AwaitingPrevious(previous))
-    }
-
-    /// Like [`installed`](Self::installed), but with the context that [`handle`](Self::handle) needs.
-    #[must_use]
     pub fn arriving(epoch: Epoch, previous: NodeId, origin: Origin) -> Self {
         let Origin { copies, detour, has_lost_copy, earlier } = origin;
         let mut before = earlier.map(|earlier| earlier.before).unwrap_or_default();
         before.retain(|gate| *gate != previous);
         before.push(previous);
-        let mut residence = Self { before, detour, has_lost_copy, ..Self::installed(epoch, previous) };
+        let mut residence =
+            Self { before, detour, has_lost_copy, ..Self::new(epoch, Arrival::AwaitingPrevious(previous)) };
         residence.add_uninformed(previous, &copies);
         residence
     }
@@ -285,7 +280,7 @@ impl Residence {
     }
 
     /// Handles the link to a gate going down.
-    pub(crate) fn handle_link_lost(&mut self, gate: NodeId) {
+    fn handle_link_lost(&mut self, gate: NodeId) {
         if let Departure::Frozen { claimer, is_link_lost, .. } = &mut self.departure
             && *claimer == gate
         {
@@ -295,7 +290,7 @@ impl Residence {
 
     /// Handles a gate's confirmation that it has held the session since `epoch`. While the session is frozen
     /// for that gate, a later epoch descends from this one.
-    pub fn handle_installed(&mut self, gate: NodeId, epoch: Epoch) -> Installation {
+    fn handle_installed(&mut self, gate: NodeId, epoch: Epoch) -> Installation {
         let is_newest = epoch >= self.epoch;
         match self.departure {
             Departure::Frozen { claimer, .. } if claimer == gate && is_newest => {
@@ -310,7 +305,7 @@ impl Residence {
 
     /// Handles the previous gate finishing all of its calls or losing its link. Returns `true` once, when
     /// further calls may start and the other nodes should learn of this gate.
-    pub(crate) fn handle_previous_done(&mut self, gate: NodeId) -> bool {
+    fn handle_previous_done(&mut self, gate: NodeId) -> bool {
         let is_awaited = self.waits_for(gate);
         if is_awaited {
             self.arrival = Arrival::Settled;
@@ -326,7 +321,7 @@ impl Residence {
 
     /// Handles a node confirming the move or timing out. Returns `true` once, after the last node, when calls
     /// may resume.
-    pub(crate) fn handle_passed(&mut self, node: NodeId) -> bool {
+    fn handle_passed(&mut self, node: NodeId) -> bool {
         let was_awaited = !self.awaited.is_empty();
         self.awaited.retain(|awaited| *awaited != node);
         was_awaited && self.awaited.is_empty()
@@ -335,7 +330,7 @@ impl Residence {
     /// Notes that none of the session's ordered calls are running here. Returns the gate waiting for that,
     /// once, and only after the move to this gate is complete. Otherwise a node would confirm the next move
     /// over a shorter path than its pushes take.
-    pub const fn handle_idle(&mut self) -> Option<NodeId> {
+    const fn handle_idle(&mut self) -> Option<NodeId> {
         match (self.arrival, self.departure) {
             (Arrival::Settled, Departure::Draining { to, .. }) if self.awaited.is_empty() => {
                 self.departure = Departure::Gone { to };
@@ -354,7 +349,7 @@ impl Residence {
 
     /// Whether calls started at `gate` may still be running.
     #[must_use]
-    pub(crate) fn waits_for(&self, gate: NodeId) -> bool {
+    fn waits_for(&self, gate: NodeId) -> bool {
         self.arrival == Arrival::AwaitingPrevious(gate)
     }
 
@@ -403,7 +398,7 @@ impl Residence {
 
     /// Handles another gate holding a newer copy or ending the session. Returns `true` if this gate must
     /// discard its copy.
-    pub(crate) const fn handle_revocation(&mut self, by: NodeId, epoch: Epoch) -> bool {
+    const fn handle_revocation(&mut self, by: NodeId, epoch: Epoch) -> bool {
         let is_stale = self.epoch < epoch && self.moved_to().is_none();
         if is_stale {
             self.epoch = epoch;
@@ -434,6 +429,10 @@ mod tests {
     const SOON: Time = Time::from_millis(1_999);
     const LATE: Time = Time::from_millis(2_000);
 
+    fn claimed_from_one(epoch: Epoch) -> Residence {
+        Residence::new(epoch, Arrival::AwaitingPrevious(ONE))
+    }
+
     #[test]
     fn of_two_gates_that_claim_a_session_the_later_one_has_it() {
         let mut session = Residence::default();
@@ -448,8 +447,8 @@ mod tests {
         assert_eq!(session.handle_installed(THREE, 3), Installation::Complete);
         assert_eq!(session.handle_installed(THREE, 3), Installation::Known);
         assert_eq!(session.handle_claim(LATE, FOUR), ClaimDecision::Moved { to: THREE });
-        assert!(Residence::installed(2, ONE).handle_revocation(ONE, 3));
-        assert!(!Residence::installed(3, ONE).handle_revocation(ONE, 3));
+        assert!(claimed_from_one(2).handle_revocation(ONE, 3));
+        assert!(!claimed_from_one(3).handle_revocation(ONE, 3));
     }
 
     #[test]
@@ -494,7 +493,7 @@ mod tests {
 
     #[test]
     fn a_gate_passes_on_that_earlier_calls_have_ended_when_its_own_have_too() {
-        let mut session = Residence::installed(2, ONE);
+        let mut session = claimed_from_one(2);
         session.handle_claim(Time::ZERO, THREE);
         session.handle_installed(THREE, 3);
         assert_eq!((session.handle_idle(), session.may_claim()), (None, false));
@@ -505,7 +504,7 @@ mod tests {
 
     #[test]
     fn a_gate_gives_a_session_away_when_all_nodes_have_confirmed_its_arrival() {
-        let mut session = Residence::installed(2, ONE);
+        let mut session = claimed_from_one(2);
         session.handle_previous_done(ONE);
         session.awaited = vec![FOUR];
         session.handle_claim(Time::ZERO, THREE);
@@ -517,7 +516,7 @@ mod tests {
 
     #[test]
     fn calls_start_once_when_all_nodes_have_confirmed_the_move() {
-        let mut session = Residence::installed(2, ONE);
+        let mut session = claimed_from_one(2);
         assert!(!session.handle_passed(THREE));
         session.awaited = vec![THREE, FOUR];
         assert_eq!(
@@ -528,7 +527,7 @@ mod tests {
 
     #[test]
     fn calls_start_once_when_the_previous_gate_is_done() {
-        let mut session = Residence::installed(2, ONE);
+        let mut session = claimed_from_one(2);
         assert!(!session.handle_previous_done(THREE));
         assert!(session.handle_previous_done(ONE) && !session.handle_previous_done(ONE));
     }
