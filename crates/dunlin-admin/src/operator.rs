@@ -35,7 +35,8 @@ impl AdminOperator {
         Self { port, timeout }
     }
 
-    /// Lists the open rooms of a service, or of all. `T` reads the fields of a `dunlin::internal::RunningRoom`.
+    /// Lists the open rooms of a service, or of all. `T` reads the fields of a
+    /// `dunlin::internal::RunningRoom`.
     ///
     /// # Errors
     ///
