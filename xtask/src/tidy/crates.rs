@@ -260,7 +260,7 @@ const ARROWS: &[Arrows] = &[
     Arrows::of("dunlin-ui-tests", &[], &["dunlin"]),
     Arrows::of(
         "dunlin-test-features",
-        &["dunlin", "dunlin-etcd", "dunlin-matchmaking", "dunlin-node", "dunlin-registry"],
+        &["dunlin", "dunlin-api", "dunlin-etcd", "dunlin-matchmaking", "dunlin-node", "dunlin-registry"],
         &[],
     ),
     Arrows::of(TEST_PORTS, &[], &[]),
