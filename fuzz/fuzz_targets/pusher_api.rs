@@ -19,7 +19,10 @@ fn signed(bytes: &[u8]) -> Option<String> {
 fuzz_target!(|bytes: &[u8]| {
     let signed = signed(bytes);
     let bytes = signed.as_ref().map_or(bytes, String::as_bytes);
-    let Some((mut request, body)) = Connection::open(pusher().open_request(), bytes) else { return };
+    let Some((mut request, body)) = Connection::open(pusher().open_request().expect("valid settings"), bytes)
+    else {
+        return;
+    };
     while let Some(action) = request.actions.pop() {
         match action {
             Action::ReadBody(len) => {

@@ -47,7 +47,8 @@ fn signed(line: &[u8], id: &str) -> Option<Value> {
 }
 
 fuzz_target!(|bytes: &[u8]| {
-    let (mut socket, _) = Connection::open(pusher().open_socket(0), UPGRADE).expect("an upgrade");
+    let (mut socket, _) =
+        Connection::open(pusher().open_socket(0).expect("valid settings"), UPGRADE).expect("an upgrade");
     (socket.out, socket.actions) = Default::default();
     socket.run(|socket, effects| socket.handle_admission(Ok(SessionId::of(1)), effects));
     let established: Value = serde_json::from_str(take(&mut socket)[0]["data"].as_str().unwrap()).unwrap();

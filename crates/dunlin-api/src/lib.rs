@@ -7,8 +7,12 @@
 //! Each feature has one folder: `server/`, `http_services/`, `webhooks/`, `sse/` and `pusher/`. Webhooks use
 //! the endpoints of HTTP services, and Pusher uses the queue of webhooks. The features also share:
 //!
+//! - `values/`: durations, sizes, lists and secrets in settings.
 //! - `lenient.rs`: JSON as web frameworks write it. `base64.rs`: other payloads.
 //! - `adapter/`: the channel client inside Server-Sent Events and Pusher.
+//!
+//! A folder's `settings.rs` is compiled even without its feature. That way, every node recognizes all
+//! settings, and can name the feature that one of them needs.
 #![cfg_attr(
     not(all(feature = "pusher", feature = "server", feature = "sse")),
     allow(dead_code, reason = "features share code, so only a build with all of them shows what is unused")
@@ -28,21 +32,43 @@ mod pusher;
 mod server;
 #[cfg(feature = "sse")]
 mod sse;
+pub mod values;
 #[cfg(feature = "webhooks")]
 mod webhooks;
 
+#[cfg(not(feature = "http-services"))]
+mod http_services {
+    pub(crate) mod settings;
+}
+#[cfg(not(feature = "pusher"))]
+mod pusher {
+    pub(crate) mod settings;
+}
+#[cfg(not(feature = "server"))]
+mod server {
+    pub(crate) mod settings;
+}
+#[cfg(not(feature = "sse"))]
+mod sse {
+    pub(crate) mod settings;
+}
+#[cfg(not(feature = "webhooks"))]
+mod webhooks {
+    pub(crate) mod settings;
+}
+
+pub use self::http_services::settings::{HttpService, Login};
 #[cfg(feature = "http-services")]
 pub use self::http_services::{
-    Exchange, HttpService, HttpServices, IDLE_TIMEOUT_DEFAULT, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT,
-    SecretError, SetupError, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT, new_secret, observe_exchanges,
+    Exchange, HttpServices, SecretError, SetupError, new_secret, observe_exchanges,
 };
-#[cfg(feature = "pusher")]
-pub use self::pusher::{Pusher, PusherLimits};
+pub use self::pusher::settings::{Pusher, PusherLimits};
+pub use self::server::settings::{ApiConfig, ApiTls};
 #[cfg(feature = "server")]
 pub use self::server::{
-    Api, ApiConfig, ApiError, CALLS_PER_SECOND_MAX_DEFAULT, KeysError, ServerApi, add_key, document,
+    Api, ApiError, CALLS_PER_SECOND_MAX_DEFAULT, KeysError, ServerApi, add_key, document,
 };
-#[cfg(feature = "sse")]
-pub use self::sse::Sse;
+pub use self::sse::settings::Sse;
+pub use self::webhooks::settings::Webhook;
 #[cfg(feature = "webhooks")]
-pub use self::webhooks::{CHANNEL_EVENTS, SESSION_LOGOUT, SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks};
+pub use self::webhooks::{CHANNEL_EVENTS, SESSION_LOGOUT, SESSION_MOVED, WEBHOOK_EVENTS, Webhooks};

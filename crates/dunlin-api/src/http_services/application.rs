@@ -19,8 +19,8 @@ use crate::http_services::meter::{Calls, Meter};
 use crate::http_services::reply::Reply;
 use crate::http_services::request::{Attempt, Kind, Payload};
 use crate::http_services::response::{Outcome, unavailable};
-use crate::http_services::settings::{HttpService, SetupError};
 use crate::http_services::url::Url;
+use crate::http_services::{HttpService, SetupError};
 
 /// Delay before a call's first retry.
 const REPEAT_PAUSE: Duration = Duration::from_millis(50);
@@ -65,7 +65,7 @@ impl Application {
     pub(crate) fn new(name: &str, settings: HttpService) -> Result<Self, SetupError> {
         Ok(Self {
             endpoint: Endpoint::new(name, &settings)?,
-            places: Semaphore::new(settings.requests_max.min(Semaphore::MAX_PERMITS)),
+            places: Semaphore::new(settings.requests_max.clamp(1, Semaphore::MAX_PERMITS)),
             effects: Effects::default(),
             settings,
             waiting: AtomicUsize::new(0),
@@ -102,7 +102,7 @@ impl Application {
     /// Fetches a call's reply without applying it. Logs the cause of any failure.
     pub(crate) async fn ask(&self, request: &Request<'_>) -> Result<Reply> {
         let begin = Instant::now();
-        let deadline = begin + self.settings.timeout;
+        let deadline = begin + self.settings.timeout.0;
         let Some(passed) = Passed::begin(self, request) else {
             self.meter.calls.unavailable.increment(1);
             return Err(unavailable());
@@ -137,7 +137,7 @@ impl Application {
         }
         let waiting = Waiting::begin(self)
             .ok_or_else(|| Error::overloaded("too many calls are queued for the service"))?;
-        let timeout = self.settings.timeout;
+        let timeout = self.settings.timeout.0;
         // A notification that is sent late still gets delivered.
         let left = if matches!(request.kind, Kind::Notify) { Duration::ZERO } else { timeout / 10 };
         let place = timeout_at(begin + timeout.saturating_sub(left), self.places.acquire()).await;
@@ -171,7 +171,7 @@ impl Application {
             .ok();
         let attempt =
             Attempt { url: request.url, id: &id, body: &request.body, is_idempotent: request.is_idempotent };
-        let mut backoff = Backoff::new(REPEAT_PAUSE, self.settings.timeout);
+        let mut backoff = Backoff::new(REPEAT_PAUSE, self.settings.timeout.0);
         let kind = request.kind;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());

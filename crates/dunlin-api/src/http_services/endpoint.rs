@@ -12,11 +12,12 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
 use crate::http_services::exchanges::Observer;
+use crate::http_services::headers::FixedHeaders;
 use crate::http_services::request::{Attempt, EventFormat, Kind};
-use crate::http_services::secret::Secrets;
-use crate::http_services::settings::{HttpService, SetupError};
+use crate::http_services::secret::{SecretSource, Secrets};
 use crate::http_services::transport::transport;
 use crate::http_services::url::Url;
+use crate::http_services::{HttpService, SetupError};
 
 /// A web application's endpoint.
 #[derive(Debug)]
@@ -63,17 +64,17 @@ impl Endpoint {
         settings: &HttpService,
         format: Option<Arc<dyn EventFormat>>,
     ) -> Result<Self, SetupError> {
-        let url = settings.url()?;
+        let url = settings.parse_url()?;
         let runtime = Handle::try_current().map_err(|_| SetupError::NoRuntime)?;
         let signer = if let Some(format) = format {
             Signer::Format(format)
         } else {
             let subject = format!("secrets of {name}");
-            let source = settings.secret_source()?.clone();
+            let source = SecretSource::of(settings)?;
             Signer::Secrets(Renewed::read(subject, source.paths(), LOOK_INTERVAL, move || source.read())?)
         };
         let subject = format!("fixed headers of {name}");
-        let headers = settings.fixed_headers.clone();
+        let headers = FixedHeaders::of(settings);
         let fixed_headers = Renewed::read(subject, headers.paths(), LOOK_INTERVAL, move || headers.read())?;
         Ok(Self {
             name: name.to_owned(),
@@ -82,7 +83,7 @@ impl Endpoint {
             transport: transport(settings, runtime)?,
             signer,
             fixed_headers,
-            response_max: settings.response_max,
+            response_max: settings.response_max.len(),
             began: Instant::now(),
         })
     }

@@ -8,7 +8,7 @@ use dunlin::{Error, Result};
 use crate::base64::Base64;
 use crate::http_services::application::{Application, Request};
 use crate::http_services::request::{Envelope, Kind, Payload, json_of};
-use crate::http_services::settings::{HttpService, SetupError};
+use crate::http_services::{HttpService, SetupError};
 
 /// Handles all of a service's methods by calling a web application.
 #[derive(Debug, Clone)]
@@ -35,7 +35,7 @@ impl Handler for HttpHandler {
     }
 
     fn concurrent_methods(&self) -> Option<Vec<String>> {
-        Some(self.0.settings().concurrent.to_vec())
+        Some(self.0.settings().concurrent.clone())
     }
 }
 

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use dunlin_files::{is_reference, read_text, secret_lines};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::http_services::settings::{Private, SetupError};
+use crate::http_services::{HttpService, SetupError};
+use crate::values::Secret;
 
 /// Headers that carry the signature or control framing, retries or the response.
 const RESERVED: [&str; 14] = [
@@ -29,13 +30,18 @@ const RESERVED: [&str; 14] = [
 ];
 
 /// One application's configured fixed headers.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug)]
 pub(crate) struct FixedHeaders {
-    pub(crate) values: Vec<(String, Private)>,
-    pub(crate) files: Vec<(String, PathBuf)>,
+    values: Vec<(String, Secret)>,
+    files: Vec<(String, PathBuf)>,
 }
 
 impl FixedHeaders {
+    pub(crate) fn of(settings: &HttpService) -> Self {
+        let values = settings.fixed_headers.iter().map(|(name, value)| (name.clone(), value.clone().into()));
+        Self { values: values.collect(), files: settings.fixed_header_files.clone().into_iter().collect() }
+    }
+
     pub(crate) fn paths(&self) -> Vec<PathBuf> {
         self.files.iter().map(|(_, path)| path.clone()).collect()
     }
@@ -43,8 +49,8 @@ impl FixedHeaders {
     /// Validates the headers and reads their files.
     pub(crate) fn read(&self) -> Result<HeaderMap, SetupError> {
         let mut headers = HeaderMap::new();
-        for (name, Private(value)) in &self.values {
-            insert(&mut headers, name, value)?;
+        for (name, value) in &self.values {
+            insert(&mut headers, name, value.expose())?;
         }
         for (name, path) in &self.files {
             insert(&mut headers, name, &read_value(name, path)?)?;
@@ -90,7 +96,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("token");
         std::fs::write(&path, file).unwrap();
-        let values = values.iter().map(|(name, value)| ((*name).to_owned(), Private((*value).to_owned())));
+        let values =
+            values.iter().map(|(name, value)| ((*name).to_owned(), Secret::from((*value).to_owned())));
         let headers = FixedHeaders { values: values.collect(), files: vec![("X-Token".to_owned(), path)] };
         assert!(!format!("{:?}", headers.read()).contains("hunter2"));
         headers.read()

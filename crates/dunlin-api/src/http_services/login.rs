@@ -8,18 +8,22 @@ use serde_json::value::to_raw_value;
 
 use crate::http_services::application::{Application, Request};
 use crate::http_services::request::{Envelope, Kind, Payload, internal};
-use crate::http_services::settings::{HttpService, SetupError};
+use crate::http_services::{Login, SetupError};
 
 /// The route of login requests, which also labels them in logs and metrics.
 const ROUTE: &str = "$login";
 
 /// Asks a web application whether a client may connect.
 #[derive(Debug, Clone)]
-pub(crate) struct HttpLogin(Arc<Application>);
+pub(crate) struct HttpLogin {
+    application: Arc<Application>,
+    forwards_headers: bool,
+}
 
 impl HttpLogin {
-    pub(crate) fn new(settings: HttpService) -> Result<Self, SetupError> {
-        Ok(Self(Arc::new(Application::new(ROUTE, settings)?)))
+    pub(crate) fn new(settings: &Login) -> Result<Self, SetupError> {
+        let application = Arc::new(Application::new(ROUTE, settings.endpoint())?);
+        Ok(Self { application, forwards_headers: !settings.headers.is_empty() })
     }
 
     pub(crate) async fn admit(self, session: Session, handshake: HandshakeRequest) -> Admission {
@@ -32,13 +36,13 @@ impl HttpLogin {
         let kind = Kind::Login;
         let user = Payload::Json(to_raw_value(user).map_err(internal)?);
         let mut envelope = Envelope::new(session, ROUTE, kind, &user);
-        if !self.0.settings().login_headers.is_empty() {
+        if self.forwards_headers {
             envelope = envelope.with_headers(&session.get().unwrap_or_default());
         }
-        let url = self.0.url();
+        let url = self.application.url();
         let body = envelope.encode()?;
         let request = Request { route: ROUTE, kind, url, session, call: None, body, is_idempotent: false };
-        match self.0.call(request).await? {
+        match self.application.call(request).await? {
             Some(Payload::Json(json)) => dunlin_wire::parse_json(json.get().as_bytes()).map_err(internal),
             // Handshakes are JSON regardless of the services' serializer.
             Some(Payload::Bytes(_)) | None => Ok(Value::Null),

@@ -1,12 +1,12 @@
 //! HTTP services: the gate calls a web application over HTTP and applies its reply.
 //!
-//! - `settings.rs`: [`HttpService`], an application's settings. `url.rs`: its URL. `headers.rs`: its fixed
-//!   headers.
+//! - `settings.rs`: an application's settings. `check.rs` validates them, and `error.rs` has their errors.
+//!   `url.rs`: its URL. `headers.rs`: its fixed headers.
 //! - `handler.rs`: a service's routes. `login.rs`: client authentication. `subscribe.rs`: subscription
 //!   authorization.
 //! - `request.rs`: request bodies and signed headers. `secret.rs`: secrets and signatures.
-//! - `response.rs`: response classification. `rejection.rs`: the client's error for a 4xx. `diagnosis.rs`: log
-//!   messages.
+//! - `response.rs`: response classification. `rejection.rs`: the client's error for a 4xx. `diagnosis.rs`:
+//!   log messages.
 //! - `reply.rs`: reply fields. `effects.rs`: their effects on the session. `event.rs`: events for clients on
 //!   any node.
 //! - `application.rs`: concurrency limits, deadlines and retries. `circuits.rs`: circuit breakers, built on
@@ -20,10 +20,12 @@
 
 mod application;
 mod breaker;
+mod check;
 mod circuits;
 pub(crate) mod diagnosis;
 pub(crate) mod effects;
 pub(crate) mod endpoint;
+mod error;
 mod event;
 mod exchanges;
 mod handler;
@@ -42,12 +44,10 @@ mod url;
 
 use dunlin::App;
 
+pub use error::SetupError;
 pub use exchanges::{Exchange, observe_exchanges};
 pub use secret::{SecretError, new_secret};
-pub use settings::{
-    HttpService, IDLE_TIMEOUT_DEFAULT, REQUESTS_MAX_DEFAULT, RESPONSE_MAX_DEFAULT, SetupError,
-    TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT,
-};
+pub(crate) use settings::{HttpService, Login};
 
 use handler::HttpHandler;
 use login::HttpLogin;
@@ -81,7 +81,7 @@ pub trait HttpServices: Sized {
     /// # Errors
     ///
     /// Same as [`http_service`](Self::http_service).
-    fn http_login(self, settings: HttpService) -> Result<Self, SetupError>;
+    fn http_login(self, settings: Login) -> Result<Self, SetupError>;
 }
 
 impl HttpServices for App {
@@ -90,10 +90,9 @@ impl HttpServices for App {
         Ok(self.catch_all(service, handler))
     }
 
-    fn http_login(self, settings: HttpService) -> Result<Self, SetupError> {
-        let headers = settings.login_headers.to_vec();
-        let login = HttpLogin::new(settings)?;
-        let app = self.configure(|gate| gate.upgrade_headers.extend(headers));
+    fn http_login(self, settings: Login) -> Result<Self, SetupError> {
+        let login = HttpLogin::new(&settings)?;
+        let app = self.configure(|gate| gate.upgrade_headers.extend(settings.headers));
         Ok(app.validate_first(move |session, handshake| login.clone().admit(session, handshake)))
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct Envelope<'a> {
     claims: Option<Claims>,
     address: Option<IpAddr>,
     /// The client's upgrade headers. Only set for logins with
-    /// [`HttpService::login_headers`](crate::HttpService::login_headers).
+    /// [`Login::headers`](crate::Login::headers).
     #[serde(skip_serializing_if = "Option::is_none")]
     headers: Option<BTreeMap<String, String>>,
     #[serde(skip_serializing_if = "Option::is_none")]

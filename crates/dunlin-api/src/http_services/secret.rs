@@ -13,7 +13,8 @@ use dunlin_files::{EnvFile, FileError, Reason, read_text, secret_lines, secrets_
 use ring::hmac;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-use crate::http_services::settings::Private;
+use crate::http_services::{HttpService, SetupError};
+use crate::values::Secret;
 
 /// The prefix of every secret.
 const PREFIX: &str = "whsec_";
@@ -92,14 +93,22 @@ pub enum SecretError {
 #[derive(Debug, Clone)]
 pub(crate) enum SecretSource {
     File(PathBuf),
-    Value(Private),
+    Value(Secret),
 }
 
 impl SecretSource {
+    pub(crate) fn of(settings: &HttpService) -> Result<Self, SetupError> {
+        match &settings.secret {
+            Some(secret) => Ok(Self::Value(secret.clone())),
+            None if settings.secret_file.as_os_str().is_empty() => Err(SetupError::NoSecret),
+            None => Ok(Self::File(settings.secret_file.clone())),
+        }
+    }
+
     pub(crate) fn read(&self) -> Result<Secrets, SecretError> {
         match self {
             Self::File(path) => Secrets::read(path),
-            Self::Value(Private(text)) => Secrets::parse(text),
+            Self::Value(text) => Secrets::parse(text.expose()),
         }
     }
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use crate::http_services::application::{Application, Request};
 use crate::http_services::reply::Reply;
 use crate::http_services::request::{Envelope, Kind, Payload, internal};
-use crate::http_services::settings::{HttpService, SetupError};
+use crate::http_services::{HttpService, SetupError};
 
 /// Asks a web application whether a client may subscribe to a channel of one namespace.
 struct HttpPermission {

@@ -10,21 +10,23 @@ use rustls::ClientConfig;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 
-use crate::http_services::settings::{HttpService, SetupError};
+use crate::http_services::{HttpService, SetupError};
+use crate::values::Certificate;
 
 /// An HTTP/1.1 pool with one connection per allowed concurrent request. Connections belong to the shards that
 /// use them, and `runtime` closes idle ones.
 pub(crate) fn transport(settings: &HttpService, runtime: Handle) -> Result<Transport, SetupError> {
+    let connections_max = settings.requests_max.max(1);
     let mut builder = Transport::builder()
         .runtime(runtime)
         .conns_per_runtime(true)
         .protocols(Protocols::Http1)
-        .max_conns_per_host(settings.requests_max)
+        .max_conns_per_host(connections_max)
         .max_idle_conns(None)
-        .max_idle_conns_per_host(settings.requests_max)
-        .idle_conn_timeout(settings.idle_timeout)
+        .max_idle_conns_per_host(connections_max)
+        .idle_conn_timeout(settings.idle_timeout.0)
         .max_lifetime(WEB_APP_MAX_LIFETIME)
-        .dial_timeout(settings.timeout)
+        .dial_timeout(settings.timeout.0)
         .tls(Arc::new(tls(settings)?));
     if let Some(path) = settings.unix_socket.clone() {
         builder = builder.dial(move |_| UnixStream::connect(path.clone()));
@@ -35,8 +37,10 @@ pub(crate) fn transport(settings: &HttpService, runtime: Handle) -> Result<Trans
 /// Builds the TLS configuration, with the service's CA and client certificate if it has them.
 pub(crate) fn tls(settings: &HttpService) -> Result<ClientConfig, SetupError> {
     let roots = settings.authority.as_deref().map(Roots::only).transpose()?.unwrap_or_default();
-    let identity = match &settings.identity {
-        Some((certificate, key)) => Some(Credentials::read(certificate, key, SystemTime::now())?),
+    let identity = match &settings.tls {
+        Some(Certificate { certificate, key }) => {
+            Some(Credentials::read(certificate, key, SystemTime::now())?)
+        }
         None => None,
     };
     TlsClientBuilder::trusting(&roots).build_with(identity.as_ref()).map_err(SetupError::TlsSetup)
@@ -53,7 +57,8 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/", listener.local_addr().unwrap());
         let mut settings = HttpService::new(url.as_str());
-        (settings.timeout, settings.idle_timeout) = (Duration::from_secs(30), Duration::from_secs(3600));
+        settings.timeout.0 = Duration::from_secs(30);
+        settings.idle_timeout.0 = Duration::from_secs(3600);
         let transport = transport(&settings, Handle::current()).unwrap();
         transport.warm(&url.parse().unwrap(), 1).await.unwrap();
         tokio::time::pause();

@@ -9,7 +9,7 @@ use dunlin_net::{masked_query, masked_url};
 use http::Uri;
 use http::uri::{PathAndQuery, Scheme};
 
-use crate::http_services::settings::SetupError;
+use crate::http_services::SetupError;
 
 /// The placeholder for the method name in a service's URL.
 const METHOD: &str = "{method}";

@@ -10,7 +10,7 @@ use dunlin_channels::Channels;
 use tokio::time::Instant;
 
 use super::name::UserPrefixes;
-use super::{Account, Pusher, api, socket};
+use super::{Account, api, socket};
 
 /// How often a node checks whether it has been cut off from the cluster.
 const ABSENCE_CHECK: Duration = Duration::from_secs(1);
@@ -19,14 +19,14 @@ const HEALTH_PATHS: [(&str, &str); 4] =
     [("/up", "/readyz"), ("/ready", "/readyz"), ("/accept-traffic", "/readyz"), ("/", "/healthz")];
 
 #[derive(Default)]
-pub(super) struct Applications(pub(super) Vec<Pusher>);
+pub(super) struct Applications(pub(super) Vec<Arc<Account>>);
 
 impl Extension for Applications {
     fn install(self, mut app: App) -> Result<App, Box<dyn std::error::Error + Send + Sync>> {
         let mut seen = HashSet::new();
-        for pusher in &self.0 {
-            let Account { app_id, key, .. } = &*pusher.account;
-            let section = pusher.account.section();
+        for account in &self.0 {
+            let Account { app_id, key, .. } = &**account;
+            let section = account.section();
             for (what, value) in [("name", &section), ("ID", app_id), ("key", key)] {
                 if !seen.insert((what, value.clone())) {
                     return Err(format!("two Pusher applications share the {what} `{value}`").into());
@@ -40,9 +40,9 @@ impl Extension for Applications {
                 .cluster_wide(&format!("the section with the Pusher key {key}"), &section);
             // Libraries can add a prefix, such as pusher-js's `wsPath`.
             let path = format!("*{}{key}", socket::PATH);
-            app = serve_sockets(app, &path, pusher, pusher.origin.clone());
-            app = serve_sockets(app, &format!("{path}/"), pusher, pusher.origin.clone());
-            app = serve_api(app, &format!("*{}{app_id}/", api::PATH), pusher);
+            app = serve_sockets(app, &path, account, account.origin.clone());
+            app = serve_sockets(app, &format!("{path}/"), account, account.origin.clone());
+            app = serve_api(app, &format!("*{}{app_id}/", api::PATH), account);
         }
         self.check_secrets()?;
         // The first matching path wins. These fallbacks reject unknown keys and IDs in Pusher's error format.
@@ -51,7 +51,7 @@ impl Extension for Applications {
             app = serve_bare_terminate(app, &self.0);
         }
         let app = HEALTH_PATHS.into_iter().fold(app, |app, (path, meant)| app.health_alias(path, meant));
-        let accounts: Vec<_> = self.0.into_iter().map(|pusher| pusher.account).collect();
+        let accounts = self.0;
         let prefixes = UserPrefixes(accounts.iter().filter_map(|account| account.user_prefix()).collect());
         Ok(app.state(prefixes).service(Absence(accounts)))
     }
@@ -59,13 +59,15 @@ impl Extension for Applications {
 
 impl Applications {
     fn check_secrets(&self) -> Result<(), String> {
-        for (index, pusher) in self.0.iter().enumerate() {
-            let section = pusher.account.section();
-            if let Some(other) = self.0.iter().take(index).find(|other| other.shares_secret_with(pusher)) {
+        for (index, account) in self.0.iter().enumerate() {
+            let section = account.section();
+            if let Some(other) =
+                self.0.iter().take(index).find(|other| other.secrets.shares_one_with(&account.secrets))
+            {
                 return Err(format!(
                     "the Pusher applications `{}` and `{section}` share a secret, so they accept each \
                      other's signatures; give each its own",
-                    other.account.section()
+                    other.section()
                 ));
             }
         }
@@ -73,18 +75,20 @@ impl Applications {
     }
 }
 
-fn serve_sockets(app: App, path: &str, pusher: &Pusher, origin: OriginPolicy) -> App {
-    let pusher = pusher.clone();
-    app.entrance(path, Some(origin), move || pusher.open_socket(fastrand::u64(..)))
+fn serve_sockets(app: App, path: &str, account: &Arc<Account>, origin: OriginPolicy) -> App {
+    let account = account.clone();
+    app.entrance(path, Some(origin), move || {
+        Box::new(socket::Socket::new(account.clone(), fastrand::u64(..)))
+    })
 }
 
-fn serve_api(app: App, path: &str, pusher: &Pusher) -> App {
-    let pusher = pusher.clone();
-    app.entrance(path, Some(OriginPolicy::Any), move || pusher.open_request())
+fn serve_api(app: App, path: &str, account: &Arc<Account>) -> App {
+    let account = account.clone();
+    app.entrance(path, Some(OriginPolicy::Any), move || Box::new(api::ApiRequest::new(account.clone())))
 }
 
-fn serve_bare_terminate(app: App, applications: &[Pusher]) -> App {
-    let accounts: Arc<[_]> = applications.iter().map(|pusher| pusher.account.clone()).collect();
+fn serve_bare_terminate(app: App, accounts: &[Arc<Account>]) -> App {
+    let accounts: Arc<[_]> = accounts.into();
     app.entrance(api::BARE_TERMINATE_PATH, Some(OriginPolicy::Any), move || {
         Box::new(api::ApiRequest::by_key(accounts.clone()))
     })

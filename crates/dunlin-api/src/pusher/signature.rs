@@ -39,6 +39,11 @@ impl Secrets {
         tags.filter_map(|tag| tag.as_ref().first_chunk().copied().map(u64::from_be_bytes)).collect()
     }
 
+    pub(super) fn shares_one_with(&self, other: &Self) -> bool {
+        let others = other.stamps(b"");
+        self.stamps(b"").iter().any(|stamp| others.contains(stamp))
+    }
+
     pub(super) fn verify(&self, text: &[u8], signature: &str) -> bool {
         let mut buffer = [0; 32];
         let Ok(tag) = base16ct::mixed::decode(signature, &mut buffer) else { return false };

@@ -72,7 +72,8 @@ impl Socket {
         if account
             .limits
             .connections_max
-            .is_some_and(|max| account.connections.load(Ordering::Relaxed) >= max)
+            .0
+            .is_some_and(|max| account.connections.load(Ordering::Relaxed) >= max as usize)
         {
             let message = format!("the node has reached {}.limits.connections_max", account.section());
             return Err(Error::new(RETURN_LATER, message));

@@ -13,16 +13,12 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::Account;
 use super::absences::{Absences, Subject};
+use super::{Account, Pusher};
+use crate::Webhook;
 use crate::http_services::request::EventFormat;
 use crate::http_services::{HttpService, SetupError};
 use crate::webhooks::EventQueue;
-
-/// Per-attempt timeout, the same as for other webhooks.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
-/// Pusher's delay. An empty channel stays open for longer.
-pub(super) const DELAY_MAX: Duration = Duration::from_secs(3);
 
 const OCCUPIED: &str = "channel_occupied";
 const VACATED: &str = "channel_vacated";
@@ -36,28 +32,28 @@ const TYPES: &[&str] = &[OCCUPIED, VACATED, ADDED, REMOVED, NODE_STARTED, NODE_L
 #[derive(Debug, Clone)]
 pub(super) struct Options {
     /// Pusher's own types if empty.
-    pub(super) types: Vec<String>,
-    pub(super) delay: Duration,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self { types: Vec::new(), delay: DELAY_MAX }
-    }
+    types: Vec<String>,
+    delay: Duration,
 }
 
 impl Options {
-    pub(super) fn check(&self) -> Result<(), SetupError> {
-        match self.types.iter().find(|name| !TYPES.contains(&name.as_str())) {
-            Some(name) => Err(SetupError::Event { name: name.clone(), known: TYPES.to_vec() }),
-            None => Ok(()),
+    pub(super) fn of(settings: &Pusher) -> Result<Self, SetupError> {
+        let types = settings.webhook_events.clone();
+        if let Some(name) = types.iter().find(|name| !TYPES.contains(&name.as_str())) {
+            return Err(SetupError::Event { name: name.clone(), known: TYPES.to_vec() });
         }
+        Ok(Self { types, delay: settings.webhook_delay.0.min(Pusher::WEBHOOK_DELAY_MAX) })
     }
 
     fn wants(&self, name: &str) -> bool {
         let is_default = self.types.is_empty() && !name.starts_with("dunlin:");
         is_default || self.types.iter().any(|wanted| wanted == name)
     }
+}
+
+/// The settings of the requests, which have the same defaults as other webhooks.
+pub(super) fn endpoint(settings: &Pusher) -> Option<HttpService> {
+    Some(Webhook::new(settings.webhook_url.as_ref()?).endpoint())
 }
 
 /// Also returns the rules that the application's channels need.

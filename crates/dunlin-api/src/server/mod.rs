@@ -5,7 +5,7 @@
 //! - `run.rs` executes commands, and `batch.rs` selects those that run concurrently. `run/once.rs` and
 //!   `idempotency.rs` make commands with an ID idempotent.
 //! - `audit.rs` logs every change. `keys.rs` enforces permissions and rate limits. `http.rs` handles
-//!   requests, and `meter.rs` counts them.
+//!   requests, and `meter.rs` counts them. `settings.rs` has the settings.
 //!
 //! Invariants: a request without a valid key, or from a web page, has no effect; keys and their hashes never
 //! appear in errors, logs or metrics.
@@ -21,9 +21,9 @@ mod openapi;
 mod parameters;
 mod responses;
 mod run;
+pub(crate) mod settings;
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use dunlin::internal::ServerTls;
@@ -38,6 +38,7 @@ use self::keys::KeySource;
 pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_key};
 pub use self::openapi::document;
 use self::run::Runner;
+use self::settings::ApiConfig;
 
 /// Maximum number of concurrent connections.
 const CONNECTIONS_MAX: usize = 1024;
@@ -65,54 +66,31 @@ pub enum ApiError {
     Missing(#[source] dunlin::Error),
 }
 
-/// Address, keys and certificate of the server API.
-///
-/// ```
-/// use dunlin_api::ApiConfig;
-///
-/// let config = ApiConfig::new("127.0.0.1:7080", "api-keys.toml");
-/// # drop(config);
-/// ```
-#[derive(Debug, Clone)]
-#[must_use]
-pub struct ApiConfig {
-    listen: String,
-    keys: KeySource,
-    tls: Option<TlsFiles>,
-}
-
 impl ApiConfig {
-    /// Creates a configuration from a `host:port` address and a key file, which is reloaded when it changes.
-    /// While the file is unreadable or invalid, all requests fail with 503.
-    pub fn new(listen: impl Into<String>, keys_file: impl Into<PathBuf>) -> Self {
-        Self { listen: listen.into(), keys: KeySource::File(keys_file.into()), tls: None }
-    }
-
-    /// Like [`new`](Self::new), but takes the keys by value. Each must be at least 32 characters long, and
-    /// permits the commands in `may`.
-    pub fn with_keys<'a>(
-        listen: impl Into<String>,
-        keys: impl IntoIterator<Item = &'a str>,
-        may: &[String],
-    ) -> Self {
-        Self { listen: listen.into(), keys: KeySource::values(keys, may), tls: None }
-    }
-
-    /// Serves only over TLS. With [`TlsFiles::clients_authority`], a client may present a certificate instead
-    /// of a key. The certificate's common name selects the key.
-    pub fn tls(mut self, files: TlsFiles) -> Self {
-        self.tls = Some(files);
-        self
-    }
-
     /// Loads the files as [`Api::start`] does. Returns warnings if clients may reject the certificate.
     ///
     /// # Errors
     ///
     /// [`ApiError`] if the files would prevent the API from starting.
     pub fn check(&self) -> Result<Vec<CertificateWarning>, ApiError> {
-        self.keys.open()?;
-        Ok(self.tls.as_ref().map(TlsFiles::check).transpose()?.unwrap_or_default())
+        self.key_source().open()?;
+        Ok(self.tls_files().as_ref().map(TlsFiles::check).transpose()?.unwrap_or_default())
+    }
+
+    fn key_source(&self) -> KeySource {
+        match &self.key {
+            Some(keys) => KeySource::values(keys.expose().split(',').map(str::trim), &self.key_may),
+            None => KeySource::File(self.keys_file.clone().unwrap_or_default()),
+        }
+    }
+
+    fn tls_files(&self) -> Option<TlsFiles> {
+        let tls = self.tls.as_ref()?;
+        let files = TlsFiles::new(&tls.certificate, &tls.key);
+        Some(match &tls.clients_authority {
+            Some(authority) => files.clients_authority(authority),
+            None => files,
+        })
     }
 }
 
@@ -164,12 +142,11 @@ impl Api {
     }
 
     async fn open(config: ApiConfig, node: &Node) -> Result<Self, ApiError> {
-        let ApiConfig { listen, keys, tls } = config;
         let runner: Runner = node.extract().map_err(ApiError::Missing)?;
-        let keys = keys.open()?;
-        let tls = tls.map(ServerTls::load).transpose()?.map(Arc::new);
-        let bound = BoundPort::bind("server API", &listen, tls).await;
-        let bound = bound.map_err(|source| ApiError::Bind { addr: listen, source })?;
+        let keys = config.key_source().open()?;
+        let tls = config.tls_files().map(ServerTls::load).transpose()?.map(Arc::new);
+        let bound = BoundPort::bind("server API", &config.listen, tls).await;
+        let bound = bound.map_err(|source| ApiError::Bind { addr: config.listen, source })?;
         let bound = bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards());
         let server = Server::new(runner, keys);
         let port = Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().answer(request)));

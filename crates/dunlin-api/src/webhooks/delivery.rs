@@ -21,7 +21,7 @@ use crate::http_services::diagnosis::{explain, one_line};
 use crate::http_services::endpoint::{Endpoint, Failure};
 use crate::http_services::request::{Attempt, EventFormat};
 use crate::http_services::response::retry_after;
-use crate::http_services::settings::{HttpService, SetupError};
+use crate::http_services::{HttpService, SetupError};
 
 /// Bounds for the retry backoff.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -91,7 +91,7 @@ impl Delivery {
         Ok(Self {
             endpoint: Endpoint::with_format(name, settings, format.clone())?,
             format,
-            timeout: settings.timeout,
+            timeout: settings.timeout.0,
             wanted,
             queue: Mutex::default(),
             waiting: watch::Sender::new(0),

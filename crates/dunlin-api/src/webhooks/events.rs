@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 use super::delivery::Delivery;
 use super::{EVENTS_LOST, SESSION_LOGOUT, SESSION_MOVED, Webhook};
-use crate::http_services::settings::SetupError;
+use crate::http_services::SetupError;
 
 /// Dispatches events to subscribed applications.
 #[derive(Debug)]
@@ -92,7 +92,7 @@ impl Events {
         for (name, webhook) in webhooks {
             webhook.check_events()?;
             let names_moves = webhook.events.iter().any(|event| event == SESSION_MOVED);
-            let delivery = Arc::new(Delivery::new(&name, &webhook.endpoint, webhook.events, None)?);
+            let delivery = Arc::new(Delivery::new(&name, &webhook.endpoint(), webhook.events, None)?);
             let follows_nodes = delivery.wants("node.lost") || delivery.wants("node.started");
             if !names_moves && follows_nodes && delivery.wants("session.opened") {
                 without_moves.push(delivery.clone());

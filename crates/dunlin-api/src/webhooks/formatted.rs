@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use super::delivery::{Delivery, Undelivered};
 use crate::http_services::request::EventFormat;
-use crate::http_services::settings::{HttpService, SetupError};
+use crate::http_services::{HttpService, SetupError};
 
 /// One application's event queue.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ impl EventQueue {
     ///
     /// Returns the [`SetupError`] that would prevent sending events.
     pub(crate) fn check(endpoint: &HttpService) -> Result<(), SetupError> {
-        endpoint.url()?;
+        endpoint.parse_url()?;
         crate::http_services::transport::tls(endpoint).map(drop)
     }
 

@@ -1,6 +1,6 @@
 //! Webhooks that notify web applications about sessions, groups, channels and nodes.
 //!
-//! - This file contains the settings and the application hooks that emit events.
+//! - This file contains the application hooks that emit events, and `settings.rs` their settings.
 //! - `events.rs` encodes events and dispatches them to subscribed applications.
 //! - `watch.rs` observes groups and nodes, using the clock-free `occupancy.rs`, `backups.rs` and `nodes.rs`.
 //!   `followers.rs` replicates to other nodes' backups.
@@ -23,6 +23,7 @@ mod nodes;
 mod occupancy;
 mod queue;
 mod retry;
+pub(crate) mod settings;
 mod watch;
 
 use std::sync::Arc;
@@ -40,9 +41,10 @@ use self::events::{Events, NodeData};
 use self::followers::BACKUP_ROUTE;
 #[cfg(feature = "pusher")]
 pub(crate) use self::formatted::EventQueue;
+use self::settings::Webhook;
 use self::watch::{ADOPT_ROUTE, GROUP_ROUTE, OCCUPIED_ROUTE, Watch};
+use crate::http_services::SetupError;
 use crate::http_services::effects::OnLogout;
-use crate::http_services::settings::{HttpService, SetupError};
 
 /// Event names accepted by [`Webhook::events`], in addition to [`CHANNEL_EVENTS`], [`SESSION_MOVED`] and
 /// [`SESSION_LOGOUT`].
@@ -84,35 +86,7 @@ fn event_names() -> impl Iterator<Item = &'static str> {
         .chain([EVENTS_LOST])
 }
 
-/// A web application that receives events.
-///
-/// ```
-/// use dunlin_api::{HttpService, Webhook};
-///
-/// let endpoint = HttpService::new("http://127.0.0.1:8000/events").secret_file("dunlin.secret");
-/// let webhook = Webhook::new(endpoint).events(["session.opened", "session.closed"]);
-/// # drop(webhook);
-/// ```
-#[derive(Debug, Clone)]
-#[must_use]
-pub struct Webhook {
-    endpoint: HttpService,
-    events: Vec<String>,
-}
-
 impl Webhook {
-    /// Sends events to `endpoint`, using its URL, socket, secret, fixed headers, certificates and timeout.
-    pub fn new(endpoint: HttpService) -> Self {
-        Self { endpoint, events: Vec::new() }
-    }
-
-    /// Selects the events to send, from [`WEBHOOK_EVENTS`], [`CHANNEL_EVENTS`], [`SESSION_MOVED`] and
-    /// [`SESSION_LOGOUT`]. Default: all.
-    pub fn events(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.events = names.into_iter().map(Into::into).collect();
-        self
-    }
-
     /// Reads the files and validates the URL and event names, just as startup does.
     ///
     /// # Errors
@@ -120,7 +94,7 @@ impl Webhook {
     /// Returns the [`SetupError`] that would prevent sending events.
     pub fn check(&self) -> Result<(), SetupError> {
         self.check_events()?;
-        self.endpoint.check()
+        self.endpoint().check()
     }
 
     fn check_events(&self) -> Result<(), SetupError> {

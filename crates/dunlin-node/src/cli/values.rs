@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
+use dunlin_api::values::Time;
 pub use dunlin_files::trimmed;
-
-use crate::config::Time;
 
 /// The maximum duration: effectively unlimited, but within the clock's range.
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

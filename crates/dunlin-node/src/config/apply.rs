@@ -137,13 +137,13 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         app = super::tokens::apply(app, jwt)?;
     }
     #[cfg(feature = "http-services")]
-    for apply in [super::login::apply, super::http_services::apply, super::webhooks::apply] {
-        app = apply(app, config)?;
+    {
+        app = super::http_services::apply(app, config)?;
     }
     app = super::channels::apply(app, config)?;
     #[cfg(any(feature = "pusher", feature = "sse"))]
     {
-        app = super::entrances::apply(app, config)?;
+        app = super::adapters::apply(app, config)?;
     }
     let mut cluster =
         config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
@@ -231,7 +231,7 @@ pub(super) fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.packet_body_in_max = clients.packet_body_in_max.len();
     gate.packet_body_out_max = clients.packet_body_out_max.len();
     gate.inflated_len_max = clients.inflated_len_max.len();
-    gate.compress_from = clients.compress_from.map(super::units::Size::len);
+    gate.compress_from = clients.compress_from.map(dunlin_api::values::Size::len);
     gate.unanswered_max = clients.unanswered_max;
     gate.strict_call_order = clients.strict_call_order;
     gate.rooms_per_minute_max = clients.rooms_per_minute_max;

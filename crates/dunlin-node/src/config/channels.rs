@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use dunlin::App;
+use dunlin_api::HttpService;
+use dunlin_api::values::{Certificate, Secret, Time, list, unless_empty};
 use dunlin_channels::{ChannelRules, WithChannels as _, check_namespace};
 use schemars::JsonSchema;
 use serde::de::Error as _;
@@ -13,13 +15,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::check::Problem;
-#[cfg(feature = "http-services")]
-use super::endpoint::endpoint;
-use super::endpoint::{http_timeout, requests_max, waiting_max};
-use super::lists::list;
-use super::secrets::{Secret, unless_empty};
-use super::sections::{Config, TlsSection};
-use super::units::Time;
+use super::sections::Config;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 /// A channel's memory limit can't hold more items than this, even at the minimum size.
@@ -109,7 +105,7 @@ pub struct ChannelSection {
     pub authority: Option<PathBuf>,
     /// Client certificate and key that the node presents to your web app, as PEM files.
     #[serde(default)]
-    pub tls: Option<TlsSection>,
+    pub tls: Option<Certificate>,
     /// Same as in `http_services`.
     #[serde(default = "http_timeout")]
     pub timeout: Time,
@@ -147,6 +143,18 @@ fn age<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::Error> {
 
 const fn yes() -> bool {
     true
+}
+
+fn http_timeout() -> Time {
+    HttpService::new("").timeout
+}
+
+fn requests_max() -> usize {
+    HttpService::new("").requests_max
+}
+
+fn waiting_max() -> usize {
+    HttpService::new("").waiting_max
 }
 
 const fn history_age() -> Time {
@@ -309,10 +317,21 @@ impl ChannelSection {
     }
 
     #[cfg(feature = "http-services")]
-    fn service(&self) -> Option<dunlin_api::HttpService> {
-        let service =
-            endpoint!(self, self.url.as_ref().filter(|_| self.has_secret())?, self.secret_file.as_ref());
-        Some(service.requests_max(self.requests_max).waiting_max(self.waiting_max))
+    fn service(&self) -> Option<HttpService> {
+        let url = self.url.as_ref().filter(|_| self.has_secret())?;
+        Some(HttpService {
+            secret_file: self.secret_file.clone().unwrap_or_default(),
+            secret: self.secret.clone(),
+            unix_socket: self.unix_socket.clone(),
+            fixed_headers: self.fixed_headers.clone(),
+            fixed_header_files: self.fixed_header_files.clone(),
+            authority: self.authority.clone(),
+            tls: self.tls.clone(),
+            timeout: self.timeout,
+            requests_max: self.requests_max,
+            waiting_max: self.waiting_max,
+            ..HttpService::new(url)
+        })
     }
 
     #[cfg(feature = "http-services")]

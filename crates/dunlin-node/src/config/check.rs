@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use dunlin::{App, CertificateWarning, OriginPolicy, StartError};
 use dunlin_admin::AdminError;
+use dunlin_api::values::Time;
 use dunlin_files::chain;
 use dunlin_net::masked_url;
 
@@ -20,7 +21,6 @@ use super::apply::set_gate;
 use super::features;
 use super::secrets::Hiding;
 use super::sections::{AdminSection, ClientsSection, Config, LogSection, NodeSection};
-use super::units::Time;
 use crate::logs;
 
 /// A setting that is invalid or may not have the intended effect.
@@ -158,18 +158,14 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     checker.admin(admin);
     checker.log(log);
     #[cfg(feature = "api")]
-    if let Some(api) = &config.api {
-        if api.config().is_some() {
-            checker.listen("api.listen", &api.listen);
-        }
-        checker.problems.extend(api.problems());
+    if let Some(api) = config.api_port() {
+        checker.listen("api.listen", &api.listen);
+        checker.problems.extend(super::api::problems(api));
     }
     #[cfg(feature = "http-services")]
-    for problems in [super::login::problems, super::http_services::problems, super::webhooks::problems] {
-        checker.problems.extend(problems(config));
-    }
+    checker.problems.extend(super::http_services::problems(config));
     checker.problems.extend(super::channels::problems(config));
-    checker.problems.extend(super::entrances::problems(config));
+    checker.problems.extend(super::adapters::problems(config));
     checker.problems.extend(super::store::problems(config));
     #[cfg(feature = "scripts")]
     checker

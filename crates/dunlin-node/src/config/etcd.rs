@@ -2,11 +2,9 @@
 
 use std::path::PathBuf;
 
+use dunlin_api::values::{Secret, list, unless_empty};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::lists::list;
-use super::secrets::{Secret, unless_empty};
 
 /// An existing etcd cluster that stores the registry, instead of voters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

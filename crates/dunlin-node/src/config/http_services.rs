@@ -1,162 +1,112 @@
-//! `[http_services.NAME]`: web applications that handle calls. Requires the `http-services` feature.
+//! Validates and applies `[http_services.NAME]`, `[clients.login]` and `[webhooks.NAME]`.
 
-use std::collections::BTreeMap;
-use std::path::PathBuf;
-use std::time::Duration;
+use anyhow::Context as _;
+use dunlin::App;
+use dunlin_api::{HttpService, HttpServices as _, Webhooks as _};
+use dunlin_files::chain;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use super::check::Problem;
+use super::sections::Config;
 
-use super::endpoint::{http_timeout, requests_max, waiting_max};
-use super::lists::list;
-use super::secrets::{Secret, unless_empty};
-use super::sections::TlsSection;
-use super::units::{Size, Time};
-
-/// A service whose calls your web app handles.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct HttpServiceSection {
-    /// The service's URL. The method name replaces `{method}`, or is appended to the path if there is no
-    /// placeholder: `Chat.join` becomes a `POST` to `url/join`.
-    pub url: String,
-    /// File of request-signing secrets, one per line. Reloaded when it changes.
-    #[serde(default)]
-    pub secret_file: PathBuf,
-    /// Inline signing secrets, separated by commas. Overrides `secret_file`. One of the two is required.
-    #[serde(default, deserialize_with = "unless_empty")]
-    pub secret: Option<Secret>,
-    /// Unix socket to connect to instead of the URL's host.
-    #[serde(default)]
-    pub unix_socket: Option<PathBuf>,
-    /// Headers to add to every request, such as `host` or `x-forwarded-proto`. Put secrets in
-    /// `fixed_header_files`.
-    #[serde(default)]
-    pub fixed_headers: BTreeMap<String, String>,
-    /// Like `fixed_headers`, but each value is read from a file. Reloaded when the files change.
-    #[serde(default)]
-    pub fixed_header_files: BTreeMap<String, PathBuf>,
-    /// CA certificate for verifying your web app. Not needed for a public CA.
-    #[serde(default)]
-    pub authority: Option<PathBuf>,
-    /// Client certificate and key that the node presents to your web app, as PEM files.
-    #[serde(default)]
-    pub tls: Option<TlsSection>,
-    /// Response timeout, including the wait for a connection. Must be shorter than `clients.request_timeout`.
-    #[serde(default = "http_timeout")]
-    pub timeout: Time,
-    /// Maximum concurrent requests.
-    #[serde(default = "requests_max")]
-    pub requests_max: usize,
-    /// Maximum queued calls. Additional calls fail with code 529.
-    #[serde(default = "waiting_max")]
-    pub waiting_max: usize,
-    /// Maximum response size.
-    #[serde(default = "response_max")]
-    pub response_max: Size,
-    /// How long to keep an idle connection open. Must be shorter than your web server's keep-alive timeout.
-    #[serde(default = "idle_timeout")]
-    pub idle_timeout: Time,
-    /// Methods that one session may call concurrently.
-    #[serde(default, deserialize_with = "list")]
-    pub concurrent: Vec<String>,
-    /// Methods that your web app can safely handle twice. The node retries them after a failure.
-    #[serde(default, deserialize_with = "list")]
-    pub idempotent: Vec<String>,
-}
-
-// These defaults mirror `dunlin-api`, which is an optional dependency.
-
-const fn response_max() -> Size {
-    Size(1 << 20)
-}
-
-const fn idle_timeout() -> Time {
-    Time(Duration::from_millis(1_500))
-}
-
-#[cfg(feature = "http-services")]
-pub(super) use with_feature::{apply, problems};
-
-#[cfg(feature = "http-services")]
-mod with_feature {
-    use anyhow::Context as _;
-    use dunlin::App;
-    use dunlin_api::{HttpService, HttpServices as _};
-    use dunlin_files::chain;
-
-    use super::HttpServiceSection;
-    use crate::config::check::Problem;
-    use crate::config::endpoint::endpoint;
-    use crate::config::sections::Config;
-
-    impl HttpServiceSection {
-        pub(in crate::config) fn service(&self) -> HttpService {
-            endpoint!(self)
-                .requests_max(self.requests_max)
-                .waiting_max(self.waiting_max)
-                .response_max(self.response_max.len())
-                .idle_timeout(self.idle_timeout.0)
-                .concurrent(&self.concurrent)
-                .idempotent(&self.idempotent)
-        }
+/// Reports settings in these sections that are invalid or probably unintended.
+pub(super) fn problems(config: &Config) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    if let Some(login) = &config.clients.login
+        && let Err(error) = login.check()
+    {
+        problems.push(Problem::error("clients.login", chain(&error)));
     }
 
-    /// Reports settings in these sections that are invalid or probably unintended.
-    pub(in crate::config) fn problems(config: &Config) -> Vec<Problem> {
-        let mut problems = Vec::new();
-        for (name, section) in &config.http_services {
-            for method in section.service().unmatched_methods() {
-                let advice =
-                    "`concurrent` and `idempotent` list methods without their service, such as `history`";
-                problems.push(Problem::warning(
-                    "http_services",
-                    format!("{name}: `{method}` matches no call; {advice}"),
-                ));
-            }
-            let mut add =
-                |message: &str| problems.push(Problem::error("http_services", format!("{name}: {message}")));
-            if name.is_empty() || name.contains(['.', '$']) {
-                add("is not a valid service name");
-            }
-            if section.timeout.0 >= config.clients.request_timeout.0 {
-                add("timeout must be shorter than clients.request_timeout");
-            }
-            if let Err(error) = section.service().check() {
-                add(&chain(&error));
-            }
+    for (name, service) in &config.http_services {
+        problems.extend(service_problems(name, service, config));
+    }
+
+    for (name, webhook) in &config.webhooks {
+        if let Err(error) = webhook.check() {
+            problems.push(Problem::error("webhooks", format!("{name}: {}", chain(&error))));
         }
+    }
+    problems
+}
+
+fn service_problems(name: &str, service: &HttpService, config: &Config) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for method in service.unmatched_methods() {
+        let advice = "`concurrent` and `idempotent` list methods without their service, such as `history`";
         problems
+            .push(Problem::warning("http_services", format!("{name}: `{method}` matches no call; {advice}")));
     }
 
-    /// Adds the services to an application.
-    pub(in crate::config) fn apply(app: App, config: &Config) -> anyhow::Result<App> {
-        config.http_services.iter().try_fold(app, |app, (name, section)| {
-            let added = app.http_service(name, section.service());
-            added.with_context(|| format!("cannot set up the HTTP service {name}"))
-        })
+    let mut add =
+        |message: &str| problems.push(Problem::error("http_services", format!("{name}: {message}")));
+    if name.is_empty() || name.contains(['.', '$']) {
+        add("is not a valid service name");
     }
+    if service.timeout.0 >= config.clients.request_timeout.0 {
+        add("timeout must be shorter than clients.request_timeout");
+    }
+    if let Err(error) = service.check() {
+        add(&chain(&error));
+    }
+    problems
+}
+
+/// Adds the login, the services and the webhooks to an application.
+pub(super) fn apply(mut app: App, config: &Config) -> anyhow::Result<App> {
+    if let Some(login) = &config.clients.login {
+        app = app.http_login(login.clone()).context("cannot set up the clients.login endpoint")?;
+    }
+
+    for (name, service) in &config.http_services {
+        let added = app.http_service(name, service.clone());
+        app = added.with_context(|| format!("cannot set up the HTTP service {name}"))?;
+    }
+
+    if !config.webhooks.is_empty() {
+        app = app.webhooks(&config.name(), config.webhooks.clone()).context("cannot set up the webhooks")?;
+    }
+    Ok(app)
 }
 
 #[cfg(test)]
-#[cfg(feature = "http-services")]
 mod tests {
-    use super::*;
+    use crate::config::{Severity, from_text, problems};
 
-    #[test]
-    fn a_section_without_options_equals_a_new_service() {
-        let section: HttpServiceSection = toml::from_str("url = 'http://a'\nsecret_file = 'a'").unwrap();
-        let expected = dunlin_api::HttpService::new("http://a").secret_file("a");
-        assert_eq!(format!("{:?}", section.service()), format!("{expected:?}"));
+    /// Validates settings, substituting a valid secrets file for `SECRET`.
+    fn check(settings: &str) -> Vec<(Severity, String)> {
+        let secret = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&secret, dunlin_api::new_secret().unwrap()).unwrap();
+        let settings = settings.replace("SECRET", &format!("secret_file = {:?}", secret.path()));
+        let mut config = from_text(&settings);
+        config.clients.listen = vec!["127.0.0.1:0".to_owned()];
+        let problems = problems(&config);
+        problems.iter().map(|problem| (problem.severity, problem.to_string())).collect()
     }
 
     #[test]
-    fn defaults_are_those_of_the_library() {
-        assert_eq!(http_timeout().0, dunlin_api::TIMEOUT_DEFAULT);
-        assert_eq!(requests_max(), dunlin_api::REQUESTS_MAX_DEFAULT);
-        assert_eq!(waiting_max(), dunlin_api::WAITING_MAX_DEFAULT);
-        assert_eq!(response_max().len(), dunlin_api::RESPONSE_MAX_DEFAULT);
-        assert_eq!(idle_timeout().0, dunlin_api::IDLE_TIMEOUT_DEFAULT);
+    fn settings_that_cannot_have_their_effect_are_reported() {
+        let route = "http_services.Chat = { url = 'http://a', SECRET, idempotent = 'look,Chat.history' }";
+        for (settings, severity, text) in [
+            (route, Severity::Warning, "`Chat.history` matches no call"),
+            ("webhooks.app = { url = 'http://a:99999', SECRET }", Severity::Error, "1 to 65535"),
+            ("clients.login = { url = 'http://a', SECRET, fixed_headers.te = 'x' }", Severity::Error, "`te`"),
+            (
+                "webhooks.app = { url = 'http://a', SECRET, fixed_header_files.a = '' }",
+                Severity::Error,
+                "`a`",
+            ),
+        ] {
+            let found = check(settings);
+            assert!(found.len() == 1 && found[0].0 == severity && found[0].1.contains(text), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn usual_settings_of_frameworks_have_no_problem() {
+        let settings = "
+            clients = { origins = '*', login = { url = 'http://a/login/', SECRET } }
+            http_services.Chat = { url = 'http://a/{method}/', SECRET, fixed_headers.host = 'shop.example' }
+            webhooks.app = { url = 'http://a/?code=1', SECRET, events = 'session.logout,events.lost' }";
+        assert_eq!(check(settings), []);
     }
 }

@@ -10,29 +10,31 @@
 //! - `spelling.rs`: finds the key that a misspelled name stands for.
 //! - `secrets.rs`: keeps secrets in settings out of all output. `readers.rs`: files that a node may not be allowed to read.
 //! - `check.rs`: finds settings that cannot work. `apply.rs` applies settings to an application.
-//! - `api.rs`, `channels.rs`, `dev.rs`, `entrances.rs`, `etcd.rs`, `guests.rs`, `http_services.rs`, `login.rs`, `registry.rs`,
-//!   `scripts.rs`, `store.rs`, `tokens.rs`, `webhooks.rs`: one section each, with its type, its
-//!   check and its application. `endpoint.rs` has what the sections of web applications share. `features.rs` rejects a section whose feature is off.
+//! - `channels.rs`, `dev.rs`, `etcd.rs`, `guests.rs`, `registry.rs`, `scripts.rs`, `store.rs`, `tokens.rs`:
+//!   one section each, with its type, its check and its application.
+//! - `api.rs`, `http_services.rs`, `adapters.rs`, `pusher.rs`: check and apply the sections whose types are
+//!   in `dunlin-api`.
+//! - `features.rs` rejects a section whose feature is off.
 
+mod adapters;
 mod addresses;
+#[cfg(feature = "api")]
 mod api;
 mod apply;
 mod args;
 mod channels;
 mod check;
 mod dev;
-mod endpoint;
-mod entrances;
 mod etcd;
 mod features;
 mod file;
 #[cfg(feature = "scripts")]
 mod guests;
+#[cfg(feature = "http-services")]
 mod http_services;
 mod inherit;
 mod keys;
 mod lists;
-mod login;
 mod program;
 mod pusher;
 mod readers;
@@ -47,9 +49,7 @@ mod store;
 mod tokens;
 mod units;
 mod variables;
-mod webhooks;
 
-pub use self::api::{ApiSection, ApiTlsSection};
 #[cfg(feature = "dev")]
 pub(crate) use self::apply::OFF;
 pub(crate) use self::apply::{Configured, apply};
@@ -59,18 +59,13 @@ pub use self::channels::{Allow, ChannelSection};
 pub use self::check::{Problem, Severity};
 pub(crate) use self::check::{problems, program_problem};
 pub use self::dev::DevSection;
-pub use self::entrances::SseSection;
 pub use self::etcd::{EtcdSection, EtcdTlsSection};
-pub use self::http_services::HttpServiceSection;
 pub(crate) use self::keys::{changed, table};
-pub use self::login::LoginSection;
-pub use self::pusher::{PusherLimitsSection, PusherSection};
 pub(crate) use self::readers::root_only_files;
 pub use self::scripts::ScriptsSection;
-pub use self::secrets::Secret;
 pub use self::sections::{
     AdminSection, ClientsSection, ClusterSection, ClusterTlsSection, Config, LogFormat, LogSection,
-    NodeSection, RegistryKind, SessionsPerUser, TimingSection, TlsSection, VoterSection, WhenFull,
+    NodeSection, RegistryKind, SessionsPerUser, TimingSection, VoterSection, WhenFull,
 };
 pub use self::sources::ConfigError;
 pub(crate) use self::sources::Sources;
@@ -78,5 +73,4 @@ pub(crate) use self::sources::Sources;
 pub(crate) use self::sources::from_text;
 pub use self::store::StoreSection;
 pub use self::tokens::JwtSection;
-pub use self::units::{Cores, Limit, Size, Time};
-pub use self::webhooks::WebhookSection;
+pub use self::units::Cores;

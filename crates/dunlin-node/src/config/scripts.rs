@@ -3,11 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use dunlin_api::values::{Size, Time, list};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use super::lists::list;
-use super::units::{Size, Time};
 
 /// Rooms in TypeScript, and their page.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]

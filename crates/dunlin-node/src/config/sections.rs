@@ -9,25 +9,20 @@ use std::path::PathBuf;
 
 use dunlin::VoterConfig;
 use dunlin_admin::AdminConfig;
+use dunlin_api::values::{Certificate, Limit, Secret, Size, Time, list, unless_empty};
+use dunlin_api::{ApiConfig, HttpService, Login, Pusher, Sse, Webhook};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::api::ApiSection;
 use super::channels::ChannelSection;
 use super::dev::DevSection;
-use super::entrances::SseSection;
 use super::etcd::EtcdSection;
-use super::http_services::HttpServiceSection;
 use super::inherit::Inherited;
-use super::lists::{list, some_list};
-use super::login::LoginSection;
-use super::pusher::PusherSection;
+use super::lists::some_list;
 use super::scripts::ScriptsSection;
-use super::secrets::{Secret, unless_empty};
 use super::store::StoreSection;
 use super::tokens::JwtSection;
-use super::units::{Cores, Limit, Size, Time, bytes, or_none, unless_none};
-use super::webhooks::WebhookSection;
+use super::units::{Cores, bytes, or_none, unless_none};
 use crate::logs;
 
 /// A node's settings.
@@ -46,20 +41,20 @@ pub struct Config {
     /// Logs and traces.
     pub log: LogSection,
     /// Services that your web apps handle, by service name.
-    pub http_services: BTreeMap<String, HttpServiceSection>,
+    pub http_services: BTreeMap<String, HttpService>,
     /// The server API, which lets other programs reach clients and services. Every gate in a cluster needs
     /// this section.
-    pub api: Option<ApiSection>,
+    pub api: Option<ApiConfig>,
     /// Web apps that receive events, by the name used in logs and metrics. Must be the same on every gate.
-    pub webhooks: BTreeMap<String, WebhookSection>,
+    pub webhooks: BTreeMap<String, Webhook>,
     /// Channel namespaces, by name.
     pub channels: BTreeMap<String, ChannelSection>,
     /// Server-Sent Events, which let browsers read channels without a client library.
-    pub sse: Option<SseSection>,
+    pub sse: Option<Sse>,
     /// The Pusher protocol, for Laravel Echo and Pusher's libraries. Must be the same on every gate.
-    pub pusher: Option<PusherSection>,
+    pub pusher: Option<Pusher>,
     /// Additional Pusher apps. Each name becomes part of that app's namespaces.
-    pub pusher_apps: BTreeMap<String, PusherSection>,
+    pub pusher_apps: BTreeMap<String, Pusher>,
     /// The store for saved rooms and stored channels.
     pub store: StoreSection,
     /// Rooms in TypeScript, and their page.
@@ -129,7 +124,7 @@ pub struct ClientsSection {
     #[serde(deserialize_with = "list")]
     pub listen: Vec<String>,
     /// TLS certificate and key for client connections, as PEM files. Reloaded when they change.
-    pub tls: Option<TlsSection>,
+    pub tls: Option<Certificate>,
     /// API versions to support in addition to the binary's own, such as IDs from `gen id`, with the current
     /// one first. Clients on any other version receive an `$outdated` event. By default, versions are not
     /// checked.
@@ -244,7 +239,7 @@ pub struct ClientsSection {
     /// `jwt` feature.
     pub jwt: Option<JwtSection>,
     /// Accepts only clients that your web app authorizes.
-    pub login: Option<LoginSection>,
+    pub login: Option<Login>,
 }
 
 /// How many sessions a user can have.
@@ -273,17 +268,6 @@ pub enum WhenFull {
     DropNewest,
     /// A queued push with the same coalescing key is replaced.
     Coalesce,
-}
-
-/// A certificate and its key, as PEM files.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct TlsSection {
-    /// Certificate chain (PEM), leaf first.
-    pub certificate: PathBuf,
-    /// Private key (PEM).
-    pub key: PathBuf,
 }
 
 /// Other nodes and the registry.
@@ -430,7 +414,7 @@ pub struct AdminSection {
     /// `admin.listen`, unless that is a loopback address.
     pub advertise: Option<String>,
     /// The admin port's certificate and key, as PEM files. Reloaded when they change.
-    pub tls: Option<TlsSection>,
+    pub tls: Option<Certificate>,
     /// CA certificate for verifying other nodes' admin ports. Not needed for a public CA.
     pub authority: Option<PathBuf>,
     /// Let anyone with the admin token see a channel's items and users on the cluster page.

@@ -341,8 +341,9 @@ fn put(table: &mut Table, path: &str, text: &str) -> Result<(), PutError> {
 mod tests {
     use std::io::Write as _;
 
+    use dunlin_api::values::Size;
+
     use super::*;
-    use crate::config::units::Size;
 
     fn file(text: &str) -> tempfile::NamedTempFile {
         let mut file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();

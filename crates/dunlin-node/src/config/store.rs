@@ -5,14 +5,13 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use dunlin::{App, ClusterConfig, FileStore, FileStoreError};
+use dunlin_api::values::{Size, unless_empty};
 use dunlin_channels::WithChannels as _;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::check::Problem;
-use super::secrets::unless_empty;
 use super::sections::Config;
-use super::units::Size;
 
 /// The store for saved rooms and stored channels.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use dunlin_api::values::{Secret, Time, list, unless_empty};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::lists::{list, lists_by_name};
-use super::secrets::{Secret, unless_empty};
-use super::units::Time;
+use super::lists::lists_by_name;
 
 /// Client authentication with JSON Web Tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

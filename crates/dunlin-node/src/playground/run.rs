@@ -80,7 +80,7 @@ pub(crate) struct Playground {
 }
 
 /// Runs the playground until SIGINT, SIGTERM or SIGHUP. It starts nodes by spawning this binary with the same
-/// command line. In those processes, [`Child::of_this_process`](crate::playground::Child::of_this_process) returns a
+/// command line. In those processes, [`Child::of_this_process`](super::Child::of_this_process) returns a
 /// role.
 ///
 /// # Errors

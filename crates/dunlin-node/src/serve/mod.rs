@@ -304,10 +304,10 @@ async fn start_admin(section: &AdminSection, log: &LogHandle) -> Result<Option<A
 
 #[cfg(feature = "api")]
 async fn start_api(config: &Config, node: &Node) -> Result<Option<Api>> {
-    let Some(config) = config.api.as_ref().and_then(crate::config::ApiSection::config) else {
+    let Some(config) = config.api_port() else {
         return Ok(None);
     };
-    Ok(Some(Api::start(config, node).await?))
+    Ok(Some(Api::start(config.clone(), node).await?))
 }
 
 /// Announces the URL of the admin port to other nodes, if they can connect to it.

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::TlsFiles;
-use dunlin_api::{Api, add_key};
+use dunlin_api::{Api, ApiConfig, ApiTls, add_key};
 use dunlin_http::{RequestBody, Transport};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -119,8 +118,13 @@ async fn client_certificate_stands_for_the_key_of_its_name() {
     std::fs::write(file("ca.pem"), authority.pem()).unwrap();
     std::fs::write(file("cert.pem"), server.cert.pem()).unwrap();
     std::fs::write(file("cert.key"), server.signing_key.serialize_pem()).unwrap();
-    let tls = TlsFiles::new(file("cert.pem"), file("cert.key")).clients_authority(file("ca.pem"));
-    let api = Api::start(rig.config().tls(tls), rig.cluster.node("one")).await.unwrap();
+    let tls = ApiTls {
+        certificate: file("cert.pem"),
+        key: file("cert.key"),
+        clients_authority: Some(file("ca.pem")),
+    };
+    let api =
+        Api::start(ApiConfig { tls: Some(tls), ..rig.config() }, rig.cluster.node("one")).await.unwrap();
     let url = api.url().replace("127.0.0.1", "localhost") + "/v1/online";
     for (name, status) in [("root", 200), ("stranger", 401)] {
         let client = with_certificate(name, &issuer, server.cert.der().clone());

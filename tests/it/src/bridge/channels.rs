@@ -11,7 +11,7 @@ use dunlin_api::{CHANNEL_EVENTS, HttpServices as _, Webhook, Webhooks as _};
 use dunlin_channels::{ChannelRules, Channels, ITEM_LEN_MAX, WithChannels as _};
 use serde_json::{Value, json};
 
-use crate::bridge::rig::{Log, Received, WebApp, code, hold_clock};
+use crate::bridge::rig::{Log, Received, WebApp, code, hold_clock, login_at, webhook_at};
 use crate::bridge::webhooks::{events, wait_for};
 
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -224,7 +224,7 @@ async fn failed_item_is_the_answer_and_later_entries_are_not_sent() {
 #[tokio::test]
 async fn reply_to_a_login_publishes_and_a_failure_refuses_the_client() {
     let app = application().await;
-    let gate = gate(&app).http_login(app.service()).unwrap();
+    let gate = gate(&app).http_login(login_at(app.service())).unwrap();
     let publishing = |channel: &str| {
         let user = json!({ "uid": "ann", "push": [{ "event": "onArrived", "channel": channel }] });
         ClientConfig { user, ..ClientConfig::default() }
@@ -322,8 +322,14 @@ async fn each_change_of_a_channel_in_a_cluster_is_reported_once_and_only_if_it_i
     let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
     for name in ["one", "two", "three"] {
         let webhooks = [
-            ("all".to_owned(), Webhook::new(hooks.service())),
-            ("some".to_owned(), Webhook::new(others.service()).events(["session.closed", "channel.empty"])),
+            ("all".to_owned(), webhook_at(hooks.service())),
+            (
+                "some".to_owned(),
+                Webhook {
+                    events: vec!["session.closed".to_owned(), "channel.empty".to_owned()],
+                    ..webhook_at(others.service())
+                },
+            ),
         ];
         cluster.start(name, gate(&app).webhooks(name, webhooks).unwrap()).await.unwrap();
     }
@@ -352,7 +358,7 @@ async fn each_change_of_a_channel_in_a_cluster_is_reported_once_and_only_if_it_i
 #[tokio::test]
 async fn last_node_reports_its_users_and_channels_as_gone_when_it_stops() {
     let (app, hooks) = (application().await, WebApp::start(|_| async {}).await);
-    let webhook = Webhook::new(hooks.service()).events(CHANNEL_EVENTS);
+    let webhook = Webhook { events: CHANNEL_EVENTS.map(str::to_owned).into(), ..webhook_at(hooks.service()) };
     let gate = gate(&app).webhooks("solo", [("app".to_owned(), webhook)]).unwrap();
     let client = log_in(gate.connect().await.unwrap(), "ann").await;
     subscribe(&client, 200, "{}").await.unwrap();

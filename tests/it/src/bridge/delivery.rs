@@ -8,7 +8,8 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use dunlin::{App, Error};
-use dunlin_api::HttpServices as _;
+use dunlin_api::values::Time;
+use dunlin_api::{HttpService, HttpServices as _};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
@@ -51,8 +52,9 @@ async fn calls_of_one_session_are_handled_in_order_one_at_a_time() {
 #[tokio::test(start_paused = true)]
 async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused_at_once() {
     let (app, most) = slow(Duration::from_millis(200)).await;
-    let gate =
-        App::for_tests().http_service("Chat", app.on_paused_clock().requests_max(4).waiting_max(4)).unwrap();
+    let gate = App::for_tests()
+        .http_service("Chat", HttpService { requests_max: 4, waiting_max: 4, ..app.on_paused_clock() })
+        .unwrap();
     let mut calls = JoinSet::new();
     for _ in 0..12 {
         let client = gate.connect().await.unwrap();
@@ -73,7 +75,8 @@ async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused
 #[tokio::test(start_paused = true)]
 async fn a_request_that_gets_no_place_within_the_timeout_of_its_service_is_marked_as_not_run() {
     let (app, _) = slow(Duration::from_secs(60)).await;
-    let service = app.on_paused_clock().requests_max(1).timeout(Duration::from_secs(3));
+    let service =
+        HttpService { requests_max: 1, timeout: Time(Duration::from_secs(3)), ..app.on_paused_clock() };
     let gate = App::for_tests().http_service("Chat", service).unwrap();
     let (first, second) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
     let answers =
@@ -87,7 +90,7 @@ async fn a_request_that_gets_no_place_within_the_timeout_of_its_service_is_marke
 async fn a_request_that_has_waited_for_a_place_past_its_deadline_is_not_sent() {
     let (app, _) = slow(Duration::from_millis(950)).await;
     let gate = App::for_tests().configure(|gate| gate.request_timeout = Duration::from_secs(1));
-    let gate = gate.http_service("Chat", app.service().requests_max(1)).unwrap();
+    let gate = gate.http_service("Chat", HttpService { requests_max: 1, ..app.service() }).unwrap();
     let (first, second) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
     let (_, late) =
         tokio::join!(biased; first.request::<u32>("Chat.say", 1), second.request::<u32>("Chat.say", 2));
@@ -108,7 +111,9 @@ async fn idempotent_call_is_repeated_with_its_id_and_others_are_not() {
         }
     })
     .await;
-    let gate = App::for_tests().http_service("Chat", app.service().idempotent(["look"])).unwrap();
+    let gate = App::for_tests()
+        .http_service("Chat", HttpService { idempotent: vec!["look".to_owned()], ..app.service() })
+        .unwrap();
     let client = gate.connect().await.unwrap();
     let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
     assert_eq!((code(&refused), app.received().len()), (Error::UNAVAILABLE, 1));
@@ -125,7 +130,9 @@ async fn idempotent_call_is_not_repeated_before_the_time_that_the_application_na
         (StatusCode::SERVICE_UNAVAILABLE, [("retry-after", request.call["body"].to_string())])
     })
     .await;
-    let gate = App::for_tests().http_service("Chat", app.on_paused_clock().idempotent(["look"])).unwrap();
+    let gate = App::for_tests()
+        .http_service("Chat", HttpService { idempotent: vec!["look".to_owned()], ..app.on_paused_clock() })
+        .unwrap();
     let client = gate.connect().await.unwrap();
     // The call's timeout is 5 s.
     for (seconds, requests) in [(3, 2), (60, 3)] {

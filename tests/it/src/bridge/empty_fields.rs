@@ -4,7 +4,7 @@ use dunlin::{App, ClientConfig, ConnectError, LocalEnd, Session};
 use dunlin_api::HttpServices as _;
 use serde_json::{Value, json};
 
-use crate::bridge::rig::{Log, WebApp};
+use crate::bridge::rig::{Log, WebApp, login_at};
 
 #[tokio::test]
 async fn login_with_an_empty_uid_the_number_0_or_no_object_is_rejected() {
@@ -19,7 +19,7 @@ async fn login_with_an_empty_uid_the_number_0_or_no_object_is_rejected() {
         (json!({ "uid": "0" }), Ok("0")),
         (json!({ "uid": null }), Ok("guest")),
     ] {
-        let gate = App::for_tests().route("Me.who", who).http_login(app.service()).unwrap();
+        let gate = App::for_tests().route("Me.who", who).http_login(login_at(app.service())).unwrap();
         let config = ClientConfig { user: reply.clone(), ..ClientConfig::default() };
         let outcome = match gate.connect_with(config).await {
             Ok(client) => Ok(client.request::<String>("Me.who", ()).await.unwrap()),

@@ -5,7 +5,8 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, Error, SessionGap};
-use dunlin_api::{HttpServices as _, REQUESTS_MAX_DEFAULT, TIMEOUT_DEFAULT, WAITING_MAX_DEFAULT};
+use dunlin_api::values::{Size, Time};
+use dunlin_api::{HttpService, HttpServices as _};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::yield_now;
@@ -18,11 +19,14 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
     const SESSIONS: usize = 17;
     let _clock = hold_clock();
     let app = WebApp::start(|_| std::future::pending::<()>()).await;
-    let gate = App::for_tests().http_service("Chat", app.service().concurrent(["say"])).unwrap();
+    let gate = App::for_tests()
+        .http_service("Chat", HttpService { concurrent: vec!["say".to_owned()], ..app.service() })
+        .unwrap();
     let gate = gate.route("Game.move", || async { Ok(true) });
     let begin = Instant::now();
     // Enough calls to fill the concurrency limit and the queue.
-    let calls_max = REQUESTS_MAX_DEFAULT + WAITING_MAX_DEFAULT;
+    let HttpService { requests_max, waiting_max, timeout: Time(timeout), .. } = app.service();
+    let calls_max = requests_max + waiting_max;
     let mut stuck = Vec::new();
     for _ in 0..SESSIONS {
         stuck.push(gate.connect().await.unwrap());
@@ -39,18 +43,18 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
         assert_eq!(code(&refused), Error::OVERLOADED);
     }
     assert_eq!(begin.elapsed(), Duration::ZERO);
-    while app.received().len() < REQUESTS_MAX_DEFAULT {
+    while app.received().len() < requests_max {
         yield_now().await;
     }
 
-    advance(TIMEOUT_DEFAULT - Duration::from_millis(1)).await;
+    advance(timeout - Duration::from_millis(1)).await;
     let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
     assert_eq!(code(&refused), Error::OVERLOADED);
     advance(Duration::from_millis(2)).await;
     // The calls timed out, and their failures opened the circuit.
     let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
     assert_eq!(code(&refused), Error::UNAVAILABLE);
-    assert_eq!(app.received().len(), REQUESTS_MAX_DEFAULT);
+    assert_eq!(app.received().len(), requests_max);
 }
 
 #[tokio::test]
@@ -115,7 +119,9 @@ async fn response_that_is_too_long_or_an_error_page_becomes_an_internal_error() 
         }
     })
     .await;
-    let gate = App::for_tests().http_service("Chat", app.service().response_max(1_000)).unwrap();
+    let gate = App::for_tests()
+        .http_service("Chat", HttpService { response_max: Size(1_000), ..app.service() })
+        .unwrap();
     let client = gate.connect().await.unwrap();
     for route in ["Chat.long", "Chat.broken"] {
         let error = client.request::<Value>(route, ()).await.unwrap_err();
@@ -141,6 +147,6 @@ async fn name_of_a_method_cannot_lead_to_another_path_and_a_payload_that_is_not_
 async fn service_without_a_usable_secret_or_url_is_refused_when_the_application_is_built() {
     let app = WebApp::own("127.0.0.1:9".parse().unwrap());
     let error = |service| App::for_tests().http_service("Chat", service).unwrap_err().to_string();
-    assert!(error(dunlin_api::HttpService::new("http://127.0.0.1:9")).contains("no secret to sign requests"));
+    assert!(error(HttpService::new("http://127.0.0.1:9")).contains("no secret to sign requests"));
     assert!(error(app.service().secret_file("/does/not/exist")).contains("secret"));
 }

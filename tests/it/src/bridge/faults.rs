@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin::{App, Error};
-use dunlin_api::HttpServices as _;
+use dunlin_api::values::Size;
+use dunlin_api::{HttpService, HttpServices as _};
 use futures_util::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -180,7 +181,12 @@ async fn each_of_10000_calls_has_one_answer_whatever_the_application_does() {
             tokio::spawn(serve((stream, open), log.clone()));
         }
     });
-    let service = app.service().requests_max(REQUESTS_MAX).response_max(RESPONSE_MAX).idempotent(["look"]);
+    let service = HttpService {
+        requests_max: REQUESTS_MAX,
+        response_max: Size(RESPONSE_MAX as u64),
+        idempotent: vec!["look".to_owned()],
+        ..app.service()
+    };
     let gate = App::for_tests().http_service("Chat", service).unwrap();
     let node = gate.local().await.unwrap();
     let sessions = (0..SESSIONS).map(|session| {

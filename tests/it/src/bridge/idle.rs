@@ -4,7 +4,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin::App;
-use dunlin_api::{HttpService, HttpServices as _, IDLE_TIMEOUT_DEFAULT};
+use dunlin_api::values::Time;
+use dunlin_api::{HttpService, HttpServices as _};
 use futures_util::future::try_join_all;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
@@ -84,10 +85,11 @@ async fn arrive(calls: u64, settings: impl Fn(HttpService) -> HttpService) -> bo
     let gate = gate.http_service("Gunicorn", settings(gunicorn.service())).unwrap();
     let clients = try_join_all((0..SESSIONS).map(|_| gate.connect())).await.unwrap();
     let mut random = fastrand::Rng::with_seed(1);
+    let Time(idle_timeout) = node.service().idle_timeout;
     let mut first = 0;
     while first < calls {
         // Half of the pauses end within a few milliseconds of a limit.
-        let limit = [IDLE_TIMEOUT_DEFAULT, GUNICORN.idle_max, NODE.idle_max][random.usize(..3)];
+        let limit = [idle_timeout, GUNICORN.idle_max, NODE.idle_max][random.usize(..3)];
         let near = limit - Duration::from_millis(2) + Duration::from_millis(random.u64(..5));
         pass(if random.bool() { near } else { Duration::from_millis(random.u64(..=10_000)) }).await;
         let numbers = first..calls.min(first + random.u64(1..=SESSIONS));
@@ -118,5 +120,7 @@ async fn none_of_10000_calls_with_pauses_meets_the_close_of_an_idle_connection()
 
 #[tokio::test(start_paused = true)]
 async fn longer_idle_timeout_than_that_of_the_server_loses_calls() {
-    assert!(!arrive(1_000, |service| service.idle_timeout(Duration::from_secs(3))).await);
+    assert!(
+        !arrive(1_000, |service| HttpService { idle_timeout: Time(Duration::from_secs(3)), ..service }).await
+    );
 }

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, ClientConfig, ConnectError, Error, LocalClient, LocalEnd, Logins};
-use dunlin_api::{HttpServices as _, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use dunlin_api::{HttpServices as _, Login, WEBHOOK_EVENTS, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::bridge::rig::{Log, WebApp, code};
+use crate::bridge::rig::{Log, WebApp, code, login_at, webhook_at};
 
 /// Settings of a client that sends this in its handshake.
 fn with_user(user: Value) -> ClientConfig {
@@ -24,7 +24,9 @@ async fn cookie_of_the_application_logs_its_player_in() {
         Json(json!({ "uid": cookie.strip_prefix("player=") }))
     })
     .await;
-    let gate = App::for_tests().http_login(app.service().login_headers(["Cookie:player"])).unwrap();
+    let gate = App::for_tests()
+        .http_login(Login { headers: vec!["Cookie:player".to_owned()], ..login_at(app.service()) })
+        .unwrap();
     let gate = gate.route("Me.uid", |dunlin::Uid(uid): dunlin::Uid| async move { Ok(uid.to_string()) });
     let node = gate.listen("127.0.0.1:0").start().await.unwrap();
     let client = dunlin_client::Client::builder(&format!("ws://{}/", node.addrs()[0]));
@@ -43,7 +45,7 @@ async fn application_lets_clients_in_or_refuses_them_with_its_own_code() {
         }
     })
     .await;
-    let gate = App::for_tests().http_login(app.service()).unwrap();
+    let gate = App::for_tests().http_login(login_at(app.service())).unwrap();
     let gate = gate.route("Me.uid", |dunlin::Uid(uid): dunlin::Uid| async move { Ok(uid.to_string()) });
     let client = gate.connect_with(with_user(json!({ "name": "ann" }))).await.unwrap();
     assert_eq!(client.request::<String>("Me.uid", ()).await.unwrap(), "ann");
@@ -56,14 +58,14 @@ async fn application_lets_clients_in_or_refuses_them_with_its_own_code() {
 #[tokio::test]
 async fn refusal_without_a_message_has_its_status_so_that_clients_do_not_retry() {
     let app = WebApp::start(|_| async { StatusCode::FORBIDDEN }).await;
-    let refused = App::for_tests().http_login(app.service()).unwrap().connect().await.unwrap_err();
+    let refused = App::for_tests().http_login(login_at(app.service())).unwrap().connect().await.unwrap_err();
     assert_eq!(refused, ConnectError::Refused { code: 403, message: Some("Forbidden".to_owned()) });
 }
 
 #[tokio::test]
 async fn later_login_of_a_user_ends_the_earlier_session() {
     let app = WebApp::obedient().await;
-    let gate = App::for_tests().logins(Logins::newest_wins()).http_login(app.service()).unwrap();
+    let gate = App::for_tests().logins(Logins::newest_wins()).http_login(login_at(app.service())).unwrap();
     let earlier = gate.connect_with(with_user(json!({ "uid": 7 }))).await.unwrap();
     let _later = gate.connect_with(with_user(json!({ "uid": "7" }))).await.unwrap();
     assert_eq!(earlier.closed().await, LocalEnd::Kicked { reason: "logged in elsewhere".to_owned() });
@@ -84,7 +86,7 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
         }
     })
     .await;
-    let node = App::for_tests().http_login(app.on_paused_clock()).unwrap().local().await.unwrap();
+    let node = App::for_tests().http_login(login_at(app.on_paused_clock())).unwrap().local().await.unwrap();
     let begin = Instant::now();
     let client = dunlin_client::Client::builder("tcp://gate:3250").user_with(|| async { Ok(json!({})) });
     let client = client.without_reconnect().connect_over(node.connect_stream().unwrap()).await.unwrap();
@@ -98,7 +100,7 @@ async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when
 #[tokio::test]
 async fn renewal_that_admits_a_guest_ends_the_session_of_a_user() {
     let app = WebApp::obedient().await;
-    let gate = App::for_tests().http_login(app.service()).unwrap();
+    let gate = App::for_tests().http_login(login_at(app.service())).unwrap();
     let client = gate.connect_with(with_user(json!({ "uid": "ann" }))).await.unwrap();
 
     let error = client.request::<Value>("$login.refresh", json!({ "user": {} })).await.unwrap_err();
@@ -156,7 +158,10 @@ async fn each_logout_of_a_user_is_in_the_audit_log() {
 async fn webhook_that_names_only_other_events_gets_no_logout() {
     for (events, gets_logout) in [(&[][..], true), (&WEBHOOK_EVENTS[..], false)] {
         let app = WebApp::obedient().await;
-        let webhook = Webhook::new(app.at_path("/events")).events(events.iter().copied());
+        let webhook = Webhook {
+            events: events.iter().map(ToString::to_string).collect(),
+            ..webhook_at(app.at_path("/events"))
+        };
         let gate = app.gate().webhooks("solo", [("app".to_owned(), webhook)]).unwrap();
         after(&gate.connect().await.unwrap(), &json!({ "logout": true })).await;
         gate.local().await.unwrap().stop().await;

@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::bridge::rig::WebApp;
+use crate::bridge::rig::{WebApp, webhook_at};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -103,8 +103,8 @@ async fn session_keeps_user_attributes_and_groups_when_its_gate_stops_and_webhoo
     let gate = || {
         let all = WEBHOOK_EVENTS.into_iter().chain([SESSION_MOVED]);
         let webhooks = [
-            ("aware", Webhook::new(aware.service()).events(all)),
-            ("unaware", Webhook::new(unaware.service())),
+            ("aware", Webhook { events: all.map(str::to_owned).collect(), ..webhook_at(aware.service()) }),
+            ("unaware", webhook_at(unaware.service())),
         ];
         resuming(app.gate())
             .webhooks("solo", webhooks.map(|(name, webhook)| (name.to_owned(), webhook)))

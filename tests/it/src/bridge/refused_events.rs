@@ -9,7 +9,7 @@ use dunlin_api::{Webhook, Webhooks as _};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::bridge::rig::WebApp;
+use crate::bridge::rig::{WebApp, webhook_at};
 
 /// Logs these users in while the application is down. It then responds to each request with what `status`
 /// returns for the body. Returns the names that it accepted within ten minutes, and `lost` for each loss
@@ -39,7 +39,7 @@ async fn accepted(names: &[String], status: fn(&str) -> u16) -> Vec<String> {
 
 fn gate(app: &WebApp) -> App {
     let join = |session: Session, Msg(name): Msg<String>| async move { Ok(session.bind(name).await?) };
-    let webhook = Webhook::new(app.on_paused_clock()).events(["session.login"]);
+    let webhook = Webhook { events: vec!["session.login".to_owned()], ..webhook_at(app.on_paused_clock()) };
     App::for_tests().route("Chat.join", join).webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
 }
 

@@ -10,7 +10,7 @@ use axum::body::Bytes;
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use dunlin::{App, CallError, Timing};
-use dunlin_api::{HttpService, HttpServices as _};
+use dunlin_api::{HttpService, HttpServices as _, Login, Webhook};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
@@ -35,6 +35,19 @@ pub(crate) struct WebApp {
     pub(crate) addr: SocketAddr,
     received: Arc<Mutex<Vec<Received>>>,
     folder: TempDir,
+}
+
+/// A login with the address, secret and headers of `service`.
+pub(crate) fn login_at(service: HttpService) -> Login {
+    let HttpService { url, secret_file, unix_socket, fixed_headers, fixed_header_files, .. } = service;
+    Login { secret_file, unix_socket, fixed_headers, fixed_header_files, ..Login::new(url) }
+}
+
+/// A webhook with the address, secret, headers and timeout of `service`.
+pub(crate) fn webhook_at(service: HttpService) -> Webhook {
+    let HttpService { url, secret_file, unix_socket, fixed_headers, fixed_header_files, timeout, .. } =
+        service;
+    Webhook { secret_file, unix_socket, fixed_headers, fixed_header_files, timeout, ..Webhook::new(url) }
 }
 
 impl WebApp {
@@ -96,7 +109,7 @@ impl WebApp {
                 sleep(Duration::from_millis(100)).await;
             }
         });
-        self.service().unix_socket(self.folder.path().join("socket"))
+        HttpService { unix_socket: Some(self.folder.path().join("socket")), ..self.service() }
     }
 
     pub(crate) fn at_path(&self, path: &str) -> HttpService {

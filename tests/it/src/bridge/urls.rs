@@ -10,13 +10,16 @@ use serde_json::{Value, json};
 use tokio::net::UnixListener;
 use tokio::time::sleep;
 
-use crate::bridge::rig::{Log, WebApp};
+use crate::bridge::rig::{Log, WebApp, login_at, webhook_at};
 
 /// A gate with a service, a login and a webhook, whose settings `at` makes from their paths.
 fn gate(at: impl Fn(&str) -> HttpService) -> App {
     let gate = App::for_tests().http_service("Chat", at("/chat/{method}/?code=hunter2")).unwrap();
-    let webhook = Webhook::new(at("/events/?code=hunter2")).events(["session.opened", "events.lost"]);
-    gate.http_login(at("/login/")).unwrap().webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
+    let webhook = Webhook {
+        events: vec!["session.opened".to_owned(), "events.lost".to_owned()],
+        ..webhook_at(at("/events/?code=hunter2"))
+    };
+    gate.http_login(login_at(at("/login/"))).unwrap().webhooks("solo", [("app".to_owned(), webhook)]).unwrap()
 }
 
 #[tokio::test]
@@ -24,9 +27,14 @@ async fn service_login_and_webhook_are_called_at_their_urls_with_their_fixed_hea
     let (app, token) = (WebApp::start(|_| async { "{}" }).await, tempfile::NamedTempFile::new().unwrap());
     std::fs::write(&token, "Bearer one\n").unwrap();
     let gate = gate(|path| {
-        let service = app.at_path(path).fixed_header("Host", "shop.example").fixed_header("x-key", "hunter2");
+        let headers = [("Host", "shop.example"), ("x-key", "hunter2")];
+        let service = HttpService {
+            fixed_headers: headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
+            fixed_header_files: [("authorization".to_owned(), token.path().to_owned())].into(),
+            ..app.at_path(path)
+        };
         assert!(!format!("{service:?}").contains("hunter2"));
-        service.fixed_header_file("authorization", token.path())
+        service
     });
     gate.connect().await.unwrap().request::<Value>("Chat.say", ()).await.unwrap();
     gate.local().await.unwrap().stop().await;
@@ -50,7 +58,10 @@ async fn changed_secret_and_changed_header_are_used_after_half_a_minute() {
         std::fs::write(&token, value).unwrap();
     };
     write(1, "one");
-    let service = app.on_paused_clock().secret_file(&secret).fixed_header_file("x-token", &token);
+    let service = HttpService {
+        fixed_header_files: [("x-token".to_owned(), token.clone())].into(),
+        ..app.on_paused_clock().secret_file(&secret)
+    };
     let gate = App::for_tests().http_service("Chat", service).unwrap();
     let client = gate.connect().await.unwrap();
     write(2, "another");
@@ -68,7 +79,9 @@ async fn application_is_reached_through_its_unix_socket() {
     let router = axum::Router::new().fallback(|| async { Json(json!({ "body": "here" })) });
     tokio::spawn(axum::serve(UnixListener::bind(&path).unwrap(), router).into_future());
     let app = WebApp::own(dunlin_test_ports::reserve().unwrap());
-    let gate = App::for_tests().http_service("Chat", app.service().unix_socket(path)).unwrap();
+    let gate = App::for_tests()
+        .http_service("Chat", HttpService { unix_socket: Some(path), ..app.service() })
+        .unwrap();
     assert_eq!(gate.connect().await.unwrap().request::<String>("Chat.say", ()).await.unwrap(), "here");
 }
 
@@ -119,7 +132,7 @@ async fn log_suggests_removing_a_final_slash_that_the_route_lacks() {
     ] {
         let app = WebApp::start(move |_| async move { (status, [("location", "/login")], body) }).await;
         let log = Log::begin();
-        App::for_tests().http_login(app.at_path(path)).unwrap().connect().await.unwrap_err();
+        App::for_tests().http_login(login_at(app.at_path(path))).unwrap().connect().await.unwrap_err();
         assert_eq!(log.lines("remove the trailing slash").len(), hints, "{path}: {:#?}", log.lines(""));
     }
 }

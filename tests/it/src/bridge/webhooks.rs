@@ -11,16 +11,16 @@ use dunlin_api::{HttpServices as _, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bridge::rig::{Log, WebApp};
+use crate::bridge::rig::{Log, WebApp, webhook_at};
 
 /// An application whose clients log in and join a group by themselves, and whose events go to `app`.
 fn gate(app: &WebApp) -> App {
-    gate_with(Webhook::new(app.service()))
+    gate_with(webhook_at(app.service()))
 }
 
 /// Same as [`gate`], for a test on the paused clock.
 fn paused_gate(app: &WebApp) -> App {
-    gate_with(Webhook::new(app.on_paused_clock()))
+    gate_with(webhook_at(app.on_paused_clock()))
 }
 
 fn gate_with(webhook: Webhook) -> App {
@@ -214,7 +214,7 @@ async fn each_group_of_a_stopped_or_killed_gate_is_reported_as_empty_once() {
     // In the last case the survivors have joined after the groups were occupied.
     for (is_killed, early) in [(false, 3), (true, 3), (true, 1)] {
         let (app, chat) = (WebApp::start(|_| async {}).await, WebApp::obedient().await);
-        let (webhook, chat) = (Webhook::new(app.on_paused_clock()), chat.on_paused_clock());
+        let (webhook, chat) = (webhook_at(app.on_paused_clock()), chat.on_paused_clock());
         let gate = || {
             let gate = App::for_tests().http_service("Chat", chat.clone()).unwrap();
             gate.webhooks("solo", [("app".to_owned(), webhook.clone())]).unwrap()
@@ -263,8 +263,10 @@ async fn logout_is_reported_with_the_user_whom_the_end_of_the_session_no_longer_
 
 #[tokio::test]
 async fn unknown_event_is_refused_with_the_names_of_all() {
-    let webhook =
-        Webhook::new(WebApp::own("127.0.0.1:9".parse().unwrap()).service()).events(["session.open"]);
+    let webhook = Webhook {
+        events: vec!["session.open".to_owned()],
+        ..webhook_at(WebApp::own("127.0.0.1:9".parse().unwrap()).service())
+    };
     let error = App::for_tests().webhooks("solo", [("app".to_owned(), webhook)]).unwrap_err().to_string();
     assert!(error.contains("`session.open`") && error.contains("session.opened, session.login"), "{error}");
 }

@@ -170,8 +170,8 @@ async fn a_connection_from_just_before_a_stop_gets_its_first_request_answered_bu
 
 #[tokio::test(start_paused = true)]
 async fn a_second_secret_is_accepted_and_pages_keep_their_paths() {
-    let pusher = dunlin_api::Pusher::new("7", "key", "the shop's next secret")
-        .also_accept(crate::entrances::support::SECRET);
+    let secrets = format!("the shop's next secret,{}", crate::entrances::support::SECRET);
+    let pusher = dunlin_api::Pusher::new("7", "key", &secrets);
     let app = app_with(pusher).page("/app/main.js", "text/javascript", "1");
     let node = app.local().await.unwrap();
     Socket::connect(&node).await.subscribe("private-a", None).await;

@@ -3,7 +3,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use dunlin::{App, ClusterConfig, Node, OriginPolicy, TestCluster};
+use dunlin::{App, ClusterConfig, Node, TestCluster};
+use dunlin_api::values::{Limit, Size};
 use dunlin_api::{Pusher, PusherLimits};
 use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
@@ -81,7 +82,9 @@ async fn two_applications_share_no_event_member_list_count_or_ban() {
 
 #[tokio::test(start_paused = true)]
 async fn each_application_has_its_own_origins_and_two_with_one_key_do_not_start() {
-    let both = blog().add_to(app_with(pusher().origin(OriginPolicy::SameHost))).unwrap();
+    let both = blog()
+        .add_to(app_with(Pusher { origins: vec!["https://other.example".to_owned()], ..pusher() }))
+        .unwrap();
     let node = both.local().await.unwrap();
     for (path, code) in [("/app/key", Some(4009)), ("/app/key/", Some(4009)), ("/app/blog?protocol=4", None)]
     {
@@ -160,12 +163,17 @@ async fn a_gate_subscribes_on_nodes_that_have_another_secret_and_other_clients_d
 
 #[tokio::test(start_paused = true)]
 async fn limits_follow_the_settings_and_escapes_do_not_count() {
-    let mut limits = PusherLimits::default();
-    (limits.event_data_len_max, limits.user_info_len_max, limits.presence_users_max) = (72_000, 2_000, 1);
-    (limits.subscriptions_max, limits.client_events_per_second_max, limits.events_per_request_max) =
-        (1, 3, 2);
-    limits.connections_max = Some(1);
-    let nodes = Nodes::start(move || app_with(pusher().limits(limits))).await;
+    let limits = PusherLimits {
+        event_data_len_max: Size(72_000),
+        events_per_request_max: 2,
+        user_info_len_max: Size(2_000),
+        presence_users_max: 1,
+        client_events_per_second_max: 3,
+        subscriptions_max: 1,
+        connections_max: Limit(Some(1)),
+        ..PusherLimits::default()
+    };
+    let nodes = Nodes::start(move || app_with(Pusher { limits, ..pusher() })).await;
     let [a, b] = ["a", "b"].map(|name| nodes.node(name));
     let (mut ann, mut bob) = (Socket::connect(&a).await, Socket::connect(&b).await);
     assert_eq!(Socket::connect(&a).await.take().await[0]["data"]["code"], 4100);
@@ -262,10 +270,12 @@ async fn a_ban_closes_a_presence_member_who_has_not_signed_in() {
 
 #[test]
 fn a_guessable_secret_is_rejected() {
-    let strong = || Pusher::new("7", "key", "16 bytes suffice");
-    strong().add_to(App::for_tests()).unwrap();
+    let strong = "16 bytes suffice";
+    Pusher::new("7", "key", strong).add_to(App::for_tests()).unwrap();
     for secret in ["app-secret", "op://Production/shop/pusher/secret"] {
-        for pusher in [Pusher::new("7", "key", secret), strong().also_accept(secret)] {
+        for pusher in
+            [Pusher::new("7", "key", secret), Pusher::new("7", "key", &format!("{strong},{secret}"))]
+        {
             let text = pusher.add_to(App::for_tests()).unwrap_err().to_string();
             assert!(text.contains("clients could guess it") && !text.contains(secret), "{text}");
         }

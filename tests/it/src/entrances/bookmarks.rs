@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use dunlin::{Admitted, App};
-use dunlin_api::Sse;
+use dunlin_api::{Pusher, Sse};
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use fastrand::Rng;
 use serde_json::{Value, json};
@@ -194,9 +194,10 @@ async fn a_bookmark_that_is_not_taken_ends_its_subscription_after_half_a_minute(
 
 #[tokio::test(start_paused = true)]
 async fn more_events_than_the_history_has_are_a_reset_and_without_bookmarks_none_is_repeated() {
-    for (pusher, expected) in
-        [(pusher().history(1), &["dunlin:reset={}"][..]), (pusher().bookmarks(false), &[])]
-    {
+    for (pusher, expected) in [
+        (Pusher { history: 1, ..pusher() }, &["dunlin:reset={}"][..]),
+        (Pusher { bookmarks: false, ..pusher() }, &[]),
+    ] {
         let mut nodes = Nodes::start(move || app_with(pusher.clone())).await;
         parked(&mut nodes).await;
         assert_eq!(Socket::connect(&nodes.node("b")).await.subscribe("private-a", None).await, expected);
@@ -262,7 +263,7 @@ async fn events_for_the_channels_of_a_node_that_was_outside_of_the_cluster_are_a
 
 #[tokio::test(start_paused = true)]
 async fn clients_miss_nothing_if_the_balancer_closes_their_connections_before_the_nodes_stop() {
-    let mut nodes = Nodes::start(|| app_with(pusher().bookmarks_after_breaks(true))).await;
+    let mut nodes = Nodes::start(|| app_with(Pusher { bookmarks_after_breaks: true, ..pusher() })).await;
     let mut sockets = Vec::new();
     for (user, node) in [("ann", "a"), ("bob", "b")] {
         let mut socket =
@@ -293,7 +294,7 @@ async fn clients_miss_nothing_if_the_balancer_closes_their_connections_before_th
 
 #[tokio::test(start_paused = true)]
 async fn a_closed_page_leaves_no_bookmark_and_the_user_of_a_broken_connection_soon_leaves_presence() {
-    let nodes = Nodes::start(|| app_with(pusher().bookmarks_after_breaks(true))).await;
+    let nodes = Nodes::start(|| app_with(Pusher { bookmarks_after_breaks: true, ..pusher() })).await;
     let node = nodes.node("a");
     let open = async |user| {
         let mut socket = Socket::over(Wire::open(&node).unwrap(), "/app/key", &[("User-Agent", user)]).await;

@@ -1,6 +1,6 @@
 //! Pusher sockets: signatures, channel types, client events, sign-in and bad input.
 
-use dunlin::OriginPolicy;
+use dunlin_api::Pusher;
 use serde_json::{Value, json};
 
 use crate::entrances::socket::{Socket, ask, query, request, sign, trigger};
@@ -11,7 +11,7 @@ const NOTHING: [&str; 0] = [];
 #[tokio::test(start_paused = true)]
 async fn a_connection_is_refused_after_its_upgrade_with_the_code_of_the_cause() {
     let app = app();
-    let strict = app_with(pusher().origin(OriginPolicy::SameHost));
+    let strict = app_with(Pusher { origins: vec!["https://other.example".to_owned()], ..pusher() });
     for (app, path, code) in
         [(&app, "/app/other", 4001), (&app, "/app/key?protocol=3", 4007), (&strict, "/app/key", 4009)]
     {

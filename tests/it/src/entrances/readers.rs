@@ -1,6 +1,7 @@
 //! Pusher's channels for Server-Sent Events and the node's own clients.
 
 use dunlin::{ClientConfig, Node};
+use dunlin_api::Pusher;
 use serde_json::{Value, json};
 
 use crate::entrances::reader::{Source, get};
@@ -32,14 +33,14 @@ async fn socket_id(node: &Node) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn only_an_application_with_the_option_has_readers() {
-    for (app, expected) in [(app(), 403), (app_with(pusher().readers(true)), 200)] {
+    for (app, expected) in [(app(), 403), (app_with(Pusher { readers: true, ..pusher() }), 200)] {
         assert_eq!(status(&app.local().await.unwrap(), "pusher:news", &Value::Null).await, expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_signature_opens_only_its_channel_with_an_issued_id_until_that_expires() {
-    let app = app_with(pusher().readers(true));
+    let app = app_with(Pusher { readers: true, ..pusher() });
     let node = app.local().await.unwrap();
     let (id, mut socket) = (socket_id(&node).await, Socket::connect(&node).await);
     let (valid, later) = (signed(&id, "private-a", None), id.replacen('0', "09", 1));
@@ -70,7 +71,7 @@ async fn a_signature_opens_only_its_channel_with_an_issued_id_until_that_expires
 #[tokio::test(start_paused = true)]
 async fn a_reader_that_was_away_gets_the_events_or_a_reset() {
     for (away, expected) in [(20.0, "App\\\\Paid"), (200.0, "$reset=")] {
-        let app = app_with(pusher().readers(true));
+        let app = app_with(Pusher { readers: true, ..pusher() });
         let node = app.local().await.unwrap();
         let url = query("pusher:private-a", &signed(&socket_id(&node).await, "private-a", None));
         let mut source = Source::of(&get(&node, &url).await.text().await);
@@ -89,7 +90,7 @@ async fn a_reader_that_was_away_gets_the_events_or_a_reset() {
 
 #[tokio::test(start_paused = true)]
 async fn a_presence_reader_is_listed_as_signed_and_can_neither_hide_nor_send() {
-    let app = app_with(pusher().readers(true));
+    let app = app_with(Pusher { readers: true, ..pusher() });
     let node = app.local().await.unwrap();
     let mut bob = Socket::connect(&node).await;
     bob.subscribe("presence-a", Some("bob")).await;
@@ -105,7 +106,7 @@ async fn a_presence_reader_is_listed_as_signed_and_can_neither_hide_nor_send() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_and_sockets_in_one_channel_each_receive_their_own_format() {
-    let node = app_with(pusher().readers(true)).local().await.unwrap();
+    let node = app_with(Pusher { readers: true, ..pusher() }).local().await.unwrap();
     let (mut stream, mut socket) = (get(&node, "channel=pusher:news").await, Socket::connect(&node).await);
     socket.subscribe("news", None).await;
     trigger(&node, json!({"name": "n", "channel": "news", "data": 1})).await;

@@ -65,7 +65,7 @@ async fn single() -> Arc<Node> {
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn a_client_that_was_dropped_as_too_slow_gets_one_reset_unless_bookmarks_are_off() {
-    for (pusher, expected) in [(pusher(), &RESET[..]), (pusher().bookmarks(false), &[])] {
+    for (pusher, expected) in [(pusher(), &RESET[..]), (Pusher { bookmarks: false, ..pusher() }, &[])] {
         let node = single_with(pusher).await;
         let (mut slow, _) = page(&node).await;
         flood(&node, 900).await;
@@ -172,7 +172,7 @@ async fn a_reload_without_a_close_frame_leaves_no_trace_in_the_other_channels_of
 
 #[tokio::test(start_paused = true)]
 async fn reloads_that_could_leave_bookmarks_use_up_a_trace() {
-    let node = single_with(pusher().bookmarks_after_breaks(true)).await;
+    let node = single_with(Pusher { bookmarks_after_breaks: true, ..pusher() }).await;
     let (first, second) = (page(&node).await, page(&node).await);
     drop(first);
     pause(35.0).await;
@@ -191,7 +191,7 @@ async fn reloads_that_could_leave_bookmarks_use_up_a_trace() {
 
 #[tokio::test(start_paused = true)]
 async fn the_expired_bookmark_of_a_broken_connection_keeps_its_channel_open() {
-    let node = single_with(pusher().bookmarks_after_breaks(true)).await;
+    let node = single_with(Pusher { bookmarks_after_breaks: true, ..pusher() }).await;
     drop(page(&node).await);
     pause(200.0).await;
     event(&node).await;

@@ -1,6 +1,7 @@
 //! Pusher pages that track their position learn of every loss, and of nothing else.
 
 use dunlin::Node;
+use dunlin_api::Pusher;
 use serde_json::{Value, json};
 
 use crate::entrances::reader::{Source, get};
@@ -111,7 +112,8 @@ async fn two_tabs_continue_through_a_deployment_and_skip_only_their_own_events()
 #[tokio::test(start_paused = true)]
 async fn a_broken_connection_is_a_loss_only_if_it_swallowed_an_event() {
     for after_breaks in [false, true] {
-        let node = app_with(pusher().bookmarks_after_breaks(after_breaks)).local().await.unwrap();
+        let node =
+            app_with(Pusher { bookmarks_after_breaks: after_breaks, ..pusher() }).local().await.unwrap();
         let mut page = Page::open(&node, CHANNEL).await;
         event(&node, 1).await;
         assert_eq!(page.shown().await, ["1"]);
@@ -172,7 +174,7 @@ async fn a_page_that_returns_from_another_network_or_much_later_learns_whether_i
 
 #[tokio::test(start_paused = true)]
 async fn a_bookmark_that_another_tab_took_or_that_the_history_has_passed_is_one_loss() {
-    let node = app_with(pusher().history(1)).local().await.unwrap();
+    let node = app_with(Pusher { history: 1, ..pusher() }).local().await.unwrap();
     let mut page = Page::open(&node, CHANNEL).await;
     page.disconnect().await;
     let mut twin =

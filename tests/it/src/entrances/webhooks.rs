@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dunlin_api::Pusher;
+use dunlin_api::values::Time;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -70,7 +71,7 @@ impl Receiver {
     }
 
     fn pusher(&self) -> Pusher {
-        pusher().webhook(&self.url)
+        Pusher { webhook_url: Some(self.url.clone()), ..pusher() }
     }
 }
 
@@ -105,9 +106,13 @@ async fn a_client_that_is_back_within_the_delay_causes_no_webhook_even_after_a_b
 #[tokio::test(start_paused = true)]
 async fn two_applications_have_their_own_url_types_and_delay() {
     let (shop, blog) = (Receiver::start(|_| 200).await, Receiver::start(|_| 200).await);
-    let second = Pusher::new("8", "blog", "the blog's secret").named("blog").webhook(&blog.url);
-    let second = second.webhook_events(["channel_vacated"]);
-    let app = second.add_to(app_with(shop.pusher().webhook_delay(Duration::ZERO))).unwrap();
+    let second = Pusher {
+        webhook_url: Some(blog.url.clone()),
+        ..Pusher::new("8", "blog", "the blog's secret").named("blog")
+    };
+    let second = Pusher { webhook_events: vec!["channel_vacated".to_owned()], ..second };
+    let app =
+        second.add_to(app_with(Pusher { webhook_delay: Time(Duration::ZERO), ..shop.pusher() })).unwrap();
     let node = app.local().await.unwrap();
     let mut reader = Socket::over(Wire::open(&node).unwrap(), "/app/blog", &[]).await;
     reader.subscribe("a", None).await;
@@ -121,7 +126,10 @@ async fn two_applications_have_their_own_url_types_and_delay() {
 
 #[test]
 fn an_unknown_type_is_rejected_with_the_known_ones() {
-    let error = pusher().webhook_events(["channel.empty"]).check().unwrap_err().to_string();
+    let error = Pusher { webhook_events: vec!["channel.empty".to_owned()], ..pusher() }
+        .check()
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("`channel.empty`") && error.contains("channel_vacated"), "{error}");
 }
 
@@ -142,7 +150,10 @@ async fn a_stop_within_the_delay_sends_the_absence_once_and_before_the_return() 
 async fn one_node_reports_a_crash_and_each_node_its_start() {
     for name in ["a", "b", "c"] {
         let receiver = Receiver::start(|_| 200).await;
-        let settings = receiver.pusher().webhook_events(["dunlin:node_started", "dunlin:node_lost"]);
+        let settings = Pusher {
+            webhook_events: vec!["dunlin:node_started".to_owned(), "dunlin:node_lost".to_owned()],
+            ..receiver.pusher()
+        };
         let mut nodes = Nodes::start(move || app_with(settings.clone())).await;
         assert_eq!(receiver.after(2.0).await, ["dunlin:node_started"; 3]);
         nodes.kill(name);
@@ -158,7 +169,7 @@ fn fails_on_bad(events: &[String]) -> u16 {
 #[ignore = "slow: runs in CI"]
 async fn events_that_fail_often_delay_no_others_and_are_reported_as_lost() {
     let receiver = Receiver::start(fails_on_bad).await;
-    let app = app_with(receiver.pusher().webhook_events(["channel_vacated"]));
+    let app = app_with(Pusher { webhook_events: vec!["channel_vacated".to_owned()], ..receiver.pusher() });
     let node = app.local().await.unwrap();
     for number in 0..20 {
         visit(&node, &format!("bad-{}", number % 5), None).await.close().await;

@@ -5,7 +5,7 @@ use dunlin_api::HttpServices as _;
 use dunlin_scripts::{ScriptOptions, Scripts};
 use serde_json::{Value, json};
 
-use crate::bridge::rig::{WebApp, code};
+use crate::bridge::rig::{WebApp, code, login_at};
 
 const ROOMS: &str = r#"
 import { Room } from "dunlin";
@@ -54,7 +54,7 @@ async fn a_demotion_and_a_logout_by_a_web_app_end_a_scripts_seat() {
     std::fs::write(folder.path().join("rooms.ts"), ROOMS).unwrap();
     let web_app = WebApp::obedient().await;
     let scripts = Scripts::load(folder.path().join("rooms.ts"), ScriptOptions::default()).unwrap();
-    let gate = scripts.mount(web_app.gate().http_login(web_app.service()).unwrap());
+    let gate = scripts.mount(web_app.gate().http_login(login_at(web_app.service())).unwrap());
 
     let ann = join(&gate, "ann").await;
     let demotion = json!({ "user": { "uid": "ann", "claims": { "role": "user" } } });

@@ -128,7 +128,7 @@ fn app() -> App {
         .rooms::<Farm>()
         .rooms_as("PartyRoom", || PartyRoom::new(2), |rooms| rooms.saved(HOUR).rejoin(HOUR))
         .rooms_as("Arena", Arena::default, |rooms| rooms.lingers(FORTY_YEARS));
-    Pusher::new("1001", "shop-key", "the secret of the shop").stored().add_to(app).unwrap()
+    Pusher { stored: true, ..Pusher::new("1001", "shop-key", "the secret of the shop") }.add_to(app).unwrap()
 }
 
 async fn check_arenas(node: &Arc<Node>, seen: &Value) {

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use dunlin_api::values::Time;
 use dunlin_rafthttp::PeerUrls;
 use dunlin_registry::limits::{LEASE_TTL_MS_MAX, LEASE_TTL_MS_MIN};
 
 use super::{Checker, Problem, is_any_pipe, of_certificates};
 use crate::config::apply::config as cluster_config;
 use crate::config::sections::{ClusterSection, VoterSection};
-use crate::config::units::Time;
 
 impl Checker {
     pub(super) fn cluster(&mut self, cluster: &ClusterSection) {

@@ -1,12 +1,13 @@
 //! The sections that describe a [`GateConfig`] or a [`ClusterConfig`]. Their defaults describe a new one.
 
 use dunlin::{ClusterConfig, GateConfig, OriginPolicy, Timing, TlsConfig};
+use dunlin_api::values::{Limit, Size, Time};
 
 use super::{
     ClientsSection, ClusterSection, ClusterTlsSection, NodeSection, SessionsPerUser, TimingSection,
     VoterSection,
 };
-use crate::config::units::{Cores, Limit, Size, Time};
+use crate::config::units::Cores;
 
 impl Default for NodeSection {
     fn default() -> Self {

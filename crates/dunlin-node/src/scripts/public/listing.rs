@@ -7,10 +7,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use dunlin_api::values::Size;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::types::{FileType, Types, WELL_KNOWN, split_encoding};
-use crate::config::{Config, Size};
+use crate::config::Config;
 
 /// Every node keeps the files in memory, and sends them from the threads that serve its players.
 const DEFAULT_SIZE_MAX: Size = Size(64 << 20);

@@ -210,7 +210,7 @@ fn the_size_limit_is_a_setting() {
     let root = directory(&[("a.pck", "12"), ("a.wasm.gz", "3")]);
     let mut config = settings(root.path());
     for (size, expected) in [(3, &[][..]), (2, &[Severity::Error])] {
-        config.scripts.public_size_max = Some(crate::config::Size(size));
+        config.scripts.public_size_max = Some(dunlin_api::values::Size(size));
         assert_eq!(severities(&config), expected);
     }
 }

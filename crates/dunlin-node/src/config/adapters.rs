@@ -1,32 +1,16 @@
-//! `[sse]` and `[pusher]`: other protocols on the client port, each behind the feature of the same name.
-//! Pusher application settings are in `pusher.rs`.
+//! Validates and applies `[sse]` and `[pusher]`: protocol adapters on the client port, each behind the
+//! feature of the same name. `pusher.rs` validates the Pusher apps.
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use dunlin_api::Sse;
 
 use super::check::Problem;
 use super::pusher::{self, is_plain};
 use super::sections::Config;
 
-/// Server-Sent Events.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct SseSection {
-    /// URL path that serves event streams on the client port.
-    pub path: String,
-}
-
-impl Default for SseSection {
-    fn default() -> Self {
-        Self { path: "/events".to_owned() }
-    }
-}
-
 /// Validates these sections.
 pub(super) fn problems(config: &Config) -> Vec<Problem> {
     let mut errors = Vec::new();
-    if let Some(SseSection { path }) = &config.sse {
+    if let Some(Sse { path, .. }) = &config.sse {
         let is_path = path.starts_with('/') && !path.ends_with('/') && path.split('/').all(is_plain);
         errors.push((!is_path, "sse.path", "must be a path without a trailing slash, such as /events"));
         let is_taken = config.clients.websocket_path.as_ref() == Some(path);
@@ -44,16 +28,18 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
 #[cfg(any(feature = "pusher", feature = "sse"))]
 pub(super) fn apply(mut app: dunlin::App, config: &Config) -> anyhow::Result<dunlin::App> {
     #[cfg(feature = "sse")]
-    if let Some(SseSection { path }) = &config.sse {
-        let token_at = config.clients.jwt.as_ref().and_then(|jwt| jwt.token_at.as_deref());
-        app = token_at.into_iter().fold(dunlin_api::Sse::new(path), dunlin_api::Sse::token_at).add_to(app);
+    if let Some(sse) = &config.sse {
+        let mut sse = sse.clone();
+        if let Some(token_at) = config.clients.jwt.as_ref().and_then(|jwt| jwt.token_at.as_ref()) {
+            sse.token_at.clone_from(token_at);
+        }
+        app = sse.add_to(app);
     }
     #[cfg(feature = "pusher")]
     for (name, section) in pusher::sections(config) {
         use anyhow::Context as _;
-        let pusher = section.settings().context("cannot read the Pusher secret")?;
-        let pusher = name.into_iter().fold(pusher, dunlin_api::Pusher::named);
-        app = pusher.add_to(app).context("cannot set up Pusher webhooks")?;
+        let pusher = dunlin_api::Pusher { name: name.map(str::to_owned), ..section.clone() };
+        app = pusher.add_to(app).context("cannot set up the Pusher app")?;
     }
     Ok(app)
 }
@@ -61,9 +47,9 @@ pub(super) fn apply(mut app: dunlin::App, config: &Config) -> anyhow::Result<dun
 #[cfg(test)]
 #[cfg(all(feature = "pusher", feature = "sse"))]
 mod tests {
-    use dunlin_files::SecretFault;
+    use dunlin_api::PusherLimits;
+    use dunlin_api::values::Limit;
 
-    use crate::config::pusher::with_pusher::secrets_in;
     use crate::config::{Sources, problems};
 
     fn check(settings: &str) -> Vec<String> {
@@ -112,9 +98,8 @@ mod tests {
             variables.map(|(name, value)| (format!("DUNLIN_PUSHER_APPS__BLOG__{name}"), value.to_owned()));
         let config = Sources { environment: environment.into(), ..Sources::default() }.load().unwrap();
         let blog = &config.pusher_apps["blog"];
-        let mut limits = dunlin_api::PusherLimits::default();
-        limits.connections_max = Some(5);
-        assert_eq!((&*blog.key, blog.limits.limits()), ("Blog", limits));
+        let limits = PusherLimits { connections_max: Limit(Some(5)), ..PusherLimits::default() };
+        assert_eq!((&*blog.key, blog.limits), ("Blog", limits));
         let found = check(
             "pusher = { KEYS }\npusher_apps.blog = { app_id = 8, key = 'blog', secret = 'hunter2-hunter2-hunter2' }",
         );
@@ -135,42 +120,5 @@ mod tests {
         std::fs::write(&file, "[[pusher]]\napp_id = 7").unwrap();
         let error = Sources { file: Some(file.path().to_owned()), ..Sources::default() }.load().unwrap_err();
         assert!(error.to_string().contains("[pusher_apps.NAME]"), "{error}");
-    }
-
-    #[test]
-    fn an_env_file_can_name_a_previous_secret_but_only_beside_the_current_one() {
-        assert_eq!(
-            secrets_in("REVERB_APP_SECRET_PREVIOUS=old\nREVERB_APP_SECRET=new").unwrap(),
-            ["new", "old"]
-        );
-        assert_eq!(secrets_in("REVERB_APP_SECRET_PREVIOUS=null\nREVERB_APP_SECRET=new").unwrap(), ["new"]);
-        assert!(secrets_in("REVERB_APP_SECRET_PREVIOUS=old").is_err());
-    }
-
-    #[test]
-    fn a_secret_reads_the_same_however_its_file_was_written() {
-        for text in [
-            "AGK=",
-            " AGK=\r\n\r\n",
-            "# production\n'AGK='",
-            "export PUSHER_APP_SECRET = \"AGK=\" # production",
-            "REVERB_APP_SECRET=old\nREVERB_APP_SECRET=AGK= # production\nPUSHER_APP_SECRET=app-secret",
-            "REVERB_APP_SECRET=\"${PUSHER_APP_SECRET}\"\nPUSHER_APP_SECRET=AGK=",
-            "PORT=80\nS3_KEY=\"-----BEGIN\n-----END\"\nFACEBOOK_APP_SECRET=other\nREVERB_APP_SECRET=AGK=",
-        ] {
-            assert_eq!(secrets_in(text).unwrap(), ["AGK="], "{text}");
-        }
-        let other = secrets_in("REVERB_APP_SECRET=${OTHER}\nPUSHER_APP_SECRET=AGK=");
-        assert_eq!(other, Err(SecretFault::Reference), "the app has another secret");
-        assert_eq!(secrets_in("one\ntwo\n").unwrap(), ["one", "two"]);
-        for text in [
-            "",
-            "PORT=80",
-            "# REVERB_APP_SECRET=old",
-            "REVERB_APP_KEY=public\nPUSHER_APP_SECRET=",
-            "REVERB_APP_SECRET=null\nPUSHER_APP_SECRET=$SECRET",
-        ] {
-            assert!(secrets_in(text).is_err(), "{text}");
-        }
     }
 }
