@@ -65,10 +65,8 @@ pub use self::http_services::{
 pub use self::pusher::settings::{Pusher, PusherLimits};
 pub use self::server::settings::{ApiConfig, ApiTls};
 #[cfg(feature = "server")]
-pub use self::server::{
-    Api, ApiError, CALLS_PER_SECOND_MAX_DEFAULT, KeysError, ServerApi, add_key, document,
-};
+pub use self::server::{Api, ApiError, KeysError, ServerApi, add_key};
 pub use self::sse::settings::Sse;
-pub use self::webhooks::settings::Webhook;
 #[cfg(feature = "webhooks")]
-pub use self::webhooks::{CHANNEL_EVENTS, SESSION_LOGOUT, SESSION_MOVED, WEBHOOK_EVENTS, Webhooks};
+pub use self::webhooks::Webhooks;
+pub use self::webhooks::settings::Webhook;

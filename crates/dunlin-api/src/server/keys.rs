@@ -35,7 +35,7 @@ const PREFIX: &str = "dunlin_key_";
 /// Number of random bytes in a key.
 const KEY_LEN: usize = 32;
 /// A key's default rate limit, in commands per second.
-pub const CALLS_PER_SECOND_MAX_DEFAULT: u32 = 1_000;
+const CALLS_PER_SECOND_MAX_DEFAULT: u32 = 1_000;
 
 /// Permissions that a key with `namespaces` can use.
 const CHANNEL_PERMISSIONS: [&str; 8] =

@@ -35,8 +35,7 @@ use futures_util::FutureExt as _;
 use self::http::Server;
 use self::idempotency::Repetitions;
 use self::keys::KeySource;
-pub use self::keys::{CALLS_PER_SECOND_MAX_DEFAULT, KeysError, add_key};
-pub use self::openapi::document;
+pub use self::keys::{KeysError, add_key};
 use self::run::Runner;
 use self::settings::ApiConfig;
 

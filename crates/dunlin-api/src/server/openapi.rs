@@ -121,8 +121,7 @@ pub(crate) fn method_named(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the API description that nodes serve at `/v1/openapi.json`.
-#[must_use]
-pub fn document() -> Value {
+pub(crate) fn document() -> Value {
     let mut booleans = ReplaceBoolSchemas::default();
     booleans.skip_additional_properties = true;
     let settings = SchemaSettings::draft2020_12()

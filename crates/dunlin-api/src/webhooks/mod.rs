@@ -48,7 +48,7 @@ use crate::http_services::effects::OnLogout;
 
 /// Event names accepted by [`Webhook::events`], in addition to [`CHANNEL_EVENTS`], [`SESSION_MOVED`] and
 /// [`SESSION_LOGOUT`].
-pub const WEBHOOK_EVENTS: [&str; 7] = [
+const WEBHOOK_EVENTS: [&str; 7] = [
     "session.opened",
     "session.login",
     "session.closed",
@@ -59,17 +59,16 @@ pub const WEBHOOK_EVENTS: [&str; 7] = [
 ];
 
 /// Names of the channel events, which are sent by the channel's host.
-pub const CHANNEL_EVENTS: [&str; 4] =
-    ["channel.occupied", "channel.empty", "presence.joined", "presence.left"];
+const CHANNEL_EVENTS: [&str; 4] = ["channel.occupied", "channel.empty", "presence.joined", "presence.left"];
 
 /// The event that reports a session's new gate. An application that doesn't list it in [`Webhook::events`]
 /// may still have the previous gate on record, so it receives `events.lost` when that gate leaves the
 /// cluster.
-pub const SESSION_MOVED: &str = "session.moved";
+const SESSION_MOVED: &str = "session.moved";
 
 /// The event that reports a logout caused by a web application's reply. Sent by the node that runs the
 /// service.
-pub const SESSION_LOGOUT: &str = "session.logout";
+const SESSION_LOGOUT: &str = "session.logout";
 
 /// Reports that events are missing. Every application receives it.
 const EVENTS_LOST: &str = "events.lost";

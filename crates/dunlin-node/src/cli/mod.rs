@@ -61,7 +61,7 @@ use crate::{health, serve};
 pub(crate) const NAME: &str = "dunlin";
 
 /// The exit code for invalid arguments or settings.
-pub const EXIT_USAGE: u8 = 2;
+pub(crate) const EXIT_USAGE: u8 = 2;
 
 /// The commands of a node.
 #[derive(Debug, Subcommand)]

@@ -29,99 +29,98 @@ const CENTURY: Duration = Duration::from_secs(36_525 * 24 * 60 * 60);
 pub struct ChannelSection {
     /// Who may subscribe to `NAME:KEY` channels. Required. `application` asks your web app at `url`, `owner`
     /// allows the user whose ID is `KEY`, and `matching` uses `patterns`.
-    pub allow: Allow,
+    pub(crate) allow: Allow,
     /// Channel names that a user may read with `allow = "matching"`, such as `org:{claims.org_id}/*` or
     /// `{claims.channels}`. A substituted value matches nothing if it contains the separator that follows it.
     #[serde(default, deserialize_with = "list")]
-    pub patterns: Vec<String>,
+    pub(crate) patterns: Vec<String>,
     /// How long a removal denies a user the channel. Default: a day, or the tokens' lifetime if that is
     /// longer. With `allow = "application"` or `"anyone"`, the default is 0s.
     #[serde(default)]
-    pub removal_lasts: Option<Time>,
+    pub(crate) removal_lasts: Option<Time>,
     /// Take a final `*` in a removal literally, instead of as a wildcard. Set this if users choose channel
     /// keys, which may then end with `*`.
     #[serde(default)]
-    pub literal_removals: bool,
+    pub(crate) literal_removals: bool,
     /// How often to recheck all permissions; at least 1s. By default, they are rechecked only when a login is
     /// renewed.
     #[serde(default)]
-    pub recheck_every: Option<Time>,
+    pub(crate) recheck_every: Option<Time>,
     /// Call `url` again when a subscriber renews its login. Turn this off if `data` is a single-use ticket.
     #[serde(default = "yes")]
-    pub recheck_at_renewal: bool,
+    pub(crate) recheck_at_renewal: bool,
     /// Token claims to show in presence, unless your web app's reply includes `info`.
     #[serde(default, deserialize_with = "list")]
-    pub info_claims: Vec<String>,
+    pub(crate) info_claims: Vec<String>,
     /// Number of items that each channel keeps in memory so clients can catch up, up to 2.5 MiB.
     #[serde(default)]
-    pub history: usize,
+    pub(crate) history: usize,
     /// Age at which items expire, in memory and in the store. With `stored`, `none` keeps them for a century.
     #[serde(default = "history_age", deserialize_with = "age")]
-    pub history_age: Time,
+    pub(crate) history_age: Time,
     /// Persist items in `[store]` before acknowledging them. With `store.directory`, also set `history`.
     #[serde(default)]
-    pub stored: bool,
+    pub(crate) stored: bool,
     /// Let subscribers see which users are in the channel.
     #[serde(default)]
-    pub presence: bool,
+    pub(crate) presence: bool,
     /// How long a user stays in presence after a disconnect; at most 1h. Default: 10s.
     #[serde(default)]
-    pub linger: Option<Time>,
+    pub(crate) linger: Option<Time>,
     /// Let users publish, unless your web app's reply says otherwise.
     #[serde(default)]
-    pub may_send: bool,
+    pub(crate) may_send: bool,
     /// Let all users send ephemeral events, which are not kept in the history.
     #[serde(default)]
-    pub may_pass: bool,
+    pub(crate) may_pass: bool,
     /// Maximum sessions per channel. Default: 100,000.
     #[serde(default)]
-    pub members_max: Option<usize>,
+    pub(crate) members_max: Option<usize>,
     /// Maximum channels per node. Default: 1,000,000.
     #[serde(default)]
-    pub channels_max: Option<usize>,
+    pub(crate) channels_max: Option<usize>,
     /// Maximum subscriptions per session. Default: 128.
     #[serde(default)]
-    pub subscriptions_max: Option<usize>,
+    pub(crate) subscriptions_max: Option<usize>,
     /// Exact URL to call for each subscription with `allow = "application"`.
     #[serde(default)]
-    pub url: Option<String>,
+    pub(crate) url: Option<String>,
     /// Same as in `http_services`. If you set `url`, this or `secret` is required.
     #[serde(default)]
-    pub secret_file: Option<PathBuf>,
+    pub(crate) secret_file: Option<PathBuf>,
     /// Same as in `http_services`.
     #[serde(default, deserialize_with = "unless_empty")]
-    pub secret: Option<Secret>,
+    pub(crate) secret: Option<Secret>,
     /// Same as in `http_services`.
     #[serde(default)]
-    pub unix_socket: Option<PathBuf>,
+    pub(crate) unix_socket: Option<PathBuf>,
     /// Same as in `http_services`.
     #[serde(default)]
-    pub fixed_headers: BTreeMap<String, String>,
+    pub(crate) fixed_headers: BTreeMap<String, String>,
     /// Same as in `http_services`.
     #[serde(default)]
-    pub fixed_header_files: BTreeMap<String, PathBuf>,
+    pub(crate) fixed_header_files: BTreeMap<String, PathBuf>,
     /// Same as in `http_services`.
     #[serde(default)]
-    pub authority: Option<PathBuf>,
+    pub(crate) authority: Option<PathBuf>,
     /// Client certificate and key that the node presents to your web app, as PEM files.
     #[serde(default)]
-    pub tls: Option<Certificate>,
+    pub(crate) tls: Option<Certificate>,
     /// Same as in `http_services`.
     #[serde(default = "http_timeout")]
-    pub timeout: Time,
+    pub(crate) timeout: Time,
     /// Same as in `http_services`.
     #[serde(default = "requests_max")]
-    pub requests_max: usize,
+    pub(crate) requests_max: usize,
     /// Same as in `http_services`.
     #[serde(default = "waiting_max")]
-    pub waiting_max: usize,
+    pub(crate) waiting_max: usize,
 }
 
 /// Who may subscribe to a channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum Allow {
+pub(crate) enum Allow {
     /// Clients that your web app authorizes.
     Application,
     /// All clients.

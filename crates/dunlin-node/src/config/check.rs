@@ -28,17 +28,16 @@ use crate::logs;
 #[non_exhaustive]
 pub struct Problem {
     /// The setting, such as `clients.listen`.
-    pub key: &'static str,
+    pub(crate) key: &'static str,
     /// What is wrong with it, and what to write instead.
-    pub message: String,
+    pub(crate) message: String,
     /// Whether the problem prevents startup.
-    pub severity: Severity,
+    pub(crate) severity: Severity,
 }
 
 /// How a problem affects node startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Severity {
+pub(crate) enum Severity {
     /// The node does not start.
     Error,
     /// The node starts and logs a warning.

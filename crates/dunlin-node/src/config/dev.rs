@@ -6,9 +6,8 @@ use serde::{Deserialize, Serialize};
 /// The playground.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct DevSection {
+pub(crate) struct DevSection {
     /// Shell command that `dunlin dev` runs alongside the nodes, for example to start your web app. Other
     /// commands ignore it.
-    pub command: Option<String>,
+    pub(crate) command: Option<String>,
 }

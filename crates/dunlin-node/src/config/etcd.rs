@@ -17,34 +17,33 @@ pub struct EtcdSection {
     pub members: Vec<String>,
     /// Prefix for this cluster's keys. Clusters that share etcd need different prefixes.
     #[serde(default = "prefix")]
-    pub prefix: String,
+    pub(crate) prefix: String,
     /// The etcd username. The user needs read and write access to all keys under the prefix.
     #[serde(default)]
-    pub user: Option<String>,
+    pub(crate) user: Option<String>,
     /// File containing the etcd password. Reread for each login.
     #[serde(default)]
-    pub password_file: Option<PathBuf>,
+    pub(crate) password_file: Option<PathBuf>,
     /// Inline etcd password. Overrides `cluster.etcd.password_file`.
     #[serde(default, deserialize_with = "unless_empty")]
-    pub password: Option<Secret>,
+    pub(crate) password: Option<Secret>,
     /// Certificates for members with `https://` URLs, as PEM files. Reread for each connection.
     #[serde(default)]
-    pub tls: Option<EtcdTlsSection>,
+    pub(crate) tls: Option<EtcdTlsSection>,
 }
 
 /// Certificates for members with `https://` URLs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct EtcdTlsSection {
+pub(crate) struct EtcdTlsSection {
     /// CA certificate for verifying the etcd members. Reread for each connection.
-    pub authority: PathBuf,
+    pub(crate) authority: PathBuf,
     /// Client certificate chain, if etcd requires one. Reread for each connection.
     #[serde(default)]
-    pub certificate: Option<PathBuf>,
+    pub(crate) certificate: Option<PathBuf>,
     /// Private key for the client certificate.
     #[serde(default)]
-    pub key: Option<PathBuf>,
+    pub(crate) key: Option<PathBuf>,
 }
 
 fn prefix() -> String {

@@ -55,22 +55,19 @@ pub(crate) use self::apply::OFF;
 pub(crate) use self::apply::{Configured, apply};
 pub use self::args::ConfigArgs;
 pub(crate) use self::args::NodeArgs;
-pub use self::channels::{Allow, ChannelSection};
-pub use self::check::{Problem, Severity};
-pub(crate) use self::check::{problems, program_problem};
-pub use self::dev::DevSection;
-pub use self::etcd::{EtcdSection, EtcdTlsSection};
+pub use self::channels::ChannelSection;
+pub use self::check::Problem;
+pub(crate) use self::check::{Severity, problems, program_problem};
+pub use self::etcd::EtcdSection;
 pub(crate) use self::keys::{changed, table};
 pub(crate) use self::readers::root_only_files;
-pub use self::scripts::ScriptsSection;
+#[cfg(feature = "scripts")]
+pub(crate) use self::scripts::ScriptsSection;
 pub use self::sections::{
-    AdminSection, ClientsSection, ClusterSection, ClusterTlsSection, Config, LogFormat, LogSection,
-    NodeSection, RegistryKind, SessionsPerUser, TimingSection, VoterSection, WhenFull,
+    AdminSection, ClusterSection, ClusterTlsSection, Config, RegistryKind, VoterSection,
 };
 pub use self::sources::ConfigError;
 pub(crate) use self::sources::Sources;
 #[cfg(test)]
 pub(crate) use self::sources::from_text;
 pub use self::store::StoreSection;
-pub use self::tokens::JwtSection;
-pub use self::units::Cores;

@@ -10,39 +10,38 @@ use serde::{Deserialize, Serialize};
 /// Rooms in TypeScript, and their page.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ScriptsSection {
+pub(crate) struct ScriptsSection {
     /// TypeScript or JavaScript file that exports your `Room` classes. Requires the `scripts` feature.
-    pub main: Option<PathBuf>,
+    pub(crate) main: Option<PathBuf>,
     /// Command that runs the rooms on Node 26 or later, such as `["node", "--import", "tsx"]`. By default,
     /// they run on the built-in QuickJS.
     #[serde(deserialize_with = "list")]
-    pub node: Vec<String>,
+    pub(crate) node: Vec<String>,
     /// How long the Node process has for `onShutdown` and its other cleanup, after its rooms have left.
     /// Default: 5s.
-    pub shutdown_timeout: Option<Time>,
+    pub(crate) shutdown_timeout: Option<Time>,
     /// Directory to serve on the client port, with `.ts` files stripped of their types. Anyone can read it.
-    pub public: Option<PathBuf>,
+    pub(crate) public: Option<PathBuf>,
     /// Set in development and for checks, where a bundler may not have written `public` yet.
     #[serde(skip)]
     pub(crate) is_public_optional: bool,
     /// Maximum total size of the files in `scripts.public`, which each node keeps in memory. Default:
     /// `64MiB`.
-    pub public_size_max: Option<Size>,
+    pub(crate) public_size_max: Option<Size>,
     /// Further file types to serve from `scripts.public`, as a map from extension to content type.
-    pub content_types: BTreeMap<String, String>,
+    pub(crate) content_types: BTreeMap<String, String>,
     /// Headers to add to the responses for all files in `scripts.public`.
-    pub headers: BTreeMap<String, String>,
+    pub(crate) headers: BTreeMap<String, String>,
     /// Like `headers`, by the start of the URL's path, such as `/assets/`. The longest match wins.
-    pub path_headers: BTreeMap<String, BTreeMap<String, String>>,
+    pub(crate) path_headers: BTreeMap<String, BTreeMap<String, String>>,
     /// HTML file in `scripts.public` to serve when a browser navigates to an unknown path, for a single-page
     /// app.
-    pub fallback: Option<String>,
+    pub(crate) fallback: Option<String>,
     /// `Content-Security-Policy` header for `scripts.public`. Default: none, because most game engines need
     /// inline scripts or WebAssembly.
-    pub content_security_policy: Option<String>,
+    pub(crate) content_security_policy: Option<String>,
     /// CA certificate for verifying the servers that scripts `fetch` from. Not needed for a public CA.
-    pub authority: Option<PathBuf>,
+    pub(crate) authority: Option<PathBuf>,
 }
 
 impl super::Config {

@@ -31,36 +31,36 @@ use crate::logs;
 #[non_exhaustive]
 pub struct Config {
     /// The process: its name, services and threads.
-    pub node: NodeSection,
+    pub(crate) node: NodeSection,
     /// Client connections.
-    pub clients: ClientsSection,
+    pub(crate) clients: ClientsSection,
     /// Other nodes and the registry.
     pub cluster: ClusterSection,
     /// The admin port.
     pub admin: AdminSection,
     /// Logs and traces.
-    pub log: LogSection,
+    pub(crate) log: LogSection,
     /// Services that your web apps handle, by service name.
-    pub http_services: BTreeMap<String, HttpService>,
+    pub(crate) http_services: BTreeMap<String, HttpService>,
     /// The server API, which lets other programs reach clients and services. Every gate in a cluster needs
     /// this section.
-    pub api: Option<ApiConfig>,
+    pub(crate) api: Option<ApiConfig>,
     /// Web apps that receive events, by the name used in logs and metrics. Must be the same on every gate.
-    pub webhooks: BTreeMap<String, Webhook>,
+    pub(crate) webhooks: BTreeMap<String, Webhook>,
     /// Channel namespaces, by name.
     pub channels: BTreeMap<String, ChannelSection>,
     /// Server-Sent Events, which let browsers read channels without a client library.
-    pub sse: Option<Sse>,
+    pub(crate) sse: Option<Sse>,
     /// The Pusher protocol, for Laravel Echo and Pusher's libraries. Must be the same on every gate.
-    pub pusher: Option<Pusher>,
+    pub(crate) pusher: Option<Pusher>,
     /// Additional Pusher apps. Each name becomes part of that app's namespaces.
-    pub pusher_apps: BTreeMap<String, Pusher>,
+    pub(crate) pusher_apps: BTreeMap<String, Pusher>,
     /// The store for saved rooms and stored channels.
     pub store: StoreSection,
     /// Rooms in TypeScript, and their page.
-    pub scripts: ScriptsSection,
+    pub(crate) scripts: ScriptsSection,
     /// The playground that `dunlin dev` runs.
-    pub dev: DevSection,
+    pub(crate) dev: DevSection,
     #[serde(skip)]
     pub(crate) inherited: Inherited,
 }
@@ -68,185 +68,182 @@ pub struct Config {
 /// The process: its name, services and threads.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct NodeSection {
+pub(crate) struct NodeSection {
     /// The node's name in logs, metrics and commands. Keep it stable across restarts. Default: the hostname.
-    pub name: Option<String>,
+    pub(crate) name: Option<String>,
     /// Which of the binary's services this node runs. Default: all.
     #[serde(deserialize_with = "some_list")]
-    pub services: Option<Vec<String>>,
+    pub(crate) services: Option<Vec<String>>,
     /// How long services may take to start.
-    pub start_timeout: Time,
+    pub(crate) start_timeout: Time,
     /// How long a graceful shutdown waits for running requests and services. The default outlasts the
     /// replacement of an unreachable node. Allow the process 10s more before you kill it.
-    pub stop_timeout: Time,
+    pub(crate) stop_timeout: Time,
     /// How long a node that is shutting down keeps accepting clients while `/readyz` already fails, so the
     /// load balancer has time to notice. Capped at half of `node.stop_timeout`. With `none`, the client port
     /// closes immediately. Unless you set it, the node skips the delay when no balancer can be watching: on
     /// Ctrl-C in a terminal, and if it has no fixed client port.
     #[serde(serialize_with = "or_none", deserialize_with = "unless_none")]
-    pub stop_delay: Option<Time>,
+    pub(crate) stop_delay: Option<Time>,
     /// Keep serving if the node has lost the registry and exactly half of the nodes, such as the other one of
     /// two. Both halves of a partition then serve. If false, both send their clients away.
-    pub serves_in_even_split: bool,
+    pub(crate) serves_in_even_split: bool,
     /// Halt a rollout at a node that can't read the cluster's rooms or their scheduled calls. Turn this off
     /// to force a release that gives up those rooms.
-    pub checks_rooms: bool,
+    pub(crate) checks_rooms: bool,
     /// Reject new rooms with code 529 while the node is short of CPU or memory, so that its running matches
     /// stay playable. Turn this off if you prefer slow rooms to rejected ones.
-    pub rejects_when_full: bool,
+    pub(crate) rejects_when_full: bool,
     /// The cores that this node may use, such as `2`, `0.5` or `500m`, if it can't see its limit. It is full
     /// at 0.8 of them. Default: the container's quota, or all of the machine's cores.
     #[serde(deserialize_with = "unless_none")]
-    pub cores: Option<Cores>,
+    pub(crate) cores: Option<Cores>,
     /// The memory that this node and its Node process may use, if it can't see its limit. It is full at 0.8
     /// of that. Default: the container's limit, or the machine's memory.
     #[serde(deserialize_with = "unless_none")]
-    pub memory: Option<Size>,
+    pub(crate) memory: Option<Size>,
     /// Maximum rooms of each service on this node, unless the service sets its own limit.
-    pub rooms_max: usize,
+    pub(crate) rooms_max: usize,
     /// Number of threads that serve clients, each with its own connections. 0 means one per core.
-    pub shards: usize,
+    pub(crate) shards: usize,
     /// Number of threads for rooms and serial services. 0 means one per core, plus one with scripts.
-    pub room_threads: usize,
+    pub(crate) room_threads: usize,
     /// Number of link threads, which handle traffic and calls between nodes. The same number of worker
     /// threads runs everything else. 0 means one per two cores, since each core also runs a shard.
-    pub workers: usize,
+    pub(crate) workers: usize,
 }
 
 /// Client connections.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ClientsSection {
+pub(crate) struct ClientsSection {
     /// Addresses that accept clients (`host:port`), each over both WebSocket and TCP. A node without any is
     /// not a gate.
     #[serde(deserialize_with = "list")]
-    pub listen: Vec<String>,
+    pub(crate) listen: Vec<String>,
     /// TLS certificate and key for client connections, as PEM files. Reloaded when they change.
-    pub tls: Option<Certificate>,
+    pub(crate) tls: Option<Certificate>,
     /// API versions to support in addition to the binary's own, such as IDs from `gen id`, with the current
     /// one first. Clients on any other version receive an `$outdated` event. By default, versions are not
     /// checked.
     #[serde(deserialize_with = "some_list")]
-    pub api_versions: Option<Vec<String>>,
+    pub(crate) api_versions: Option<Vec<String>>,
     /// Time between heartbeats. A client that is silent for two and a half intervals is disconnected.
-    pub heartbeat_interval: Time,
+    pub(crate) heartbeat_interval: Time,
     /// How long a new connection may take to complete its handshake.
-    pub handshake_timeout: Time,
+    pub(crate) handshake_timeout: Time,
     /// How long a handler may run before its request fails with a timeout. A request also times out after
     /// waiting in the queue for 90% of this time.
-    pub request_timeout: Time,
+    pub(crate) request_timeout: Time,
     /// Disconnect a client that reads nothing for this long.
-    pub write_timeout: Time,
+    pub(crate) write_timeout: Time,
     /// How long a closing connection may take to flush its remaining data.
-    pub linger: Time,
+    pub(crate) linger: Time,
     /// The least time between two wake-ups of a shard that is busy with notifications, at most `1ms`. It
     /// saves CPU time, and delays a message by up to this time. With `none`, a shard wakes for each message.
     #[serde(serialize_with = "or_none", deserialize_with = "unless_none")]
-    pub pacing: Option<Time>,
+    pub(crate) pacing: Option<Time>,
     /// During a shutdown, client disconnects are spread over at most this long. Must not exceed half of
     /// `node.stop_timeout`.
-    pub drain_window: Time,
+    pub(crate) drain_window: Time,
     /// Maximum body size of a packet from a client.
-    pub packet_body_in_max: Size,
+    pub(crate) packet_body_in_max: Size,
     /// Maximum body size of a packet to a client.
-    pub packet_body_out_max: Size,
+    pub(crate) packet_body_out_max: Size,
     /// Maximum size of a compressed body after decompression.
-    pub inflated_len_max: Size,
+    pub(crate) inflated_len_max: Size,
     /// Compress bodies of at least this size for clients that support it. Default: no compression.
     #[serde(deserialize_with = "unless_none")]
-    pub compress_from: Option<Size>,
+    pub(crate) compress_from: Option<Size>,
     /// Maximum running or queued messages per session, not counting channel calls. Above this limit, the gate
     /// reads from the client only to detect expired requests.
-    pub unanswered_max: u16,
+    pub(crate) unanswered_max: u16,
     /// Make a session's later calls wait for each of its channel calls, even while the store is stalled, for
     /// clients that rely on that order without awaiting. By default, they wait only for writes, and for at
     /// most 250 ms. Must be the same on every node.
-    pub strict_call_order: bool,
+    pub(crate) strict_call_order: bool,
     /// Maximum rooms that a session can open per minute. Enforced by every node that hosts rooms, even if it
     /// is not a gate.
-    pub rooms_per_minute_max: usize,
+    pub(crate) rooms_per_minute_max: usize,
     /// Once an address is the first member of this many of the node's open rooms, it can't open more there,
     /// so one address can't hold all rooms. Applies to the addresses whose connections are limited.
-    pub rooms_per_address_max: Limit,
+    pub(crate) rooms_per_address_max: Limit,
     /// Maximum bytes in a client's send queue.
     #[serde(serialize_with = "bytes")]
-    pub send_queue_bytes_max: Size,
+    pub(crate) send_queue_bytes_max: Size,
     /// Maximum packets in a client's send queue. It must hold your largest burst of pushes.
-    pub send_queue_packets_max: u32,
+    pub(crate) send_queue_packets_max: u32,
     /// What to do when a push does not fit in the send queue.
-    pub send_queue_when_full: WhenFull,
+    pub(crate) send_queue_when_full: WhenFull,
     /// How long a session waits for its client to reconnect, which lets it survive disconnects and
     /// deployments. With `none`, a session closes with its connection.
     #[serde(serialize_with = "or_none", deserialize_with = "unless_none")]
-    pub resume_grace: Option<Time>,
+    pub(crate) resume_grace: Option<Time>,
     /// How long a shard can be blocked before its reconnecting clients get new sessions. Set it if getting
     /// back online matters more than keeping the session. By default, they keep retrying for `resume_grace`
     /// plus two and a half heartbeat intervals.
-    pub resume_blocked_wait: Option<Time>,
+    pub(crate) resume_blocked_wait: Option<Time>,
     /// URL that reaches this node directly, such as `wss://gate-2.game.example/`. Resuming clients try it
     /// first, so the load balancer does not need to know which node owns the session.
-    pub resume_url: Option<String>,
+    pub(crate) resume_url: Option<String>,
     /// Let a reloaded page resume its session like a reconnecting client, for single-use tickets. The next
     /// person to use the tab can then inherit the session.
-    pub resume_trust_reloads: bool,
+    pub(crate) resume_trust_reloads: bool,
     /// URL path that accepts WebSocket connections. Default: any path.
-    pub websocket_path: Option<String>,
+    pub(crate) websocket_path: Option<String>,
     /// Browser origins that may connect, such as `https://game.example`, or `*` for all. If empty, only pages
     /// from the same host may connect.
     #[serde(deserialize_with = "list")]
-    pub origins: Vec<String>,
+    pub(crate) origins: Vec<String>,
     /// Allow only the origins in `clients.origins`. By default, the gate's own origin and apps with a custom
     /// URL scheme are also allowed, so that your own pages and mobile apps need no entry.
-    pub origins_exact: bool,
+    pub(crate) origins_exact: bool,
     /// Maximum connections. With `none`, the limit is the file descriptor limit minus a reserve.
-    pub connections_max: Limit,
+    pub(crate) connections_max: Limit,
     /// Maximum connections per public IP address. An IPv6 /64 network counts as one address.
-    pub connections_per_address_max: Limit,
+    pub(crate) connections_per_address_max: Limit,
     /// Maximum connections per loopback or private address, such as a proxy's.
-    pub connections_per_private_address_max: Limit,
+    pub(crate) connections_per_private_address_max: Limit,
     /// Maximum new connections per second.
-    pub accepts_per_second_max: Limit,
+    pub(crate) accepts_per_second_max: Limit,
     /// Maximum messages per second per connection. A faster client is throttled to this rate, and
     /// disconnected after ten seconds.
-    pub messages_per_second_max: Limit,
+    pub(crate) messages_per_second_max: Limit,
     /// Number of messages that a connection can send in a burst before `clients.messages_per_second_max`
     /// applies.
-    pub messages_burst_max: u32,
+    pub(crate) messages_burst_max: u32,
     /// Maximum calls per second per session. Excess requests fail with code 429, and excess notifications are
     /// dropped. Reloadable.
-    pub calls_per_second_max: Limit,
+    pub(crate) calls_per_second_max: Limit,
     /// Addresses or networks of trusted proxies that report client addresses, such as `10.0.0.0/8`. Unless
     /// you set `clients.proxy_header`, they must use the PROXY protocol (version 1 or 2), and all other
     /// connections are rejected.
     #[serde(deserialize_with = "list")]
-    pub proxies: Vec<String>,
+    pub(crate) proxies: Vec<String>,
     /// HTTP header in which trusted proxies report the client's address, such as `X-Forwarded-For` or
     /// `Forwarded`. Other peers can still connect, but their headers are ignored.
-    pub proxy_header: Option<String>,
+    pub(crate) proxy_header: Option<String>,
     /// Maximum combined size of the headers listed in `clients.login.headers`, such as cookies. The whole
     /// request is limited to 32 KiB.
-    pub upgrade_headers_len_max: Size,
+    pub(crate) upgrade_headers_len_max: Size,
     /// How many sessions a user can have. With `one`, a new login closes the user's previous session.
     /// `one-strict` also rejects logins while the cluster cannot check for a previous session. Must be the
     /// same on every node.
-    pub sessions_per_user: SessionsPerUser,
+    pub(crate) sessions_per_user: SessionsPerUser,
     /// Log each client in as a guest, whose user ID is a hash of `secret` in its handshake data. A guest's new
     /// session replaces the previous one. Requires the `scripts` feature.
-    pub guests: bool,
+    pub(crate) guests: bool,
     /// Accepts only clients with a valid JSON Web Token. Your own validator runs afterward. Requires the
     /// `jwt` feature.
-    pub jwt: Option<JwtSection>,
+    pub(crate) jwt: Option<JwtSection>,
     /// Accepts only clients that your web app authorizes.
-    pub login: Option<Login>,
+    pub(crate) login: Option<Login>,
 }
 
 /// How many sessions a user can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum SessionsPerUser {
+pub(crate) enum SessionsPerUser {
     /// Unlimited, unless your code sets a limit with `App::logins`.
     Any,
     /// One. Same as `Logins::newest_wins`.
@@ -258,8 +255,7 @@ pub enum SessionsPerUser {
 /// What to do when a push does not fit in a client's send queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum WhenFull {
+pub(crate) enum WhenFull {
     /// The client is disconnected.
     Disconnect,
     /// The oldest queued push is dropped.
@@ -280,13 +276,13 @@ pub struct ClusterSection {
     /// Address that other nodes use to reach this one, or several separated by commas. Default:
     /// `cluster.listen`. If that is a wildcard and `cluster.registry` is set, the node advertises the address
     /// it reaches the database from, followed by its private addresses.
-    pub advertise: Option<String>,
+    pub(crate) advertise: Option<String>,
     /// Cluster name. Nodes with a different cluster name are rejected.
     pub name: String,
     /// The initial voters, as a map from ID to cluster port URL. Must be the same on every node.
     pub voters: BTreeMap<String, String>,
     /// Labels that other nodes can read, such as this node's zone.
-    pub labels: BTreeMap<String, String>,
+    pub(crate) labels: BTreeMap<String, String>,
     /// Makes the node a voter, which stores the registry.
     pub voter: Option<VoterSection>,
     /// Keep the registry in the `[store]` database instead of on voters. All nodes can then use identical
@@ -298,16 +294,16 @@ pub struct ClusterSection {
     pub tls: Option<ClusterTlsSection>,
     /// Allow a cluster port without TLS on a public address. Set it only if a firewall admits nothing but
     /// your nodes, because anyone who reaches the port can act as a node.
-    pub allow_plain_text: bool,
+    pub(crate) allow_plain_text: bool,
     /// Automatically move sessions, rooms and channels to other nodes while this node has more than its
     /// share, so that new and restarted nodes take over load. Turn this off to move them only by command.
-    pub balance: bool,
+    pub(crate) balance: bool,
     /// Master of a nano (Go) cluster to join (`host:port`).
-    pub nano_master: Option<String>,
+    pub(crate) nano_master: Option<String>,
     /// Heartbeat interval that the nano (Go) nodes use.
-    pub nano_heartbeat: Time,
+    pub(crate) nano_heartbeat: Time,
     /// Intervals and timeouts for links and the registry.
-    pub timing: TimingSection,
+    pub(crate) timing: TimingSection,
 }
 
 /// Where a cluster without voters keeps its registry.
@@ -331,20 +327,20 @@ pub struct VoterSection {
     /// Join a running cluster by asking the other voters to add this one. This happens only once, so you can
     /// leave it set.
     #[serde(default)]
-    pub join: bool,
+    pub(crate) join: bool,
     /// Set this if the voter's directory was moved from another address. The voter then announces its new
     /// address to the others.
     #[serde(default)]
-    pub moved: bool,
+    pub(crate) moved: bool,
     /// Duration of a Raft tick. An election starts after 10 to 14 ticks without a leader.
     #[serde(default = "tick")]
-    pub tick: Time,
+    pub(crate) tick: Time,
     /// Write a snapshot after this many log entries.
     #[serde(default = "snapshot_entries")]
-    pub snapshot_entries: u64,
+    pub(crate) snapshot_entries: u64,
     /// Write a snapshot when the log reaches this size or the registry's size, whichever is larger.
     #[serde(default = "snapshot_log_len_min")]
-    pub snapshot_log_len_min: Size,
+    pub(crate) snapshot_log_len_min: Size,
 }
 
 fn tick() -> Time {
@@ -365,14 +361,14 @@ fn snapshot_log_len_min() -> Size {
 #[non_exhaustive]
 pub struct ClusterTlsSection {
     /// CA certificate that signed every node's certificate.
-    pub authority: PathBuf,
+    pub(crate) authority: PathBuf,
     /// This node's certificate chain (PEM), leaf first.
-    pub certificate: PathBuf,
+    pub(crate) certificate: PathBuf,
     /// This node's private key (PEM).
-    pub key: PathBuf,
+    pub(crate) key: PathBuf,
     /// Name that every node's certificate must contain.
     #[serde(default = "certificate_name")]
-    pub name: String,
+    pub(crate) name: String,
 }
 
 fn certificate_name() -> String {
@@ -382,19 +378,18 @@ fn certificate_name() -> String {
 /// Intervals and timeouts for links and the registry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct TimingSection {
+pub(crate) struct TimingSection {
     /// Time between heartbeats on a link between two nodes.
-    pub heartbeat: Time,
+    pub(crate) heartbeat: Time,
     /// How long a link can be silent before it counts as down.
-    pub silence_max: Time,
+    pub(crate) silence_max: Time,
     /// How long calls and pushes wait for a link to reconnect. After that, clients get a gap.
-    pub comeback: Time,
+    pub(crate) comeback: Time,
     /// How long a node can be silent before it is removed from the registry. A crashed process is usually
     /// removed sooner.
-    pub lease_ttl: Time,
+    pub(crate) lease_ttl: Time,
     /// How long a node waits for the registry at startup.
-    pub join_timeout: Time,
+    pub(crate) join_timeout: Time,
 }
 
 /// The admin port: metrics, health, the cluster page.
@@ -403,43 +398,41 @@ pub struct TimingSection {
 #[non_exhaustive]
 pub struct AdminSection {
     /// Address of the admin port (`host:port`), or `off`. A non-loopback address requires a token.
-    pub listen: String,
+    pub(crate) listen: String,
     /// File containing the token that admin requests must present. Use the same token on all nodes, because
     /// they use it to query each other.
-    pub token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
     /// Inline admin token. Overrides `admin.token_file`.
     #[serde(deserialize_with = "unless_empty")]
-    pub token: Option<Secret>,
+    pub(crate) token: Option<Secret>,
     /// URL that other nodes use to reach this admin port, such as `http://10.0.0.1:7070`. Default:
     /// `admin.listen`, unless that is a loopback address.
-    pub advertise: Option<String>,
+    pub(crate) advertise: Option<String>,
     /// The admin port's certificate and key, as PEM files. Reloaded when they change.
-    pub tls: Option<Certificate>,
+    pub(crate) tls: Option<Certificate>,
     /// CA certificate for verifying other nodes' admin ports. Not needed for a public CA.
-    pub authority: Option<PathBuf>,
+    pub(crate) authority: Option<PathBuf>,
     /// Let anyone with the admin token see a channel's items and users on the cluster page.
-    pub reads_channels: bool,
+    pub(crate) reads_channels: bool,
 }
 
 /// Logs, which go to standard error, and traces.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct LogSection {
+pub(crate) struct LogSection {
     /// Log level: `error`, `warn`, `info`, `debug`, or per-module levels in `RUST_LOG` syntax. Reloadable.
-    pub level: String,
+    pub(crate) level: String,
     /// Log format: human-readable text or JSON.
-    pub format: LogFormat,
+    pub(crate) format: LogFormat,
     /// URL of a collector that receives traces over OTLP/gRPC, such as `http://127.0.0.1:4317`. Requires the
     /// `otel` feature.
-    pub traces: Option<String>,
+    pub(crate) traces: Option<String>,
 }
 
 /// Format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum LogFormat {
+pub(crate) enum LogFormat {
     /// One line of text for each event.
     Human,
     /// One JSON object for each event.

@@ -20,21 +20,21 @@ use super::sections::Config;
 pub struct StoreSection {
     /// Directory for stored rooms and stored channels on a standalone node. Created if it does not exist.
     #[serde(deserialize_with = "unless_empty")]
-    pub directory: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
     /// File containing a PostgreSQL URL, as an alternative to a directory. Every node must use the same
     /// database. Reread for each new connection.
     #[serde(deserialize_with = "unless_empty")]
-    pub postgres_url_file: Option<PathBuf>,
+    pub(crate) postgres_url_file: Option<PathBuf>,
     /// Inline PostgreSQL URL, for platforms that provide it in an environment variable.
     #[serde(deserialize_with = "unless_empty")]
-    pub postgres_url: Option<String>,
+    pub(crate) postgres_url: Option<String>,
     /// Maximum database connections per node. Default: 8, or the URL's `connection_limit` if that is lower.
-    pub postgres_connections_max: Option<NonZeroUsize>,
+    pub(crate) postgres_connections_max: Option<NonZeroUsize>,
     /// Migrate the database schema at startup. If false, the node only checks the schema.
-    pub migrate: bool,
+    pub(crate) migrate: bool,
     /// Memory budget for all channel histories on the node. When it is exceeded, the longest histories are
     /// trimmed. Default: 256MiB.
-    pub history_memory_max: Option<Size>,
+    pub(crate) history_memory_max: Option<Size>,
 }
 
 impl Default for StoreSection {

@@ -12,49 +12,48 @@ use super::lists::lists_by_name;
 /// Client authentication with JSON Web Tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct JwtSection {
+pub(crate) struct JwtSection {
     /// Keys for verifying tokens: the `https://` URL of a key set (JWKS); a file with a key set, PEM public
     /// keys or a shared secret; or a directory of PEM files named after their `kid`. Changes are picked up
     /// automatically.
     #[serde(default)]
-    pub keys: PathBuf,
+    pub(crate) keys: PathBuf,
     /// Inline shared secret for `HS256` tokens. Overrides `clients.jwt.keys`. One of the two is required.
     #[serde(default, deserialize_with = "unless_empty")]
-    pub secret: Option<Secret>,
+    pub(crate) secret: Option<Secret>,
     /// CA certificate for verifying the key set's URL. Not needed for a public CA.
     #[serde(default)]
-    pub authority: Option<PathBuf>,
+    pub(crate) authority: Option<PathBuf>,
     /// Allow an `http://` key set URL on another machine. An attacker who can modify that traffic can log in
     /// as any user.
     #[serde(default)]
-    pub allow_plain_http: bool,
+    pub(crate) allow_plain_http: bool,
     /// Accepted signature algorithms. Default: `RS256`, `ES256` and `EdDSA`.
     #[serde(default, deserialize_with = "list")]
-    pub algorithms: Vec<String>,
+    pub(crate) algorithms: Vec<String>,
     /// Accepted issuers (`iss`). Required if `keys` is a URL.
     #[serde(default, deserialize_with = "list")]
-    pub issuers: Vec<String>,
+    pub(crate) issuers: Vec<String>,
     /// Accepted audiences (`aud`). By default, only tokens without an audience are accepted.
     #[serde(default, deserialize_with = "list")]
-    pub audiences: Vec<String>,
+    pub(crate) audiences: Vec<String>,
     /// Required claims, each with an accepted value or a list of values, such as
     /// `{ client_id = "web", email_verified = true }`.
     #[serde(default, deserialize_with = "lists_by_name")]
-    pub claims: BTreeMap<String, Vec<String>>,
+    pub(crate) claims: BTreeMap<String, Vec<String>>,
     /// Path to the token in the handshake's `user` object, such as `auth.token`. Default: `token`.
     #[serde(default)]
-    pub token_at: Option<String>,
+    pub(crate) token_at: Option<String>,
     /// Claim that contains the user ID. Default: `sub`.
     #[serde(default)]
-    pub uid_claim: Option<String>,
+    pub(crate) uid_claim: Option<String>,
     /// Close a session when its token expires, unless the client renews its login in time. Turn this off for
     /// clients that can't renew, such as nano's.
     #[serde(default = "yes")]
-    pub ends_sessions: bool,
+    pub(crate) ends_sessions: bool,
     /// Allowed clock skew between the issuer and the node. Default: 10s.
     #[serde(default)]
-    pub leeway: Option<Time>,
+    pub(crate) leeway: Option<Time>,
 }
 
 const fn yes() -> bool {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 /// A number of cores, such as `2` or `0.5`. Kubernetes writes thousandths, such as `500m`.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-pub struct Cores(pub f64);
+pub(crate) struct Cores(pub(crate) f64);
 
 impl JsonSchema for Cores {
     fn schema_name() -> Cow<'static, str> {

@@ -7,13 +7,14 @@ use dunlin::{
     Admitted, App, CallError, Claims, ClientConfig, ConnectError, HandshakeRequest, LocalClient, Session,
     TestCluster,
 };
-use dunlin_api::{CHANNEL_EVENTS, HttpServices as _, Webhook, Webhooks as _};
+use dunlin_api::{HttpServices as _, Webhook, Webhooks as _};
 use dunlin_channels::{ChannelRules, Channels, ITEM_LEN_MAX, WithChannels as _};
 use serde_json::{Value, json};
 
 use crate::bridge::rig::{Log, Received, WebApp, code, hold_clock, login_at, webhook_at};
 use crate::bridge::webhooks::{events, wait_for};
 
+const CHANNEL_EVENTS: [&str; 4] = ["channel.occupied", "channel.empty", "presence.joined", "presence.left"];
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// An application that replies with each call's payload. A subscription's `data` gives the status and text to

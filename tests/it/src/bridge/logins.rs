@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use axum::Json;
 use axum::http::StatusCode;
 use dunlin::{App, ClientConfig, ConnectError, Error, LocalClient, LocalEnd, Logins};
-use dunlin_api::{HttpServices as _, Login, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use dunlin_api::{HttpServices as _, Login, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::bridge::rig::{Log, WebApp, code, login_at, webhook_at};
+use crate::bridge::rig::{Log, WEBHOOK_EVENTS, WebApp, code, login_at, webhook_at};
 
 /// Settings of a client that sends this in its handshake.
 fn with_user(user: Value) -> ClientConfig {

@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use dunlin::reach::{self, Membership, Push, Reach, Recipients};
 use dunlin::{App, Event, Node, Resume, TestCluster};
-use dunlin_api::{SESSION_MOVED, WEBHOOK_EVENTS, Webhook, Webhooks as _};
+use dunlin_api::{Webhook, Webhooks as _};
 use dunlin_client::{Client, Pushes, Reconnect};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::bridge::rig::{WebApp, webhook_at};
+use crate::bridge::rig::{WEBHOOK_EVENTS, WebApp, webhook_at};
 
+const SESSION_MOVED: &str = "session.moved";
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn resuming(app: App) -> App {

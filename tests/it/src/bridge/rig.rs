@@ -37,6 +37,17 @@ pub(crate) struct WebApp {
     folder: TempDir,
 }
 
+/// The webhook events about sessions, groups and nodes, without moves and logouts.
+pub(crate) const WEBHOOK_EVENTS: [&str; 7] = [
+    "session.opened",
+    "session.login",
+    "session.closed",
+    "group.occupied",
+    "group.empty",
+    "node.started",
+    "node.lost",
+];
+
 /// A login with the address, secret and headers of `service`.
 pub(crate) fn login_at(service: HttpService) -> Login {
     let HttpService { url, secret_file, unix_socket, fixed_headers, fixed_header_files, .. } = service;
