@@ -81,7 +81,10 @@ pub(crate) enum Refused {
 /// Checks whether a request is allowed.
 pub(crate) fn admit(token: Option<&Token>, method: &Method, headers: &HeaderMap) -> Result<(), Refused> {
     match token {
-        Some(token) => bearer_token(headers).filter(|given| token.is(given)).map(drop).ok_or(Refused::Token),
+        Some(token) => match bearer_token(headers) {
+            Some(given) if token.is(given) => Ok(()),
+            _ => Err(Refused::Token),
+        },
         None => admit_local(method, headers).map_err(Refused::Foreign),
     }
 }

@@ -57,6 +57,7 @@ pub(crate) async fn act(
         "log" => log(&shared, &args),
         _ => Err((StatusCode::NOT_FOUND, format!("unknown action `{action}`"))),
     };
+
     let (status, said) = match done {
         Ok(said) => (StatusCode::OK, said),
         Err((status, why)) => (status, format!("refused: {why}")),
@@ -76,12 +77,14 @@ async fn drain(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal>
         node.ask_to_stop();
         return Ok(format!("{name} drains"));
     }
+
     let (node, record) = find(shared, &args.node)?;
     let is_it = |node: &Arc<Node>| node.record().is_some_and(|own| own.id == record.id);
     if let Some((name, node)) = here.iter().find(|(_, node)| is_it(node)) {
         node.ask_to_stop();
         return Ok(format!("{name} drains"));
     }
+
     let registry = node.registry().ok_or_else(|| unavailable("this node is not part of a cluster"))?;
     match timeout(ASK_TIMEOUT, ask_to_stop(&registry, record.id)).await {
         Ok(Ok(())) => Ok(format!("asked {} to drain", record.name)),

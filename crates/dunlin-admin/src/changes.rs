@@ -47,6 +47,7 @@ pub(crate) fn changes(before: &Observation, after: &Observation) -> Vec<Event> {
     if after.leader != before.leader {
         events.extend(leader(after));
     }
+
     for ((from, to), is_up) in &after.links {
         let was_up = before.links.get(&(from.clone(), to.clone()));
         if was_up.is_none_or(|was_up| was_up != is_up) {
@@ -58,6 +59,7 @@ pub(crate) fn changes(before: &Observation, after: &Observation) -> Vec<Event> {
             events.push(Event::new(EventKind::Link, text));
         }
     }
+
     for (what, kind, words) in COUNTED {
         for ((node, _), count) in after.counts.iter().filter(|((_, counted), _)| *counted == what) {
             let counted_before = before.counts.get(&(node.clone(), what)).copied().unwrap_or_default();
@@ -67,6 +69,7 @@ pub(crate) fn changes(before: &Observation, after: &Observation) -> Vec<Event> {
             }
         }
     }
+
     rooms(before, after, &mut events);
     events
 }
@@ -102,6 +105,7 @@ fn nodes(before: &Observation, after: &Observation, events: &mut Vec<Event>) {
             _ => {}
         }
     }
+
     for (id, (name, _)) in &before.nodes {
         if !after.nodes.contains_key(id) {
             add(format!("{name} left"));

@@ -62,11 +62,13 @@ pub(crate) async fn list(
     let here = shared.here();
     let part = query.name.clone();
     let others = if query.here { Vec::new() } else { elsewhere(&here) };
+
     // A node can have a million channels.
     let own = spawn_blocking(move || here.iter().flat_map(|(name, node)| find(name, node, &part)).collect());
     let path =
         format!("/admin/api/channels?here=true&name={}", utf8_percent_encode(&query.name, NON_ALPHANUMERIC));
     let answers = shared.others.request::<Vec<ChannelLine>>(others, &path).await;
+
     let failed = |error| (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot search the channels: {error}"));
     let mut lines: Vec<ChannelLine> = own.await.map_err(failed)?;
     for (_, answer) in answers {

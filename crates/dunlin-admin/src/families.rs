@@ -27,7 +27,9 @@ pub(crate) fn write_family<'a, const N: usize>(
         return;
     }
     write_head(text, name, kind);
-    series.for_each(|(labels, value)| write_sample(text, name, labels, value));
+    for (labels, value) in series {
+        write_sample(text, name, labels, value);
+    }
     text.push('\n');
 }
 

@@ -76,7 +76,10 @@ async fn page_index() -> Result<Response, StatusCode> {
 }
 
 async fn page_file(Path(name): Path<String>) -> Result<Response, StatusCode> {
-    page::file(&name).filter(|_| !name.is_empty()).ok_or(StatusCode::NOT_FOUND)
+    if name.is_empty() {
+        return Err(StatusCode::NOT_FOUND);
+    }
+    page::file(&name).ok_or(StatusCode::NOT_FOUND)
 }
 
 async fn metrics(State(shared): State<Arc<PortState>>) -> Response {

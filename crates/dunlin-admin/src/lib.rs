@@ -258,12 +258,14 @@ impl Admin {
             config;
         let tls = tls.map(ServerTls::load).transpose().map_err(Arc::new)?.map(Arc::new);
         let others = OtherNodes::new(token.clone(), authority.as_deref())?;
+
         let bind_error = |source| AdminError::Bind { addr: listen.clone(), source: Arc::new(source) };
         let bound = BoundPort::bind("admin port", &listen, tls.clone()).await.map_err(bind_error)?;
         let addr = bound.addr();
         if token.is_none() && !addr.ip().is_loopback() {
             return Err(AdminError::Open { addr });
         }
+
         let shared = Arc::new(PortState {
             others,
             polls: Mutex::new(Polls::new()),
@@ -278,6 +280,7 @@ impl Admin {
             voter_names: Mutex::default(),
             stop: bound.stop_token(),
         });
+
         let port = bound.serve(CONNECTIONS_MAX, http::router(shared.clone()));
         port.spawn(watcher::run(shared.clone()));
         Ok(Self { shared, port })

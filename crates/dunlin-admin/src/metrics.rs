@@ -148,6 +148,7 @@ fn measure_counts(name: &str, node: &Node) {
             }
         }
     }
+
     let now = [
         ("dunlin_connections", stats.connections() as f64),
         ("dunlin_sessions", stats.sessions() as f64),
@@ -158,6 +159,7 @@ fn measure_counts(name: &str, node: &Node) {
     for (metric, value) in now {
         gauge!(metric, "node" => name.to_owned()).set(value);
     }
+
     for (api, count) in node.clients_by_api() {
         gauge!("dunlin_clients", "node" => name.to_owned(), "api" => api).set(count as f64);
     }
@@ -182,8 +184,12 @@ fn measure_faults(name: &str, node: &Node) {
         let is_renewed = Instant::now().into_std() < until;
         gauge!("dunlin_registry_up", "node" => name.to_owned()).set(u8::from(is_renewed));
     }
+
+    if node.record().is_none() {
+        return;
+    }
     let faults = node.faults();
-    for kind in FaultKind::ALL.iter().filter(|_| node.record().is_some()) {
+    for kind in FaultKind::ALL {
         let fault = faults.iter().find(|fault| fault.kind() == *kind);
         let labels = [("node", name.to_owned()), ("kind", kind.name().to_owned())];
         gauge!("dunlin_fault", &labels).set(u8::from(fault.is_some()));
@@ -226,6 +232,7 @@ fn measure_voter(name: &str, node: &Node) {
         ("dunlin_raft_lag", state.committed.saturating_sub(state.applied) as f64),
         ("dunlin_raft_sync_seconds", state.sync_took.as_secs_f64()),
     ];
+
     for (metric, value) in now {
         gauge!(metric, "node" => name.to_owned()).set(value);
     }

@@ -53,10 +53,10 @@ impl<R: Clone> Polls<R> {
         if !is_linked.unwrap_or(missed_for < MISSING_TIME_MIN) {
             return Miss::Dead;
         }
-        let report = history.report.as_ref().map(|(at, report)| (now.saturating_duration_since(*at), report));
-        Miss::Slow(
-            report.filter(|(age, _)| *age <= REPORT_AGE_MAX).map(|(age, report)| (age, report.clone())),
-        )
+
+        let Some((at, report)) = &history.report else { return Miss::Slow(None) };
+        let age = now.saturating_duration_since(*at);
+        Miss::Slow(if age <= REPORT_AGE_MAX { Some((age, report.clone())) } else { None })
     }
 }
 

@@ -43,6 +43,7 @@ impl Reports {
         reports.add(local_report(shared));
         let answers =
             shared.others.request::<ProcessReport>(elsewhere(&shared.here()), "/admin/api/here").await;
+
         let now = Instant::now();
         let mut polls = shared.polls.lock();
         polls.retain(|node| answers.iter().any(|(asked, _)| *asked == node));
@@ -55,6 +56,7 @@ impl Reports {
                 Answer::Failed(why) => drop(reports.silent.insert(node, why)),
             }
         }
+
         // Do this before adding cached reports, whose links may have closed since.
         let missed = reports.silent.iter().filter(|(_, why)| is_unreached(why));
         let missed: Vec<_> =

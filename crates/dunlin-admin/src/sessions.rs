@@ -49,6 +49,7 @@ pub(crate) async fn list(
         sessions.iter().map(|session| line(name, session)).collect::<Vec<_>>()
     };
     let mut lines: Vec<SessionLine> = here.iter().flat_map(found).collect();
+
     if !query.here {
         for (_, answer) in shared.others.request::<Vec<SessionLine>>(elsewhere(&here), &path(&query)).await {
             if let Answer::Received(there) = answer {
@@ -56,6 +57,7 @@ pub(crate) async fn list(
             }
         }
     }
+
     lines.sort_by(|a, b| a.uid.cmp(&b.uid).then_with(|| a.id.cmp(&b.id)));
     lines.truncate(SESSIONS_MAX);
     Json(lines)

@@ -169,16 +169,18 @@ pub(crate) async fn cluster(shared: &PortState) -> ClusterState {
     let table = nodes.first().map(|(_, node)| node.cluster().nodes()).unwrap_or_default();
     let (leader, term, quorum) = lead(&statuses);
     let voters = voter_lines(shared, &statuses, &table, &dead);
+
     let mut unreached = unreached(statuses.values());
     let owners = table.owners();
     let mut lines: Vec<NodeLine> = table
         .iter()
         .map(|record| {
             let status = statuses.remove(&record.node_id().to_string());
-            let silence = silent
-                .get(&record.node_id())
-                .copied()
-                .or(status.is_none().then_some("the node has no admin port"));
+            let silence = match silent.get(&record.node_id()) {
+                Some(why) => Some(*why),
+                None if status.is_none() => Some("the node has no admin port"),
+                None => None,
+            };
             NodeLine {
                 is_leader: leader.as_deref() == Some(&*record.name),
                 decides_logins: owners.contains(&record.node_id()),
@@ -194,6 +196,7 @@ pub(crate) async fn cluster(shared: &PortState) -> ClusterState {
         .collect();
     lines.extend(statuses.into_values().map(alone));
     lines.sort_by(|a, b| a.record.name.cmp(&b.record.name).then_with(|| a.record.id.cmp(&b.record.id)));
+
     let leases = leases(&nodes).await;
     let events = shared.events.all();
     let log_level = shared.get_log_level.as_ref().map(|get| get());
@@ -343,6 +346,7 @@ fn voter_status(voter: &dunlin_registry::LocalRegistry) -> VoterStatus {
         is_active: progress(member.id).map(|progress| progress.is_active),
         url: member.urls.into_iter().next().unwrap_or_default(),
     });
+
     let (condition, health) = match &state.health {
         Health::DiskFull(why) => ("disk full", format!("the disk is full: {why}")),
         Health::Stopped(Some(why)) => ("stopped", format!("stopped: {why}")),
@@ -381,17 +385,20 @@ fn held(keys: impl Iterator<Item = (u64, u64, String)>) -> Vec<Lease> {
     let keys: Vec<(u64, u64, String)> = keys.filter(|(lease, ..)| *lease != 0).collect();
     let lock_of =
         |(lease, _, key): &(u64, u64, String)| key.strip_suffix(&format!("/{lease:016x}")).map(str::to_owned);
+
     let mut holders: BTreeMap<String, (u64, u64)> = BTreeMap::new();
-    for key in &keys {
+    for key @ (lease, revision, _) in &keys {
         let Some(lock) = lock_of(key) else { continue };
-        let holder = holders.entry(lock).or_insert((key.1, key.0));
-        *holder = (*holder).min((key.1, key.0));
+        let holder = holders.entry(lock).or_insert((*revision, *lease));
+        *holder = (*holder).min((*revision, *lease));
     }
+
     let mut leases: BTreeMap<u64, Lease> = BTreeMap::new();
     for (id, _, key) in keys {
         let lease = format!("{id:016x}");
         leases.entry(id).or_insert(Lease { lease, keys: Vec::new(), holds: None }).keys.push(key);
     }
+
     for (lock, (_, id)) in holders {
         if let Some(lease) = leases.get_mut(&id) {
             lease.holds = Some(lock);

@@ -73,6 +73,7 @@ impl Series {
             let labels = labels.chain(bound.map(|bound| ("le", bound)));
             write_sample(text, &[key.name(), suffix].concat(), labels, value);
         };
+
         match kind {
             // A gauge's sum can include a decrement but miss the preceding increment from another thread.
             Kind::Counter | Kind::Gauge => write("", None, self.sum(TOTAL).cast_signed().max(0) as f64),
@@ -129,7 +130,7 @@ impl Striped {
     /// Returns `None` if the metric is not striped.
     fn series(&self, key: &Key) -> Option<Arc<Series>> {
         let is_striped = NAMES.iter().any(|(name, _)| *name == key.name());
-        is_striped.then(|| self.0.lock().entry(key.clone()).or_default().clone())
+        if is_striped { Some(self.0.lock().entry(key.clone()).or_default().clone()) } else { None }
     }
 
     /// Returns a counter's values, by the value of its only label.
@@ -150,7 +151,9 @@ impl Striped {
             let mut family = all.iter().filter(|(key, _)| key.name() == name).peekable();
             if family.peek().is_some() {
                 write_head(text, name, kind);
-                family.for_each(|(key, series)| series.write(text, key, kind));
+                for (key, series) in family {
+                    series.write(text, key, kind);
+                }
                 text.push('\n');
             }
         }

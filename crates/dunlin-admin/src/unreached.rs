@@ -27,7 +27,10 @@ pub(crate) fn unreached<'a>(
         for link in status["links"].as_array().into_iter().flatten() {
             // The field is absent while the link is up.
             let Some(seconds) = link["down_for"]["secs"].as_u64() else { continue };
-            if let Some(node) = link["node"].as_u64().filter(|_| seconds >= OUTAGE_SECS_MIN) {
+
+            if let Some(node) = link["node"].as_u64()
+                && seconds >= OUTAGE_SECS_MIN
+            {
                 unreached.entry(NodeId(node)).or_default().push(NotReachedBy {
                     name: status["name"].as_str().unwrap_or_default().to_owned(),
                     seconds,

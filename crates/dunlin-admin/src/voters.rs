@@ -43,12 +43,14 @@ pub(crate) fn voters<'a>(
     let is_running = |status: &&&Value| state_of(status).0 != "stopped";
     let newest = statuses.iter().filter(is_running).max_by_key(|status| status["term"].as_u64());
     let Some(newest) = newest.or(statuses.first()) else { return Vec::new() };
+
     // Only the leader knows which voters are responding.
     let leader = statuses.iter().find(|status| status["is_leader"] == true && is_running(status));
     let is_active = |id: &Value| {
         let mut members = leader?["members"].as_array()?.iter();
         members.find(|member| member["id"] == *id)?["is_active"].as_bool()
     };
+
     let line = |member: &Value| {
         let url = member["url"].as_str().unwrap_or_default();
         let node = nodes.iter().find(|node| node.urls.iter().any(|known| known == url));
@@ -76,7 +78,7 @@ pub(crate) fn to_spare(voters: &[VoterLine]) -> Option<usize> {
     let voters: Vec<&VoterLine> = voters.iter().filter(|voter| !voter.is_learner).collect();
     let count = |state: &str| voters.iter().filter(|voter| voter.state == state).count();
     let quorum = voters.len() / 2 + 1;
-    (!voters.is_empty() && count("unknown") == 0).then(|| count("up").saturating_sub(quorum))
+    if !voters.is_empty() && count("unknown") == 0 { Some(count("up").saturating_sub(quorum)) } else { None }
 }
 
 /// Extracts the state and its cause from a voter's report.

@@ -20,7 +20,9 @@ pub(crate) async fn run(shared: Arc<PortState>) {
         shared.meters.sum_up();
         let after = Observation { restarts: shared.meters.restarts(), ..observe(&shared.here()) };
         remember_voters(&shared);
-        changes(&before, &after).into_iter().for_each(|event| shared.events.note(event));
+        for event in changes(&before, &after) {
+            shared.events.note(event);
+        }
         before = after;
     }
 }
@@ -49,8 +51,11 @@ fn remember_voters(shared: &PortState) {
     for (_, node) in shared.here() {
         let table = node.cluster().nodes();
         for record in table.iter().filter(|record| record.roles().any(|role| role == NodeRole::Voter)) {
-            let Some(url) = record.urls.first().filter(|_| names.len() < VOTER_NAMES_MAX) else { continue };
-            names.insert(url.clone(), record.name.clone());
+            if let Some(url) = record.urls.first()
+                && names.len() < VOTER_NAMES_MAX
+            {
+                names.insert(url.clone(), record.name.clone());
+            }
         }
     }
 }
@@ -64,6 +69,7 @@ fn observe(here: &[(Arc<str>, Arc<Node>)]) -> Observation {
             let reason = table.unfit_reason(record.node_id());
             observation.unfit.extend(reason.map(|reason| (record.node_id(), reason)));
         }
+
         if let Some(voter) = node.voter() {
             let term = voter.state().term;
             // A lagging voter has a lower term.
@@ -75,10 +81,12 @@ fn observe(here: &[(Arc<str>, Arc<Node>)]) -> Observation {
                 observation.leader = Some((leader_name(&voter, &table), term));
             }
         }
+
         for link in node.links() {
             // A restarted node briefly has two records.
             *observation.links.entry((name.to_string(), link.name)).or_default() |= link.is_up;
         }
+
         let parked = node.failing_rooms().into_iter().filter(|room| room.condition == RoomCondition::Parked);
         observation.parked.extend(parked.map(|room| (room.service, room.key)));
         if let Ok(counts) = serde_json::to_value(node.stats()) {

@@ -56,9 +56,10 @@ pub(crate) struct Millis(pub(crate) Duration);
 impl<'de> Deserialize<'de> for Millis {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The upper bound is over 30 years, and can still be added to any instant.
-        let ms = f64::deserialize(deserializer).ok().filter(|ms| (0.0..=1e12).contains(ms));
-        let ms = ms.ok_or_else(|| serde::de::Error::custom("a time must be from 0 to 1e12 milliseconds"))?;
-        Ok(Self(Duration::from_secs_f64(ms / 1000.0)))
+        match f64::deserialize(deserializer) {
+            Ok(ms) if (0.0..=1e12).contains(&ms) => Ok(Self(Duration::from_secs_f64(ms / 1000.0))),
+            _ => Err(serde::de::Error::custom("a time must be from 0 to 1e12 milliseconds")),
+        }
     }
 }
 
@@ -74,7 +75,7 @@ impl Class {
 
     pub(crate) fn tick_period(&self) -> Option<Duration> {
         let rate = self.options.tick_rate.unwrap_or(DEFAULT_TICK_RATE);
-        (self.has_tick || self.has_input).then(|| Duration::from_secs_f64(1.0 / rate))
+        if self.has_tick || self.has_input { Some(Duration::from_secs_f64(1.0 / rate)) } else { None }
     }
 
     pub(crate) fn sync_every(&self) -> Duration {
@@ -89,6 +90,7 @@ impl Class {
             (1..=NAME_LEN_MAX).contains(&name.len())
                 && name.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
         };
+
         let mut names = [sync, sync_private, messages, timers].into_iter().flatten().chain([name]);
         if let Some(name) = names.find(|name| !is_valid(name)) {
             return Some(format!(
@@ -103,6 +105,7 @@ impl Class {
         if let Some(name) = sync.iter().find(|name| sync_private.contains(name)) {
             return Some(format!("the part `{name}` is in both `sync` and `syncPrivate`"));
         }
+
         let shadows_inputs = self.has_input && sync.iter().chain(sync_private).any(|name| name == INPUTS);
         let has_valid_rate = options.tick_rate.is_none_or(|rate| (0.001..=1000.0).contains(&rate));
         let mistakes = [
@@ -115,6 +118,6 @@ impl Class {
             (self.version() == 0, "`version` must be at least 1"),
             (self.version() > 1 && !self.has_migrate, "`version` needs `static migrate(state, from)`"),
         ];
-        mistakes.into_iter().find_map(|(applies, text)| applies.then(|| text.to_owned()))
+        mistakes.into_iter().find(|(applies, _)| *applies).map(|(_, text)| text.to_owned())
     }
 }

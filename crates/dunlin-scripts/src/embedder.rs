@@ -157,13 +157,17 @@ impl Embedder {
         let id = session.id();
         let user = session.uid();
         let mut clients = self.clients.lock();
-        if let Some(&(slot, _)) = clients.slots.get(&id).filter(|(_, known)| *known == user) {
+        if let Some((slot, known)) = clients.slots.get(&id)
+            && *known == user
+        {
+            let slot = *slot;
             // After a logout, `onLeave` must neither read the next user's claims nor send to that user.
             if session.is_closed() {
                 clients.sessions.insert(slot, session.clone());
             }
             return slot;
         }
+
         clients.release(id);
         clients.last_slot += 1;
         let slot = clients.last_slot;
@@ -279,7 +283,11 @@ impl Embedder {
             Command::Remove { slot } => {
                 let room = self.room()?;
                 self.clients.lock().joiner.take_if(|joiner| *joiner == slot);
-                self.session(slot).is_some_and(|session| room.remove(&session)).into()
+                let is_removed = match self.session(slot) {
+                    Some(session) => room.remove(&session),
+                    None => false,
+                };
+                is_removed.into()
             }
             Command::Broadcast { event, except, after_sync } => self
                 .broadcast(&Push::new(event, body)?, &except.unwrap_or_default(), after_sync)
@@ -298,7 +306,8 @@ impl Embedder {
             Command::CancelTimer { name } => self.room()?.cancel_timer(&name).into(),
             Command::SetInfo { info } => self.set_info(info.get()).map(nothing)?,
             Command::SetListed { is_listed } => {
-                self.room().map(|room| room.set_listed(is_listed)).map(nothing)?
+                self.room()?.set_listed(is_listed);
+                Value::Null
             }
             Command::SetMaxClients { count } => {
                 self.room()?.set_members_max(count);
@@ -308,7 +317,10 @@ impl Embedder {
             Command::Members {} => self.members()?.into(),
             Command::Time {} => self.time()?.into(),
             Command::Key {} => self.room()?.key().into(),
-            Command::End {} => self.room().map(Room::end).map(nothing)?,
+            Command::End {} => {
+                self.room()?.end();
+                Value::Null
+            }
             Command::List { service } => {
                 let list = outside::list_all(self.handles()?.rooms.clone(), service.clone());
                 self.start_in_order(&service, None, list)?
@@ -322,7 +334,11 @@ impl Embedder {
     }
 
     fn send(&self, slot: Slot, push: &Push, after_sync: bool) -> Result<(), BoxError> {
-        let Some(session) = self.session(slot).filter(|session| !session.is_closed()) else { return Ok(()) };
+        let Some(session) = self.session(slot) else { return Ok(()) };
+        if session.is_closed() {
+            return Ok(());
+        }
+
         let sent = match after_sync {
             true => self.room()?.push_after_sync(&session, push),
             false => session.push(push).map(drop).map_err(BroadcastError::Push),
@@ -395,6 +411,7 @@ impl Embedder {
                 format!("only a handler can make requests, and at most {OPERATIONS_MAX} at a time").into()
             );
         }
+
         operations.last_id = operations.last_id.wrapping_add(1);
         let id = operations.last_id;
         operations.started.push(Box::pin(async move {

@@ -100,7 +100,7 @@ impl Thrown {
 
 impl From<Thrown> for Error {
     fn from(thrown: Thrown) -> Self {
-        let strike = thrown.is_strike.then(|| Strike::new(thrown.to_string()));
+        let strike = if thrown.is_strike { Some(Strike::new(thrown.to_string())) } else { None };
         let error = match thrown.rejection {
             Some(Rejection { code, message, reason: None }) => Self::new(code, message),
             Some(Rejection { code, message, reason }) => {

@@ -44,7 +44,9 @@ pub(crate) async fn clean_up(script: &mut Script, room: &Room, session: &Session
 
     // The client receives the join's own error.
     let result = script.run(Handler::FailedJoin { session, why }, b"null").await;
-    if let Some(thrown) = result.err().filter(|thrown| thrown.rejection.is_none()) {
+    if let Err(thrown) = result
+        && thrown.rejection.is_none()
+    {
         script.embedder().log("mistake", &format!("`onLeave` failed: {thrown}"));
     }
     script.forget(session);

@@ -19,6 +19,7 @@ impl ScriptLog {
     pub(crate) fn write(&self, room: Option<&Room>, level: &str, text: &str) {
         let (service, key) = room.map(|room| (&**room.service(), room.key())).unzip();
         let text = text.char_indices().nth(LOG_LEN_MAX).map_or(text, |(end, _)| &text[..end]);
+
         match level {
             "mistake" => {
                 metrics::counter!("dunlin_script_errors_total").increment(1);

@@ -65,8 +65,10 @@ impl TryFrom<Value> for Input {
     type Error = String;
 
     fn try_from(value: Value) -> Result<Self, String> {
-        let json = serde_json::to_string(&value).ok().filter(|json| json.len() <= INPUT_LEN_MAX);
-        json.map(Self).ok_or_else(|| format!("an input can have at most {INPUT_LEN_MAX} bytes of JSON"))
+        match serde_json::to_string(&value) {
+            Ok(json) if json.len() <= INPUT_LEN_MAX => Ok(Self(json)),
+            _ => Err(format!("an input can have at most {INPUT_LEN_MAX} bytes of JSON")),
+        }
     }
 }
 
@@ -186,7 +188,8 @@ impl ScriptRoom {
 
     /// Connects the value to its room, whether that is new, loaded or moved.
     pub(crate) fn attach(&mut self, room: &Room, rooms: Rooms) {
-        let calls = self.service.is_on_node().then(|| Calls::new(room, self.service.calls.clone()));
+        let calls =
+            if self.service.is_on_node() { Some(Calls::new(room, self.service.calls.clone())) } else { None };
         let handles = Handles { room: room.clone(), rooms, calls, log: self.service.log.clone() };
         if let Some(script) = self.script.get_mut() {
             script.attach(&handles);
@@ -337,7 +340,7 @@ impl ScriptRoom {
         self.script().await?;
         let script = self.script.get_mut().as_mut().expect("the room has just returned its script");
         // A member stays, even if it fails to join again.
-        self.joiner = (!room.contains(session)).then(|| session.clone());
+        self.joiner = if room.contains(session) { None } else { Some(session.clone()) };
 
         let guard = TimeoutGuard::new(self.handles.as_ref());
         let welcome = script.embedder().welcome(session);

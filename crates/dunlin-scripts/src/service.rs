@@ -74,7 +74,7 @@ impl ExternalRooms<ScriptRoom> for OnNode {
 
     fn fault(&self) -> Option<String> {
         let is_running = self.0.program().supervisor()?.is_running();
-        (!is_running).then(|| "its Node process is not running".to_owned())
+        if is_running { None } else { Some("its Node process is not running".to_owned()) }
     }
 
     fn usage(&self) -> Option<ExternalUsage> {
@@ -122,12 +122,25 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
         _ => ScriptRoom::read(shared.clone(), stored, version),
     };
     mount = mount.codec_with(class.version(), ScriptRoom::write, read);
-    mount = options.save_every.iter().fold(mount, |mount, time| mount.saved(time.0));
-    mount = options.max_clients.into_iter().fold(mount, Mount::members_max);
-    mount = options.expires.iter().fold(mount, |mount, time| mount.expires(time.0));
-    mount = options.rejoin.iter().fold(mount, |mount, time| mount.rejoin(time.0));
-    mount = options.idle.iter().fold(mount, |mount, time| mount.idle(time.0));
-    mount = options.lingers.iter().fold(mount, |mount, time| mount.lingers(time.0));
+
+    if let Some(time) = options.save_every {
+        mount = mount.saved(time.0);
+    }
+    if let Some(count) = options.max_clients {
+        mount = mount.members_max(count);
+    }
+    if let Some(time) = options.expires {
+        mount = mount.expires(time.0);
+    }
+    if let Some(time) = options.rejoin {
+        mount = mount.rejoin(time.0);
+    }
+    if let Some(time) = options.idle {
+        mount = mount.idle(time.0);
+    }
+    if let Some(time) = options.lingers {
+        mount = mount.lingers(time.0);
+    }
     mount = if options.ephemeral { mount.ephemeral() } else { mount };
     mount = if options.gathers { mount.gathers() } else { mount };
     mount.tags_bytes().sync_every(class.sync_every())
@@ -251,6 +264,7 @@ fn add_development(mount: &mut Mount<'_>) {
             })
         },
     );
+
     mount.route_with(RELOAD, RoomRoute::default().internal(), |request| {
         request.run(RoomTarget::OfSession, |value, _, _| {
             Box::pin(async {

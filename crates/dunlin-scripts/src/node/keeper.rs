@@ -116,7 +116,9 @@ impl Started {
 
     fn kill_detached(&self) {
         let detached = std::mem::take(&mut self.process.reports.lock().detached);
-        detached.into_iter().for_each(kill_group);
+        for group in detached {
+            kill_group(group);
+        }
     }
 }
 

@@ -197,7 +197,9 @@ impl Exit {
 /// Kills the process group with this ID, unless it has ended.
 pub(super) fn kill_group(id: u32) {
     // The ID 1 would stand for all processes.
-    if let Some(id) = i32::try_from(id).ok().filter(|id| *id > 1).and_then(Pid::from_raw) {
+    if id > 1
+        && let Some(id) = i32::try_from(id).ok().and_then(Pid::from_raw)
+    {
         kill_process_group(id, Signal::KILL).ok();
     }
 }

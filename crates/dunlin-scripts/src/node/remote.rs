@@ -182,7 +182,9 @@ impl Remote {
         if self.unanswered == 0 {
             roster.release(&tenant.embedder, |job| line.stage(job));
         }
-        if let Some(room) = tenant.room().filter(|_| tenant.reading_members.contains(&job)) {
+        if let Some(room) = tenant.room()
+            && tenant.reading_members.contains(&job)
+        {
             roster.list(&tenant.embedder, &room.members(), |job| line.stage(job));
         }
 

@@ -32,6 +32,7 @@ impl Roster {
     ) -> Slot {
         let slot = embedder.slot_of(session);
         let facts = Facts { is_connected: session.is_connected(), claims: session.get() };
+
         if self.clients.get(&slot) != Some(&facts) {
             send(&Job {
                 slot,

@@ -261,8 +261,10 @@ impl NodeScript {
     }
 
     fn request_parts(&mut self, leavers: &[Session]) -> Request {
-        let room = self.remote.tenant().room().filter(|_| self.parts.count > self.parts.shared_count);
-        let sessions = room.map(|room| [&room.members(), leavers].concat()).unwrap_or_default();
+        let sessions = match self.remote.tenant().room() {
+            Some(room) if self.parts.count > self.parts.shared_count => [&room.members(), leavers].concat(),
+            _ => Vec::new(),
+        };
         let slots: Vec<_> = sessions.iter().map(|session| self.remote.introduce(session)).collect();
         self.parts.request(sessions.iter().map(Session::id).collect(), &slots)
     }

@@ -81,7 +81,7 @@ impl Supervisor {
     pub(crate) fn usage(&self) -> Option<ExternalUsage> {
         let Status { current, is_failing } = self.status.borrow().clone();
         // If no successor is in sight, its reserve would only keep out the rooms of other services.
-        current.usage().filter(|_| !is_failing || current.standing() < Standing::Retired)
+        if is_failing && current.standing() >= Standing::Retired { None } else { current.usage() }
     }
 
     /// Returns the running process, and waits for it during a restart.

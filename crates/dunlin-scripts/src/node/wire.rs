@@ -110,7 +110,10 @@ impl Frame {
         from.read_exact(head.as_flattened_mut())?;
         let [len, kind, room, reply] = head.map(u32::from_le_bytes);
         let kind = [Reply, Failure, Notice, Command, Request].get(kind as usize).copied();
-        let kind = kind.filter(|_| len as usize <= FRAME_LEN_MAX).ok_or(io::ErrorKind::InvalidData)?;
+        let kind = kind.ok_or(io::ErrorKind::InvalidData)?;
+        if len as usize > FRAME_LEN_MAX {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
 
         let mut body = vec![0; len as usize];
         from.read_exact(&mut body)?;

@@ -88,15 +88,18 @@ impl<'js> Encoder<'js> {
         for key in object.keys() {
             keys.push(key?);
         }
+
         if let Some(shape) = shapes.iter().rfind(|shape| shape.keys == *keys) {
             return Ok(shape.clone());
         }
+
         let named = keys.iter().map(|key| Ok((key.to_string_lossy()?, key.clone())));
         let mut sorted = named.collect::<rquickjs::Result<Vec<_>>>()?;
         // Integer keys already come first and in order.
         let integers = sorted.iter().take_while(|(name, _)| name.parse::<u32>().is_ok()).count();
         sorted[integers..].sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let to_json = sorted.iter().find(|(name, _)| name == "toJSON").map(|(_, key)| key.clone());
+
         let shape = Rc::new(Shape { keys: keys.clone(), sorted, to_json });
         if shapes.len() == SHAPES_MAX {
             shapes.clear();
@@ -168,7 +171,9 @@ impl Serialize for Walk<'_, '_> {
         } else if let Some(object) = value.as_object() {
             if encoder.is_plain(object) {
                 encoder.object(object, serializer)
-            } else if let Some(array) = value.as_array().filter(|_| encoder.is_plain_array(object)) {
+            } else if let Some(array) = value.as_array()
+                && encoder.is_plain_array(object)
+            {
                 encoder.array(array, serializer)
             } else {
                 encoder.flattened(value, serializer)

@@ -159,9 +159,11 @@ impl Engine {
         runtime.set_max_stack_size(STACK_MAX);
         runtime.set_loader(Imports(sources.clone()), Imports(sources.clone()));
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
+
         let context = Context::full(&runtime).map_err(Thrown::new)?;
         let embedder = Arc::new(Embedder::new(http));
         with_stack(&context, |ctx| install(&ctx, sources, &embedder, env)).map_err(Thrown::new)?;
+
         let mut engine = Self {
             context,
             embedder,
@@ -174,6 +176,7 @@ impl Engine {
         };
         let budget = engine.budget.clone();
         runtime.set_interrupt_handler(Some(Box::new(move || budget.lock().left().is_zero())));
+
         let evaluated = engine.enter(SETUP_TIME, |runner| {
             runner.call::<()>("register", (evaluate(runner.ctx(), sources, &sources.entry)?,))
         });
@@ -213,11 +216,13 @@ impl Engine {
         if std::mem::replace(&mut self.has_unfinished_handler, true) {
             self.enter(HANDLER_TIME, |runner| runner.call::<()>("abandon", ()))?;
         }
+
         let embedder = self.embedder.clone();
         let mut left = self.handler_time;
         let mut has_outcome = false;
         let mut running = FuturesUnordered::new();
         let mut settled = None::<(i32, String)>;
+
         loop {
             embedder.allow_operations(OPERATIONS_MAX - running.len());
             let result = self.step(Work::Handler, self.handler_time, left, |runner| {
@@ -230,6 +235,7 @@ impl Engine {
                 if !running.is_empty() {
                     return Ok(None);
                 }
+
                 runner.report_rejections()?;
                 if has_outcome {
                     runner.call("finish", (handler.has_result(),))
@@ -241,6 +247,8 @@ impl Engine {
                 self.has_unfinished_handler = false;
                 return Ok(result);
             }
+
+            // All steps share one budget, and the time spent waiting for an operation doesn't count.
             left = self.budget.lock().left();
             settled = running.next().await;
             // Operations that are ready at once must not keep the handler's timeout from firing.
@@ -259,6 +267,7 @@ impl Engine {
         if self.is_broken {
             return Err(Thrown::new("its room was aborted"));
         }
+
         *self.budget.lock() = Budget::of(left);
         let result = with_stack(&self.context, |ctx| {
             let runner = Runner::of(&ctx);
@@ -267,17 +276,21 @@ impl Engine {
                 .take_released()
                 .into_iter()
                 .try_for_each(|slot| runner.call("release", (slot,)));
+
             let mut result = released.and_then(|()| work(&runner));
             // A promise's constructor turns the interruption into an ordinary rejection.
             if result.is_ok() && self.budget.lock().is_exceeded {
                 result = Err(Exception::throw_message(&ctx, "interrupted"));
             }
-            result.inspect_err(|error| {
-                if let Some(caught) = ctx.userdata::<Caught<'_>>() {
-                    caught.replace(error.is_exception().then(|| ctx.catch()));
-                }
-            })
+
+            if let Err(error) = &result
+                && let Some(caught) = ctx.userdata::<Caught<'_>>()
+            {
+                caught.replace(if error.is_exception() { Some(ctx.catch()) } else { None });
+            }
+            result
         });
+
         result.map_err(|error| self.recover(kind, &error, limit))
     }
 

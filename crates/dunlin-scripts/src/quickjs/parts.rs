@@ -48,7 +48,9 @@ struct Options {
 
 impl Parts {
     pub(crate) fn invalidate(&mut self) {
-        self.by_key.values_mut().for_each(|part| part.fresh = None);
+        for part in self.by_key.values_mut() {
+            part.fresh = None;
+        }
     }
 
     pub(crate) fn forget(&mut self, member: &Session) {

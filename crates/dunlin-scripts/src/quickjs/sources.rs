@@ -70,6 +70,7 @@ impl Sources {
         let entry =
             name_of(&path, &root).map_err(|problem| ScriptError::at(&entry.to_string_lossy(), problem))?;
         let previous = previous.filter(|previous| are_current(&previous.configs));
+
         let mut modules = BTreeMap::new();
         let mut unread = vec![entry.clone()];
         let mut stripper = Stripper::default();
@@ -190,6 +191,7 @@ fn resolve(
     if !specifier.starts_with("./") && !specifier.starts_with("../") {
         return Err("only `dunlin` and relative paths work".to_owned());
     }
+
     let path = from.with_file_name(specifier);
     // This also resolves symbolic links, which could lead out of the project.
     let found = path.canonicalize().map_err(|error| {
@@ -205,7 +207,10 @@ fn name_of(path: &Path, root: &Path) -> Result<String, String> {
         .map_err(|_| format!("it is outside the project's folder {}", root.display()))?;
     let is_module =
         name.extension().is_some_and(|found| ["ts", "mts", "js", "mjs"].iter().any(|known| found == *known));
-    Ok(name.to_str().filter(|_| is_module).ok_or("it is not a .ts or .js file")?.to_owned())
+    match name.to_str() {
+        Some(name) if is_module => Ok(name.to_owned()),
+        _ => Err("it is not a .ts or .js file".to_owned()),
+    }
 }
 
 /// Compiles a module without running it, and returns what it imports.

@@ -63,7 +63,9 @@ impl Stripper {
     /// [`ScriptError::Invalid`] with `name` and the line of what can't be compiled.
     pub fn strip(&mut self, name: &str, path: &Path, source: &str) -> Result<String, ScriptError> {
         let path = std::path::absolute(path).map_err(|error| ScriptError::at(name, error))?;
-        if let Some(known) = self.compiled.get(&path).filter(|known| known.source == source) {
+        if let Some(known) = self.compiled.get(&path)
+            && known.source == source
+        {
             return Ok(known.code.clone());
         }
 

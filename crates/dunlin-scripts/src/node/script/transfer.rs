@@ -78,7 +78,9 @@ impl NodeScript {
         }
 
         let has_nothing_pending = self.transfer.state.is_some() && matches!(drain, Drain::Responses);
-        if let Some(work) = self.drain_here(drain).filter(|_| !has_nothing_pending) {
+        if let Some(work) = self.drain_here(drain)
+            && !has_nothing_pending
+        {
             work.await;
         }
     }
