@@ -91,8 +91,9 @@ pub(crate) async fn run(args: &EraseArgs, out: &mut impl Write) -> Result<()> {
     let answered = answered.unwrap_or_else(|_| Err(anyhow!("no response within {:?}", args.timeout)));
     let (status, answer) =
         answered.with_context(|| format!("request to the server API at {} failed", masked_url(&args.api)))?;
-    let written = match (answer["count"].as_u64().filter(|_| status.is_success()), answer["message"].as_str())
-    {
+
+    let count = if status.is_success() { answer["count"].as_u64() } else { None };
+    let written = match (count, answer["message"].as_str()) {
         (Some(_), _) if args.json => writeln!(out, "{answer}"),
         (Some(count), _) => writeln!(out, "erased items: {count}"),
         (None, Some(message)) => {

@@ -110,7 +110,7 @@ impl Contents {
         if is_marked("Cargo.toml") {
             return Some(Self::Workspace);
         }
-        is_marked("README.md").then_some(Self::NpmPackages)
+        if is_marked("README.md") { Some(Self::NpmPackages) } else { None }
     }
 
     fn files(self) -> BTreeMap<String, String> {
@@ -164,9 +164,9 @@ pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
     }
 
     // Check everything before the first write, so that an error leaves the project on one version.
-    let copies = is_inside(folder, &project).then(|| Copies::find(&project));
+    let copies = if is_inside(folder, &project) { Some(Copies::find(&project)) } else { None };
     if !args.force {
-        check_replaceable(is_replacing.then_some(folder), copies.as_ref())?;
+        check_replaceable(if is_replacing { Some(folder) } else { None }, copies.as_ref())?;
     }
 
     let has_only_modules = !is_replacing && copies.as_ref().is_some_and(|copies| !copies.is_empty());

@@ -63,6 +63,7 @@ async fn copy(directory: &Path, url_file: &Path, merges: bool) -> Result<String>
     );
     // The store would create it.
     ensure!(directory.is_dir(), "{} is not a directory", directory.display());
+
     // If the directory is locked, the store logs advice for a second server, which doesn't apply here.
     let files = match with_default(NoSubscriber::default(), || FileStore::open(directory)) {
         Err(FileStoreError::InUse { .. }) => {
@@ -75,6 +76,7 @@ async fn copy(directory: &Path, url_file: &Path, merges: bool) -> Result<String>
         "{} has no saved rooms or channels; pass the node's `store.directory`",
         directory.display()
     );
+
     let postgres = Postgres::new(&read_text(url_file)?)?;
     postgres.prepare(true).await?;
     let Copied { rooms, channels, skipped, .. } =

@@ -56,7 +56,7 @@ impl Target {
             url: self.url.clone(),
             user: self.user()?,
             timeout: self.timeout(),
-            tls: is_tls.then(|| tls(self.tls_authority.as_deref())).transpose()?,
+            tls: if is_tls { Some(tls(self.tls_authority.as_deref())?) } else { None },
         })
     }
 

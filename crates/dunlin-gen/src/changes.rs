@@ -79,10 +79,12 @@ impl Comparison<'_> {
         if old.kind != new.kind {
             return self.add(true, place, &format!("{:?} became {:?}", old.kind, new.kind).to_lowercase());
         }
+
         let target = |route: &Route<Shape>| route.room.as_ref().map(|room| room.target);
         if target(old) != target(new) {
             self.add(true, place, "selects its room differently");
         }
+
         self.optional(&format!("{place}, payload"), Flow::Sent, old.payload.as_ref(), new.payload.as_ref());
         self.optional(&format!("{place}, answer"), Flow::Received, old.answer.as_ref(), new.answer.as_ref());
         self.entries(

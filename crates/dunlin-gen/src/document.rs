@@ -183,15 +183,18 @@ impl Document {
         prepare::prepare(&mut prepared);
         let written: Written = serde_path_to_error::deserialize(&prepared)
             .map_err(|error| invalid(error.path(), error.inner()))?;
+
         let reader = Reader::new(&written.defs, is_exact);
         let defs = reader.defs().map_err(|(name, error)| invalid(format!("$defs.{name}"), error))?;
         let read =
             |place: String, schema: &Value| reader.shape(schema).map_err(|error| invalid(place, error));
+
         let events = each(&written.events, |name, schema| read(format!("events.{name}"), schema))?;
         let rooms = each(&written.rooms, |name, room| {
             let parts = each(&room.parts, |part, schema| read(format!("rooms.{name}.parts.{part}"), schema))?;
             Ok(Room { has_many: room.has_many, parts })
         })?;
+
         let channels = each(&written.channels, |name, channel| {
             if let Some(event) = channel.events.iter().find(|event| !events.contains_key(*event)) {
                 return Err(invalid(
@@ -202,9 +205,11 @@ impl Document {
             let info = channel.info.as_ref().map(|schema| read(format!("channels.{name}.info"), schema));
             Ok(Channel { events: channel.events.clone(), info: info.transpose()? })
         })?;
+
         let routes = each(&written.routes, |name, route| {
             route.read(|key, schema| read(format!("routes.{name}.{key}"), schema))
         })?;
+
         Ok(Self { name: written.name, routes, events, rooms, channels, defs, json })
     }
 
@@ -232,12 +237,16 @@ impl Document {
     /// The routes without `in`, and the requests without `out`, such as "the payload of Chat.join".
     #[must_use]
     pub fn untyped(&self) -> Vec<String> {
-        let places = self.routes.iter().flat_map(|(name, route)| {
-            let payload = route.payload.is_none().then(|| format!("the payload of {name}"));
-            let answer = route.answer.is_none() && route.kind == Kind::Request;
-            payload.into_iter().chain(answer.then(|| format!("the answer of {name}")))
-        });
-        places.collect()
+        let mut places = Vec::new();
+        for (name, route) in &self.routes {
+            if route.payload.is_none() {
+                places.push(format!("the payload of {name}"));
+            }
+            if route.answer.is_none() && route.kind == Kind::Request {
+                places.push(format!("the answer of {name}"));
+            }
+        }
+        places
     }
 
     /// The schema of the event `name`; any value for an unknown one.

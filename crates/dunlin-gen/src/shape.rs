@@ -154,7 +154,8 @@ impl Shape {
             Self::Named(name) => defs.get(name)?.shape.rules(alternative, defs),
             Self::Union(variants) => variants.iter().find_map(|one| one.shape.rules(alternative, defs)),
             Self::Ruled(inner, own) => Some(inner.rules(alternative, defs)?.into_iter().chain(own).collect()),
-            _ => std::ptr::eq(self, alternative).then(BTreeSet::new),
+            _ if std::ptr::eq(self, alternative) => Some(BTreeSet::new()),
+            _ => None,
         }
     }
 }
@@ -162,10 +163,16 @@ impl Shape {
 /// Calls `visit` for each object in a JSON value, outer ones first.
 pub(crate) fn for_each_object(value: &mut Value, visit: &mut impl FnMut(&mut Map<String, Value>)) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| for_each_object(item, visit)),
+        Value::Array(items) => {
+            for item in items {
+                for_each_object(item, visit);
+            }
+        }
         Value::Object(fields) => {
             visit(fields);
-            fields.values_mut().for_each(|field| for_each_object(field, visit));
+            for field in fields.values_mut() {
+                for_each_object(field, visit);
+            }
         }
         _ => {}
     }

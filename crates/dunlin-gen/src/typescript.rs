@@ -96,6 +96,7 @@ impl Writer<'_> {
         let section = self.inner();
         let entry = self.inner().inner();
         let synced = Self { is_readonly: true, ..entry.inner() };
+
         let of_kind = |kind| routes.iter().filter(move |(_, route)| route.kind == kind);
         let requests = of_kind(Kind::Request)
             .map(|(name, route)| entry.line(&route.docs, name, &entry.request(name, route)));
@@ -105,6 +106,7 @@ impl Writer<'_> {
             let prefix = if CLIENT_EVENTS.contains(&name.as_str()) { "push:" } else { "" };
             entry.line("", &format!("{prefix}{name}"), &entry.shape(shape))
         });
+
         let rooms = rooms.iter().map(|(name, room)| {
             let parts = room.parts.iter().map(|(name, part)| synced.line("", name, &synced.shape(part)));
             entry.line("", name, &entry.block(parts))
@@ -123,6 +125,7 @@ impl Writer<'_> {
                 &entry.block([field.line("", "events", &field.block(events)), field.line("", "info", &info)]),
             )
         });
+
         let sections = [
             ("requests", section.block(requests)),
             ("notifies", section.block(notifies)),
@@ -143,10 +146,12 @@ impl Writer<'_> {
             let docs = if of.docs.is_empty() { of.name.clone() } else { format!("{}: {}", of.name, of.docs) };
             error.line(&docs, &code.to_string(), &details)
         });
+
         let room = route.room.as_ref().map(|room| {
             let service = literal(&name.rsplit_once('.').map_or(name, |(service, _)| service).into());
             field.line("", "room", &format!("{{ service: {service}; enters: {} }}", room.target.enters()))
         });
+
         let lines = [
             field.line("", "in", &field.payload(route)),
             field.line("", "out", &field.shape(route.answer.as_ref().unwrap_or(&Shape::Any))),
@@ -202,9 +207,12 @@ impl Writer<'_> {
     fn object(&self, Object { fields, others, .. }: &Object) -> String {
         let inner = self.inner();
         let readonly = if self.is_readonly { "readonly " } else { "" };
-        if let Some(values) = others.as_ref().filter(|_| fields.is_empty()) {
+        if let Some(values) = others.as_ref()
+            && fields.is_empty()
+        {
             return format!("{{ {readonly}[key: string]: {} }}", self.shape(values));
         }
+
         let fields = fields.iter().map(|(name, field)| {
             let optional = if field.is_required { "" } else { "?" };
             let docs = inner.docs(&field.docs);
@@ -223,6 +231,7 @@ impl Writer<'_> {
             };
             object.fields.iter().filter(|(_, field)| field.is_tag).collect()
         };
+
         // A tag with a default is optional in its type, but the union needs it.
         let is_tagged = variants.iter().filter(|one| !tags(one).is_empty()).count() > 1;
         let write = |writer: &Self, one: &Variant| {
@@ -231,12 +240,14 @@ impl Writer<'_> {
                 .map(|(name, field)| format!(" & {{ {}: {} }}", key(name), writer.shape(&field.shape)));
             writer.shape(&one.shape) + &required.collect::<String>()
         };
+
         let is_short = |variant: &Variant| variant.docs.is_empty() && !write(self, variant).contains('\n');
         if variants.is_empty() {
             return "never".to_owned();
         } else if variants.iter().all(is_short) {
             return variants.iter().map(|variant| write(self, variant)).collect::<Vec<_>>().join(" | ");
         }
+
         let bar = self.inner();
         let inner = self.inner().inner();
         let lines = variants
@@ -296,13 +307,16 @@ fn names(document: &Document) -> BTreeMap<&str, String> {
             && !name.starts_with(char::is_numeric)
             && !RESERVED.split(' ').any(|word| word == name)
     };
+
     let mut taken: BTreeSet<_> = document.defs.keys().cloned().collect();
     let names = document.defs.keys().map(|name| {
         if is_valid(name) {
             return (name.as_str(), name.clone());
         }
         let mut identifier = name.replace(|letter: char| !letter.is_ascii_alphanumeric(), "_");
-        identifier.insert_str(0, if identifier.starts_with(char::is_numeric) { "_" } else { "" });
+        if identifier.starts_with(char::is_numeric) {
+            identifier.insert(0, '_');
+        }
         while !is_valid(&identifier) || !taken.insert(identifier.clone()) {
             identifier.push('_');
         }

@@ -47,6 +47,7 @@ pub(crate) fn wide_integers(document: &Document) -> Vec<String> {
                 fields.insert(name);
             }
         });
+
         if !fields.is_empty() {
             lines.insert(format!(
                 "{place} has integers of 64 bits or more ({}), which JavaScript rounds above 2^53; \
@@ -55,6 +56,7 @@ pub(crate) fn wide_integers(document: &Document) -> Vec<String> {
             ));
         }
     }
+
     lines.iter().map(|line| comment_lines(line).join(" ")).collect()
 }
 
@@ -62,10 +64,16 @@ pub(crate) fn wide_integers(document: &Document) -> Vec<String> {
 fn visit<'a>(shape: &'a Shape, field: &'a str, found: &mut impl FnMut(&'a Shape, &'a str)) {
     found(shape, field);
     if let Shape::Object(object) = shape {
-        object.fields.iter().for_each(|(name, inner)| visit(&inner.shape, name, found));
-        object.others.iter().for_each(|inner| visit(inner, field, found));
+        for (name, inner) in &object.fields {
+            visit(&inner.shape, name, found);
+        }
+        if let Some(inner) = &object.others {
+            visit(inner, field, found);
+        }
     } else {
-        shape.children().into_iter().for_each(|inner| visit(inner, field, found));
+        for inner in shape.children() {
+            visit(inner, field, found);
+        }
     }
 }
 

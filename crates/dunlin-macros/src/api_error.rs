@@ -88,6 +88,7 @@ fn conversion(name: &Ident, variant: &Variant, code: u32) -> Result<TokenStream>
     let message = docs.lines().take_while(|line| !line.trim().is_empty()).collect::<Vec<_>>().join(" ");
     let message = if message.is_empty() { ident.unraw().to_string() } else { message };
     let error = quote!(__dunlin::Error::new(#code, #message));
+
     Ok(match &variant.fields {
         fields if fields.is_empty() => quote!(#name::#ident { .. } => #error,),
         Fields::Unnamed(fields) if fields.unnamed.len() == 1 => {

@@ -28,12 +28,14 @@ impl Parse for EventArgs {
         if route.value().is_empty() || route.value().len() > ROUTE_LEN_MAX {
             return Err(Error::new(route.span(), format!("a route must be 1 to {ROUTE_LEN_MAX} bytes long")));
         }
+
         let mut args = Self { route, key: None, is_protobuf: false, krate: CratePath::default() };
         while !input.is_empty() {
             input.parse::<Token![,]>()?;
             if input.is_empty() {
                 break;
             }
+
             let option = input.call(Ident::parse_any)?;
             if option == "key" {
                 input.parse::<Token![=]>()?;

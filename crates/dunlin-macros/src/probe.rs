@@ -23,10 +23,9 @@ pub(crate) fn probed_type(usage: &str, ty: &Type) -> TokenStream {
 fn nameable(ty: TokenStream) -> Option<TokenStream> {
     let mut is_lifetime = false;
     let tokens = ty.into_iter().map(|token| {
-        let follows_quote = std::mem::replace(
-            &mut is_lifetime,
-            matches!(&token, TokenTree::Punct(mark) if mark.as_char() == '\''),
-        );
+        let follows_quote = is_lifetime;
+        is_lifetime = matches!(&token, TokenTree::Punct(mark) if mark.as_char() == '\'');
+
         match token {
             TokenTree::Ident(name) if name == "impl" => None,
             TokenTree::Ident(name) if follows_quote && name != "static" => {

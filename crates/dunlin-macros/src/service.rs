@@ -41,6 +41,7 @@ pub(crate) fn expand(options: TokenStream, block: &TokenStream) -> TokenStream {
     let mut mistakes = Mistakes::default();
     let mut options = mistakes.take(syn::parse2::<ServiceOptions>(options)).unwrap_or_default();
     mistakes.0.append(&mut options.mistakes);
+
     let mut block = match syn::parse2::<ItemImpl>(block.clone()) {
         Ok(block) => block,
         Err(error) => {
@@ -57,11 +58,15 @@ pub(crate) fn expand(options: TokenStream, block: &TokenStream) -> TokenStream {
         let errors = mistakes.into_compile_errors();
         return quote!(#block #errors);
     }
+
     let methods = method::take_all(&mut block, &options, &mut mistakes);
     // An invalid part would look like a missing one.
-    if let Some(room) = options.room.as_ref().filter(|_| mistakes.0.is_empty()) {
+    if let Some(room) = options.room.as_ref()
+        && mistakes.0.is_empty()
+    {
         mistakes.take(room.check_sync_every(&methods));
     }
+
     let service = expand::service(&block, &options, &methods, &mut mistakes);
     let errors = mistakes.into_compile_errors();
     quote!(#block #service #errors)

@@ -42,14 +42,16 @@ pub(super) async fn connect(
     rate: u32,
     progress: &ProgressBar,
 ) -> Result<Result<Vec<Connection>, Failure>> {
-    let room = Arc::new(Semaphore::new(CONNECTING_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTING_MAX));
     let begin = Instant::now();
     let mut connecting = JoinSet::new();
     let mut members = Vec::new();
+
     for n in 0..count {
         let at = begin + Duration::from_secs_f64(f64::from(n) / f64::from(rate));
         tokio::time::sleep_until(at).await;
-        let permit = Arc::clone(&room).acquire_owned().await.context("the semaphore is closed")?;
+        let permit = Arc::clone(&permits).acquire_owned().await.context("the semaphore is closed")?;
+
         let mut builder = target
             .builder()
             .without_reconnect()
@@ -63,6 +65,7 @@ pub(super) async fn connect(
             drop(permit);
             client.map(|client| Connection { client, pushes })
         });
+
         while let Some(connected) = connecting.try_join_next() {
             match connected.context("a connecting client panicked")? {
                 Ok(member) => members.push(member),
@@ -71,6 +74,7 @@ pub(super) async fn connect(
         }
         progress.set_position(members.len().try_into().unwrap_or(u64::MAX));
     }
+
     while let Some(connected) = connecting.join_next().await {
         match connected.context("a connecting client panicked")? {
             Ok(member) => members.push(member),

@@ -125,6 +125,7 @@ impl Worker<'_> {
         let client = self.connection.client.clone();
         let mut closed = pin!(client.closed());
         let mut is_dropped = false;
+
         loop {
             while !is_dropped && !load.is_over() && waiting.len() < plan.in_flight {
                 let Some(due) = next_due(&mut timetable, load.now()) else { break };
@@ -136,6 +137,7 @@ impl Worker<'_> {
             if waiting.is_empty() && (is_dropped || load.is_over()) {
                 break;
             }
+
             tokio::select! {
                 Some((outcome, due)) = waiting.next(), if !waiting.is_empty() => {
                     is_dropped |= matches!(outcome, Outcome::Disconnected | Outcome::Unsent { .. });
@@ -148,6 +150,7 @@ impl Worker<'_> {
                 () = load.calls[index].notified() => {}
             }
         }
+
         self.leave(timetable, is_dropped).await;
     }
 
@@ -166,6 +169,7 @@ impl Worker<'_> {
         let plan = &load.plan;
         let mut timetable = load.timetable(index);
         let mut is_dropped = false;
+
         while !is_dropped && !load.is_over() {
             let Some(due) = next_due(&mut timetable, load.now()) else {
                 tokio::select! {
@@ -174,16 +178,19 @@ impl Worker<'_> {
                 }
                 continue;
             };
+
             match self.connection.client.notify_raw(&plan.route, plan.body.clone()).await {
                 Ok(()) if load.is_measured(due) => load.count(index).send(plan.body.len()),
                 Ok(()) => {}
                 Err(NotifyError::TimedOut { .. }) => self.end(Outcome::TimedOut, due),
                 Err(_) => is_dropped = true,
             }
+
             while let Some(push) = self.connection.pushes.try_recv() {
                 self.push(push.payload.len());
             }
         }
+
         self.leave(timetable, is_dropped).await;
     }
 

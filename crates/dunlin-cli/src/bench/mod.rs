@@ -55,20 +55,24 @@ pub(crate) fn run(args: &BenchArgs, out: &mut impl Write) -> Result<ExitCode> {
         Ok(plan) => plan,
         Err(failure) => return failure.report(is_json, &mut stderr()),
     };
+
     // The quick start installs such a build.
     if cfg!(debug_assertions) && stderr().is_terminal() {
         writeln!(stderr(), "warning: {UNOPTIMIZED}").context(OutputClosed)?;
     }
     clients::make_room(plan.clients)?;
+
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let threads = args.threads.map_or(cores.min(THREADS_DEFAULT_MAX), usize::from);
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime =
         builder.worker_threads(threads).enable_all().build().context("cannot start the async runtime")?;
+
     let (plan, counts) = match runtime.block_on(measure(args, plan, threads))? {
         Ok(measured) => measured,
         Err(failure) => return failure.report(is_json, &mut stderr()),
     };
+
     let report = Report { url: &masked_url(&args.target.url), plan: &plan, counts: &counts };
     let written = if is_json { writeln!(out, "{}", report.json()) } else { write!(out, "{report}") };
     written.context(OutputClosed)?;
@@ -90,22 +94,26 @@ async fn measure(args: &BenchArgs, plan: Plan, threads: usize) -> Result<Result<
         Ok(target) => target,
         Err(failure) => return Ok(Err(failure)),
     };
+
     let members = clients::connect(&target, plan.clients, args.connect_rate, &progress).await?;
     progress.finish_and_clear();
     let members = match members {
         Ok(members) => members,
         Err(failure) => return Ok(Err(failure)),
     };
+
     let load = Arc::new(Load::new(plan, threads)?);
     let ticker = ticker::start(Arc::downgrade(&load))?;
     let mut running = JoinSet::new();
     for (index, Connection { client, pushes }) in members.into_iter().enumerate() {
         running.spawn(Arc::clone(&load).run(index, Connection { client, pushes }));
     }
+
     let end = u64::try_from(load.plan.end().as_millis()).unwrap_or(u64::MAX);
     let progress = self::progress(end, "measuring   {bar:20} {wide_msg}");
     let showing = tokio::spawn(show(Arc::clone(&load), progress.clone()));
     let mut interrupts = signal(SignalKind::interrupt()).context("cannot install signal handlers")?;
+
     loop {
         tokio::select! {
             ended = running.join_next() => match ended {
@@ -119,10 +127,12 @@ async fn measure(args: &BenchArgs, plan: Plan, threads: usize) -> Result<Result<
             }
         }
     }
+
     showing.abort();
     progress.finish_and_clear();
     let plan = load.plan.until(load.end());
     let counts = load.counts()?;
+    // The ticker has only a weak reference, so this ends it even after an interrupt.
     drop(load);
     if ticker.join().is_err() {
         anyhow::bail!("the scheduler thread panicked");
@@ -136,6 +146,7 @@ async fn show(load: Arc<Load>, progress: ProgressBar) {
         tokio::time::sleep(PROGRESS_STEP).await;
         let passed = load.begin.elapsed();
         progress.set_position(u64::try_from(passed.as_millis()).unwrap_or(u64::MAX));
+
         let Ok(counts) = load.counts() else { return };
         let stage = match passed {
             passed if passed < load.plan.warmup => "warm-up",

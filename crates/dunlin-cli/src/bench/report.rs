@@ -43,13 +43,16 @@ impl Report<'_> {
         if counts.other_errors > 0 {
             errors.insert("other".to_owned(), counts.other_errors.into());
         }
+
         let mut latency = serde_json::Map::new();
         for (name, quantile) in QUANTILES {
             latency.insert(name.to_owned(), counts.times_us.value_at_quantile(quantile).into());
         }
         latency.insert("max".to_owned(), counts.times_us.max().into());
         latency.insert("mean".to_owned(), counts.times_us.mean().round().into());
-        let has_times = !counts.times_us.is_empty();
+
+        let latency = if counts.times_us.is_empty() { None } else { Some(latency) };
+
         json!({
             "url": url,
             "kind": plan.kind.name(),
@@ -70,7 +73,7 @@ impl Report<'_> {
             "pushes": counts.pushes,
             "body_bytes_out": counts.bytes_out,
             "body_bytes_in": counts.bytes_in,
-            "latency_us": has_times.then_some(latency),
+            "latency_us": latency,
         })
     }
 
@@ -94,6 +97,7 @@ impl Report<'_> {
                 plan.route, plan.in_flight
             )?,
         }
+
         row(
             f,
             "measured",
@@ -125,6 +129,7 @@ impl Report<'_> {
             }
             Kind::Idle => {}
         }
+
         if counts.unsent > 0 {
             let unsent = counts.unsent;
             row(
@@ -140,6 +145,7 @@ impl Report<'_> {
             let unsent = counts.unsent_disconnected;
             row(f, "unsent", format_args!("{unsent} scheduled requests, because the connection had closed"))?;
         }
+
         let held = u64::from(plan.clients).saturating_sub(counts.dropped);
         row(f, "clients", format_args!("{held} of {} connected until the end", plan.clients))?;
         row(f, "bodies", format_args!("{} out, {} in", bytes(counts.bytes_out), bytes(counts.bytes_in)))?;

@@ -17,32 +17,37 @@ const NAP_MAX: Duration = Duration::from_millis(100);
 /// Starts the thread. It notifies clients when their requests are due, and all clients at the end of the run.
 /// It ends early if the load is dropped.
 pub(super) fn start(load: Weak<Load>) -> Result<JoinHandle<()>> {
-    Builder::new()
-        .name("ticker".to_owned())
-        .spawn(move || {
-            let mut n = 0;
-            while let Some(load) = load.upgrade() {
-                let end = load.end();
-                let next = match load.plan.schedule {
-                    Some(schedule) => schedule.at(n).min(end),
-                    None => end,
-                };
-                let left = next.saturating_sub(load.begin.elapsed());
-                if !left.is_zero() {
-                    drop(load);
-                    sleep(left.min(NAP_MAX));
-                    continue;
-                }
-                if next == end {
-                    load.calls.iter().for_each(tokio::sync::Notify::notify_one);
-                    return;
-                }
-                if let Some(call) = load.plan.schedule.and_then(|schedule| load.calls.get(schedule.client(n)))
-                {
-                    call.notify_one();
-                }
-                n += 1;
+    Builder::new().name("ticker".to_owned()).spawn(move || tick(&load)).context("cannot start a thread")
+}
+
+/// Wakes each client when its call is due, and all of them at the end of the run.
+fn tick(load: &Weak<Load>) {
+    let mut n = 0;
+    while let Some(load) = load.upgrade() {
+        let end = load.end();
+        let next = match load.plan.schedule {
+            Some(schedule) => schedule.at(n).min(end),
+            None => end,
+        };
+
+        let left = next.saturating_sub(load.begin.elapsed());
+        if !left.is_zero() {
+            drop(load);
+            sleep(left.min(NAP_MAX));
+            continue;
+        }
+
+        if next == end {
+            for call in &load.calls {
+                call.notify_one();
             }
-        })
-        .context("cannot start a thread")
+            return;
+        }
+        if let Some(schedule) = load.plan.schedule
+            && let Some(call) = load.calls.get(schedule.client(n))
+        {
+            call.notify_one();
+        }
+        n += 1;
+    }
 }

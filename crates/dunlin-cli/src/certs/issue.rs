@@ -81,12 +81,13 @@ impl Authority {
         days: u16,
         now: OffsetDateTime,
     ) -> Result<Pair> {
-        let own_name = (purpose == Purpose::Node).then_some(NODE_NAME);
+        let own_name = if purpose == Purpose::Node { Some(NODE_NAME) } else { None };
         let names = own_name.into_iter().chain(LOCAL_NAMES).chain(more_names.iter().map(String::as_str));
         let names: Vec<String> = names.map(str::to_owned).collect();
         for name in more_names {
             ensure!(is_name(name), "`{name}` is not a host name or address; write it without a port");
         }
+
         let mut params = CertificateParams::new(names).context("invalid certificate names")?;
         params.distinguished_name = distinguished_name(match purpose {
             Purpose::Node => "dunlin node, for development",
@@ -99,6 +100,7 @@ impl Authority {
             Purpose::Gate => vec![ExtendedKeyUsagePurpose::ServerAuth],
         };
         params.use_authority_key_identifier_extension = true;
+
         let key = new_key()?;
         let certificate = params.signed_by(&key, &self.issuer).context("cannot sign the certificate")?;
         self.check(certificate.der(), now)?;

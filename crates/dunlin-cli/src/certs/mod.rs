@@ -77,6 +77,7 @@ pub(crate) struct CreatedFiles {
 pub(crate) fn create(args: &CertsArgs) -> Result<CreatedFiles> {
     let dir = std::path::absolute(&args.dir).context("invalid directory")?;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
+
     let present = files::existing(&dir, LEAVES.map(|(stem, _)| stem));
     if !present.is_empty() && !args.force {
         bail!(
@@ -85,11 +86,13 @@ pub(crate) fn create(args: &CertsArgs) -> Result<CreatedFiles> {
             dir.display()
         );
     }
+
     let now = OffsetDateTime::now_utc();
     let (authority, is_authority_new) = authority(&dir, now)?;
     // Issue all certificates before writing any, so that an invalid name changes nothing.
     let issue = |(stem, purpose)| anyhow::Ok((stem, authority.issue(purpose, &args.san, args.days, now)?));
     let leaves = LEAVES.into_iter().map(issue).collect::<Result<Vec<_>>>()?;
+
     let existing = if args.force { Existing::Replace } else { Existing::Refuse };
     if is_authority_new {
         write(&dir, "ca", authority.pair(), Existing::Refuse)?;
@@ -134,11 +137,13 @@ impl fmt::Display for CreatedFiles {
         let Self { dir, is_authority_new, days } = self;
         let path = |name: &str| quoted(&dir.join(name));
         let authority = if *is_authority_new { "new, valid for ten years" } else { "unchanged" };
+
         writeln!(f, "FOR DEVELOPMENT ONLY: anyone who can read ca.key can add nodes to your cluster.\n")?;
         writeln!(f, "In {}:", dir.display())?;
         writeln!(f, "  ca.pem    ca.key     the CA, {authority}")?;
         writeln!(f, "  node.pem  node.key   for nodes and for commands such as `dunlin nodes`, {days} days")?;
         writeln!(f, "  gate.pem  gate.key   for clients and browsers, {days} days\n")?;
+
         writeln!(f, "In every node's dunlin.toml:\n")?;
         writeln!(
             f,
@@ -148,6 +153,7 @@ impl fmt::Display for CreatedFiles {
         )?;
         writeln!(f, "[cluster.tls]\nauthority = {}", path("ca.pem"))?;
         writeln!(f, "certificate = {}\nkey = {}\n", path("node.pem"), path("node.key"))?;
+
         let ca = dir.join("ca.pem");
         writeln!(f, "Try it:\n  dunlin client wss://localhost:3250/ --tls-authority {}", ca.display())
     }

@@ -29,13 +29,15 @@ pub(super) async fn run(
 ) -> Result<Result<(), Failure>> {
     let time_over = sleep(target.timeout.unwrap_or(Duration::MAX));
     tokio::pin!(time_over);
+
     let mut channel = match subscribe(client, args, target.timeout.unwrap_or(TIMEOUT_DEFAULT)).await {
         Ok(channel) => channel,
         Err(failure) => return Ok(Err(failure)),
     };
-    let mut presence = args.presence.then(|| channel.presence());
+    let mut presence = if args.presence { Some(channel.presence()) } else { None };
     let mut states = client.watch_state();
     let mut count = 0;
+
     while args.count.is_none_or(|wanted| count < wanted) {
         let line = tokio::select! {
             event = channel.next_event() => match event {
@@ -63,10 +65,13 @@ pub(super) async fn run(
 }
 
 async fn subscribe(client: &Client, args: &Subscribe, time: Duration) -> Result<Subscription, Failure> {
-    let options =
+    let mut options =
         SubscribeOptions::new().last(args.last.unwrap_or(0)).data(args.data.clone().unwrap_or_default());
-    let channel =
-        client.channel(&args.channel, args.since.into_iter().fold(options, SubscribeOptions::since));
+    if let Some(since) = args.since {
+        options = options.since(since);
+    }
+
+    let channel = client.channel(&args.channel, options);
     let ready =
         timeout(time, channel.ready()).await.map_err(|_| Failure::not_subscribed(&channel, client, time))?;
     ready.map_err(|error| Failure::subscription(&error, client))?;
@@ -105,6 +110,7 @@ fn format_event(event: &SubscriptionEvent, is_json: bool) -> Option<String> {
         }
         _ => return None,
     };
+
     Some(if is_json { json.to_string() } else { text })
 }
 

@@ -139,8 +139,8 @@ impl Failure {
     /// A failure of the call that enters the room, or of the implicit `$sync` call.
     fn of_route(route: &str, error: &RequestError) -> Self {
         let mut failure = Self::request(error);
-        failure.message += match error.server().filter(|_| route.ends_with(".$sync")).map(|error| error.code)
-        {
+        let code = if route.ends_with(".$sync") { error.server().map(|error| error.code) } else { None };
+        failure.message += match code {
             Some(404) => "; does the service have `#[synced]` parts?",
             Some(409) => "; the route must enter a room, and --room must be that room's key",
             _ => "",
@@ -174,6 +174,7 @@ impl Failure {
             let error = json!({ "kind": kind, "code": code, "message": message, "details": details });
             return printable(&json!({ "error": error }).to_string());
         }
+
         let code = match code {
             Some(Value::String(word)) => format!("error {word}"),
             Some(number) => format!("error {number}"),

@@ -51,8 +51,9 @@ impl<'a, Out: Write> View<'a, Out> {
         let mut value = Value::Null;
         let mut count = 0;
         let is_enough = |count| limits.count.is_none_or(|wanted| count >= wanted);
+
         while limits.count.is_none_or(|wanted| count < wanted) {
-            let time_max = limits.time.or_else(|| (count == 0).then_some(TIMEOUT_DEFAULT));
+            let time_max = if count == 0 { limits.time.or(Some(TIMEOUT_DEFAULT)) } else { limits.time };
             let left = time_max.map_or(Duration::MAX, |time| time.saturating_sub(began.elapsed()));
             match (left.is_zero(), count) {
                 (true, 0) => return Ok(Err(Failure::no_state(&room))),
@@ -60,6 +61,7 @@ impl<'a, Out: Write> View<'a, Out> {
                 (true, _) => return Ok(Err(Failure::too_few(count, limits.count.unwrap_or(0), "values"))),
                 (false, _) => {}
             }
+
             tokio::select! {
                 changed = room.changed() => match changed {
                     Ok(changed) => {
@@ -93,11 +95,13 @@ impl<'a, Out: Write> View<'a, Out> {
     /// Replaces the lines on the terminal.
     fn draw(&mut self, room: &Synced<Value>, value: &Value) -> Result<()> {
         let Some((size, time)) = self.size.zip(room.time()) else { return Ok(()) };
+
         let status = match room.end() {
             Some(end) => format!("ended: {end}"),
             None if room.is_live() => format!("live, room time {:.1} s; Ctrl-C quits", time.as_secs_f64()),
             None => "not live, waiting for the room; Ctrl-C quits".to_owned(),
         };
+
         // Reserve one row each for the status and the cursor.
         let Size { columns, rows } = size();
         let mut lines = outline(value, Size { columns, rows: rows.saturating_sub(2) });
@@ -105,6 +109,7 @@ impl<'a, Out: Write> View<'a, Out> {
         if lines == self.shown {
             return Ok(());
         }
+
         let up = if self.shown.is_empty() { String::new() } else { format!("\x1b[{}F", self.shown.len()) };
         // Disable wrapping while drawing, so that even a line with wide characters takes one row.
         self.write(&format!("{up}\x1b[?7l\x1b[K{}\n\x1b[J\x1b[?7h", lines.join("\n\x1b[K")))?;

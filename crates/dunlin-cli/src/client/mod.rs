@@ -45,10 +45,11 @@ pub(crate) async fn run(args: &ClientArgs) -> Result<ExitCode> {
     let is_json = args.target.json;
     if let Some(command) = &args.command {
         let size: fn() -> _ = terminal::size;
-        let size = (stdout().is_terminal() && !is_json).then_some(size);
+        let size = if stdout().is_terminal() && !is_json { Some(size) } else { None };
         let done = once::run(args, command, &mut stdout(), size).await?;
         return once::finish(done, is_json, &mut stderr());
     }
+
     let mut routes = args.routes.as_deref().map(Routes::read).transpose()?.unwrap_or_default();
     let is_prompting = terminal::is_prompting();
     let connected = match connect(args, is_prompting).await {
@@ -57,11 +58,12 @@ pub(crate) async fn run(args: &ClientArgs) -> Result<ExitCode> {
     };
     routes.add_of_server(&connected.0);
     let routes = Arc::new(Mutex::new(routes));
+
     let output = Output { is_json, is_raw: args.raw };
     let failure = if is_prompting {
         let End { failure, is_lost } = prompt(args, connected, routes, output).await?;
         // The user has seen the other failures at the prompt.
-        failure.filter(|_| is_lost)
+        if is_lost { failure } else { None }
     } else {
         let session = Session::new(connected, routes, output, stdout(), stderr());
         session.run(terminal::read_lines()?).await?.failure
@@ -93,6 +95,7 @@ async fn prompt(
         known => format!("{known} known routes"),
     };
     writeln!(stdout(), "connected to {url}; {known}; `help` lists the commands").context(OutputClosed)?;
+
     let Prompt { lines, screen, before } = Prompt::start(Arc::clone(&routes), args.history.clone())?;
     let session = Session::new(connected, routes, output, screen.clone(), screen);
     let end = session.run(lines).await;

@@ -37,6 +37,7 @@ pub(super) async fn run(
         }
         ClientCommand::Watch { .. } | ClientCommand::Subscribe(_) => bytes::Bytes::new(),
     };
+
     let mut builder = match args.target.prepared() {
         Ok(target) => target.builder(),
         Err(failure) => return Ok(Err(failure)),
@@ -55,10 +56,12 @@ pub(super) async fn run(
         ClientCommand::Watch { route: None, .. } => Some(builder.subscribe_all()),
         _ => None,
     };
+
     let client = match builder.connect().await {
         Ok(client) => client,
         Err(error) => return Ok(Err(Failure::connect(&error))),
     };
+
     let done = match (command, pushes) {
         (ClientCommand::Watch { count, .. }, Some(pushes)) => {
             watch(args, &client, pushes, *count, out).await?
@@ -81,6 +84,7 @@ pub(super) async fn run(
         },
         (ClientCommand::Watch { .. }, None) => Ok(()),
     };
+
     // Closing flushes queued messages.
     client.close().await;
     Ok(done)
@@ -105,6 +109,7 @@ async fn watch(
 ) -> Result<Result<(), Failure>> {
     let deadline = args.target.timeout.map(|time| Instant::now() + time);
     let mut count = 0;
+
     while wanted.is_none_or(|wanted| count < wanted) {
         let next = match deadline {
             None => pushes.recv().await,
@@ -116,11 +121,13 @@ async fn watch(
             },
         };
         let Some(push) = next else { return Ok(Err(Failure::closed(&client.closed().await))) };
+
         count += 1;
         writeln!(out, "{}", format_push(&push, args.target.json))
             .and_then(|()| out.flush())
             .context(OutputClosed)?;
     }
+
     if pushes.dropped() > 0 {
         tracing::warn!(
             dropped = pushes.dropped(),

@@ -106,6 +106,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
                 }
             }
         }
+
         self.client.close().await;
         Ok(End { failure: self.failure, is_lost: false })
     }
@@ -119,6 +120,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
                 return Ok(false);
             }
         };
+
         match line {
             Line::Nothing => {}
             Line::Quit => return Ok(true),
@@ -136,6 +138,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
     async fn request(&mut self, route: &str, body: String) -> Result<()> {
         let Some(body) = self.checked(body)? else { return Ok(()) };
         self.remember(route);
+
         let client = self.client.clone();
         let answer = client.request_raw(route, body);
         tokio::pin!(answer);
@@ -147,6 +150,7 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
                 answer = &mut answer => break answer,
             }
         };
+
         match answer {
             Ok(answer) if self.output.is_json => {
                 let line = json!({ "answer": route, "body": as_value(&answer) }).to_string();
@@ -180,7 +184,9 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
     }
 
     fn show_change(&mut self, changed: Result<Value, SyncError>) -> Result<()> {
-        self.room.take_if(|_| changed.is_err());
+        if changed.is_err() {
+            self.room = None;
+        }
         match changed {
             Ok(value) if self.output.is_json => self.show(&json!({ "state": value }).to_string()),
             Ok(value) => self.show(&format!("state {value}")),

@@ -36,8 +36,10 @@ pub(super) fn is_prompting() -> bool {
 
 /// Returns the size of the terminal on standard output, or 80 by 24 if it reports none.
 pub(super) fn size() -> Size {
-    let size = tcgetwinsize(stdout()).ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
-    let (columns, rows) = size.map_or((80, 24), |size| (size.ws_col, size.ws_row));
+    let (columns, rows) = match tcgetwinsize(stdout()) {
+        Ok(size) if size.ws_col > 0 && size.ws_row > 0 => (size.ws_col, size.ws_row),
+        _ => (80, 24),
+    };
     Size { columns: columns.into(), rows: rows.into() }
 }
 
@@ -89,9 +91,12 @@ impl Prompt {
         let mut editor: Editor<Completion, FileHistory> =
             Editor::with_config(config).context("cannot open a prompt on the terminal")?;
         editor.set_helper(Some(Completion { routes }));
-        if let Some(path) = history.as_deref().filter(|path| path.exists()) {
+        if let Some(path) = history.as_deref()
+            && path.exists()
+        {
             editor.load_history(path).with_context(|| format!("cannot read {}", path.display()))?;
         }
+
         let printer = editor.create_external_printer().context("cannot open a prompt on the terminal")?;
         let screen = Screen { printer: Arc::new(Mutex::new(Box::new(printer))), line: Vec::new() };
         let (sender, lines) = mpsc::channel(1);
@@ -125,6 +130,7 @@ fn prompt(
                 false
             }
         };
+
         if let Some(path) = history
             && let Err(error) = editor.save_history(path)
         {

@@ -55,6 +55,7 @@ pub(super) async fn run(
             !stdout().is_terminal(),
             "a backup is binary; redirect standard output to a file or a program"
         );
+
         let summary = receive(registry, args.stale, out).await?;
         out.flush().context(OutputClosed)?;
         // Standard output contains only the backup.
@@ -72,6 +73,7 @@ async fn write(registry: &RemoteRegistry, args: &BackupArgs) -> Result<ImageSumm
     let name = args.file.display();
     let is_there = path.symlink_metadata().is_ok();
     ensure!(args.force || !is_there, "{name} already exists; use --force to overwrite it");
+
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let cannot_write = || format!("cannot write {name}");
     // Readable only by its owner, and deleted unless it is renamed.
@@ -81,9 +83,11 @@ async fn write(registry: &RemoteRegistry, args: &BackupArgs) -> Result<ImageSumm
         received = receive(registry, args.stale, &mut file) => received?,
         _ = tokio::signal::ctrl_c() => bail!("interrupted before {name} was complete"),
     };
+
     file.as_file().sync_all().with_context(cannot_write)?;
     let named = if args.force { file.persist(path) } else { file.persist_noclobber(path) };
     named.map_err(|error| error.error).with_context(cannot_write)?;
+    // The new name survives a crash only once its directory is synced.
     File::open(dir).and_then(|dir| dir.sync_all()).with_context(cannot_write)?;
     Ok(summary)
 }
@@ -122,6 +126,7 @@ fn report(summary: &ImageSummary, args: &BackupArgs, out: &mut impl Write) -> Re
         });
         return print_line(out, format_args!("{report}"));
     }
+
     let name = args.file.display();
     let voters = members.len();
     print_line(

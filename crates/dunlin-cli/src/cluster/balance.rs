@@ -53,6 +53,7 @@ pub(super) async fn run(
 ) -> Result<ExitCode> {
     let (nodes, _) = read_nodes(registry, false).await.context("cannot list the nodes")?;
     let operator = Operator::new(tls, args.at.timeout).context("cannot set up TLS")?;
+
     let mut loads = ask_all(&nodes, async |url| operator.load(url).await).await?;
     if !args.show {
         ask_all(&nodes, async |url| operator.balance(url).await).await?;
@@ -69,6 +70,7 @@ pub(super) async fn run(
             };
         }
     }
+
     if args.at.json {
         for (node, shares) in &loads {
             print_line(out, format_args!("{}", json!({ "node": node.name, "load": shares })))?;
@@ -76,6 +78,7 @@ pub(super) async fn run(
     } else {
         print_line(out, format_args!("{}", table(&loads)))?;
     }
+
     if !args.show && has_state(&loads, |state| !["even", "unfit"].contains(&state)) {
         bail!("the load is still uneven; each node's state shows why");
     }

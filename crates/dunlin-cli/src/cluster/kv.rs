@@ -58,10 +58,12 @@ async fn get(
     let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
     let mut rest = range(keys);
     let mut is_any = false;
+
     loop {
         let (answer, _) =
             registry.range(rest.clone(), 0, consistency).await.context("cannot read the keys")?;
         is_any |= !answer.entries.is_empty();
+
         for entry in &answer.entries {
             match (is_json, keys.prefix) {
                 (true, _) => print_line(out, format_args!("{}", entry_json(entry)))?,
@@ -71,12 +73,14 @@ async fn get(
                 (false, false) => print_line(out, format_args!("{}", text(&entry.value)))?,
             }
         }
+
         match answer.entries.last() {
             // The smallest key after the last one.
             Some(last) if answer.has_more => rest.start = [&last.key[..], &[0]].concat().into(),
             _ => break,
         }
     }
+
     Ok(if is_any || keys.prefix { ExitCode::SUCCESS } else { ExitCode::from(NOT_FOUND) })
 }
 
@@ -88,11 +92,13 @@ async fn watch(
     out: &mut impl Write,
 ) -> Result<()> {
     let mut watch = registry.watch(range(keys), from).await.context("cannot watch the keys")?;
+
     loop {
         let Event { kind, entry } = watch.next().await.context("the watch has ended")?;
         let is_put = kind == EventKind::Put;
         let key = text(&entry.key);
         let value = text(&entry.value);
+
         match (is_json, is_put) {
             (true, _) => {
                 let kind = if is_put { "put" } else { "delete" };

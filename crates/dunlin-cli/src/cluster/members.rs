@@ -64,6 +64,7 @@ fn list(status: &StatusResponse, is_json: bool, out: &mut impl Write) -> Result<
             ),
         )?;
     }
+
     let mut columns = Columns::new(["ID", "ROLE", "NAME", "URLS", "LAST CONTACT"]);
     for member in &status.members {
         let role = match (member.id == status.leader, member.is_learner) {
@@ -75,14 +76,15 @@ fn list(status: &StatusResponse, is_json: bool, out: &mut impl Write) -> Result<
         let heard = status.heard.iter().find(|heard| heard.member == *id);
         // The responding voter is always in contact with itself.
         let heard_ms = if *id == status.id { Some(0) } else { heard.map(|heard| heard.ago_ms) };
+
         if is_json {
             let directory = status.directories.iter().find(|directory| directory.member == *id);
-            let place = directory.map(|directory| directory.place).filter(|place| *place != 0);
+            let place = directory.map_or(0, |directory| directory.place);
             let mut shown = json!({ "id": id, "name": name, "role": role, "urls": urls });
             if let Some(heard_ms) = heard_ms {
                 shown["heard_ms"] = json!(heard_ms);
             }
-            if let Some(place) = place {
+            if place != 0 {
                 shown["replaces"] = json!(place);
             }
             print_line(out, format_args!("{shown}"))?;
@@ -91,6 +93,7 @@ fn list(status: &StatusResponse, is_json: bool, out: &mut impl Write) -> Result<
             columns.add([id.to_string(), role.to_owned(), name.clone(), urls.join(" "), heard]);
         }
     }
+
     if is_json { Ok(()) } else { print_line(out, format_args!("{columns}")) }
 }
 
@@ -121,20 +124,25 @@ pub(super) async fn nodes(
     let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
     let links = missing_links(registry, consistency).await.context("cannot read the missing links")?;
     let missing = MissingLinks::between(&nodes, &links);
+
     if is_stale && !args.stale {
         writeln!(stderr(), "warning: no leader responded; this list is one voter's view and may be stale")
             .ok();
     }
+
     if args.at.json {
-        nodes.iter().try_for_each(|node| {
-            print_line(out, format_args!("{}", object(&nodes, node, missing.to(node), is_stale)))
-        })?;
+        for node in nodes.iter() {
+            print_line(out, format_args!("{}", object(&nodes, node, missing.to(node), is_stale)))?;
+        }
     } else {
         // Without missing links the last column is empty.
         let heading = if missing.is_empty() { "" } else { "NOT REACHED BY" };
         let mut columns = Columns::new(["NAME", "STATE", "ROLES", "URL", "SERVICES", heading]);
-        nodes.iter().for_each(|node| columns.add(row(&nodes, node, missing.to(node))));
+        for node in nodes.iter() {
+            columns.add(row(&nodes, node, missing.to(node)));
+        }
         print_line(out, format_args!("{columns}"))?;
+
         let faults =
             nodes.iter().flat_map(|node| nodes.faults(node.node_id()).iter().map(move |of| (node, of)));
         for (index, (node, fault)) in faults.enumerate() {

@@ -31,7 +31,9 @@ impl<'a> MissingLinks<'a> {
                 missing.entry(NodeId(link.to)).or_default().push(Missing { from, link });
             }
         }
-        missing.values_mut().for_each(|links| links.sort_by_key(|missing| missing.link.since_ms));
+        for links in missing.values_mut() {
+            links.sort_by_key(|missing| missing.link.since_ms);
+        }
         Self(missing)
     }
 

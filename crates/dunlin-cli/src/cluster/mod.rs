@@ -102,10 +102,12 @@ async fn ask(
         RegistryClient::Postgres(_) => Err(no_voters("PostgreSQL", for_postgres)),
     };
     let group = || voters("etcdctl member", "dunlin nodes");
+
     // Voters and etcd expire copied records on their own.
     if matches!((client, query), (RegistryClient::Postgres(_), Query::Balance(_) | Query::Rooms(_))) {
         Box::pin(copies::reject_copy(registry, tls, query.at().timeout)).await?;
     }
+
     let out = &mut stdout();
     match query {
         Query::Backup(args) => backup::run(voters("etcdctl snapshot save", "pg_dump")?, args, out).await,
@@ -134,12 +136,14 @@ async fn advice(client: &RegistryClient, query: &Query) -> &'static str {
         RegistryClient::Etcd(_) => return "check that etcd is running, and the settings in `cluster.etcd`",
         RegistryClient::Postgres(_) => return "check that the database is running and reachable",
     };
+
     // A voter reports its status even without a quorum, which rules out a wrong address.
     let is_change = matches!(query, Query::Members(args) if args.command.is_some());
     if is_change && voters.status().await.is_ok() {
         return "a voter is reachable, but a membership change needs a quorum: start a majority of the \
                 voters, or use `dunlin restore --from-dir` if they are permanently lost";
     }
+
     match (query.at().has_settings(), &query.at().tls.tls_authority) {
         (true, _) => {
             "check that a majority of the voters is running, and look for connection or TLS errors in \

@@ -25,6 +25,7 @@ pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<
         return Ok((RegistryClient::Voters(registry(at)?), at.at.clone(), tls(at)?));
     };
     let tls = cluster.tls.as_ref().map(|tls| tls.files());
+
     if cluster.registry.is_some() {
         let postgres = store.postgres()?;
         let postgres =
@@ -32,6 +33,7 @@ pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<
         let registry = postgres.registry(&cluster.name).without_expiry().with_timeout(at.timeout);
         return Ok((RegistryClient::Postgres(registry), vec![postgres.to_string()], tls));
     }
+
     if let Some(etcd) = &cluster.etcd {
         if let Some(problem) = etcd.problems().first() {
             bail!("{problem}");
@@ -39,6 +41,7 @@ pub(super) fn registry_client(at: &RegistryArgs) -> Result<(RegistryClient, Vec<
         let registry = etcd.registry().context("cannot connect to etcd")?.with_timeout(at.timeout);
         return Ok((RegistryClient::Etcd(registry), etcd.members.clone(), tls));
     }
+
     let urls: Vec<String> = cluster.voters.values().cloned().collect();
     let registry = voters(&urls, tls.as_ref()).with_context(|| match &at.config {
         Some(file) => format!("{} does not configure a registry", file.display()),

@@ -69,6 +69,7 @@ fn report(restore: &Restore, restored: &Restored, out: &mut impl Write) -> Resul
     let dir = restore.dir.display();
     let Restored { keys, keys_skipped, revision, replaced, .. } = restored;
     let total = keys + keys_skipped;
+
     print_line(
         out,
         format_args!(
@@ -81,6 +82,7 @@ fn report(restore: &Restore, restored: &Restored, out: &mut impl Write) -> Resul
     if let Some(replaced) = replaced {
         print_line(out, format_args!("moved the directory's previous contents to {}", replaced.display()))?;
     }
+
     let others = restore.members.iter().map(|member| member.id).filter(|other| *other != id);
     let others: Vec<String> = others.map(|id| id.to_string()).collect();
     print_line(out, format_args!("Next:"))?;

@@ -104,7 +104,11 @@ fn meant<'a>(hosts: &'a Hosts, name: &'a str) -> (&'a str, Option<&'a str>) {
     let (namespace, key) = name.split_once(':').unwrap_or((name, ""));
     let service =
         services.into_iter().find(|service| service.strip_prefix(SERVICE_PREFIX) == Some(namespace));
-    service.map_or((name, None), |service| (service, Some(key).filter(|key| !key.is_empty())))
+    match service {
+        Some(service) if key.is_empty() => (service, None),
+        Some(service) => (service, Some(key)),
+        None => (name, None),
+    }
 }
 
 /// Returns the name of the channel that a room backs.
@@ -132,6 +136,7 @@ async fn list(hosts: &Hosts, name: Option<&str>, is_json: bool, out: &mut impl W
 
 async fn list_unreadable(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result<()> {
     let (service, key) = args.service.as_deref().map(|name| meant(hosts, name)).unzip();
+
     // Several nodes report the same room if their store doesn't tell them who tried last.
     let mut rooms = BTreeMap::new();
     for (room, node) in hosts.unreadable_rooms().await? {
@@ -140,12 +145,15 @@ async fn list_unreadable(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) 
             rooms.insert((room.service, room.key), (node.name, room.error));
         }
     }
+
     if args.at.json {
-        return rooms.into_iter().try_for_each(|((service, key), (node, error))| {
+        for ((service, key), (node, error)) in rooms {
             let line = json!({ "service": service, "key": key, "node": node, "error": error });
-            print_line(out, format_args!("{line}"))
-        });
+            print_line(out, format_args!("{line}"))?;
+        }
+        return Ok(());
     }
+
     let mut columns = Columns::new(["SERVICE", "KEY", "NODE", "ERROR"]);
     for ((service, key), (node, error)) in rooms {
         columns.add([service, escaped(format_args!("{key}")), node, escaped(format_args!("{error}"))]);

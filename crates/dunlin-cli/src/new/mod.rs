@@ -140,11 +140,13 @@ fn create_web(
     out: &mut impl Write,
 ) -> Result<()> {
     write_files(folder, framework.files(name))?;
+
     let secret = dunlin_api::new_secret().context("cannot create a secret")?;
     write_secret(&folder.join("dunlin.secret"), &format!("{secret}\n"))?;
     let may = ["push", "publish", "pass", "position", "leave", "erase", "recheck"].map(str::to_owned);
     let key = dunlin_api::add_key(&folder.join("api-keys.toml"), "chat", &may, None);
     write_secret(&folder.join("dunlin.key"), &format!("{}\n", key.context("cannot create a key")?))?;
+
     let shown = args.path.display();
     writeln!(out, "created {name} in {shown}. Next steps:\n\n  cd {shown}").context(OutputClosed)?;
     for (command, purpose) in framework.commands() {

@@ -39,6 +39,7 @@ pub(super) fn check(name: &str) -> Result<(), String> {
     if let Some(invalid) = name.chars().find(|c| !c.is_ascii_alphanumeric() && !"-_".contains(*c)) {
         return Err(format!("it contains {invalid:?}; only letters, digits, - and _ are allowed"));
     }
+
     let as_crate = name.replace('-', "_").to_ascii_lowercase();
     if KEYWORDS.contains(&as_crate.as_str()) {
         return Err("it is a Rust keyword".to_owned());

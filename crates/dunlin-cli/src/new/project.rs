@@ -115,6 +115,7 @@ pub(super) fn files(name: &str, kind: Kind, source: &Source) -> Vec<File> {
         ("dunlin-matchmaking", &crate_path("dunlin-matchmaking", source)),
         ("dunlin-client", &crate_path("dunlin-client", source)),
     ];
+
     let templates = COMMON.iter().chain(kind.templates());
     let mut files: Vec<_> = templates.map(|(path, text)| ((*path).to_owned(), fill(text, &values))).collect();
     files.extend(SETTINGS.files());

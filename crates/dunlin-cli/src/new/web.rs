@@ -75,6 +75,7 @@ impl Framework {
             ("three_nodes", &SETTINGS.readme()),
             ("containers", &SETTINGS.compose.readme()),
         ];
+
         let templates = FILES.iter().chain(parts.files);
         let mut files: Vec<_> =
             templates.map(|(path, text)| (fill(path, &values), fill(text, &values))).collect();

@@ -83,8 +83,10 @@ impl<'a> Copies<'a> {
             file.is_outdated() && file.found.as_deref().is_some_and(|found| !known.contains(found))
         };
         let edited: Vec<_> = self.files.iter().filter(is_edited).map(|file| &*file.path).collect();
-        (!edited.is_empty())
-            .then(|| format!("were edited, or come from an unknown version:\n  {}", edited.join("\n  ")))
+        if edited.is_empty() {
+            return None;
+        }
+        Some(format!("were edited, or come from an unknown version:\n  {}", edited.join("\n  ")))
     }
 
     /// Replaces the outdated copies and writes the record. Returns the paths of the replaced files.

@@ -83,7 +83,8 @@ impl Origin {
         let mut edits = paths.into_iter().filter_map(|path| match (self.files.get(path), found.get(path)) {
             (None, _) => Some(format!("\n  added    {path}")),
             (_, None) => Some(format!("\n  removed  {path}")),
-            (written, now) => (written != now).then(|| format!("\n  changed  {path}")),
+            (written, now) if written != now => Some(format!("\n  changed  {path}")),
+            _ => None,
         });
         let listed: String = edits.by_ref().take(LISTED_MAX).collect();
         match edits.count() {
@@ -101,7 +102,11 @@ pub(super) fn objection(origin: Option<&Origin>, found: &Checksums) -> Option<St
     if let Some(newer) = origin.newer_than_command() {
         return Some(format!("is {newer}"));
     }
-    (checksum_of_all(found) != origin.checksum).then(|| format!("was edited:{}", origin.edits(found)))
+    if checksum_of_all(found) != origin.checksum {
+        Some(format!("was edited:{}", origin.edits(found)))
+    } else {
+        None
+    }
 }
 
 /// Whether a file or directory in the copy was created by a tool, and so doesn't count as an edit.

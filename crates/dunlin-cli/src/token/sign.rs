@@ -34,10 +34,12 @@ pub(super) fn token(args: &TokenArgs) -> Result<String> {
     claims.insert("iat".to_owned(), now.as_secs().into());
     claims.insert("exp".to_owned(), now.saturating_add(args.lifetime).as_secs().into());
     claims.extend(args.claim.iter().cloned());
+
     let text = read_text(&args.key)?;
     if text.trim_start().starts_with('{') {
         return with_key_set(args, &text, &claims);
     }
+
     if let Some(secret) = plain_secret(&args.key, &text)? {
         let header = Header { kid: args.kid.clone(), ..Header::new(Algorithm::HS256) };
         let signed =
@@ -45,11 +47,13 @@ pub(super) fn token(args: &TokenArgs) -> Result<String> {
         return signed
             .with_context(|| format!("cannot sign with the shared secret in {}", args.key.display()));
     }
+
     let sections = sections(&text).map_err(|reason| FileError::new(&args.key, reason))?;
     let Some(key) = sections.iter().find(|section| section.label().ends_with("PRIVATE KEY")) else {
         let found = sections.first().map_or("no PEM section", Section::kind);
         bail!("expected a private key in {}, found {found}", args.key.display());
     };
+    // The label `PRIVATE KEY` doesn't name the algorithm, so try each one.
     let signed = KINDS.iter().find_map(|(algorithm, read)| {
         let header = Header { kid: args.kid.clone(), ..Header::new(*algorithm) };
         encode(&header, &claims, &read(key.to_pem().as_bytes()).ok()?).ok()
@@ -68,6 +72,7 @@ fn with_key_set(args: &TokenArgs, text: &str, claims: &Map<String, Value>) -> Re
     let path = args.key.display();
     // The parser's error may quote the secret.
     let Ok(set) = serde_json::from_str::<JwkSet>(text) else { bail!("{path} is not a key set (JWKS)") };
+
     let is_wanted = |name: &Option<String>| args.kid.is_none() || *name == args.kid;
     let secret = set.keys.iter().find_map(|jwk| match &jwk.algorithm {
         AlgorithmParameters::OctetKey(key) if is_wanted(&jwk.common.key_id) => {
@@ -79,6 +84,7 @@ fn with_key_set(args: &TokenArgs, text: &str, claims: &Map<String, Value>) -> Re
     let Ok(secret) = URL_SAFE_NO_PAD.decode(value) else {
         bail!("the shared secret in {path} is not base64url")
     };
+
     let algorithm = key.key_algorithm.and_then(|algorithm| algorithm.to_string().parse().ok());
     let header = Header { kid: key.key_id.clone(), ..Header::new(algorithm.unwrap_or(Algorithm::HS256)) };
     let signed = EncodingKey::from_secret(&secret).and_then(|key| encode(&header, claims, &key));

@@ -71,11 +71,13 @@ impl<'a> Values<'a> {
         let all_new = new.alternatives(self.new);
         let mut only_old = all_old.clone();
         let mut only_new = all_new.clone();
+
         // Match equal alternatives first, so that the order of an untagged enum does not matter.
         let mut pairs = take_pairs(&mut only_old, &mut only_new, |old, new| old == new);
         pairs.extend(take_pairs(&mut only_old, &mut only_new, |old, new| {
             tag(old, &all_old) == tag(new, &all_new)
         }));
+
         let old_defs = self.old;
         let new_defs = self.new;
         let old_rules = |alternative: &Shape| old.rules(alternative, old_defs).unwrap_or_default();
@@ -87,6 +89,7 @@ impl<'a> Values<'a> {
                 self.compare_same_kind(place, old, new);
             }
         }
+
         // A rule may reject any value, so an alternative with a rule cannot cover another.
         let plain_old: Vec<_> = all_old.iter().copied().filter(|one| old_rules(one).is_empty()).collect();
         let plain_new: Vec<_> = all_new.iter().copied().filter(|one| new_rules(one).is_empty()).collect();
@@ -97,8 +100,12 @@ impl<'a> Values<'a> {
                 self.add(true, place, format!("{old} became {new}"));
             }
             _ => {
-                lost.iter().for_each(|old| self.narrowed(place, format!("can no longer be {old}")));
-                gained.iter().for_each(|new| self.widened(place, format!("can now be {new}")));
+                for old in &lost {
+                    self.narrowed(place, format!("can no longer be {old}"));
+                }
+                for new in &gained {
+                    self.widened(place, format!("can now be {new}"));
+                }
             }
         }
     }
@@ -146,12 +153,12 @@ impl<'a> Values<'a> {
             },
             (Shape::Text(old), Shape::Text(new)) => {
                 self.bounds(place, "length range", old.len, new.len);
-                new.rules
-                    .difference(&old.rules)
-                    .for_each(|rule| self.narrowed(place, format!("must now match `{rule}`")));
-                old.rules
-                    .difference(&new.rules)
-                    .for_each(|rule| self.widened(place, format!("no longer has to match `{rule}`")));
+                for rule in new.rules.difference(&old.rules) {
+                    self.narrowed(place, format!("must now match `{rule}`"));
+                }
+                for rule in old.rules.difference(&new.rules) {
+                    self.widened(place, format!("no longer has to match `{rule}`"));
+                }
             }
             (Shape::List(old, old_len), Shape::List(new, new_len)) => {
                 self.bounds(place, "length range", *old_len, *new_len);
@@ -182,7 +189,9 @@ impl<'a> Values<'a> {
                 (None, Some(new)) => {
                     self.add(false, place, "field added");
                     // Old clients treat it as an entry of the flattened map.
-                    old.others.iter().for_each(|entry| self.compare(place, entry, &new.shape));
+                    if let Some(entry) = &old.others {
+                        self.compare(place, entry, &new.shape);
+                    }
                 }
                 (Some(old), Some(new)) => {
                     match (old.is_required, new.is_required) {
@@ -194,6 +203,7 @@ impl<'a> Values<'a> {
                 }
             }
         }
+
         match (&old.others, &new.others) {
             (Some(old), Some(new)) => self.compare(&format!("{place}.*"), old, new),
             (Some(_), None) => self.add(true, place, "is no longer a map"),
@@ -240,9 +250,9 @@ fn take_pairs<'a>(
 ) -> Vec<(&'a Shape, &'a Shape)> {
     let mut pairs = Vec::new();
     old.retain(|old| {
-        let partner = new.iter().position(|new| is_pair(old, new)).map(|at| new.remove(at));
-        pairs.extend(partner.map(|new| (*old, new)));
-        partner.is_none()
+        let Some(at) = new.iter().position(|new| is_pair(old, new)) else { return true };
+        pairs.push((*old, new.remove(at)));
+        false
     });
     pairs
 }
@@ -282,12 +292,17 @@ fn tag(shape: &Shape, all: &[&Shape]) -> String {
                 Shape::Constant(value) => Some(format!("an object with `{name}`: {value}")),
                 _ => None,
             });
+            if let Some(constant) = constant {
+                return constant;
+            }
+
             // serde writes a variant without a tag as an object whose only field is its name.
             let is_variant =
                 fields.len() == 1 && all.iter().filter(|other| ***other != Shape::Null).count() > 1;
-            let variant =
-                fields.keys().next().filter(|_| is_variant).map(|name| format!("an object with `{name}`"));
-            constant.or(variant).unwrap_or_else(|| "an object".to_owned())
+            match fields.keys().next() {
+                Some(name) if is_variant => format!("an object with `{name}`"),
+                _ => "an object".to_owned(),
+            }
         }
     }
 }

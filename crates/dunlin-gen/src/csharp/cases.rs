@@ -43,10 +43,14 @@ impl Model<'_> {
         let names: Vec<_> =
             variants.iter().map(|one| scope.claim(&pascal(&label(&one.shape)), "Case")).collect();
         let reserved = format!("{OF_CLASS} Unknown {}", names.join(" "));
+
         let defs = self.defs;
         let objects: Vec<_> = variants.iter().map(|one| objects(&one.shape, defs)).collect();
         let keys = objects.iter().flatten().flat_map(|object| object.fields.keys());
-        keys.map(|key| pascal(key)).for_each(|name| drop(scope.claim(&name, "")));
+        for key in keys {
+            scope.claim(&pascal(key), "");
+        }
+
         let cases = variants.iter().zip(names).enumerate().map(|(index, (Variant { shape, docs }, name))| {
             let alias = own_key(shape, &objects.concat())
                 .map(|key| scope.claim(&format!("With{}", pascal(key)), "Case"));
@@ -56,6 +60,7 @@ impl Model<'_> {
                 }
                 _ => None,
             };
+
             let hint = format!("{union}{name}");
             let mut scope = Scope::of_type(&name, &reserved);
             let wrapped = only_field(shape);
@@ -66,6 +71,7 @@ impl Model<'_> {
                 }
                 inner => Content::Value(scope.claim("Value", ""), self.of(inner, &hint)),
             };
+
             let condition = fits(shape, "json", self.defs, CHECKED_DEPTH);
             Case {
                 name,
@@ -90,8 +96,8 @@ fn objects<'a>(shape: &'a Shape, defs: &'a Defs) -> Vec<&'a Object> {
 fn own_key<'a>(shape: &'a Shape, all: &[&Object]) -> Option<&'a String> {
     let Shape::Object(Object { fields, .. }) = shape else { return None };
     let is_own = |key: &String| all.iter().filter(|other| other.fields.contains_key(key)).count() == 1;
-    let own = fields.iter().find(|(key, field)| field.is_required && is_own(key));
-    own.map(|(key, _)| key).filter(|_| label(shape) == "Object")
+    let (key, _) = fields.iter().find(|(key, field)| field.is_required && is_own(key))?;
+    if label(shape) == "Object" { Some(key) } else { None }
 }
 
 /// Returns the terms that distinguish `object` from the objects in `later` whose values could satisfy its
@@ -105,6 +111,7 @@ fn preference(object: &Object, later: &[&Object], defs: &Defs) -> Option<String>
             (_, field) => !own.is_tag && (field.is_some() || !own.is_required),
         })
     };
+
     let mut terms = BTreeSet::new();
     for rival in later.iter().filter(is_rival) {
         let foreign = rival.fields.keys().filter(|key| !object.fields.contains_key(*key));
@@ -119,7 +126,8 @@ fn preference(object: &Object, later: &[&Object], defs: &Defs) -> Option<String>
             }
         }
     }
-    (!terms.is_empty()).then(|| terms.into_iter().collect())
+
+    if terms.is_empty() { None } else { Some(terms.into_iter().collect()) }
 }
 
 /// The tags of an object, or else its required and constant fields.
@@ -144,7 +152,8 @@ fn or_absent(field: &Field, json: &str, condition: String) -> String {
 fn only_field(shape: &Shape) -> Option<(&String, &Field)> {
     let Shape::Object(Object { fields, others: None, .. }) = shape else { return None };
     let is_content = |field: &Field| field.is_required && !matches!(field.shape, Shape::Constant(_));
-    fields.first_key_value().filter(|(_, field)| fields.len() == 1 && is_content(field))
+    let (key, field) = fields.first_key_value()?;
+    if fields.len() == 1 && is_content(field) { Some((key, field)) } else { None }
 }
 
 /// The tag of an alternative, or else its kind.
@@ -171,6 +180,7 @@ fn fits(shape: &Shape, json: &str, defs: &Defs, depth: u8) -> String {
     let is = |kind: &str| format!("{json}.Kind == dn::JsonKind.{kind}");
     let child = |shape, index: &str| fits(shape, &format!("{json}[{index}]"), defs, depth - 1);
     let all = |conditions: Vec<String>| conditions.join(" && ");
+
     match shape {
         Shape::Any => format!("{json}.Kind != dn::JsonKind.Missing"),
         Shape::Null => is("Null"),
@@ -211,7 +221,8 @@ fn fits(shape: &Shape, json: &str, defs: &Defs, depth: u8) -> String {
                 or_absent(field, &json, fits(&field.shape, &json, defs, depth - 1))
             });
             let is_all_optional = checked.iter().all(|(_, field)| !field.is_required && !field.is_tag);
-            all(is_all_optional.then(|| is("Map")).into_iter().chain(conditions).collect())
+            let is_map = if is_all_optional { Some(is("Map")) } else { None };
+            all(is_map.into_iter().chain(conditions).collect())
         }
         Shape::Named(_) | Shape::Union(_) => {
             // A newer server may add alternatives, which the inner type reads as unknown.

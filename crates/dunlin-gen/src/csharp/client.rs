@@ -40,7 +40,9 @@ pub(super) fn client(document: &Document, model: &mut Model<'_>) -> Vec<String> 
         document.id(),
     )];
     for (key, mut service) in services(document) {
-        if let Some(room) = document.rooms.get(key).filter(|room| !room.parts.is_empty()) {
+        if let Some(room) = document.rooms.get(key)
+            && !room.parts.is_empty()
+        {
             let class = model.scope.claim(&format!("{}State", service.prefix), "Handle");
             classes.push(state(&class, room, &service.prefix, model));
             service.state = Some((class, room.has_many));
@@ -112,10 +114,12 @@ fn subscription(
     let mut scope = Scope::of_type(name, &format!("{OF_CHANNEL} Members"));
     let info = model.of_state(channel.info.as_ref().unwrap_or(&Shape::Any), &format!("{name}Info"));
     let infos = Type::Dictionary(Box::new(info.clone()));
+
     let parameters = "dn::DunlinClient client, string name, dn::SubscribeOptions? options";
     let mut members = vec![format!("internal {name}({parameters})\n    : base(client, name, options) {{ }}")];
     let own = events.iter().filter(|(route, _)| channel.events.contains(**route));
     members.extend(own.map(|(route, kind)| event(route, kind, &mut scope)));
+
     members.push(format!(
         "{}public {} Members => {};",
         docs("The info of each user in the channel, by ID. The first use starts presence."),
@@ -130,5 +134,6 @@ fn subscription(
                 + &setter,
         );
     }
+
     block(&format!("public sealed partial class {name} : dn::Channel"), &members)
 }

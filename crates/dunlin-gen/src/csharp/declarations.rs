@@ -23,7 +23,9 @@ pub(super) fn declarations(model: &Model<'_>) -> Vec<String> {
                 members.push(format!("public dn::JsonValue ToJson() => {};", write(class)));
                 members.push(TO_STRING.to_owned());
                 items.push(block(&format!("{docs}public sealed partial class {name}"), &members));
-                items.extend(model.viewed.contains(name).then(|| docs + &view(class, name, view_name)));
+                if model.viewed.contains(name) {
+                    items.push(docs + &view(class, name, view_name));
+                }
             }
             Body::Enum(texts, converter) => items.extend(enumeration(name, &docs, texts, converter)),
             Body::Union(cases) => items.push(docs + &union(name, cases)),
@@ -99,6 +101,7 @@ fn view(class: &Class, name: &str, view_name: &str) -> String {
         docs("Whether the state has this value. An absent one reads as the defaults of its fields.")
             + "public bool Exists => Node.Exists;",
     ];
+
     members.extend(class.properties.iter().map(|Property { key, kind, docs: text, .. }| {
         let value = kind.view(&Place::field("Node", &literal(key)));
         format!(
@@ -108,6 +111,7 @@ fn view(class: &Class, name: &str, view_name: &str) -> String {
             scope.claim(&pascal(key), "Value")
         )
     }));
+
     let copy = format!("public api::{name} Copy() => api::{name}.FromJson(Node.Current);");
     members.push(
         docs("Returns the current content, which has to exist, as an object that does not change.") + &copy,
@@ -154,6 +158,7 @@ fn union(name: &str, cases: &[Case]) -> String {
         wrapper: None,
         content: Content::Value("Json".to_owned(), Type::Json),
     };
+
     let common = common_properties(name, cases);
     let select = |case: &Case, preference: &str| {
         format!("if ({}{preference}) return {};", case.condition, read_case(name, case))
@@ -169,6 +174,7 @@ fn union(name: &str, cases: &[Case]) -> String {
     let last = read_case(name, &unknown);
     let last = if common.is_empty() { last } else { initializer(&last, readable) };
     let reads: Vec<_> = preferred.chain(others).chain([format!("return {last};")]).collect();
+
     let mut members = vec![format!("private {name}() {{ }}")];
     members.extend(common.iter().copied().map(property));
     members.extend([
@@ -219,10 +225,12 @@ fn case_class(union: &str, case: &Case, common: &[&Property]) -> String {
         }
         Content::Fields(class) => (properties(class, common), write(class)),
     };
+
     let wrapped = wrapper
         .as_ref()
         .map(|key| initializer("new dn::JsonObject", [format!("[{}] = {json}", literal(key))]));
     members.push(format!("public override dn::JsonValue ToJson() => {};", wrapped.unwrap_or(json)));
+
     let class = |head: &str, name: &str, base: &str, members: &[String]| {
         block(&format!("{}public {head} class {name} : api::{base}", docs(text)), members)
     };

@@ -169,20 +169,28 @@ impl<'a> Model<'a> {
     pub(super) fn class(&mut self, object: &Object, hint: &str, scope: &mut Scope) -> Class {
         let mut class = Class::default();
         for (key, field) in &object.fields {
-            if let (Shape::Constant(value), true) = (&field.shape, field.is_required) {
+            if let Shape::Constant(value) = &field.shape
+                && field.is_required
+            {
                 class.constants.push((key.clone(), value.clone()));
                 continue;
             }
+
             let kind = self.of(&field.shape, &format!("{hint}{}", pascal(key)));
             class.properties.push(Property {
                 key: key.clone(),
                 name: scope.claim(&pascal(key), "Value"),
                 kind: if field.is_required { kind } else { kind.optional() },
                 is_required: field.is_required,
-                default: field.default.clone().filter(|_| self.needs_default(field)),
+                default: if field.default.is_some() && self.needs_default(field) {
+                    field.default.clone()
+                } else {
+                    None
+                },
                 docs: field.docs.clone(),
             });
         }
+
         let others = object.others.as_ref().map(|shape| self.of(shape, &format!("{hint}Other")));
         class.others = others.map(|kind| (scope.claim("Others", "Value"), kind));
         class
@@ -307,8 +315,10 @@ fn form(shape: &Shape) -> (Form<'_>, bool) {
         }
         _ => return (Form::Plain(shape), false),
     };
+
     let variants: Vec<_> = all.iter().filter(|variant| variant.shape != Shape::Null).collect();
     let is_optional = variants.len() < all.len();
+
     let is_integer = |variant: &&Variant| matches!(&variant.shape, Shape::Constant(value) if value.is_i64());
     let texts = variants.iter().map(|variant| match &variant.shape {
         Shape::Constant(Value::String(text)) => Some((text.clone(), variant.docs.clone())),

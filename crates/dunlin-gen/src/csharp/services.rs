@@ -34,24 +34,36 @@ impl Service<'_> {
             "private readonly dn::DunlinClient client;".to_owned(),
             format!("internal {name}(dn::DunlinClient client) => this.client = client;"),
         ];
+
         let mut classes = Vec::new();
         for (path, route) in &self.routes {
             let name = pascal(path.rsplit('.').next().unwrap_or_default());
             let hint = format!("{}{name}", self.prefix);
             let payload = route.payload.as_ref().unwrap_or(&Shape::Any);
-            let payload = (*payload != Shape::Null).then(|| model.of(payload, &format!("{hint}Payload")));
+            let payload = if *payload == Shape::Null {
+                None
+            } else {
+                Some(model.of(payload, &format!("{hint}Payload")))
+            };
             let method = Method { route, name, path: literal(path), payload };
+
             if route.kind == Kind::Notify {
                 members.push(method.notify(&mut scope));
                 continue;
             }
+
             let answer = model.of(route.answer.as_ref().unwrap_or(&Shape::Any), &format!("{hint}Answer"));
             members.push(method.request(&answer, &mut scope));
-            if let Some(room) = route.room.as_ref().filter(|room| room.target.enters()) {
+            if let Some(room) = route.room.as_ref()
+                && room.target.enters()
+            {
                 members.extend(method.entering(room, &answer, self.state.as_ref(), &mut scope));
             }
-            classes.extend((!route.errors.is_empty()).then(|| errors(path, route, &hint, model)));
+            if !route.errors.is_empty() {
+                classes.push(errors(path, route, &hint, model));
+            }
         }
+
         classes.insert(0, block(&format!("public sealed partial class {name}"), &members));
         classes
     }
@@ -111,6 +123,7 @@ impl Method<'_> {
         let path = &self.path;
         let is_create = room.target == Target::Create;
         let call = format!("new dn::Request({})", self.message());
+
         let stay = self.parameters(&[
             &format!("sys::Action<{kind}>? entered = null"),
             "dn::StayOptions? options = null",
@@ -120,8 +133,11 @@ impl Method<'_> {
                 + &format!("public dn::Stay {}({stay}) =>\n", scope.claim(&format!("Stay{}", self.name), ""))
                 + &format!("    client.Stay<{kind}>({call}, {reader}, entered, options);"),
         ];
+
         // With `many`, the handle needs the key up front, which isn't known when creating a room.
-        if let Some((class, has_many)) = state.filter(|(_, has_many)| !(*has_many && is_create)) {
+        if let Some((class, has_many)) = state
+            && !(*has_many && is_create)
+        {
             let field = room.field.as_ref().map(|field| format!("[{}]", literal(field))).unwrap_or_default();
             let key = if *has_many { format!(", {call}.Body{field}") } else { String::new() };
             let name = scope.claim(&format!("Sync{}", self.name), "");
@@ -140,9 +156,11 @@ fn errors(path: &str, route: &Route<Shape>, hint: &str, model: &mut Model<'_>) -
     let class = model.scope.claim(&format!("{hint}Error"), "Codes");
     let mut scope = Scope::of_type(&class, "");
     let mut members = Vec::new();
+
     for (code, error) in &route.errors {
         let name = scope.claim(&pascal(&error.name), "Code");
         members.push(format!("{}public const long {name} = {code};", docs(&error.docs)));
+
         let Some(details) = &error.details else { continue };
         let details = model.of(details, &format!("{hint}{name}"));
         let method = scope.claim(&format!("{name}Details"), "");
@@ -153,6 +171,7 @@ fn errors(path: &str, route: &Route<Shape>, hint: &str, model: &mut Model<'_>) -
             details.read("error.Details"),
         ));
     }
+
     let docs = docs(&format!("The values of DunlinException.Code that {} declares.", literal(path)));
     block(&format!("{docs}public static class {class}"), &members)
 }

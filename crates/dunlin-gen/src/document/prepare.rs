@@ -57,13 +57,18 @@ fn tagged_types(schema: &Map<String, Value>, tag: &str, defs: &Defs, depth: u8) 
 /// `path` is the key path to `value`. Inner schemas come first, because each has its own `#`.
 fn hoist_all(value: &mut Value, path: &mut Vec<String>, defs: &mut Defs) {
     if let Value::Array(items) = value {
-        return items.iter_mut().for_each(|item| hoist_all(item, path, defs));
+        for item in items {
+            hoist_all(item, path, defs);
+        }
+        return;
     }
+
     for (key, child) in value.as_object_mut().into_iter().flatten() {
         path.push(key.clone());
         hoist_all(child, path, defs);
         path.pop();
     }
+
     let keys: Vec<_> = path.iter().map(String::as_str).collect();
     let is_root = match keys.as_slice() {
         ["$defs" | "events", _]
@@ -83,16 +88,19 @@ fn hoist_all(value: &mut Value, path: &mut Vec<String>, defs: &mut Defs) {
 fn hoist(schema: &mut Value, path: &[&str], defs: &mut Defs) {
     let mut is_recursive = false;
     for_each_object(schema, &mut |inner| is_recursive |= inner.get("$ref").is_some_and(|to| to == "#"));
+
     let mut own = BTreeMap::new();
     if let Some(Value::Object(local)) = schema.as_object_mut().and_then(|schema| schema.remove("$defs")) {
         own.extend(local.into_iter().map(|(name, def)| (format!("#/$defs/{name}"), def)));
     }
+
     let mut names = BTreeMap::new();
     if let ["$defs", name] = path {
         names.insert("#".to_owned(), (*name).to_owned());
     } else if is_recursive {
         own.insert("#".to_owned(), std::mem::replace(schema, json!({ "$ref": "#" })));
     }
+
     let words = path.iter().skip(1).filter(|key| !["parts", "properties"].contains(key));
     let place: String = words.map(|key| pascal(key)).collect();
     // Identical types from several schemas are merged. On any conflict, all of this schema's types get longer
@@ -100,6 +108,7 @@ fn hoist(schema: &mut Value, path: &[&str], defs: &mut Defs) {
     for attempt in 0..=u32::MAX {
         let numbered = own.keys().enumerate();
         names.extend(numbered.map(|(index, from)| (from.clone(), name(from, &place, attempt, index))));
+
         let mut added = Defs::new();
         let is_free = own.iter().all(|(from, def)| {
             let name = names.get(from).cloned().unwrap_or_default();

@@ -64,9 +64,11 @@ impl<'a> Reader<'a> {
             Value::Bool(false) => return Ok(Shape::Union(Vec::new())),
             other => return Err(ShapeError::NotSchema(other.to_string())),
         };
+
         let inner = self.deeper()?;
         let mut shape = inner.own_shape(schema)?;
         let is_of_object = is_of_object || matches!(shape, Shape::Object(_));
+
         if let Some(reference) = schema.get("$ref").and_then(Value::as_str) {
             shape = inner.both(shape, inner.named(reference)?)?;
         }
@@ -80,6 +82,7 @@ impl<'a> Reader<'a> {
             shape =
                 inner.both(shape, if is_optional { inner.optional(variants)? } else { union(variants) })?;
         }
+
         shape = self.ruled(shape, rules(schema, self.defs));
         // OpenAPI 3.0 has no `null` type.
         if schema.get("nullable") == Some(&Value::Bool(true)) {
@@ -127,9 +130,10 @@ impl<'a> Reader<'a> {
     }
 
     fn named(self, reference: &str) -> Result<Shape> {
-        let name = reference.strip_prefix("#/$defs/").filter(|name| self.defs.contains_key(*name));
-        let name = name.ok_or_else(|| ShapeError::UnknownReference(reference.to_owned()))?;
-        Ok(Shape::Named(name.to_owned()))
+        match reference.strip_prefix("#/$defs/") {
+            Some(name) if self.defs.contains_key(name) => Ok(Shape::Named(name.to_owned())),
+            _ => Err(ShapeError::UnknownReference(reference.to_owned())),
+        }
     }
 
     fn resolved(self, name: &str) -> Result<Shape> {
@@ -211,24 +215,31 @@ impl<'a> Reader<'a> {
             let Variant { shape, docs } = self.variant(field)?;
             let is_required = list(schema, "required").iter().any(|required| required == name);
             let is_tag = field.get(TAG_KEYWORD).is_some();
-            let default = field.get("default").filter(|value| !is_required && !value.is_null()).cloned();
+            let default = match field.get("default") {
+                Some(value) if !is_required && !value.is_null() => Some(value.clone()),
+                _ => None,
+            };
             let is_required = is_required || (is_tag && self.is_exact);
             fields.insert(name.clone(), Field { shape, is_required, is_tag, default, docs });
         }
+
         let additional = ["additionalProperties", "unevaluatedProperties"].map(|key| schema.get(key));
         let others =
             entries("patternProperties").map(|(_, value)| value).chain(additional.into_iter().flatten());
         let others = others.filter(|value| **value != Value::Bool(false)).map(|value| self.variant(value));
         let others = others.collect::<Result<Vec<_>>>()?;
+
         let patterns =
             entries("patternProperties").map(|(pattern, _)| Shape::Text(Text::any([pattern.clone()])));
         let patterns: Vec<_> = patterns.collect();
         let keys = match schema.get("propertyNames") {
             _ if !self.is_exact => None,
             Some(keys) => Some(self.shape(keys)?),
-            None => (!patterns.is_empty() && patterns.len() == others.len()).then(|| any_of(patterns)),
+            None if !patterns.is_empty() && patterns.len() == others.len() => Some(any_of(patterns)),
+            None => None,
         };
-        let others = (!others.is_empty()).then(|| Box::new(union(others)));
+
+        let others = if others.is_empty() { None } else { Some(Box::new(union(others))) };
         Ok(Shape::Object(Object { fields, others, keys: keys.map(Box::new) }))
     }
 

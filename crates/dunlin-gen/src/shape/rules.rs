@@ -41,6 +41,7 @@ impl Rule {
 pub(super) fn rules(schema: &Map<String, Value>, defs: &Map<String, Value>) -> BTreeSet<Rule> {
     let has = |keyword| schema.contains_key(keyword);
     let is_typed = (has("type") || has("properties")) && !has("const") && !has("enum");
+
     let rules = schema.iter().filter_map(|(keyword, value)| {
         let unread = match (keyword.as_str(), value) {
             _ if is_in(&[ANNOTATIONS, COMBINING], keyword) || keyword.starts_with("x-") => return None,
@@ -49,7 +50,10 @@ pub(super) fn rules(schema: &Map<String, Value>, defs: &Map<String, Value>) -> B
                     name.as_str().and_then(|name| schema.get("properties")?.get(name)).is_some()
                 };
                 let others: Vec<_> = names.iter().filter(|name| !is_field(name)).cloned().collect();
-                Some(others).filter(|others| !others.is_empty())?.into()
+                if others.is_empty() {
+                    return None;
+                }
+                others.into()
             }
             // In OpenAPI 3.0, these are booleans.
             ("exclusiveMaximum" | "exclusiveMinimum", Value::Bool(true)) => value.clone(),
@@ -70,9 +74,11 @@ fn content(value: Value, defs: &Map<String, Value>) -> String {
         content += &value.to_string();
         for_each_object(&mut value, &mut |schema| {
             let name = schema.get("$ref").and_then(|name| name.as_str()?.strip_prefix("#/$defs/"));
-            open.extend(
-                name.filter(|name| names.insert((*name).to_owned())).and_then(|name| defs.get(name)).cloned(),
-            );
+            if let Some(name) = name
+                && names.insert(name.to_owned())
+            {
+                open.extend(defs.get(name).cloned());
+            }
         });
     }
     content

@@ -101,9 +101,13 @@ fn version_methods(block: &ItemImpl, methods: &[Method]) -> Option<TokenStream> 
         _ => None,
     });
     let versions: TokenStream = versions.collect();
+    if versions.is_empty() {
+        return None;
+    }
+
     let self_ty = &block.self_ty;
     let (generics, _, where_clause) = block.generics.split_for_impl();
-    (!versions.is_empty()).then(|| quote!(impl #generics #self_ty #where_clause { #versions }))
+    Some(quote!(impl #generics #self_ty #where_clause { #versions }))
 }
 
 /// The trait for arguments of the service's handlers.
@@ -155,6 +159,7 @@ fn route_statement(
     let never_enters = role.room.is_named_without_entering();
     let changes_call = role.outside.admits() || !role.outside.extracted(method).is_empty();
     let call = if changes_call { quote!(mut call) } else { quote!(call) };
+
     // A block, so that `cfg` applies to all of it.
     quote! {{
         let mut route = __dunlin::service::RouteSpec::new(
@@ -181,6 +186,7 @@ fn hook_statement(method: &Method, options: &ServiceOptions) -> TokenStream {
         _ => Setting::of(options),
     };
     let (needs, body) = hook_parts(method, &setting);
+
     match &method.role {
         Role::Tick(every) => {
             let every = period::expression(*every);
@@ -203,15 +209,20 @@ fn route_needs(method: &Method, role: &CallRole, options: &ServiceOptions) -> To
     let argument = argument_trait(options);
     let arguments = role.outside.extracted(method).iter();
     let arguments = arguments.map(|ty| quote_spanned!(at(ty.span())=> <#ty as #argument>::needs(needs);));
+
     let output = method.output_type();
     // A type that cannot be named has no known requirements.
     let is_told = role.is_request && !role.outside.is_deferred() && output.to_string() != "_";
-    let output = is_told.then(
-        || quote_spanned!(at(method.span())=> <#output as __dunlin::service::RequestOutput>::needs(needs);),
-    );
+    let output = if is_told {
+        Some(quote_spanned!(at(method.span())=> <#output as __dunlin::service::RequestOutput>::needs(needs);))
+    } else {
+        None
+    };
+
     let admit = role.outside.needs();
-    let fallback = options.has_json_fallback.then(|| json_fallback(method, role));
-    let types = (!role.is_internal).then(|| types::of_route(method, role, options));
+    let fallback = if options.has_json_fallback { Some(json_fallback(method, role)) } else { None };
+    let types = if role.is_internal { None } else { Some(types::of_route(method, role, options)) };
+
     quote! {
         |needs: &mut __dunlin::service::Needs| {
             let _ = &needs;
@@ -226,7 +237,7 @@ fn route_needs(method: &Method, role: &CallRole, options: &ServiceOptions) -> To
 
 /// The fallback depends on the response's type, which a deferred handler doesn't otherwise declare.
 fn json_fallback(method: &Method, role: &CallRole) -> TokenStream {
-    let deferred = stubs::response_type(method, role).filter(|_| role.outside.is_deferred());
+    let deferred = if role.outside.is_deferred() { stubs::response_type(method, role) } else { None };
     let response = deferred.map(|ty| quote!(<#ty as __dunlin::service::IntoReply>::needs(needs);));
     quote!(needs.json_fallback(); #response)
 }
@@ -253,6 +264,7 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
         |(name, ty)| quote_spanned!(at(ty.span())=> let #name = <#ty as #argument>::extract(&mut call)?;),
     );
     let one_reader = one_reader(method, types, options, is_generic);
+
     let ident = &method.ident;
     let ty = method.output_type();
     let finish = finish(method, role);
@@ -273,6 +285,7 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
                 })
             }).await
         });
+
         return quote_spanned! {at(method.span())=>
             async move {
                 #one_reader
@@ -284,6 +297,7 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
             }
         };
     }
+
     let output = if options.is_serial {
         quote_spanned! {at(method.span())=>
             __dunlin::service::codegen::ask::<Self, #ty, _>(&call, move |service| {
@@ -295,6 +309,7 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
             Self::#ident(__dunlin::service::codegen::service_of::<Self>(&call)?, #(#names),*).await
         }
     };
+
     quote_spanned! {at(method.span())=>
         async move {
             #one_reader
@@ -375,6 +390,7 @@ fn hook_parts(method: &Method, setting: &Setting) -> (TokenStream, TokenStream) 
         .iter()
         .zip(types)
         .map(|(name, ty)| quote_spanned!(at(ty.span())=> let #name = <#ty as #argument>::#take?;));
+
     let ident = &method.ident;
     let ty = method.output_type();
     let needs = quote! {

@@ -80,6 +80,7 @@ pub(super) fn take_all(
         let marks: Vec<Attribute> = function.attrs.extract_if(.., |attribute| is_ours(attribute)).collect();
         let Some(mark) = marks.first() else { continue };
         is_marked = true;
+
         if let Some(second) = marks.get(1) {
             let message = if marks.iter().any(is_synced) {
                 "a #[synced] method only reads the room, so it cannot also be a handler or hook: write two \
@@ -90,11 +91,13 @@ pub(super) fn take_all(
             mistakes.add(second.path().span(), message);
             continue;
         }
+
         if is_synced(mark) {
             let part = mistakes.take(Part::of(mark, &function.sig, options));
             methods.extend(part.map(|part| method(Role::Synced(Box::new(part)), function)));
             continue;
         }
+
         let before = mistakes.0.len();
         let role = mistakes.take(role(mark, options.room.is_some()));
         check(&function.sig, mark, options, mistakes);
@@ -105,6 +108,7 @@ pub(super) fn take_all(
             }
         }
     }
+
     if !is_marked {
         let message = "this service has no handler: write `#[request]` or `#[notify]` above its methods";
         mistakes.add(block.self_ty.span(), message);
@@ -144,6 +148,7 @@ fn role(mark: &Attribute, is_room: bool) -> Result<Role> {
         let period: LitStr = mark.parse_args().map_err(missing)?;
         return Ok(Role::Tick(period::parse_rate(&period)?));
     }
+
     let options = match mark.meta {
         Meta::Path(_) => CallOptions::default(),
         _ => mark.parse_args_with(|input: ParseStream<'_>| CallOptions::parse(input, is_room))?,
@@ -201,6 +206,7 @@ impl CallOptions {
                 let message = format!("unknown option `{option}`; {known}");
                 return Err(Error::new(option.span(), message));
             }
+
             if !input.is_empty() {
                 input.parse::<Token![,]>()?;
             }
@@ -235,6 +241,7 @@ fn check(sig: &Signature, mark: &Attribute, options: &ServiceOptions, mistakes: 
         // Use a single token, because only nightly compilers can join spans.
         mistakes.add(sig.generics.lt_token.span(), message);
     }
+
     match sig.inputs.first() {
         Some(FnArg::Receiver(receiver)) => {
             if !matches!(receiver.kind, syn::ReceiverKind::Reference(..)) {
@@ -245,8 +252,8 @@ fn check(sig: &Signature, mark: &Attribute, options: &ServiceOptions, mistakes: 
                         if options.is_serial { " or `&mut self`" } else { "" }
                     ),
                 );
-            } else if let (syn::ReceiverKind::Reference(_, _, Some(mutability)), false) =
-                (&receiver.kind, options.is_serial)
+            } else if let syn::ReceiverKind::Reference(_, _, Some(mutability)) = &receiver.kind
+                && !options.is_serial
             {
                 let message = "a service's handlers run concurrently, so they must take `&self`; to run \
                                one at a time with `&mut self`, write `#[service(serial)]`";
@@ -255,6 +262,7 @@ fn check(sig: &Signature, mark: &Attribute, options: &ServiceOptions, mistakes: 
         }
         _ => mistakes.add(sig.ident.span(), format!("a #[{mark}] method must take `&self`")),
     }
+
     for argument in sig.inputs.iter().filter_map(typed) {
         if let Type::ImplTrait(argument) = argument {
             mistakes.add(
@@ -278,12 +286,16 @@ fn check_role(role: &Role, sig: &Signature, options: &ServiceOptions, mistakes: 
         }
         Role::Left | Role::Presence(_) | Role::Tick(_) | Role::Hook(_) | Role::Synced(_) => return,
     };
+
     call.room.check(call.is_internal, sig, options, mistakes);
     call.outside.check(call, sig, options, mistakes);
-    if let Some(errors) = call.errors.as_ref().filter(|_| !call.is_request) {
+    if let Some(errors) = call.errors.as_ref()
+        && !call.is_request
+    {
         mistakes
             .add(errors.span(), "a notify handler cannot send errors to the client: make it a `#[request]`");
     }
+
     if call.is_request && matches!(sig.output, ReturnType::Default) {
         let message = "a request must return `Result<T>`, where `T: serde::Serialize`: the client waits \
                        for exactly one response; use `Result<()>` for an empty one";

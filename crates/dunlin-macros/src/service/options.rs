@@ -66,6 +66,7 @@ impl Parse for ServiceOptions {
         let mut room = RoomOptions::default();
         // `room` may follow an unknown option.
         let is_room = names(input.cursor().token_stream(), "room");
+
         while !input.is_empty() {
             // The other options stay in effect, because methods are checked against them.
             if let Err(mistake) = options.parse_option(input, &mut mailbox, &mut room, is_room) {
@@ -78,6 +79,7 @@ impl Parse for ServiceOptions {
                 input.parse::<Token![,]>()?;
             }
         }
+
         options.room = room.finish(options.is_serial, &mut options.mistakes);
         options.is_serial |= options.room.is_some();
         match mailbox.map(|len| mailbox_len(&len, options.is_serial)) {

@@ -47,12 +47,13 @@ impl Outside {
         mistakes: &mut Mistakes,
     ) {
         let Some(span) = self.admit.as_ref().map(ExprPath::span).or(self.deferred) else { return };
+
         if options.room.is_none() {
             mistakes.add(span, "only room handlers accept `admit` and `deferred`: write `#[service(room)]`");
         } else if self.admit.is_some() && sig.inputs.iter().find_map(typed).is_none() {
             mistakes.add(span, "the handler must take this function's result as its last argument: add it");
-        } else if let Some(span) =
-            self.deferred.filter(|_| !call.is_request || (call.room.enters() && !call.is_internal))
+        } else if let Some(span) = self.deferred
+            && (!call.is_request || (call.room.enters() && !call.is_internal))
         {
             mistakes.add(
                 span,

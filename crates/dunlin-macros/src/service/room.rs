@@ -90,6 +90,7 @@ impl RoomOptions {
             }
             _ => return Ok(false),
         }
+
         self.first.get_or_insert_with(|| option.clone());
         Ok(true)
     }
@@ -113,7 +114,8 @@ impl RoomOptions {
             }
             _ => {}
         }
-        self.room.is_some().then_some(self)
+
+        if self.room.is_some() { Some(self) } else { None }
     }
 
     fn has_conflicting_survival(&self) -> bool {
@@ -182,15 +184,18 @@ impl RoomOptions {
         let sync_every = self.sync_every.map(|(every, _)| time(every)).map(|time| quote!(.sync_every(#time)));
         let rejoin = self.rejoin.map(time).map(|time| quote!(.rejoin(#time)));
         let lingers = self.lingers.map(time).map(|time| quote!(.lingers(#time)));
+
         let serialized = (!self.is_ephemeral).then(|| quote_spanned!(at(type_span)=> .serialized()));
         let many = self.has_many.then(|| quote!(.many()));
         let strict = self.is_strict.then(|| quote!(.strict()));
         let in_memory = self.is_in_memory.then(|| quote!(.in_memory()));
         let gathers = self.gathers.then(|| quote!(.gathers()));
+
         let version = self.version.as_ref().zip(self.migrate.as_ref());
         let version = version.map(|(version, migrate)| quote!(.version(#version, #migrate)));
         let writes = self.writes.as_ref().zip(self.downgrade.as_ref());
         let writes = writes.map(|(version, downgrade)| quote!(.writes(#version, #downgrade)));
+
         quote! {
             mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #strict #serialized #in_memory
                 #saved #stored_if_possible #gathers #rejoin #lingers #version #writes #sync_every
@@ -300,6 +305,7 @@ impl RoomOf {
             Self::Payload(named) => Some(named.option.span()),
             Self::Created(span) | Self::Opened(span) => Some(*span),
         };
+
         match (&options.room, span, self) {
             (None, Some(span), _) => {
                 mistakes.add(span, "only room handlers can target a room: write `#[service(room)]`");

@@ -93,6 +93,7 @@ fn stub(
     if ["impl", "Self"].iter().any(|word| names(quote!(#payload #answer), word)) {
         return None;
     }
+
     let (parameter, body) = match payload {
         Some(payload) => (quote!(, body: &#payload), quote!(body)),
         None => (TokenStream::new(), quote!(&())),
@@ -101,6 +102,7 @@ fn stub(
     let cfgs = &method.cfgs;
     let docs = &method.docs;
     let krate = &options.krate;
+
     // The stub's receiver, which is a `RoomRef` if the payload doesn't contain the room key.
     let callee = match &options.room {
         None => quote!(Cluster),
@@ -110,14 +112,16 @@ fn stub(
     // With `for`, a bound is checked only where the function is called. So handlers for clients need no
     // traits for the other direction.
     let payload_bound = payload.map(|payload| quote!(for<'__a> #payload: #krate::serializer::ToPayload,));
+
     // `Self` would mean the client here, so the node must find such a serializer by its name.
-    let call = match options.serializer.as_ref().filter(|serializer| !names(quote!(#serializer), "Self")) {
-        Some(serializer) => quote!({
+    let call = match &options.serializer {
+        Some(serializer) if !names(quote!(#serializer), "Self") => quote!({
             let serializer = ::core::convert::Into::into(#serializer);
             #krate::service::codegen::call_service(callee, #route, #body, serializer)
         }),
-        None => quote!(callee.call(#route, #body)),
+        _ => quote!(callee.call(#route, #body)),
     };
+
     Some(quote! {
         #(#cfgs)*
         #[doc = #docs]
@@ -158,7 +162,10 @@ pub(super) fn is_named(ty: &Type, name: &str) -> bool {
 /// The first type parameter of a type with this name.
 fn parameter_of<'a>(ty: &'a Type, name: &str) -> Option<&'a Type> {
     let Type::Path(path) = ty else { return None };
-    let last = path.path.segments.last().filter(|last| last.ident == name)?;
+    let last = path.path.segments.last()?;
+    if last.ident != name {
+        return None;
+    }
     let PathArguments::AngleBracketed(arguments) = &last.arguments else { return None };
     arguments.args.iter().find_map(|argument| match argument {
         GenericArgument::Type(ty) => Some(ty),

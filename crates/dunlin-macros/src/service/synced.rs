@@ -93,6 +93,7 @@ impl Part {
             Some(Type::Reference(reference)) if reference.mutability.is_none() => Some(&*reference.elem),
             _ => None,
         };
+
         let (is_right, message) = match self.by {
             Some(_) => (
                 referent.is_some_and(|ty| !is_named(ty, "Session")),
@@ -104,6 +105,7 @@ impl Part {
                  per-member value; a key needs `#[synced(by = ..)]`",
             ),
         };
+
         match if is_right { second } else { first } {
             Some(wrong) => Err(Error::new_spanned(wrong, message)),
             None if is_right => Ok(()),
@@ -121,6 +123,7 @@ impl Part {
         let ident = &method.ident;
         let name = options.case.apply(ident.to_string().trim_start_matches("r#"));
         let by_ident = self.by.as_ref().and_then(|by| by.segments.last()).map_or(ident, |last| &last.ident);
+
         let (key, parameters, argument) = match (&self.by, method.arguments.is_empty()) {
             (Some(by), _) => {
                 // Point errors about the key's type at the method that returns it.
@@ -133,6 +136,7 @@ impl Part {
             (None, false) => (quote!(|_, session| session.id()), quote!(room, session, _), quote!(session)),
             (None, true) => (quote!(|_, _| ()), quote!(room, _, _), quote!()),
         };
+
         let version = match self.version {
             Some(_) => {
                 let version = version_ident(method);
@@ -142,6 +146,7 @@ impl Part {
         };
         let value = quote_spanned!(at(method.span())=> &Self::#ident(room, #argument));
         let types = types::of_part(&name, method);
+
         // A block, so that `cfg` applies to all of it.
         quote_spanned! {at(by_ident.span())=> {
             #types
@@ -182,6 +187,7 @@ fn check_signature(sig: &Signature) -> Result<()> {
     if sig.generics.type_params().next().is_some() || sig.generics.const_params().next().is_some() {
         return Err(Error::new(sig.generics.lt_token.span(), "a #[synced] method cannot be generic"));
     }
+
     let is_shared =
         |receiver: &syn::Receiver| matches!(receiver.kind, syn::ReceiverKind::Reference(_, _, None));
     if !sig.receiver().is_some_and(is_shared) {
@@ -192,6 +198,7 @@ fn check_signature(sig: &Signature) -> Result<()> {
         let span = mutability.map_or_else(|| sig.ident.span(), |mutability| mutability.span());
         return Err(Error::new(span, "a #[synced] method must take `&self`: it only reads the room"));
     }
+
     if matches!(sig.output, ReturnType::Default) {
         let message = "a #[synced] method must return what members see: any value that implements \
              `serde::Serialize`, or a reference to one";

@@ -12,17 +12,21 @@ use crate::probe::{probe, probed_type};
 /// Statements for a route's requirements function, whose parameter is `needs`.
 pub(super) fn of_route(method: &Method, role: &CallRole, options: &ServiceOptions) -> TokenStream {
     let arguments = role.outside.extracted(method).iter().map(|ty| probed_type("AsArgument", ty));
-    let output = method.output.as_ref().filter(|_| role.is_request).map(|ty| {
-        let answer = probed_type("AsOutput", ty);
-        let errors = probe("AsOutput", ty);
-        quote!(needs.types().add_answer(#answer); #errors.probed_errors(needs);)
-    });
+    let output = match &method.output {
+        Some(ty) if role.is_request => {
+            let answer = probed_type("AsOutput", ty);
+            let errors = probe("AsOutput", ty);
+            Some(quote!(needs.types().add_answer(#answer); #errors.probed_errors(needs);))
+        }
+        _ => None,
+    };
     let errors = role.errors.as_ref().map(|ty| quote!(<#ty as __dunlin::ApiError>::declare(needs);));
     let room = options.room.as_ref().map(|_| {
         let (target, field) = role.room.described();
         let field = field.map_or(quote!(None), |field| quote!(Some(#field)));
         quote!(needs.types().add_room(#target, ::core::option::Option::#field);)
     });
+
     quote! {
         #errors
         __dunlin::__with_schema! { #(needs.types().add_argument(#arguments);)* #output #room }

@@ -31,7 +31,7 @@ pub(super) async fn list(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) 
     for (room, node) in find(hosts, args.service.as_deref()).await? {
         let FailingRoom { service, key, condition, strikes, cause, .. } = room;
         // Only an open room has a node.
-        let node = (condition == RoomCondition::Unsavable).then_some(&*node.name);
+        let node = if condition == RoomCondition::Unsavable { Some(&*node.name) } else { None };
 
         if args.at.json {
             let line = json!({
