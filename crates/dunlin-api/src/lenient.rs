@@ -73,7 +73,7 @@ fn parse_with_path<T: DeserializeOwned>(document: &[u8]) -> Result<T, ParseError
     read.and_then(|value| json.end().map(|()| value)).map_err(|cause| {
         let path = track.path();
         let is_in_field = cause.is_data() && path.iter().next().is_some();
-        ParseError { field: is_in_field.then(|| path.to_string()), cause }
+        ParseError { field: if is_in_field { Some(path.to_string()) } else { None }, cause }
     })
 }
 

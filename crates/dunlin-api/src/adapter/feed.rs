@@ -127,7 +127,11 @@ impl Feed {
             }
             News::Removed | News::Parked(_) | News::Member(_) => return None,
         };
-        let position = self.position.filter(|_| self.is_live())?;
+
+        if !self.is_live() {
+            return None;
+        }
+        let position = self.position?;
         let is_next = if is_passing { item.position == position } else { item.position.follows(position) };
         if is_next && item.event.is_some() {
             self.position = Some(item.position);

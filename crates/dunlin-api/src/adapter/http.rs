@@ -57,6 +57,7 @@ pub(crate) fn write_head(status: u32, headers: &[&str], out: &mut Vec<u8>) {
         431 => "431 Request Header Fields Too Large",
         _ => "503 Service Unavailable",
     };
+
     for part in [&["HTTP/1.1 ", line, "\r\n"], headers, &["\r\n"]].concat() {
         out.extend_from_slice(part.as_bytes());
     }

@@ -26,10 +26,13 @@ impl Item {
     /// The body as text: a JSON string without its quotes, other JSON as it is, bytes as base64.
     pub(crate) fn text(&self) -> Cow<'_, str> {
         let json = self.body.as_deref().map(RawValue::get);
-        let string = json
-            .filter(|json| json.starts_with('"'))
-            .and_then(|json| dunlin_wire::parse_json(json.as_bytes()).ok());
-        string.map_or_else(|| json.or(self.body_base64.as_deref()).unwrap_or("null").into(), Cow::Owned)
+        if let Some(json) = json
+            && json.starts_with('"')
+            && let Ok(text) = dunlin_wire::parse_json(json.as_bytes())
+        {
+            return Cow::Owned(text);
+        }
+        json.or(self.body_base64.as_deref()).unwrap_or("null").into()
     }
 }
 
@@ -116,7 +119,10 @@ impl Pushed {
     /// `None` for a push that is not about a channel.
     pub(crate) fn of(push: Push<'_>) -> Option<&Self> {
         let route = push.route;
-        route.starts_with('$').then(|| push.translated(|body| Self::read(route, body)))??.as_ref()
+        if !route.starts_with('$') {
+            return None;
+        }
+        push.translated(|body| Self::read(route, body))?.as_ref()
     }
 
     fn read(route: &str, body: &[u8]) -> Option<Self> {

@@ -107,6 +107,7 @@ impl Application {
             self.meter.calls.unavailable.increment(1);
             return Err(unavailable());
         };
+
         let place = match self.take_place(request, begin).await {
             Ok(place) => place,
             Err(error) => {
@@ -116,9 +117,11 @@ impl Application {
                 return Err(error);
             }
         };
+
         let running = self.meter.run();
         let outcome = self.exchange(request, deadline).await;
         drop((running, place));
+
         passed.end(match outcome {
             Outcome::Unreachable { .. } => End::Unreachable,
             Outcome::Unavailable { .. } | Outcome::Lost { .. } | Outcome::TimedOut { .. } => End::Failed,
@@ -135,6 +138,7 @@ impl Application {
         if let Ok(place) = self.places.try_acquire() {
             return Ok(place);
         }
+
         let waiting = Waiting::begin(self)
             .ok_or_else(|| Error::overloaded("too many calls are queued for the service"))?;
         let timeout = self.settings.timeout.0;
@@ -145,22 +149,25 @@ impl Application {
         if let Some(call) = request.call {
             call.record_wait(begin.elapsed())?;
         }
+
         // The semaphore is never closed.
-        place.ok().and_then(|place| place.ok()).ok_or_else(|| {
-            if let Some(left_out) = self.wait_log_limit.admit() {
-                let service = &*self.endpoint.name;
-                let route = request.route;
-                tracing::warn!(
-                    service,
-                    route,
-                    left_out,
-                    "a call timed out in the queue and was not sent to the web application"
-                );
-            }
-            // The reason shows the client that the call has not run.
-            let details = serde_json::json!({ "reason": "expired" });
-            Error::timeout("the service did not respond in time").with_details(details)
-        })
+        if let Ok(Ok(place)) = place {
+            return Ok(place);
+        }
+
+        if let Some(left_out) = self.wait_log_limit.admit() {
+            let service = &*self.endpoint.name;
+            let route = request.route;
+            tracing::warn!(
+                service,
+                route,
+                left_out,
+                "a call timed out in the queue and was not sent to the web application"
+            );
+        }
+        // The reason shows the client that the call has not run.
+        let details = serde_json::json!({ "reason": "expired" });
+        Err(Error::timeout("the service did not respond in time").with_details(details))
     }
 
     /// Sends the call, retrying after retryable failures if the method is idempotent.
@@ -169,6 +176,7 @@ impl Application {
         // Writing to a string cannot fail.
         write!(id, "call_{}_{:x}", request.session.id().get(), self.calls.fetch_add(1, Ordering::Relaxed))
             .ok();
+
         let attempt =
             Attempt { url: request.url, id: &id, body: &request.body, is_idempotent: request.is_idempotent };
         let mut backoff = Backoff::new(REPEAT_PAUSE, self.settings.timeout.0);
@@ -179,9 +187,11 @@ impl Application {
                 Ok(response) => Outcome::of(request.url, kind, &response),
                 Err(failure) => failure.into(),
             };
-            let Some(least) = outcome.repeat_after().filter(|_| request.is_idempotent) else {
-                return outcome;
+            let least = match outcome.repeat_after() {
+                Some(least) if request.is_idempotent => least,
+                _ => return outcome,
             };
+
             let pause = backoff.pause(fastrand::f64()).max(least);
             if pause >= deadline.saturating_duration_since(Instant::now()) {
                 return outcome;
@@ -198,6 +208,7 @@ impl Application {
                 route.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));
             self.log_limits.get(hash % self.log_limits.len()).is_some_and(|limit| limit.admit().is_some())
         };
+
         match outcome {
             Outcome::Reply(_) => self.has_replied.store(true, Ordering::Relaxed),
             Outcome::Rejected { reason, is_misconfigured, .. }
@@ -261,6 +272,7 @@ impl Drop for Passed<'_> {
         let is_open = circuits.is_open(route);
         application.meter.set_open(circuits.is_any_open());
         drop(circuits);
+
         let service = &*application.endpoint.name;
         match (was_open, is_open) {
             (false, true) if end == End::Unreachable => {

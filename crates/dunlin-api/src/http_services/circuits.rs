@@ -31,7 +31,8 @@ pub(crate) enum Caller {
 
 impl Caller {
     pub(crate) fn new(session: u64, address: Option<IpAddr>) -> Self {
-        match address.map(|ip| ip.to_canonical()).filter(|ip| !dunlin_net::is_internal(*ip)) {
+        match address.map(|ip| ip.to_canonical()) {
+            Some(ip) if dunlin_net::is_internal(ip) => Self::Session(session),
             // A host has a whole /64 network.
             Some(IpAddr::V6(ip)) => Self::Address(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
             Some(ip) => Self::Address(ip),

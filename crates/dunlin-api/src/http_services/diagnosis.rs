@@ -38,12 +38,13 @@ pub(crate) fn beginning(url: &Url, response: &Response<Bytes>) -> String {
     if text.is_empty() {
         return "no body".to_owned();
     }
+
     let kind = one_line(header(response, CONTENT_TYPE).unwrap_or("without a content type"));
-    match header(response, CONTENT_ENCODING).filter(|encoding| *encoding != "identity") {
-        Some(encoding) => {
+    match header(response, CONTENT_ENCODING) {
+        Some(encoding) if encoding != "identity" => {
             format!("the body ({kind}) is compressed with {}; turn that off", one_line(encoding))
         }
-        None => format!("the body ({kind}) begins with: {text}"),
+        _ => format!("the body ({kind}) begins with: {text}"),
     }
 }
 
@@ -52,15 +53,21 @@ pub(crate) fn known_cause(response: &Response<Bytes>) -> Option<String> {
     let text = String::from_utf8_lossy(response.body()).to_ascii_lowercase();
     let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
     let is_denied = matches!(response.status(), StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+
     // Laravel responds with 419.
     if has(&["csrf verification", "csrf token", "authenticitytoken"]) || response.status() == 419 {
         Some("exempt this URL from the CSRF check; its requests are signed".to_owned())
     } else if has(&["allowed_hosts", "blocked host", "invalid host", "<title>bad request (400)"]) {
         Some("allow the URL's host in the application, or set `host` in `fixed_headers`".to_owned())
-    } else if let Some(skew) = skew(response).filter(|skew| is_denied && *skew >= SKEW_MIN) {
+    } else if let Some(skew) = skew(response)
+        && is_denied
+        && skew >= SKEW_MIN
+    {
         Some(format!("the clocks differ by {} s, and signatures expire", skew.as_secs()))
+    } else if has(&["signature"]) {
+        Some("does the application have the same secret?".to_owned())
     } else {
-        has(&["signature"]).then(|| "does the application have the same secret?".to_owned())
+        None
     }
 }
 
@@ -74,8 +81,11 @@ pub(crate) fn is_unrouted(response: &Response<Bytes>) -> bool {
 /// Advice for a URL with a trailing slash that the application doesn't expect.
 pub(crate) fn slash_advice(url: &Url, status: StatusCode) -> Option<&'static str> {
     let is_unknown = matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
-    (is_unknown && has_final_slash(url))
-        .then_some("remove the trailing slash from `url` if the route has none")
+    if is_unknown && has_final_slash(url) {
+        Some("remove the trailing slash from `url` if the route has none")
+    } else {
+        None
+    }
 }
 
 fn has_final_slash(url: &Url) -> bool {

@@ -47,6 +47,7 @@ impl Effects {
                 "a uid or group name is longer than {NAME_LEN_MAX} bytes"
             )));
         }
+
         if !session.is_closed() {
             if logout {
                 log_out(route, session);
@@ -58,12 +59,15 @@ impl Effects {
                 session.set(Claims::from(claims));
             }
             // A reply that admits a guest doesn't renew a user's login.
-            if let Some(time) = expires_in.filter(|_| uid.is_some() || session.uid().is_none()) {
+            if let Some(time) = expires_in
+                && (uid.is_some() || session.uid().is_none())
+            {
                 session.expires_at(SystemTime::now() + time)?;
             }
             self.change_attributes(route, session, &set)?;
             change_groups(session, &leave, &join)?;
         }
+
         Event::send_all(push, session, |index, error| self.warn_of_event(route, index, error)).await?;
         if let Some(reason) = kick {
             // The session may have already ended.

@@ -66,6 +66,7 @@ impl Endpoint {
     ) -> Result<Self, SetupError> {
         let url = settings.parse_url()?;
         let runtime = Handle::try_current().map_err(|_| SetupError::NoRuntime)?;
+
         let signer = if let Some(format) = format {
             Signer::Format(format)
         } else {
@@ -73,9 +74,11 @@ impl Endpoint {
             let source = SecretSource::of(settings)?;
             Signer::Secrets(Renewed::read(subject, source.paths(), LOOK_INTERVAL, move || source.read())?)
         };
+
         let subject = format!("fixed headers of {name}");
         let headers = FixedHeaders::of(settings);
         let fixed_headers = Renewed::read(subject, headers.paths(), LOOK_INTERVAL, move || headers.read())?;
+
         Ok(Self {
             name: name.to_owned(),
             url,
@@ -111,12 +114,14 @@ impl Endpoint {
             Signer::Format(format) => attempt.request_in(&**format, &fixed_headers),
         };
         let request = request.map_err(|error| Failure::Unreadable(chain(&error)))?;
+
         let (head, body) = match self.transport.round_trip(request).await {
             Ok(response) => response.into_parts(),
             Err(error) if !error.has_sent_bytes() => return Err(Failure::Unreachable(chain(&error))),
             Err(error) if error.is_timeout() => return Err(Failure::TimedOut(chain(&error))),
             Err(error) => return Err(Failure::Lost(chain(&error))),
         };
+
         match Limited::new(body, self.response_max).collect().await {
             Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
             Err(error) => {

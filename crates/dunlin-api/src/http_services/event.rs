@@ -167,6 +167,7 @@ impl Event {
                 // up.
                 sleep(BURST_PAUSE).await;
             }
+
             if let Err(error) = event.send(caller).await {
                 failed(index, &error);
                 if let EventError::Channel(error) = error {
@@ -183,6 +184,7 @@ impl Event {
         let [group, user, session] = [group, user, session].map(Field::into_name);
         let body_base64 = lenient::body_base64(body.as_deref(), body_base64);
         let body = body.unwrap_or_else(|| RawValue::NULL.to_owned());
+
         if is_for_channels {
             let mut item =
                 Item::new(name, body_base64.map_or(Body::Json(body), |Base64(bytes)| Body::Bytes(bytes)));
@@ -192,6 +194,7 @@ impl Event {
                 self.channels.into_iter().flatten().chain(self.channel.into_name()).collect();
             return publish(caller, &names, item, self.passing).await.map_err(EventError::Channel);
         }
+
         if name.len() > ROUTE_LEN_MAX {
             return Err(EventError::Name);
         }
@@ -208,14 +211,19 @@ impl Event {
                 _ => Ok(()),
             };
         }
+
         let reach: Reach = caller.extract()?;
         let of_users = if group.is_some() { sessions_of(&reach, &users).await? } else { Vec::new() };
         let body = payload(&body, body_base64.as_ref());
         let push = |to, except: &BTreeSet<u64>| {
             reach.push_without_waiting(Push::raw(name.clone(), body.clone(), to, except.clone()));
         };
+
         // Each push excludes the sessions that previous ones covered.
-        let mut except: BTreeSet<u64> = except_caller.then_some(caller.id().get()).into_iter().collect();
+        let mut except = BTreeSet::new();
+        if except_caller {
+            except.insert(caller.id().get());
+        }
         if let Some(id) = session {
             push(Recipients::Session(id), &except);
             except.insert(id);

@@ -68,17 +68,24 @@ impl Observer {
             (Ok(response), None) if response.status().is_success() => None,
             (Ok(response), _) => Some(Outcome::of(url, call.unwrap_or(Kind::Notify), response)),
         };
-        let advice = response.filter(|response| response.status().is_client_error()).and_then(known_cause);
+        let advice = match response {
+            Some(response) if response.status().is_client_error() => known_cause(response),
+            _ => None,
+        };
+        let diagnosis = advice.or_else(|| reason(outcome.as_ref()?));
+        // Notifications get no response.
+        let error = match (outcome, call) {
+            (Some(outcome), Some(kind)) if kind != Kind::Notify => outcome.into_result().err(),
+            _ => None,
+        };
+
         self.0(Exchange {
             url: url.to_string(),
             request: attempt.body.clone(),
             response: response.map(|response| (response.status().as_u16(), url.hidden_in(response.body()))),
             took,
-            diagnosis: advice.or_else(|| reason(outcome.as_ref()?)),
-            // Notifications get no response.
-            error: outcome
-                .filter(|_| call.is_some_and(|kind| kind != Kind::Notify))
-                .and_then(|outcome| outcome.into_result().err()),
+            diagnosis,
+            error,
         });
     }
 }

@@ -42,15 +42,18 @@ impl Handler for HttpHandler {
 async fn answer(application: &Application, mut call: Call) -> Result<Reply> {
     let url = application.url().of_method(method_of(call.route()));
     let url = url.ok_or_else(|| Error::not_found("unknown route"))?;
+
     let is_idempotent = call.info().is_idempotent;
     let payload = call.take_body();
     let is_json = call.serializer().is_text();
     let payload = if is_json { Payload::Json(json_of(&payload)?) } else { Payload::Bytes(Base64(payload)) };
+
     let route = call.route();
     let session = call.session();
     let kind = if call.kind() == CallKind::Notify { Kind::Notify } else { Kind::Request };
     let body = Envelope::new(session, route, kind, &payload).encode()?;
     let request = Request { route, kind, url: &url, session, call: Some(&call), body, is_idempotent };
+
     Ok(match application.call(request).await? {
         // The field that the serializer doesn't use may be present but unset.
         Some(Payload::Json(json)) if is_json || json.get() != "null" => {

@@ -35,17 +35,19 @@ pub(crate) fn of_json(status: StatusCode, body: &Value) -> Error {
     {
         return Error::not_found(UNKNOWN_ROUTE);
     }
+
     let code = levels.iter().find_map(|level| level.get("code"));
     let number = code.and_then(Value::as_u64).filter(|code| is_error_code(*code));
     let number = number.and_then(|code| u32::try_from(code).ok()).unwrap_or_else(|| status.as_u16().into());
     let error = Error::new(number, message.unwrap_or_else(|| phrase(status).to_owned()));
+
     let error = match details_of(body) {
         Some(details) => error.with_details(details),
         None => error,
     };
-    match code.and_then(Value::as_str).filter(|code| !code.is_empty()) {
-        Some(code) => with_detail(error, "code", code.into()),
-        None => error,
+    match code.and_then(Value::as_str) {
+        Some(code) if !code.is_empty() => with_detail(error, "code", code.into()),
+        _ => error,
     }
 }
 
@@ -82,24 +84,34 @@ fn text_of(value: &Value) -> Option<String> {
         Value::Array(items) => items.iter().map(Value::as_str).collect::<Option<Vec<_>>>()?.join("; "),
         _ => value.as_str()?.to_owned(),
     };
-    (!text.is_empty()).then_some(text)
+    if text.is_empty() { None } else { Some(text) }
 }
 
 fn details_of(body: &Value) -> Option<Value> {
     let is_nested = |value: &&Value| value.is_array() || value.is_object();
-    let Value::Object(fields) = body else { return body.is_array().then(|| body.clone()) };
+    let fields = match body {
+        Value::Object(fields) => fields,
+        Value::Array(_) => return Some(body.clone()),
+        _ => return None,
+    };
+
     let named = DETAILS.into_iter().find_map(|name| match fields.get(name)? {
         Value::Array(items) if name == "detail" => Some(items.iter().map(without_input).collect()),
         value if name == "detail" && !value.is_object() => None,
-        value => (!value.is_null()).then(|| value.clone()),
+        Value::Null => None,
+        value => Some(value.clone()),
     });
+    if named.is_some() {
+        return named;
+    }
+
     // Django REST framework lists errors by field name.
     let is_by_field = !fields.is_empty() && fields.values().all(|value| is_nested(&value));
-    named.or_else(|| match fields.get("error").filter(is_nested) {
+    match fields.get("error").filter(is_nested) {
         Some(inner @ Value::Object(_)) => details_of(inner),
         _ if is_by_field => Some(body.clone()),
         other => other.or_else(|| fields.get("message").filter(is_nested)).cloned(),
-    })
+    }
 }
 
 /// Strips `input` from a FastAPI validation error. It can hold the whole request, including session

@@ -116,6 +116,7 @@ impl Reply {
     /// Parses a response body. An empty body is a reply with no fields, unless that would admit a client.
     pub(crate) fn parse(body: &[u8], kind: Kind) -> Result<Self, ReplyError> {
         let mut reply: Self = lenient::parse(body).map_err(|error| Self::explain(body, kind, error))?;
+
         // `null`, `[]` or nothing often means that a route found no user, or forgot to return its rejection.
         let last = body.trim_ascii_end().last();
         let is_object = last == Some(&b'}');
@@ -129,6 +130,7 @@ impl Reply {
         if kind == Kind::Login && !is_object {
             return Err(ReplyError::NotALogin);
         }
+
         let granted = [
             ("info", reply.info.is_some()),
             ("hidden", reply.hidden),
@@ -137,10 +139,12 @@ impl Reply {
         if let Some((field, _)) = granted.into_iter().find(|(_, is_set)| *is_set) {
             return Err(ReplyError::UnknownField(field.to_owned()));
         }
+
         for (index, event) in reply.push.iter_mut().enumerate() {
             event.check().map_err(|fault| ReplyError::Event(index, fault))?;
             event.resolve_empty();
         }
+
         reply.check_claims()?;
         if reply.expires_in.is_some() && kind != Kind::Login {
             return Err(ReplyError::Expiry);
@@ -151,6 +155,7 @@ impl Reply {
         if reply.uid.as_deref() == Some("0") && has_numeric_uid(body)? {
             return Err(ReplyError::ZeroUid);
         }
+
         reply.body_base64 = lenient::body_base64(reply.body.as_deref(), reply.body_base64);
         Ok(reply)
     }
@@ -215,7 +220,7 @@ fn optional_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Stri
 /// Reads an object. An empty one is unset.
 fn claims<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Map<String, Value>>, D::Error> {
     let claims: Map<String, Value> = lenient::object(deserializer)?;
-    Ok((!claims.is_empty()).then_some(claims))
+    if claims.is_empty() { Ok(None) } else { Ok(Some(claims)) }
 }
 
 /// Distinguishes a `null` field from a missing one.
@@ -226,7 +231,8 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawV
 /// Reads any value. `null`, `""`, `[]` and `{}` are unset.
 fn unless_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
     let value = Value::deserialize(deserializer)?;
-    Ok((![json!(null), json!(""), json!([]), json!({})].contains(&value)).then_some(value))
+    let is_empty = [json!(null), json!(""), json!([]), json!({})].contains(&value);
+    if is_empty { Ok(None) } else { Ok(Some(value)) }
 }
 
 /// Reads a duration in seconds. 0, Go's zero value, means unset, and a negative duration has already elapsed.
@@ -235,7 +241,10 @@ fn seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration
     if seconds > EXPIRES_IN_MAX {
         return Err(D::Error::custom("expected seconds from now, found a Unix time"));
     }
-    Ok((seconds != 0.0).then(|| Duration::try_from_secs_f64(seconds).unwrap_or_default()))
+    if seconds == 0.0 {
+        return Ok(None);
+    }
+    Ok(Some(Duration::try_from_secs_f64(seconds).unwrap_or_default()))
 }
 
 #[cfg(test)]

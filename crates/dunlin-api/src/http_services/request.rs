@@ -194,6 +194,7 @@ impl Attempt<'_> {
     /// Builds the HTTP request, signed with the current time.
     pub(crate) fn request(&self, secrets: &Secrets, fixed: &HeaderMap) -> Result<Request<RequestBody>> {
         let timestamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+
         // The signed text starts with two of the header values, so all three values share one buffer.
         let mut text = String::with_capacity(self.id.len() + SIGNATURE_LEN);
         text.push_str(self.id);
@@ -203,6 +204,7 @@ impl Attempt<'_> {
         let signed = text.len();
         secrets.sign(&mut text, self.body);
         let text = Bytes::from(text);
+
         let value = |range: Range<usize>| HeaderValue::from_maybe_shared(text.slice(range)).map_err(internal);
         let mut request = self.unsigned(fixed);
         let headers = request.headers_mut();
@@ -212,6 +214,7 @@ impl Attempt<'_> {
         if self.is_idempotent {
             headers.insert(IDEMPOTENCY_KEY, value(0..id_end)?);
         }
+
         let trace = traceparent();
         if !trace.is_empty() {
             headers.insert(TRACEPARENT, HeaderValue::try_from(trace).map_err(internal)?);

@@ -66,10 +66,12 @@ impl Outcome {
         let text = url.hidden_in(response.body());
         let text = text.trim();
         let timed = |error| with_retry_after(error, retry_after(response));
+
         // A client gives up after a rejected login or subscription, so a missing route must not go unnoticed.
         let is_final = matches!(kind, Kind::Login | Kind::Subscribe);
         let may_lack_route =
             is_final && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
+
         match dunlin_wire::parse_json(text.as_bytes()) {
             // Some routers respond with JSON.
             Ok(body) if kind == Kind::Login && slash_advice(url, status).is_some() => Self::Rejected {

@@ -155,7 +155,10 @@ impl Secrets {
     fn parse(text: &str) -> Result<Self, SecretError> {
         let secrets = text.split([',', '\n']).map(str::trim).filter(|secret| !secret.is_empty());
         let keys = secrets.map(key_of).collect::<Option<Vec<_>>>();
-        keys.filter(|keys| (1..=SECRETS_MAX).contains(&keys.len())).map(Self).ok_or(SecretError::Value)
+        match keys {
+            Some(keys) if (1..=SECRETS_MAX).contains(&keys.len()) => Ok(Self(keys)),
+            _ => Err(SecretError::Value),
+        }
     }
 
     /// Signs `text`, which is `ID.TIMESTAMP.`, and the body with each secret. Appends the `webhook-signature`
@@ -180,7 +183,11 @@ impl fmt::Debug for Secrets {
 
 fn key_of(secret: &str) -> Option<hmac::Key> {
     let bytes = BASE64.decode(trimmed(secret).strip_prefix(PREFIX)?).ok()?;
-    (LEN_MIN..=LEN_MAX).contains(&bytes.len()).then(|| hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+    if (LEN_MIN..=LEN_MAX).contains(&bytes.len()) {
+        Some(hmac::Key::new(hmac::HMAC_SHA256, &bytes))
+    } else {
+        None
+    }
 }
 
 #[cfg(test)]

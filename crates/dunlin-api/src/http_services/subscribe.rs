@@ -64,7 +64,14 @@ impl HttpPermission {
         let body = Envelope::new(session, route, kind, &wanted).encode()?;
         let request = Request { route, kind, url, session, call: None, body, is_idempotent: false };
         let Reply { info, hidden, may_send, .. } = self.application.ask(&request).await?;
-        let grant = if hidden { Grant::new().hidden() } else { Grant::new() };
-        Ok(may_send.into_iter().fold(info.into_iter().fold(grant, Grant::info), Grant::may_send))
+
+        let mut grant = if hidden { Grant::new().hidden() } else { Grant::new() };
+        if let Some(info) = info {
+            grant = grant.info(info);
+        }
+        if let Some(may_send) = may_send {
+            grant = grant.may_send(may_send);
+        }
+        Ok(grant)
     }
 }

@@ -82,8 +82,11 @@ fn checked(text: &str) -> Result<Uri, &'static str> {
     const MALFORMED: &str = "expected a form such as http://127.0.0.1:8000/chat";
     let uri: Uri = text.parse().map_err(|_| MALFORMED)?;
     let is_http = [Some(&Scheme::HTTP), Some(&Scheme::HTTPS)].contains(&uri.scheme());
-    let authority = uri.authority().filter(|authority| is_http && !authority.host().is_empty());
-    let authority = authority.ok_or(MALFORMED)?;
+    let authority = match uri.authority() {
+        Some(authority) if is_http && !authority.host().is_empty() => authority,
+        _ => return Err(MALFORMED),
+    };
+
     if authority.as_str().contains('@') {
         return Err("it contains a user or password; send them in the fixed header `authorization` instead");
     }

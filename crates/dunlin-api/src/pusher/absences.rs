@@ -28,7 +28,8 @@ impl Absences {
 
     /// Cancels an absence. Returns whether there was one.
     pub(super) fn cancel(&mut self, subject: &Subject) -> bool {
-        self.numbers.remove(subject).and_then(|number| self.waiting.remove(&number)).is_some()
+        let Some(number) = self.numbers.remove(subject) else { return false };
+        self.waiting.remove(&number).is_some()
     }
 
     /// Takes the next due absence. If `now` is `None`, all are due.
@@ -36,7 +37,11 @@ impl Absences {
         let is_full = self.waiting.len() > WAITING_MAX;
         let first = self.waiting.first_entry()?;
         let is_due = is_full || now.is_none_or(|now| first.get().0 <= now);
-        let (_, subject) = is_due.then(|| first.remove())?;
+        if !is_due {
+            return None;
+        }
+
+        let (_, subject) = first.remove();
         self.numbers.remove(&subject);
         Some(subject)
     }

@@ -60,7 +60,10 @@ fn event_fields(parameters: &Parameters<'_>) -> Map<String, Value> {
             fields.insert((**name).to_owned(), json!(value));
         }
     }
-    fields.extend((!channels.is_empty()).then(|| ("channels".to_owned(), Value::Array(channels))));
+
+    if !channels.is_empty() {
+        fields.insert("channels".to_owned(), Value::Array(channels));
+    }
     fields
 }
 
@@ -125,7 +128,9 @@ impl ApiRequest {
         parameters.sort_by(|one, other| one.0.cmp(&other.0));
         if let Err(error) = self.authenticate(request, &parameters) {
             // Pusher's reference signs lowercased names, but some libraries sign them as is.
-            parameters.iter_mut().for_each(|(name, _)| name.to_mut().make_ascii_lowercase());
+            for (name, _) in parameters.iter_mut() {
+                name.to_mut().make_ascii_lowercase();
+            }
             parameters.sort_by(|one, other| one.0.cmp(&other.0));
             self.authenticate(request, &parameters).map_err(|_| error)?;
         }
@@ -161,12 +166,14 @@ impl ApiRequest {
                 format!("auth_key is missing or does not match the setting {}.key", self.account.section());
             return Err(Error::unauthenticated(message));
         }
+
         let time = get(parameters, "auth_timestamp").and_then(|time| time.parse::<u64>().ok());
         if time.is_none_or(|time| time.abs_diff(request.unix_ms / 1_000) > CLOCK_SKEW_MAX) {
             let message =
                 format!("auth_timestamp is missing, or not within {CLOCK_SKEW_MAX} s of the server's clock");
             return Err(Error::unauthenticated(message));
         }
+
         let path = percent_decode_str(request.head.path_only()).decode_utf8_lossy();
         let signature = get(parameters, "auth_signature").unwrap_or_default();
         let is_signed = |path: &str| {
@@ -177,6 +184,7 @@ impl ApiRequest {
             signed.pop();
             self.account.secrets.verify(signed.as_bytes(), signature)
         };
+
         // A library that treats the prefix as part of the host's URL doesn't sign it.
         if is_signed(&path) || is_signed(self.without_prefix(&path)) {
             return Ok(());
@@ -216,11 +224,16 @@ fn body_len(request: &Request<'_>) -> Result<usize> {
         if named("transfer-encoding").next().is_some() {
             return Err(Error::new(411, "send the body with content-length instead of transfer-encoding"));
         }
+
         let mut lengths = named("content-length");
         let Some(first) = lengths.next() else { return Ok(0) };
-        let digits =
-            str::from_utf8(first.value).ok().filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
-        match digits.filter(|_| lengths.next().is_none()).and_then(|digits| digits.parse().ok()) {
+        let is_number = first.value.iter().all(u8::is_ascii_digit);
+        let len = match str::from_utf8(first.value) {
+            Ok(digits) if is_number && lengths.next().is_none() => digits.parse().ok(),
+            _ => None,
+        };
+
+        match len {
             None => Err(Error::bad_request("malformed or repeated content-length")),
             Some(len) if len > BODY_LEN_MAX => {
                 Err(Error::new(413, format!("the body is {len} bytes long; the limit is {BODY_LEN_MAX}")))

@@ -32,24 +32,28 @@ impl Extension for Applications {
                     return Err(format!("two Pusher applications share the {what} `{value}`").into());
                 }
             }
+
             // A mismatched ID or key would make two applications share channels. A mismatched name would give
             // one application two sets.
             app = app
                 .cluster_wide(&format!("{section}.app_id"), app_id)
                 .cluster_wide(&format!("{section}.key"), key)
                 .cluster_wide(&format!("the section with the Pusher key {key}"), &section);
+
             // Libraries can add a prefix, such as pusher-js's `wsPath`.
             let path = format!("*{}{key}", socket::PATH);
             app = serve_sockets(app, &path, account, account.origin.clone());
             app = serve_sockets(app, &format!("{path}/"), account, account.origin.clone());
             app = serve_api(app, &format!("*{}{app_id}/", api::PATH), account);
         }
+
         self.check_secrets()?;
         // The first matching path wins. These fallbacks reject unknown keys and IDs in Pusher's error format.
         if let Some(first) = self.0.first() {
             app = serve_api(serve_sockets(app, socket::PATH, first, OriginPolicy::Any), api::PATH, first);
             app = serve_bare_terminate(app, &self.0);
         }
+
         let app = HEALTH_PATHS.into_iter().fold(app, |app, (path, meant)| app.health_alias(path, meant));
         let accounts = self.0;
         let prefixes = UserPrefixes(accounts.iter().filter_map(|account| account.user_prefix()).collect());
@@ -105,9 +109,15 @@ impl Absence {
         let mut accounts = self.0.clone();
         let mut present_at = None;
         accounts.retain(|account| account.has_bookmarks);
-        accounts.iter().for_each(|account| account.restart.begin(cluster.clone(), account.service()));
+        for account in &accounts {
+            account.restart.begin(cluster.clone(), account.service());
+        }
+
         timers.every(ABSENCE_CHECK, move || {
-            accounts.iter().for_each(|account| account.restart.expire());
+            for account in &accounts {
+                account.restart.expire();
+            }
+
             let now = Instant::now();
             // Until the node is back, it cannot know whether it was missed.
             let is_back = !cluster.may_have_been_absent(now);

@@ -50,6 +50,7 @@ impl PusherLimits {
                 format!("the event name must be 1 to {name_max} bytes long, without control characters");
             return Err(Error::bad_request(message));
         }
+
         // Most events are short enough even with their escapes, and need not be parsed.
         if data.get().len() > data_max {
             let text = dunlin_wire::parse_json::<String>(data.get().as_bytes()).ok();

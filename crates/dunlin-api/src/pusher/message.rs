@@ -155,7 +155,9 @@ pub(super) fn encode_position(name: &str, epoch: u64, number: u64) -> Vec<u8> {
 /// Encodes the frame for an item or client event. Empty for an erasure.
 pub(super) fn encode_item(name: &str, item: &Item) -> Vec<u8> {
     let mut out = Vec::new();
-    if let Some(event) = item.event.as_deref().filter(|event| *event != ERASED) {
+    if let Some(event) = item.event.as_deref()
+        && event != ERASED
+    {
         write_json(
             &Outgoing { event, channel: Some(name), data: &item.text(), user_id: sender_of(item).1 },
             &mut out,

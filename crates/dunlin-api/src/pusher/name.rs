@@ -121,6 +121,10 @@ impl Account {
         let (namespace, name) = channel.split_once(':')?;
         let [separator, app] = self.suffix("_");
         let shared = namespace.strip_suffix(app)?.strip_suffix(separator)?;
-        (matches!(shared, NAMESPACE | PRESENCE_NAMESPACE) && split(name).0 != Kind::User).then_some(name)
+        if matches!(shared, NAMESPACE | PRESENCE_NAMESPACE) && split(name).0 != Kind::User {
+            Some(name)
+        } else {
+            None
+        }
     }
 }

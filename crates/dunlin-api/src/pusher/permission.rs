@@ -122,6 +122,7 @@ async fn check(
         let now_s = session.extract::<Channels>()?.now_us()? / 1_000_000;
         return readers::check(&account, (key.as_str(), has_presence), data, now_s);
     }
+
     let Ok(Vouched { ticket, socket, mark, is_new_client, member, alias }) = serde_json::from_value(data)
     else {
         return Err(forbidden());
@@ -129,8 +130,12 @@ async fn check(
     if !is_ticket(&account, session.id(), &ticket) {
         Box::pin(ask_gate(&account, &session, &ticket)).await?;
     }
+
     let user = member.as_ref().map(|member| &*member.id);
     let client = mark.map(|mark| (mark, &*socket));
     let grant = Grant::for_entrance(user, client, alias.as_deref()).takes_bookmark(!is_new_client);
-    Ok(member.into_iter().fold(grant, |grant, member| grant.info(member.into_owned().info)))
+    match member {
+        Some(member) => Ok(grant.info(member.into_owned().info)),
+        None => Ok(grant),
+    }
 }

@@ -67,12 +67,14 @@ pub(super) fn check(
     if kind == Kind::Public {
         return Ok(Grant::for_entrance(None, None, None));
     }
+
     let Signed { socket_id, auth, channel_data } = serde_json::from_value(data).unwrap_or_default();
     if !is_valid_socket(account, &socket_id, now_s) {
         // Not 401, which clients retry with the same data when they subscribe again.
         let error = Error::forbidden("missing or expired socket ID: authorize the one in the details");
         return Err(error.with_details(json!({ "socket_id": new_socket(account, now_s) })));
     }
+
     let channel_data = channel_data.as_deref().filter(|data| !data.is_empty());
     verify_channel(account, &socket_id, auth.as_deref(), key, channel_data)?;
     if !has_presence {

@@ -66,6 +66,7 @@ impl Operations {
         // The other two are accepted but not reported: listings only include occupied channels.
         check_attributes(&info, &["user_count", "subscription_count", "occupied"])?;
         let counts_users = counts_users(&info, &prefix)?;
+
         let mut occupied = occupied_here(&self.0, &channels, &prefix);
         let others: Vec<BTreeMap<String, usize>> =
             ask_others(&cluster, &self.0.route("occupied"), json!(prefix).to_string()).await?;
@@ -75,6 +76,7 @@ impl Operations {
                 format!("more than {LISTED_MAX} channels are occupied: use a longer filter_by_prefix");
             return Err(Error::new(413, message));
         }
+
         let entry =
             |(name, users)| (name, if counts_users { json!({ "user_count": users }) } else { json!({}) });
         Ok(json!({ "channels": occupied.into_iter().map(entry).collect::<Map<_, _>>() }))
@@ -113,6 +115,7 @@ impl Operations {
         check_attributes(&info, &["occupied", "user_count", "subscription_count", "cache"])?;
         let counts_users = counts_users(&info, &name)?;
         let channel = self.0.channel_of(&name)?;
+
         let page = channels.members(&channel, None).await?;
         let mut answer = json!({ "occupied": page.sessions > 0 });
         if counts_users {
@@ -121,6 +124,7 @@ impl Operations {
         if asks_for(&info, "subscription_count") {
             answer["subscription_count"] = page.sessions.into();
         }
+
         if asks_for(&info, "cache") {
             if !name::is_cache(&name) {
                 return Err(Error::bad_request("only cache channels have the attribute `cache`"));
@@ -243,13 +247,17 @@ async fn publish(account: &Account, channels: &Channels, triggers: Vec<Trigger>)
             "a request can contain at most {count_max} events or channels"
         )));
     }
+
     let mut items = BTreeMap::<String, Vec<Item>>::new();
     for mut trigger in triggers {
         let mut names = std::mem::take(&mut trigger.channels);
-        names.extend(trigger.channel.take().filter(|_| names.is_empty()));
+        if names.is_empty() {
+            names.extend(trigger.channel.take());
+        }
         if names.is_empty() {
             return Err(Error::bad_request("an event needs `channel` or `channels`"));
         }
+
         names.sort_unstable();
         names.dedup();
         let item = trigger.into_item(&account.limits)?;
@@ -257,15 +265,16 @@ async fn publish(account: &Account, channels: &Channels, triggers: Vec<Trigger>)
             items.entry(account.channel_of(&name)?).or_default().push(item.clone());
         }
     }
+
     let publish = async |(channel, items): (String, Vec<Item>)| {
         let is_cache = channel.split_once(':').is_some_and(|(_, key)| name::is_cache(key));
         for item in items {
             // Most events target users who are offline.
             if is_cache || account.opens_channels {
-                channels.publish_item(&channel, item).await.map(drop)
+                channels.publish_item(&channel, item).await?;
             } else {
-                channels.publish_if_open(&channel, item).await
-            }?;
+                channels.publish_if_open(&channel, item).await?;
+            }
         }
         Ok(())
     };

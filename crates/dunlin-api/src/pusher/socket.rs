@@ -59,16 +59,19 @@ impl Socket {
             let code = if refusal.code() == Error::FORBIDDEN { UNAUTHORIZED } else { RETURN_LATER };
             return Err(Error::new(code, refusal.message().to_owned()));
         }
+
         let (_prefix, key) =
             request.head.path_only().trim_end_matches('/').rsplit_once(PATH).unwrap_or_default();
         let account = &self.subscriptions.client.account;
         if key != account.key {
             return Err(Error::new(UNKNOWN_KEY, "the key in the URL does not match the setting pusher.key"));
         }
+
         let is_supported = |version: &str| matches!(version, "4" | "5" | "6" | "7");
         if query(request).any(|(name, version)| name == "protocol" && !is_supported(&version)) {
             return Err(Error::new(UNSUPPORTED_VERSION, "unsupported protocol version: use 4 to 7"));
         }
+
         if account
             .limits
             .connections_max
@@ -82,7 +85,8 @@ impl Socket {
     }
 
     fn signed_in(&self) -> Option<&Member> {
-        self.user.as_ref().filter(|user| user.pending_data.is_none()).map(|user| &user.member)
+        let user = self.user.as_ref()?;
+        if user.pending_data.is_none() { Some(&user.member) } else { None }
     }
 
     /// Authorizes a subscription and returns its presence user.
@@ -101,6 +105,7 @@ impl Socket {
                 verify_channel(account, socket, auth.as_deref(), channel, data)?;
             }
         }
+
         match data {
             _ if kind != Kind::Presence => Ok(None),
             Some(data) => member_of(data, "user_id").map(Some),
@@ -160,14 +165,16 @@ impl Socket {
             let setting = format!("{}.client_events", account.section());
             return Err(Error::forbidden(format!("client events are turned off by the setting {setting}")));
         }
-        let subscribed = self.subscriptions.confirmed(name);
-        let Some((channel, user)) =
-            subscribed.filter(|_| matches!(name::split(name).0, Kind::Private | Kind::Presence))
-        else {
+
+        let takes_events = matches!(name::split(name).0, Kind::Private | Kind::Presence);
+        let subscribed = if takes_events { self.subscriptions.confirmed(name) } else { None };
+        let Some((channel, user)) = subscribed else {
             return Err(Error::forbidden(
                 "client events need a subscription to a private or presence channel without encryption",
             ));
         };
+
+        // Each event moves `rested_at` one interval ahead, which allows a burst of one second's events.
         let rate_max = u64::try_from(account.limits.client_events_per_second_max).unwrap_or(1);
         let interval = 1_000 / rate_max;
         let rested_at = self.rested_at.max(effects.now).plus(interval);
@@ -177,6 +184,7 @@ impl Socket {
             )));
         }
         self.rested_at = rested_at;
+
         let data = message.data.unwrap_or(RawValue::NULL).to_owned();
         let mut item = account.limits.item((*message.event).to_owned(), data)?;
         item.from = Some(message::sender(socket, user));
@@ -243,11 +251,13 @@ impl Entrance for Socket {
     }
 
     fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
-        let Some(key) = request.head.websocket_key.filter(|_| request.head.is_upgrade) else {
+        let key = if request.head.is_upgrade { request.head.websocket_key } else { None };
+        let Some(key) = key else {
             let error = Error::new(426, "Pusher's protocol is served over WebSocket only");
             ws::encode_refusal(426, error.message(), effects.out);
             return effects.actions.push(Action::Refuse(error));
         };
+
         // Upgrade even when rejecting: after a failed upgrade, pusher-js waits 15 s and never sees the cause.
         ws::encode_accept(key, effects.out);
         effects.actions.push(Action::Upgrade);
@@ -255,6 +265,7 @@ impl Entrance for Socket {
             message::write_error(None, Some(error.code()), error.message(), effects.out);
             return effects.actions.push(Action::Refuse(error));
         }
+
         let address = request.address.map(|address| address.to_string()).unwrap_or_default();
         let [agent] = headers(request, ["user-agent"]);
         self.subscriptions.client.mark =
@@ -278,7 +289,7 @@ impl Entrance for Socket {
         let message =
             message.map_err(|error| Error::bad_request(format!("expected JSON with an `event`: {error}")));
         if let Err(error) = message.and_then(|message| self.handle_incoming(&message, effects)) {
-            let code = Some(error.code()).filter(|code| *code >= 4000);
+            let code = if error.code() >= 4000 { Some(error.code()) } else { None };
             message::write_error(None, code, error.message(), effects.out);
         }
     }
@@ -345,6 +356,7 @@ impl Entrance for Socket {
             CloseReason::Silent => RETURN_NOW,
             _ => RETURN_LATER,
         };
+
         code.try_into().ok()
     }
 }

@@ -79,7 +79,10 @@ struct Subscription {
 /// Hashes the parts. The result is stable across versions.
 pub(super) fn mark_of(parts: &[&[u8]]) -> u64 {
     let mut hash = Context::new(&SHA256);
-    parts.iter().flat_map(|part| [*part, b"\n"]).for_each(|part| hash.update(part));
+    for part in parts {
+        hash.update(part);
+        hash.update(b"\n");
+    }
     hash.finish().as_ref().first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
@@ -111,7 +114,7 @@ impl Subscription {
             Some(position) => (self.epoch, position.number),
             None => (page.epoch, page.start?),
         };
-        (epoch != 0).then(|| message::position(epoch, number))
+        if epoch == 0 { None } else { Some(message::position(epoch, number)) }
     }
 
     const fn sends_positions(&self, client: &Client) -> bool {
@@ -123,8 +126,10 @@ impl Subscription {
         let is_first = self.feed.position.is_none();
         if let Some(Track { previous }) = &client.tracking {
             page.ambiguous = false;
-            page.recovered.take_if(|is_recovered| is_first && !*is_recovered);
-            page.earlier_socket = previous.clone().filter(|_| is_first);
+            if is_first && page.recovered == Some(false) {
+                page.recovered = None;
+            }
+            page.earlier_socket = if is_first { previous.clone() } else { None };
         } else if is_first && page.recovered != Some(true) {
             page.ambiguous |= client.account.restart.resets(client.mark, &mut client.verdict);
         }
@@ -132,10 +137,13 @@ impl Subscription {
 
     fn handle_page(&mut self, mut page: Page, client: &Client, out: &mut Vec<u8>) {
         let was_confirmed = std::mem::replace(&mut self.is_confirmed, true);
-        let earlier_socket = page.earlier_socket.take().filter(|_| !name::is_cache(self.name()));
-        self.earlier_socket = self.earlier_socket.take().or(earlier_socket);
-        let continues = client.tracking.as_ref().and_then(|_| self.continues(&page));
+        let earlier_socket = page.earlier_socket.take();
+        if self.earlier_socket.is_none() && !name::is_cache(self.name()) {
+            self.earlier_socket = earlier_socket;
+        }
+        let continues = if client.tracking.is_some() { self.continues(&page) } else { None };
         self.epoch = page.epoch;
+
         let name = self.name();
         let socket = &*client.socket;
         // Joins and leaves were not sent while the call ran, so the client gets the whole list again.
@@ -145,10 +153,12 @@ impl Subscription {
         if page.recovered == Some(false) || page.ambiguous {
             self.write_reset(out);
         }
+
         let needs_cache = self.feed.position.is_none() && name::is_cache(name);
         if needs_cache && page.items.is_empty() && page.recovered != Some(true) {
             message::write("pusher:cache_miss", Some(name), &json!({}), out);
         }
+
         // The cached event is for every new subscription, even that of its sender.
         let is_own = |sender: &str| {
             !needs_cache && (sender == socket || Some(sender) == self.earlier_socket.as_deref())
@@ -159,7 +169,10 @@ impl Subscription {
         if self.sends_positions(client) {
             out.extend_from_slice(&encode_position(name, self.epoch, page.position.number));
         }
-        self.earlier_socket.take_if(|_| !page.more);
+
+        if !page.more {
+            self.earlier_socket = None;
+        }
         self.feed.handle_page(&page);
     }
 }
@@ -199,6 +212,7 @@ impl Subscriptions {
         let count_max = self.client.account.limits.subscriptions_max;
         let channel = self.client.account.channel_of(name)?;
         let member = member.map(Box::new);
+
         let index = match self.find(&channel) {
             // The client subscribes again on its next connection.
             _ if self.parking.is_some() => return Ok(()),
@@ -215,7 +229,8 @@ impl Subscriptions {
                 )));
             }
             Err(index) => {
-                let alias = channel.split_once(':').is_none_or(|(_, key)| key != name).then(|| name.into());
+                let is_own_key = channel.split_once(':').is_some_and(|(_, key)| key == name);
+                let alias = if is_own_key { None } else { Some(name.into()) };
                 let feed = Feed::new(channel, None);
                 // Most clients have only a few channels, and there are many clients.
                 self.list.reserve_exact(1);
@@ -232,6 +247,7 @@ impl Subscriptions {
                 index
             }
         };
+
         self.advance(index, effects);
         Ok(())
     }
@@ -260,19 +276,22 @@ impl Subscriptions {
         if subscription.is_parked {
             return;
         }
-        if let Some(parking) = self.parking.as_mut().filter(|_| subscription.feed.is_live()) {
+
+        if let Some(parking) = self.parking.as_mut()
+            && subscription.feed.is_live()
+        {
             *parking += 1;
             subscription.is_parked = true;
             subscription.call(PARK, "park", effects);
         } else if subscription.feed.is_due(effects) {
-            let last = name::is_cache(subscription.name()).then_some(1);
+            let last = if name::is_cache(subscription.name()) { Some(1) } else { None };
             let Subscription { feed, alias, member, .. } = subscription;
             let mark =
                 member.as_ref().map_or(*mark, |member| mark_of(&[&mark.to_be_bytes(), member.id.as_bytes()]));
             let vouched = Vouched {
                 ticket: permission::ticket(account, *session),
                 socket: Cow::Borrowed(socket),
-                mark: account.has_bookmarks.then_some(mark),
+                mark: if account.has_bookmarks { Some(mark) } else { None },
                 is_new_client: tracking.as_ref().is_some_and(|track| track.previous.is_none()),
                 member: member.as_deref().map(Cow::Borrowed),
                 alias: alias.as_deref().map(Cow::Borrowed),
@@ -283,11 +302,15 @@ impl Subscriptions {
     }
 
     pub(super) fn advance_all(&mut self, effects: &mut Effects<'_>) {
-        (0..self.list.len()).for_each(|index| self.advance(index, effects));
+        for index in 0..self.list.len() {
+            self.advance(index, effects);
+        }
     }
 
     pub(super) fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
-        if let Some(parking) = self.parking.as_mut().filter(|_| id == PARK) {
+        if let Some(parking) = self.parking.as_mut()
+            && id == PARK
+        {
             *parking = parking.saturating_sub(1);
         } else if let Some(index) = self.list.iter().position(|subscription| subscription.feed.awaits(id)) {
             let subscription = &mut self.list[index];
@@ -315,18 +338,23 @@ impl Subscriptions {
             }
             self.advance(index, effects);
         }
+
         self.close_if_parked(effects);
     }
 
     pub(super) fn handle_push(&mut self, push: Push<'_>, effects: &mut Effects<'_>) {
         if is_gap(&push) {
-            self.list.iter_mut().for_each(|subscription| subscription.feed.handle_loss());
+            for subscription in &mut self.list {
+                subscription.feed.handle_loss();
+            }
             return self.advance_all(effects);
         }
+
         let Some(Pushed { channel, news, encoded }) = Pushed::of(push) else { return };
         let [frame, position_frame] = &encoded.pusher;
         let Ok(index) = self.find(channel) else { return };
         let subscription = &mut self.list[index];
+
         match news {
             // Another connection with this mark may have asked for it, so this one has to leave too.
             News::Parked(position) => {
@@ -379,7 +407,9 @@ impl Subscriptions {
     /// the list.
     pub(super) fn handle_shutdown(&self, out: &mut Vec<u8>) {
         if self.client.account.has_bookmarks {
-            self.list.iter().for_each(|subscription| subscription.abandon(&self.client, out));
+            for subscription in &self.list {
+                subscription.abandon(&self.client, out);
+            }
         }
     }
 
@@ -393,6 +423,7 @@ impl Subscriptions {
             }
             return;
         }
+
         let Account { has_bookmarks, has_bookmarks_after_breaks, .. } = *self.client.account;
         // The connection may have swallowed earlier events, which only a tracking client notices.
         if !(has_bookmarks && (has_bookmarks_after_breaks || self.client.tracking.is_some())) {

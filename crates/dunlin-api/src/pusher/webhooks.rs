@@ -69,11 +69,13 @@ pub(super) fn add_to(
     let events = Arc::new(Events { account, options: options.clone(), queue, absences: Mutex::default() });
     let starting = events.clone();
     let closing = events.clone();
+
     if !options.delay.is_zero() || options.wants(NODE_LOST) {
         // Added after the queue's service, so that it stops first.
         let watch = Watch { events: events.clone(), nodes: Mutex::default() };
         app = app.service_as(&format!("${name}_watch"), watch);
     }
+
     let app = app.on_started(move |_| starting.send(NODE_STARTED, "", None));
     let app = app.on_channel_event(move |channel, event| events.handle(channel, event));
     let report_close = |rules: ChannelRules| {
@@ -102,9 +104,11 @@ impl Events {
             ChannelEvent::Left { uid } => (REMOVED, Some(uid)),
             _ => return,
         };
+
         if self.options.delay.is_zero() {
             return self.send(name, channel, user);
         }
+
         let subject = Arc::new((channel.to_owned(), user.map(str::to_owned)));
         let now = Instant::now();
         let mut absences = self.absences.lock();
@@ -119,7 +123,9 @@ impl Events {
     fn handle_close(&self, channel: &str) {
         let Some(channel) = self.account.name_of(channel) else { return };
         let mut absences = self.absences.lock();
-        absences.take(channel).iter().for_each(|subject| self.send_absence(subject));
+        for subject in &absences.take(channel) {
+            self.send_absence(subject);
+        }
     }
 
     fn send_due(&self, absences: &mut Absences, now: Option<Instant>) {

@@ -43,7 +43,7 @@ impl<'a> AuditLine<'a> {
 impl Drop for AuditLine<'_> {
     fn drop(&mut self) {
         let Self { key, method, ref subject, status, count, ref missing } = *self;
-        let missing = (!missing.is_empty()).then(|| missing.join(", "));
+        let missing = if missing.is_empty() { None } else { Some(missing.join(", ")) };
 
         // The subject comes last, because long lines are truncated.
         tracing::info!(target: "dunlin::audit", key, method, count, status, missing, subject, "server API");
@@ -56,6 +56,7 @@ fn subject(command: &Command) -> Option<String> {
         (None, Some(session)) => format!("session {session}"),
         (None, None) => "no client".to_owned(),
     };
+
     Some(match command {
         Command::Push(Push { all: true, .. }) => "all clients".to_owned(),
         Command::Push(Push { group: Some(group), .. }) => format!("group {group}"),

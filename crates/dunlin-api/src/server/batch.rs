@@ -36,9 +36,10 @@ pub(crate) fn waves(commands: Vec<Command>) -> Vec<Vec<Command>> {
         let (kind, names) = receivers(&command).unzip();
         let names = names.unwrap_or_default();
         let fits = kind.is_some() && kind == open && !names.iter().any(|name| named.contains(name));
-        match waves.last_mut().filter(|wave| fits && wave.len() < WAVE_LEN_MAX) {
-            Some(wave) => wave.push(command),
-            None => {
+
+        match waves.last_mut() {
+            Some(wave) if fits && wave.len() < WAVE_LEN_MAX => wave.push(command),
+            _ => {
                 waves.push(vec![command]);
                 open = kind;
                 named.clear();
@@ -68,6 +69,7 @@ fn receivers(command: &Command) -> Option<(Kind, Vec<String>)> {
         }
         _ => return None,
     };
+
     match push.selection().ok()? {
         Recipients::Users(uids) => Some((Kind::Users, uids)),
         Recipients::Session(id) => Some((Kind::Sessions, vec![id.to_string()])),

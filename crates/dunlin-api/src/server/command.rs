@@ -108,6 +108,7 @@ impl Task {
             "batch" => return Ok(Self::Batch(limited("commands", read::<Batch>(body)?.commands)?)),
             _ => return Err(Error::not_found("unknown method; see /v1/openapi.json")),
         };
+
         command.checked().map(Self::One).map_err(|fault| Error::bad_request(format!("invalid body: {fault}")))
     }
 
@@ -185,6 +186,7 @@ impl Command {
             Self::Publish(publish) | Self::Pass(publish) => publish.check()?,
             _ => {}
         }
+
         match &self {
             Self::Join(Membership { channel: Some(_), .. }) => {
                 Err("field `channel`: not supported, because only a client can subscribe itself")
@@ -235,6 +237,7 @@ impl<'de> Deserialize<'de> for Command {
             fields.erase.map(|Object(erase)| Self::Erase(erase)),
             fields.recheck.map(|Object(recheck)| Self::Recheck(recheck)),
         ];
+
         let mut commands = commands.into_iter().flatten();
         match (commands.next(), commands.next()) {
             (Some(command), None) => command.checked().map_err(D::Error::custom),

@@ -56,9 +56,13 @@ impl Server {
     /// ones.
     pub(crate) async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response {
         let (head, body) = request.into_parts();
-        let name =
-            head.uri.path().strip_prefix("/v1/").filter(|name| !name.is_empty() && !name.contains('/'));
-        let name = name.map(|name| percent_decode_str(name).decode_utf8_lossy());
+        let name = match head.uri.path().strip_prefix("/v1/") {
+            Some(name) if !name.is_empty() && !name.contains('/') => {
+                Some(percent_decode_str(name).decode_utf8_lossy())
+            }
+            _ => None,
+        };
+
         let only = |methods| (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, methods)]).into_response();
         let (mut response, is_kept) = match (name.as_deref(), &head.method) {
             (None, _) => {
@@ -73,6 +77,7 @@ impl Server {
             }
             (Some(_), _) => (only("POST"), false),
         };
+
         let (name, value) =
             if is_kept { KEEP_ALIVE } else { (CONNECTION, HeaderValue::from_static("close")) };
         response.headers_mut().insert(name, value);
@@ -92,6 +97,7 @@ impl Server {
         let body = read_body(body).await;
         let begin = Instant::now();
         let is_whole = body.is_ok();
+
         let key = authenticate(&self.keys, headers, certificate).await;
         let response = response(match &key {
             Ok(key) => match body.and_then(|body| check(key, name, headers, &body)) {
@@ -100,6 +106,7 @@ impl Server {
             },
             Err(error) => Answer::failed(error),
         });
+
         let (meter, key_name) = key.as_ref().map_or((&self.meter, ""), |key| (&key.meter, &key.name));
         meter.record(key_name, method_named(name).unwrap_or("unknown"), response.status(), begin.elapsed());
         (response, key.is_ok() && is_whole)
@@ -146,8 +153,11 @@ async fn authenticate(
 /// Parses a request and checks that its key permits all of it. Returns the idempotency ID, if any.
 fn check(key: &Key, name: &str, headers: &HeaderMap, body: &[u8]) -> Result<(Option<String>, Task)> {
     let task = Task::parse(name, body)?;
-    task.commands().iter().try_for_each(|command| key.check(command))?;
+    for command in task.commands() {
+        key.check(command)?;
+    }
     key.count(task.count())?;
+
     let header = headers.get(IDEMPOTENCY_KEY).filter(|id| !id.is_empty());
     let header = header.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
     if task.commands().iter().filter_map(Command::id).chain(header.as_deref()).any(|id| id.len() > ID_LEN_MAX)

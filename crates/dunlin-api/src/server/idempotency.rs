@@ -57,6 +57,7 @@ impl Repetitions {
         let Some(answer) = self.0.lock().begin(Instant::now(), &id, digest) else {
             return Answer::failed(&Error::conflict("this id was already used for a different command"));
         };
+
         let kept = self.clone();
         let task = tokio::spawn(async move {
             let run = async {
@@ -75,8 +76,9 @@ impl Kept {
     fn begin(&mut self, now: Instant, id: &Id, digest: &[u8]) -> Option<Arc<OnceCell<Answer>>> {
         self.forget(now);
         if let Some(entry) = self.by_id.get(id) {
-            return (*entry.digest == *digest).then(|| entry.answer.clone());
+            return if *entry.digest == *digest { Some(entry.answer.clone()) } else { None };
         }
+
         let answer = Arc::default();
         let entry = Entry { began: now, digest: digest.into(), answer: Arc::clone(&answer), len: 0 };
         self.by_id.insert(id.clone(), entry);

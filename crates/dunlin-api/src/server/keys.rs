@@ -162,6 +162,7 @@ impl Key {
                 )));
             }
         }
+
         let method = command.method();
         let route = if let Command::Call(call) = command { Some(&*call.route) } else { None };
         let allows = |may: &String| match may.strip_prefix("call:") {
@@ -174,6 +175,7 @@ impl Key {
         if self.may.iter().any(allows) {
             return Ok(());
         }
+
         let needed = route.map_or_else(|| method.to_owned(), |route| format!("call:{route}"));
         Err(Error::forbidden(format!("the key `{}` lacks the permission `{needed}`", self.name)))
     }
@@ -196,10 +198,12 @@ impl Keys {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             KeysError::Syntax { path: path.to_owned(), line: before.matches('\n').count() + 1 }
         })?;
+
         let mut keys = Self { by_digest: HashMap::new(), by_name: HashMap::new() };
         for (name, section) in sections {
             let invalid = |fault| KeysError::Key { path: path.to_owned(), name: name.clone(), fault };
             section.check().map_err(invalid)?;
+
             let KeySection { sha256, may, namespaces, calls_per_second_max } = section;
             let bucket = Mutex::new(TokenBucket::full(Instant::now()));
             let key = Arc::new(Key {
@@ -210,11 +214,12 @@ impl Keys {
                 bucket,
                 meter: Meter::default(),
             });
+
             if let Some(sha256) = sha256 {
-                let digest = base16ct::mixed::decode_vec(&sha256)
-                    .ok()
-                    .filter(|digest| digest.len() == SHA256_OUTPUT_LEN);
-                let digest = digest.ok_or_else(|| invalid("`sha256` must have 64 hexadecimal digits"))?;
+                let digest = match base16ct::mixed::decode_vec(&sha256) {
+                    Ok(digest) if digest.len() == SHA256_OUTPUT_LEN => digest,
+                    _ => return Err(invalid("`sha256` must have 64 hexadecimal digits")),
+                };
                 if keys.by_digest.insert(digest, key.clone()).is_some() {
                     return Err(invalid("another key has the same `sha256`"));
                 }
@@ -259,10 +264,12 @@ pub fn add_key(
             fault: "it already exists",
         });
     }
+
     let mut bytes = [0; KEY_LEN];
     let filled = SystemRandom::new().fill(&mut bytes);
     filled.map_err(|_| write_error(io::Error::other("the system's random number generator failed")))?;
     let key = format!("{PREFIX}{}", hex(&bytes));
+
     if !text.is_empty() {
         text.push_str(if text.ends_with('\n') { "\n" } else { "\n\n" });
     }
@@ -274,6 +281,8 @@ pub fn add_key(
     if let Some(namespaces) = namespaces {
         writeln!(text, "namespaces = {}", serde_json::Value::from(namespaces)).ok();
     }
+
+    // Parse the result first, so that an invalid entry never reaches the file.
     Keys::parse(path, &text)?;
     replace_secret(path, text.as_bytes()).map_err(write_error)?;
     Ok(key)

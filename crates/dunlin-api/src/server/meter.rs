@@ -25,9 +25,12 @@ impl Meter {
             series.requests.increment(1);
             series.seconds.record(time);
         };
-        if self.0.read().iter().find(is_meant).map(record).is_some() {
+
+        if let Some(series) = self.0.read().iter().find(is_meant) {
+            record(series);
             return;
         }
+
         let key = key.to_owned();
         let code = status.as_str().to_owned();
         let series = Series {

@@ -130,29 +130,9 @@ impl Runner {
             Command::Members(ref members @ parameters::Members { channel: Some(ref channel), .. }) => {
                 self.channel_members(channel, members).await
             }
-            Command::Members(members) => {
-                let list = members.prepare()?;
-                let Reached { answer: users, missing } = self.reach.members(&list).await?;
-                let next = users.last().filter(|_| users.len() == list.limit).cloned();
-                let page = UserPage { users, next, missing, ..UserPage::default() };
-                Ok(Done::new(&page, 0).with_missing(page.missing))
-            }
-            Command::Groups(groups) => {
-                let list = groups.prepare()?;
-                let Reached { answer: groups, missing } = self.reach.groups(&list).await?;
-                let next = groups.keys().next_back().filter(|_| groups.len() == list.limit).cloned();
-                let page = GroupPage { groups, next, missing };
-                Ok(Done::new(&page, 0).with_missing(page.missing))
-            }
-            Command::Sessions(sessions) => {
-                let list = sessions.prepare()?;
-                let Reached { answer, missing } = self.reach.sessions(&list).await?;
-                let last = answer.last_key_value().filter(|_| answer.len() == list.limit);
-                let next = last.map(|(id, _)| id.to_string());
-                let page =
-                    SessionPage { sessions: answer.into_values().map(Into::into).collect(), next, missing };
-                Ok(Done::new(&page, 0).with_missing(page.missing))
-            }
+            Command::Members(members) => self.list_members(members).await,
+            Command::Groups(groups) => self.list_groups(groups).await,
+            Command::Sessions(sessions) => self.list_sessions(sessions).await,
             Command::Call(call) => self.call(call).await,
             Command::Publish(publish) => self.publish(publish).await,
             Command::Pass(pass) => self.pass(pass).await,
@@ -160,6 +140,34 @@ impl Runner {
             Command::History(history) => self.history(history).await,
             Command::Position(position) => self.position(position).await,
         }
+    }
+
+    async fn list_members(&self, members: parameters::Members) -> Result<Done> {
+        let list = members.prepare()?;
+        let Reached { answer: users, missing } = self.reach.members(&list).await?;
+
+        let next = if users.len() == list.limit { users.last().cloned() } else { None };
+        let page = UserPage { users, next, missing, ..UserPage::default() };
+        Ok(Done::new(&page, 0).with_missing(page.missing))
+    }
+
+    async fn list_groups(&self, groups: parameters::Groups) -> Result<Done> {
+        let list = groups.prepare()?;
+        let Reached { answer: groups, missing } = self.reach.groups(&list).await?;
+
+        let next = if groups.len() == list.limit { groups.keys().next_back().cloned() } else { None };
+        let page = GroupPage { groups, next, missing };
+        Ok(Done::new(&page, 0).with_missing(page.missing))
+    }
+
+    async fn list_sessions(&self, sessions: parameters::Sessions) -> Result<Done> {
+        let list = sessions.prepare()?;
+        let Reached { answer, missing } = self.reach.sessions(&list).await?;
+
+        let last = if answer.len() == list.limit { answer.last_key_value() } else { None };
+        let next = last.map(|(id, _)| id.to_string());
+        let page = SessionPage { sessions: answer.into_values().map(Into::into).collect(), next, missing };
+        Ok(Done::new(&page, 0).with_missing(page.missing))
     }
 
     async fn set(&self, set: parameters::Attributes) -> Result<Done> {
@@ -214,8 +222,11 @@ impl Answer {
 
     /// Builds an error response. Service-defined codes that are not HTTP statuses map to 400.
     pub(crate) fn failed(error: &Error) -> Self {
-        let status = u16::try_from(error.code()).ok().filter(|code| (400..600).contains(code));
-        Self { status: status.unwrap_or(400), body: raw(&Failure::from(error)) }
+        let status = match u16::try_from(error.code()) {
+            Ok(code) if (400..600).contains(&code) => code,
+            _ => 400,
+        };
+        Self { status, body: raw(&Failure::from(error)) }
     }
 }
 
@@ -234,7 +245,8 @@ fn changed(reached: Reached<usize>) -> Done {
 }
 
 fn revoked(Reached { answer: count, missing }: Reached<usize>, is_durable: bool) -> Done {
-    let answer = Changed { count, missing, durable: (!is_durable).then_some(false) };
+    let durable = if is_durable { None } else { Some(false) };
+    let answer = Changed { count, missing, durable };
     Done::new(&answer, count).with_missing(answer.missing)
 }
 

@@ -85,10 +85,14 @@ pub(super) fn encode(channel: &str, item: &Item, is_passing: bool, has_envelope:
     let mut out = Vec::new();
     let event = item.event.as_deref().unwrap_or_default();
     let is_shown = !event.starts_with('$') || (event == TOO_LARGE && item.from.is_none());
+
     if has_envelope && (is_shown || (event == ERASED && item.from.is_none())) {
         let body_base64 = item.body_base64.as_deref();
         let from = item.from.as_deref();
-        let body = item.body.as_deref().or(body_base64.is_none().then_some(RawValue::NULL));
+        let body = match item.body.as_deref() {
+            None if body_base64.is_none() => Some(RawValue::NULL),
+            body => body,
+        };
         let envelope = Envelope {
             channel,
             position: item.position,

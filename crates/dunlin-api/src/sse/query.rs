@@ -44,7 +44,7 @@ impl Query {
         for (name, value) in query(request) {
             match &*name {
                 "channel" => add_channel(&mut names, &value)?,
-                "since" => since = Some(value).filter(|since| !since.is_empty()),
+                "since" => since = if value.is_empty() { None } else { Some(value) },
                 "token" => token = Some(value.into_owned()),
                 "last" => options.last = Some(value.parse().map_err(|_| invalid("last", "a number"))?),
                 "envelope" => {
@@ -72,7 +72,9 @@ impl Query {
         if options.is_from_start && names.len() > 1 {
             return Err(Error::bad_request("since=start works only with a single channel"));
         }
-        options.last = options.is_from_start.then_some(u32::MAX).or(options.last);
+        if options.is_from_start {
+            options.last = Some(u32::MAX);
+        }
 
         let [last_id, authorization] = headers(request, ["last-event-id", "authorization"]);
         let id = last_id.or(since.as_deref());
@@ -112,7 +114,10 @@ fn positions(id: &str, count: usize) -> Vec<ChannelPosition> {
     // Use the channel crate's parser, which enforces its limits.
     let read = |text: &str| text.parse::<dunlin_channels::Position>().ok().and_then(|_| text.parse().ok());
     let positions: Option<Vec<_>> = id.splitn(count + 1, ',').map(read).collect();
-    positions.filter(|positions| positions.len() == count).unwrap_or_else(|| vec![UNKNOWN; count])
+    match positions {
+        Some(positions) if positions.len() == count => positions,
+        _ => vec![UNKNOWN; count],
+    }
 }
 
 #[cfg(test)]

@@ -79,14 +79,18 @@ impl Stream {
     fn begin(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) -> Result<()> {
         let Phase::Opening(opening) = &mut self.phase else { return Ok(()) };
         let is_allowed = request.refusal.as_ref().is_none_or(|refusal| refusal.code() != Error::FORBIDDEN);
-        if let Some(origin) = request.head.origin.filter(|_| is_allowed) {
+        if let Some(origin) = request.head.origin
+            && is_allowed
+        {
             let credentials = "\r\naccess-control-allow-credentials: true\r\n";
             opening.headers.extend(["access-control-allow-origin: ", origin, credentials]);
         }
+
         // A rate limit ends the stream immediately, which a strict reader must not take for its end either.
         let query = Query::read(request);
         self.options.is_strict = query.as_ref().is_ok_and(|query| query.options.is_strict);
         check_refusal(request)?;
+
         if request.head.method == "OPTIONS" {
             let [asked] = headers(request, ["access-control-request-headers"]);
             let allowed = format!("access-control-allow-headers: {}\r\n", asked.unwrap_or("last-event-id"));
@@ -98,12 +102,14 @@ impl Stream {
             opening.headers.push_str("allow: GET, OPTIONS\r\n");
             return Err(Error::new(405, "an event stream requires a GET request without an upgrade"));
         }
+
         let Query { channels, options, token, is_complete } = query?;
         if is_complete {
             write_head(204, &[&opening.headers], effects.out);
             self.end(effects);
             return Ok(());
         }
+
         let nested = |token: String| {
             opening.token_at.rsplit('.').fold(token.into(), |inner: Value, name| json!({ name: inner }))
         };
@@ -111,6 +117,7 @@ impl Stream {
             user: token.map(nested).unwrap_or_default(),
             head: request.bytes.to_vec(),
         });
+
         let reader = |(channel, since): (String, Option<_>)| Reader {
             feed: Feed::new(channel, since),
             shown: since.unwrap_or(UNKNOWN),
@@ -160,14 +167,13 @@ impl Stream {
         } else {
             let body =
                 json!({ "code": error.code(), "message": error.message(), "details": error.details() });
-            let status = Some(error.code()).filter(|code| matches!(code, 400 | 401 | 404 | 405 | 431));
-            write_json(
-                status.unwrap_or(Error::FORBIDDEN),
-                &opening.headers,
-                body.to_string().as_bytes(),
-                effects.out,
-            );
+            let status = match error.code() {
+                code @ (400 | 401 | 404 | 405 | 431) => code,
+                _ => Error::FORBIDDEN,
+            };
+            write_json(status, &opening.headers, body.to_string().as_bytes(), effects.out);
         }
+
         self.phase = Phase::Ended;
         effects.actions.push(Action::Refuse(error));
     }
@@ -193,12 +199,14 @@ impl Stream {
         if is_quiet {
             reader.shown = page.position;
         }
+
         if !is_quiet && !self.readers.iter().all(|reader| reader.is_permitted) {
             // Refetch the page once the stream starts, so a connection never buffers 16 pages.
             let Feed { channel, position, .. } = &self.readers[index].feed;
             self.readers[index].feed = Feed::new(channel.clone(), *position);
             return;
         }
+
         if matches!(self.phase, Phase::Opening(_)) && self.readers.iter().all(|reader| reader.is_permitted) {
             let retry_ms = self.random.u64(RETRY_MS);
             self.open(retry_ms, effects);
@@ -207,6 +215,7 @@ impl Stream {
                 self.write_own("$open", "{}", effects);
             }
         }
+
         let channel = self.readers[index].feed.channel.clone();
         if is_reset {
             // The position before the `last` items is not known.
@@ -216,6 +225,7 @@ impl Stream {
         for item in &page.items {
             self.write_item(index, item, &encode(&channel, item, false, self.options.has_envelopes), effects);
         }
+
         self.readers[index].shown = page.position;
         self.readers[index].feed.handle_page(page);
     }
@@ -295,6 +305,7 @@ impl Entrance for Stream {
     fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
         let Some(index) = self.readers.iter().position(|reader| reader.feed.awaits(id)) else { return };
         let feed = &mut self.readers[index].feed;
+
         match (Page::read(answer), &self.phase) {
             (_, Phase::Ended) => return,
             (Ok(page), _) => self.handle_page(index, &page, effects),
@@ -315,13 +326,17 @@ impl Entrance for Stream {
 
     fn handle_push(&mut self, push: Push<'_>, effects: &mut Effects<'_>) {
         if is_gap(&push) {
-            self.readers.iter_mut().for_each(|reader| reader.feed.handle_loss());
+            for reader in &mut self.readers {
+                reader.feed.handle_loss();
+            }
             return self.subscribe_due(effects);
         }
+
         let Some(Pushed { channel, news, encoded }) = Pushed::of(push) else { return };
         let Some(index) = self.readers.iter().position(|reader| *reader.feed.channel == **channel) else {
             return;
         };
+
         let feed = &mut self.readers[index].feed;
         match (&self.phase, news) {
             (Phase::Ended, _) => return,
@@ -329,6 +344,7 @@ impl Entrance for Stream {
             (Phase::Open, News::Removed) => return self.end(effects),
             (Phase::Open, _) => {}
         }
+
         let Some(item) = feed.handle_news(news) else { return self.subscribe_due(effects) };
         let is_passing = matches!(news, News::Passing(_));
         let has_envelope = self.options.has_envelopes;

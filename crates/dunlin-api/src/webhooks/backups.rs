@@ -34,7 +34,10 @@ impl Update {
             len += name.len();
             update.groups.push((name.to_string(), *is_occupied));
         }
-        updates.extend((is_reset || !changes.is_empty()).then_some(update));
+
+        if is_reset || !changes.is_empty() {
+            updates.push(update);
+        }
         updates
     }
 }

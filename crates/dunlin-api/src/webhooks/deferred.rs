@@ -39,7 +39,11 @@ impl Deferred {
 
     /// The next event to retry. Report the result with `handle_failure` or `remove`.
     pub(super) fn poll(&mut self, now_ms: u64) -> Option<Arc<str>> {
-        self.due.first().filter(|(due_ms, _)| *due_ms <= now_ms)?;
+        let (due_ms, _) = self.due.first()?;
+        if *due_ms > now_ms {
+            return None;
+        }
+
         let (_, subject) = self.due.pop_first()?;
         self.subjects.get(&subject)?.front().map(|(_, event)| event.clone())
     }

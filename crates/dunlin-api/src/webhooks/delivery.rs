@@ -151,6 +151,7 @@ impl Delivery {
         if batch.is_empty() {
             return false;
         }
+
         match self.deliver(&batch).await {
             Outcome::Accepted => self.remove(batch.len()),
             Outcome::Rejected(reason) if self.defers_failures() => {
@@ -171,6 +172,7 @@ impl Delivery {
         let is_stopping = *self.is_stopping.borrow();
         let due_ms = if is_stopping { u64::MAX } else { self.endpoint.now_ms() };
         let Some(event) = self.queue.lock().deferred.poll(due_ms) else { return false };
+
         let outcome = self.deliver(std::slice::from_ref(&event)).await;
         let now_ms = self.endpoint.now_ms();
         let subject = self.subject(&event);
@@ -188,6 +190,7 @@ impl Delivery {
             }
             Outcome::Replaced => {}
         }
+
         // This queues the loss report and publishes the queue's length.
         self.remove(0);
         true
@@ -200,12 +203,14 @@ impl Delivery {
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         // Whether the application has just accepted a request without events.
         let mut is_working = false;
+
         while let Err(Refusal { cause, reason, pause }) = self.send(&id, &body).await {
             *self.last_failure.lock() = Some(reason.clone());
             let Some(cause) = cause else {
                 self.give_up();
                 return Outcome::Replaced;
             };
+
             let step = if self.defers_failures() {
                 Step::without_patience(cause, batch.len())
             } else {
@@ -222,16 +227,19 @@ impl Delivery {
                 }
                 Step::Suspect if is_working => return Outcome::Rejected(reason),
                 Step::Suspect => {
+                    // A request without events shows whether the event or the application is at fault.
                     let (id, body) = self.request(&[]);
                     is_working = self.send(&id, &body).await.is_ok();
                 }
                 Step::Repeat => is_working = false,
             }
+
             if !is_working {
                 self.log_waiting(&reason);
                 self.pause(backoff.pause(fastrand::f64()), pause).await;
             }
         }
+
         *self.last_failure.lock() = None;
         self.count("sent", batch.len());
         // An application can accept a report without its database.
@@ -246,12 +254,14 @@ impl Delivery {
         // Receivers deduplicate events by ID.
         let attempt = Attempt { url, id, body, is_idempotent: true };
         let sent = self.endpoint.send_within(self.timeout, &attempt, None).await;
+
         let (cause, reason) = match sent {
             Ok(response) if response.status().is_success() => return Ok(()),
             Ok(response) => {
                 let status = response.status();
                 let pause = retry_after(&response);
-                let cause = (status != StatusCode::GONE).then(|| Cause::of(status, pause.is_some()));
+                let cause =
+                    if status == StatusCode::GONE { None } else { Some(Cause::of(status, pause.is_some())) };
                 let pause = pause.unwrap_or_default().min(RETRY_AFTER_MAX);
                 return Err(Refusal { cause, reason: explain(url, &response), pause });
             }

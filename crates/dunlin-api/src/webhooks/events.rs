@@ -130,7 +130,9 @@ impl Events {
 
     /// Updates the metrics of all applications.
     pub(super) fn measure(&self) {
-        self.deliveries.iter().for_each(|delivery| delivery.measure());
+        for delivery in &self.deliveries {
+            delivery.measure();
+        }
     }
 
     pub(super) fn session(&self, kind: &str, session: &Session, closed: Option<&CloseReason>) {
@@ -166,7 +168,9 @@ impl Events {
     /// that node have ended, so they need to resync.
     pub(super) fn handle_node_lost(&self, node: NodeId) {
         if self.previous_gates.lock().remove(&node) {
-            self.without_moves.iter().for_each(|delivery| delivery.push(lost(0)));
+            for delivery in &self.without_moves {
+                delivery.push(lost(0));
+            }
         }
     }
 }

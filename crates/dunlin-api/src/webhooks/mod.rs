@@ -130,6 +130,7 @@ impl Webhooks for App {
         let events = Arc::new(Events::new(webhooks)?);
         let watch = Arc::new(Watch::new(events.clone()));
         let tasks = Tasks::default();
+
         let opened = events.clone();
         let bound = events.clone();
         let logged_out = events.clone();
@@ -158,6 +159,7 @@ impl Webhooks for App {
             .on_closed(move |session, reason| closed.session("session.closed", session, Some(reason)))
             .on_channel_event(move |channel, event| of_channels.channel(channel, event))
             .on_group_changed(move |group| changed.group_changed(group.name()));
+
         let app = answering(app, GROUP_ROUTE, &watch, Watch::handle_group);
         let app = answering(app, OCCUPIED_ROUTE, &watch, Watch::handle_occupied);
         let app = answering(app, ADOPT_ROUTE, &watch, Watch::handle_adopted);
@@ -217,6 +219,7 @@ impl Service for Sender {
                 Box::pin(async move { service.watch.give_away(&Cluster::from_app(parts)?).await })
             },
         );
+
         service.hook(
             Stage::Shutdown,
             |_| {},

@@ -66,7 +66,9 @@ impl Queue {
     /// Defers the events of the next batch that must not overtake a deferred one.
     pub(super) fn defer_followers(&mut self, now_ms: u64, subject: impl Fn(&str) -> &str) {
         let mut index = 0;
-        while let Some((_, event)) = self.events.get(index).filter(|_| index < BATCH_MAX) {
+        while index < BATCH_MAX
+            && let Some((_, event)) = self.events.get(index)
+        {
             if self.deferred.has(subject(event)) {
                 self.defer(now_ms, index, &subject);
             } else {

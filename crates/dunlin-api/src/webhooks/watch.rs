@@ -112,7 +112,9 @@ impl Watch {
     /// Handles a stopping node's groups.
     pub(super) fn handle_adopted(&self, list: &str) {
         let names: Vec<String> = serde_json::from_str(list).unwrap_or_default();
-        names.iter().for_each(|name| self.report_later(name, Report::Occupied));
+        for name in names.iter() {
+            self.report_later(name, Report::Occupied);
+        }
     }
 
     /// Handles an update to another node's groups.
@@ -161,9 +163,13 @@ impl Watch {
             let data = NodeData { node: id.to_string(), name: name.clone() };
             self.events.emit_as(&format!("node_lost_{id}"), "node.lost", &data);
             self.events.handle_node_lost(*id);
+
             let orphans = self.backups.lock().take(*id);
-            orphans.iter().for_each(|group| self.report_later(group, Report::Occupied));
+            for group in orphans.iter() {
+                self.report_later(group, Report::Occupied);
+            }
         }
+
         if !changes.lost.is_empty() {
             self.occupancy.lock().handle_node_lost(Instant::now());
         }
@@ -199,10 +205,13 @@ impl Watch {
             if checks.is_empty() {
                 return;
             }
+
             let names = checks.iter().map(|check| check.group.to_string()).collect();
-            let counted = reach.group_counts(&GroupCounts(names)).await;
-            let counts =
-                counted.ok().filter(|counted| counted.missing.is_empty()).map(|counted| counted.answer);
+            let counts = match reach.group_counts(&GroupCounts(names)).await {
+                Ok(counted) if counted.missing.is_empty() => Some(counted.answer),
+                _ => None,
+            };
+
             for (index, check) in checks.iter().enumerate() {
                 let Some(count) = counts.as_ref().and_then(|counts| counts.get(index)) else {
                     // A node didn't respond, or is about to be removed from the cluster.

@@ -96,22 +96,28 @@ impl Account {
         if clients.is_empty() {
             return "No client was connected.".to_owned();
         }
+
         let mut groups: BTreeMap<Fate<'_>, Vec<(&str, &Experience)>> = BTreeMap::new();
         for (state, experience) in &clients {
             groups.entry(Fate::of(state, experience)).or_default().push((state.name, experience));
         }
         let mut clauses: Vec<_> = groups.iter().map(|(fate, group)| fate.clause(group)).collect();
+
         // A new session has no rooms anyway.
         let lost = clients
             .iter()
             .filter(|(_, it)| it.has_lost_room && !matches!(it.returned, Some(Return::New { .. })));
         let lost: Vec<_> = lost.map(|(state, _)| state.name).collect();
-        clauses.extend((!lost.is_empty()).then(|| format!("{} lost a room", subject(&lost))));
+        if !lost.is_empty() {
+            clauses.push(format!("{} lost a room", subject(&lost)));
+        }
+
         let stale = clients.iter().filter(|(state, _)| *state.status == Status::Connected && state.stale > 0);
         let stale: Vec<_> = stale.map(|(state, _)| state.name).collect();
-        clauses.extend(
-            (!stale.is_empty()).then(|| format!("{} did not return to a room or channel", subject(&stale))),
-        );
+        if !stale.is_empty() {
+            clauses.push(format!("{} did not return to a room or channel", subject(&stale)));
+        }
+
         clauses.extend(self.totals().into_iter().flatten().chain(remark));
         format!("{}.", clauses.join("; "))
     }
@@ -122,16 +128,24 @@ impl Account {
             0 => "no request failed".to_owned(),
             count => format!("{} failed ({})", counted(count, "request"), causes.join(", ")),
         };
+
         let subscriptions = |outcome: bool, what| {
             let count = self.subscriptions.values().filter(|is_recovered| **is_recovered == outcome).count();
-            (count > 0).then(|| format!("{} {what}", counted(count, "subscription")))
+            if count > 0 { Some(format!("{} {what}", counted(count, "subscription"))) } else { None }
         };
-        let ends: Vec<_> = self.session_ends.iter().map(String::as_str).collect();
+
+        let reasons: Vec<_> = self.session_ends.iter().map(String::as_str).collect();
+        let ends = if reasons.is_empty() {
+            None
+        } else {
+            Some(format!("sessions ended at the gate ({})", reasons.join(", ")))
+        };
+
         [
             Some(requests),
             subscriptions(true, "recovered all items"),
             subscriptions(false, "could not be recovered"),
-            (!ends.is_empty()).then(|| format!("sessions ended at the gate ({})", ends.join(", "))),
+            ends,
         ]
     }
 }
@@ -170,6 +184,7 @@ impl<'a> Fate<'a> {
         let tenths = away_ms.div_ceil(100).max(1);
         let within = format!("within {}.{} s", tenths / 10, tenths % 10);
         let resumed = format!("resumed {} {within}", number("its session", "their sessions"));
+
         let predicate = match self {
             Self::Stayed => "stayed connected".to_owned(),
             Self::Connected => "connected".to_owned(),

@@ -32,7 +32,9 @@ impl Action {
         match self {
             Self::Add { count, user } => {
                 let user = user.as_ref().unwrap_or(&playground.user);
-                (0..count).try_for_each(|_| playground.add_simulated(user).map(drop))?;
+                for _ in 0..count {
+                    playground.add_simulated(user)?;
+                }
             }
             Self::Remove { client } => playground.remove_simulated(client).await,
             Self::Call { clients, call } => return Ok(call_all(playground, &clients, &call).await.into()),
@@ -47,6 +49,7 @@ impl Action {
             }
             Self::BreakGate { fault } => return Ok(playground.break_gate(fault)?.into()),
         }
+
         Ok(Value::Null)
     }
 }

@@ -83,7 +83,9 @@ impl Reporter {
         };
         let app = app.on_opened(add.clone()).on_moved(move |session, _| add(session));
         let app = app.on_closed(move |session, reason| {
-            if let Some(addr) = session.remote_addr().filter(|_| !session.is_remote()) {
+            if let Some(addr) = session.remote_addr()
+                && !session.is_remote()
+            {
                 closed.try_send(Report::Closed { port: addr.port(), reason: reason.to_string() }).ok();
             }
         });
@@ -144,6 +146,7 @@ impl Reporter {
             sleep(CENSUS_INTERVAL / 4).await;
         }
         write_line(&mut socket, &Report::Started(ports)).await?;
+
         let mut ticks = interval(CENSUS_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -166,7 +169,7 @@ impl Reporter {
         let session = |session: &Session| SessionLine {
             id: session.id().to_string(),
             uid: session.uid().map(|uid| uid.to_string()),
-            port: session.remote_addr().filter(|_| !session.is_detached()).map(|addr| addr.port()),
+            port: if session.is_detached() { None } else { session.remote_addr().map(|addr| addr.port()) },
         };
         let rooms = node.open_rooms().into_iter().take(ROOMS_MAX).map(|room| RoomLine {
             service: room.service().to_string(),

@@ -79,6 +79,7 @@ impl Event {
     pub(crate) fn into_line(self) -> Option<Line> {
         let line = |kind, route, text| Line { kind, route, text, took_ms: None };
         let state = |text: &str| line("connection", String::new(), text.to_owned());
+
         Some(match self {
             Self::Connected => state("connected"),
             Self::Returned { with: Return::Resumed, .. } => state("resumed its session"),
@@ -119,7 +120,9 @@ pub(crate) fn cut(text: &str) -> String {
 /// Formats the start of a payload as text, falling back to hex.
 pub(crate) fn shown(payload: &[u8]) -> String {
     let is_binary = |character: char| character.is_control() && !character.is_whitespace();
-    if let Some(text) = str::from_utf8(payload).ok().filter(|text| !text.contains(is_binary)) {
+    if let Ok(text) = str::from_utf8(payload)
+        && !text.contains(is_binary)
+    {
         return cut(text);
     }
     payload.iter().take(TEXT_LEN_MAX / 16).fold(format!("{} bytes:", payload.len()), |mut text, byte| {

@@ -63,6 +63,7 @@ impl Playground {
         mut clients: Vec<ClientId>,
     ) -> Result<u32> {
         let action = self.describe(fault, &clients)?;
+
         let mut twins = None;
         if matches!(fault, ClientFault::LogInTwice) {
             let [id] = clients[..] else { bail!("select one simulated client") };
@@ -71,6 +72,7 @@ impl Playground {
             clients.push(second.id);
             twins = Some((first, second));
         }
+
         let playground = Arc::clone(self);
         let id = self.world.lock().begin_fault(action, &clients);
         self.spawn(async move {
@@ -108,13 +110,14 @@ impl Playground {
     async fn apply(&self, fault: ClientFault, clients: &[ClientId]) -> Option<String> {
         let change = |change: &(dyn Fn(&mut Client) + Sync)| {
             let mut world = self.world.lock();
-            world
-                .clients
-                .iter_mut()
-                .filter(|(id, _)| clients.contains(id))
-                .for_each(|(_, client)| change(client));
+            for (id, client) in &mut world.clients {
+                if clients.contains(id) {
+                    change(client);
+                }
+            }
             self.network_changed.notify_waiters();
         };
+
         match fault {
             ClientFault::Drop => change(&|client| client.network.reset = client.connection),
             ClientFault::LoseNetwork { seconds } => {
@@ -134,6 +137,7 @@ impl Playground {
             }
             ClientFault::LogInTwice => return None,
         }
+
         // A client may not yet have read the held-back data, or the close that follows it.
         self.round_trip(clients).await;
         None
@@ -144,9 +148,12 @@ impl Playground {
         let measure = async |id: &ClientId| {
             let simulated = self.simulated(*id)?;
             let is_connected = self.world.lock().clients.get(id)?.observed.status == Status::Connected;
-            let client = simulated.client().filter(|_| is_connected)?;
+            if !is_connected {
+                return None;
+            }
+            let client = simulated.client()?;
             let began = Instant::now();
-            client.check(CHECK_TIMEOUT).await.then(|| began.elapsed())
+            if client.check(CHECK_TIMEOUT).await { Some(began.elapsed()) } else { None }
         };
         join_all(clients.iter().map(measure)).await.into_iter().flatten().max()
     }
@@ -158,6 +165,7 @@ impl Playground {
         let turn = Arc::clone(&self.gate_turn)
             .try_lock_owned()
             .context("a gate fault is still in progress; wait until it ends")?;
+
         let up = nodes.slots.iter().rev().filter(|slot| slot.phase() == Phase::Up);
         let busiest = || up.max_by_key(|slot| slot.census().sessions.len()).cloned().context("no node is up");
         let (action, slots) = match fault {
@@ -175,6 +183,7 @@ impl Playground {
                 (format!("Pause {}, {seconds} s", slot.role.name), vec![slot])
             }
         };
+
         let playground = Arc::clone(self);
         let id = self.begin_gate_fault(action);
         self.spawn(async move { playground.run_gate_fault(id, fault, &slots, turn).await });
@@ -207,6 +216,7 @@ impl Playground {
         // Start any node that is down first, so that it can take over the others' sessions.
         let mut slots = slots.to_vec();
         slots.sort_by_key(|slot| slot.phase() != Phase::Down);
+
         for slot in slots {
             match fault {
                 GateFault::Restart => slot.stop().await,
@@ -216,6 +226,7 @@ impl Playground {
                     continue;
                 }
             }
+
             if let Err(error) = slot.start().await {
                 return self.world.lock().end_fault(id, Some(format!("{error:#}")));
             }
@@ -223,6 +234,7 @@ impl Playground {
                 sleep(DETECTION).await;
             }
         }
+
         self.conclude(id, None).await;
     }
 

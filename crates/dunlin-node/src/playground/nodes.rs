@@ -132,7 +132,9 @@ impl Nodes {
     /// Stops all nodes, and then the voter.
     pub(crate) async fn stop(&self) {
         join_all(self.slots.iter().map(|slot| slot.stop())).await;
-        self.voter.iter().for_each(Node::abort);
+        if let Some(voter) = &self.voter {
+            voter.abort();
+        }
     }
 }
 
@@ -176,6 +178,7 @@ impl Slot {
         let (process, socket) = self.spawn()?;
         *self.state.lock() =
             State { phase: Phase::Starting, process: Some(process.clone()), ..State::default() };
+
         let (reports, socket) = socket.into_split();
         let mut reports = BufReader::new(reports).lines();
         let first = timeout(START_TIMEOUT, next_report(&mut reports))
@@ -184,6 +187,7 @@ impl Slot {
         let Some(Report::Started(ports)) = first else {
             bail!("it exited with {}; see its log for the cause", describe(process.exited().await));
         };
+
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         let mut state = self.state.lock();
         state.phase = Phase::Up;
@@ -220,6 +224,7 @@ impl Slot {
                 Report::Census(_) | Report::Started(_) => {}
             }
         }
+
         let end = describe(process.exited().await);
         let mut state = self.state.lock();
         if is_current(&state) && state.phase != Phase::Stopping {

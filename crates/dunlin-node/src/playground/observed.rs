@@ -121,13 +121,16 @@ impl Observed {
                 format!("was rejected with {} {}", response.code, response.message.unwrap_or_default());
             return if is_final { self.close(now_ms, predicate.trim_end().to_owned()) } else { Vec::new() };
         }
+
         let returned =
             response.sys.as_mut().and_then(ResumeAnswer::take_from).and_then(|resume| resume.returned);
         if let Some(routes) = response.sys.and_then(|sys| sys.dict.or(sys.route_to_code)) {
             self.dictionary = routes.into_iter().map(|(route, code)| (code, route)).collect();
         }
-        let (with, failed) = match returned.filter(Returned::continues) {
-            Some(Returned { outcome, sent, lost, replayed, .. }) => {
+
+        let (with, failed) = match returned {
+            Some(continued) if continued.continues() => {
+                let Returned { outcome, sent, lost, replayed, .. } = continued;
                 self.repeated = self.received.saturating_sub(sent).min(replayed);
                 self.received = sent;
                 (
@@ -135,11 +138,12 @@ impl Observed {
                     Vec::new(),
                 )
             }
-            None => {
+            _ => {
                 let reason = returned.and_then(|returned| returned.reason).map(ResumeReason::as_str);
                 (Return::New { reason }, self.end_session())
             }
         };
+
         let away_ms = now_ms - self.since_ms;
         let event = if self.has_had_session { Event::Returned { with, away_ms } } else { Event::Connected };
         self.status = Status::Connected;
@@ -189,6 +193,7 @@ impl Observed {
             self.replicas.handle_follow(now_ms, service, field("room"));
             return None;
         }
+
         // The client library resends a request after a resume.
         if route == FOLLOW_NEXT_ROUTE
             || route == STAY_ROUTE
@@ -196,6 +201,7 @@ impl Observed {
         {
             return None;
         }
+
         if let Some(id) = id {
             let channel = if method == "subscribe" {
                 field("key").and_then(|key| channel(service, &key))
@@ -221,7 +227,9 @@ impl Observed {
                 cause: format!("code {}", json(payload)["code"]),
                 is_answered: true,
             });
-        } else if let Some(channel) = channel.filter(|_| !is_error) {
+        } else if let Some(channel) = channel
+            && !is_error
+        {
             let recovered = self.subscriptions.handle_answer(channel.clone(), &json(payload));
             events.extend(recovered.map(|is_recovered| Event::Resubscribed { channel, is_recovered }));
         }
@@ -251,7 +259,7 @@ impl Observed {
         if let Some(channel) = &channel {
             self.subscriptions.handle_exit(channel, may_return);
         }
-        (may_return && channel.is_none()).then_some(Event::RoomLost)
+        if may_return && channel.is_none() { Some(Event::RoomLost) } else { None }
     }
 
     fn name(&self, route: Route<'_>) -> String {

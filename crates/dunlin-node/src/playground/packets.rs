@@ -53,7 +53,7 @@ impl Greeting {
         if let Some(&first) = input.first()
             && !mem::replace(&mut self.has_begun, true)
         {
-            self.decoder = (first == GATE_KIND).then(GateDecoder::default);
+            self.decoder = if first == GATE_KIND { Some(GateDecoder::default()) } else { None };
         }
         if let Some(decoder) = &mut self.decoder
             && decoder.decode(&mut input).ok()?.is_some()
@@ -126,6 +126,7 @@ fn transport(direction: Direction, head: &[u8], found: &mut Vec<Found>) -> Optio
     if PacketKind::try_from(*head.first()?).is_ok() {
         return Some((Framing::Tcp, 0));
     }
+
     let parsed = match direction {
         Direction::Down => parse_response(head).map(|head| head.map(|(head, len)| (head.status == 101, len))),
         Direction::Up => parse_request(head).map(|head| {
@@ -136,6 +137,7 @@ fn transport(direction: Direction, head: &[u8], found: &mut Vec<Found>) -> Optio
             Some((head.is_upgrade, len))
         }),
     };
+
     match parsed {
         Ok(Some((true, len))) => Some((Framing::WebSocket(WsDecoder::new()), len)),
         Ok(None) if head.len() <= HEAD_LEN_MAX => None,

@@ -170,6 +170,7 @@ impl Link {
                 Ok(len) => Ok(buffer[..len].to_vec()),
                 Err(_) => Err(End::Reset),
             };
+
             match (direction, &read) {
                 (Direction::Up, Ok(bytes))
                     if !packets.feed(bytes).into_iter().all(|found| self.admit(found)) =>
@@ -179,6 +180,7 @@ impl Link {
                 (Direction::Up, Err(_)) => self.observe(Observed::handle_loss),
                 _ => {}
             }
+
             let is_end = read.is_err();
             if to.send((Instant::now() + self.network().delay, read)).await.is_err() || is_end {
                 return pending().await;
@@ -198,19 +200,24 @@ impl Link {
                 sleep_until(due).await;
             }
             self.until(|network| !network.is_lost && !self.is_stalled(direction, network)).await;
+
             match (direction, &read) {
-                (Direction::Down, Ok(bytes)) => packets.feed(bytes).into_iter().for_each(|found| {
-                    self.observe(|observed, now_ms| observed.handle(now_ms, direction, found));
-                }),
+                (Direction::Down, Ok(bytes)) => {
+                    for found in packets.feed(bytes) {
+                        self.observe(|observed, now_ms| observed.handle(now_ms, direction, found));
+                    }
+                }
                 (Direction::Down, Err(_)) => self.observe(Observed::handle_loss),
                 (Direction::Up, _) => {}
             }
+
             match read {
                 Ok(bytes) if to.write_all(&bytes).await.is_ok() => {}
                 Err(End::Reset) => return End::Reset,
                 _ => break,
             }
         }
+
         to.shutdown().await.ok();
         End::Closed
     }

@@ -81,7 +81,9 @@ impl Replicas {
     }
 
     pub(crate) fn handle_new_session(&mut self) {
-        self.rooms.values_mut().for_each(|room| room.replica.stop());
+        for room in self.rooms.values_mut() {
+            room.replica.stop();
+        }
     }
 
     /// Forgets a room that the client no longer follows.
@@ -133,22 +135,25 @@ impl Room {
         else {
             return false;
         };
+
         if let PushKind::Snapshot { key, .. } = head.kind {
             let names = self.replica.state().and_then(|state| state.read().ok());
             let names: BTreeMap<String, IgnoredAny> = names.unwrap_or_default();
             self.traffic = names.into_keys().map(|name| (name, VecDeque::new())).collect();
             key.clone_into(&mut self.key);
         }
+
         // Parts are not length-prefixed. A part starts wherever a name follows bytes that form a complete
         // push.
         let name_at = |at: usize| {
             let (len, rest) = push.get(at..)?.split_first()?;
             let name = str::from_utf8(rest.get(..usize::from(*len))?).ok()?;
             let is_start = || before.clone().handle_push(Millis(now_ms), &push[..at]).is_ok();
-            (self.traffic.contains_key(name) && is_start()).then_some((at, name))
+            if self.traffic.contains_key(name) && is_start() { Some((at, name)) } else { None }
         };
         let starts: Vec<_> = (push.len() - parts.len()..push.len()).filter_map(name_at).collect();
         let ends = starts.iter().skip(1).map(|(at, _)| *at).chain([push.len()]);
+
         for ((start, name), end) in starts.iter().zip(ends) {
             let Some(changes) = self.traffic.get_mut(*name) else { continue };
             changes.drain(..changes.partition_point(|(at_ms, _)| at_ms + WINDOW_MS <= now_ms));

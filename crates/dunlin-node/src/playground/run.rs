@@ -98,11 +98,13 @@ pub(crate) async fn run(options: &Options, project: Project) -> Result<()> {
         .map(signal)
         .collect::<Result<Vec<_>, _>>()
         .context("cannot install signal handlers")?;
+
     // After a rebuild, the system reports a different path for the running binary.
     let program = std::env::current_exe().context("cannot find this program's executable")?;
     let addr = format!("{}:{}", Ipv4Addr::LOCALHOST, options.port);
     let page = BoundPort::bind("playground", &addr, None).await;
     let page = page.with_context(|| format!("cannot listen on {addr}; choose another port with --port"))?;
+
     let playground = Playground::listen(options, project, &program).await?;
     let command = playground.project.command.as_deref().map(start_command).transpose()?;
     let served = tokio::select! {
@@ -110,6 +112,7 @@ pub(crate) async fn run(options: &Options, project: Project) -> Result<()> {
         () = playground.follow_command(command.as_ref()) => Ok(()),
         () = next_signal(&mut signals) => Ok(()),
     };
+
     tokio::select! {
         () = playground.shut_down(command.as_ref()) => {}
         () = next_signal(&mut signals) => {}
@@ -151,6 +154,7 @@ impl Playground {
     async fn listen(options: &Options, mut project: Project, program: &Path) -> Result<Arc<Self>> {
         let world = SharedWorld::new();
         let own = SocketAddr::from((Ipv4Addr::LOCALHOST, options.proxy_port));
+
         let (mut addr, setting, path, target) = match &options.url {
             Some(server) => {
                 let addrs =
@@ -163,9 +167,11 @@ impl Playground {
                 (project.clients.unwrap_or(own), "clients.listen", Some(path), Target::Nodes(nodes))
             }
         };
+
         let clients = bind(&mut addr, setting).await?;
         let is_itself = matches!(&target, Target::Server(addrs) if addrs.contains(&addr));
         ensure!(!is_itself, "cannot use --url: {addr} is the playground's own client port");
+
         let mut admin = None;
         let mut api = None;
         if let Some(addr) = &mut project.admin {
@@ -174,6 +180,7 @@ impl Playground {
         if let Some(addr) = &mut project.api {
             api = Some(bind(addr, "api.listen").await?);
         }
+
         let playground = Arc::new(Self {
             project,
             url: path.map_or_else(|| format!("tcp://{addr}"), |path| format!("ws://{addr}{path}")),
@@ -186,9 +193,14 @@ impl Playground {
             simulated: Mutex::default(),
             document: Mutex::new((None, edition())),
         });
+
         tokio::spawn(proxy::serve(Arc::clone(&playground), clients));
-        admin.map(|port| tokio::spawn(proxy::forward(Arc::clone(&playground), port, |ports| ports.admin)));
-        api.map(|port| tokio::spawn(proxy::forward(Arc::clone(&playground), port, |ports| ports.api)));
+        if let Some(port) = admin {
+            tokio::spawn(proxy::forward(Arc::clone(&playground), port, |ports| ports.admin));
+        }
+        if let Some(port) = api {
+            tokio::spawn(proxy::forward(Arc::clone(&playground), port, |ports| ports.api));
+        }
         Ok(playground)
     }
 
@@ -200,6 +212,7 @@ impl Playground {
             None if self.project.has_routes => self.read_types(&Types::Program(program.to_owned())).await,
             None => {}
         }
+
         try_join_all(self.nodes().into_iter().flat_map(|nodes| &nodes.slots).map(|slot| slot.start()))
             .await?;
         if !options.starts_nodes() && proxy::connect_to(&self.target).await.is_none() {
@@ -207,17 +220,23 @@ impl Playground {
                 .lock()
                 .add_notice("Cannot connect to the server at --url. The clients keep retrying.".to_owned());
         }
+
         for _ in 0..SIMULATED_AT_START {
             self.add_simulated(&self.user)?;
         }
         self.spawn(Arc::clone(self).follow_edits(options.types.is_none()));
+
         let page = page.serve(PAGE_CONNECTIONS_MAX, http::router(Arc::clone(self)));
         let page_url = page.url();
         let url = dunlin_net::masked_url(&self.url);
         // Keep running even if standard output is closed.
         writeln!(stdout(), "\n  playground   {page_url}/dev/\n  clients      {url}\n\n  Ctrl-C stops it.\n")
             .ok();
-        let Some(nodes) = self.nodes().filter(|_| options.watch) else { return pending().await };
+
+        let nodes = match self.nodes() {
+            Some(nodes) if options.watch => nodes,
+            _ => return pending().await,
+        };
         loop {
             watched.changed().await;
             if options.types.is_none() {
@@ -231,7 +250,9 @@ impl Playground {
     async fn follow_edits(self: Arc<Self>, takes_types: bool) {
         let Some(nodes) = self.nodes() else { return };
         loop {
-            if let Some(text) = nodes.take_types().filter(|_| takes_types) {
+            if let Some(text) = nodes.take_types()
+                && takes_types
+            {
                 *self.document.lock() = (Some(text), edition());
             }
             if nodes.take_outdated() {

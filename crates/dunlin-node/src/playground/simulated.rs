@@ -183,13 +183,17 @@ impl Simulated {
     async fn enter(&self, client: &Client, call: Call) -> Outcome {
         let body =
             RawValue::from_string(call.body.clone()).map_err(|error| format!("invalid JSON: {error}"))?;
+
         let (sender, first) = oneshot::channel();
         let mut sender = Some(sender);
         let mut entered = move |answer: Result<&RawValue, &RequestError>| {
             let outcome = answer.map(|answer| cut(answer.get())).map_err(describe);
             // The caller may have timed out.
-            sender.take().map(|sender| sender.send(outcome));
+            if let Some(sender) = sender.take() {
+                sender.send(outcome).ok();
+            }
         };
+
         let kept = if call.mode == Mode::Sync {
             let entered = move |answer: Result<Box<RawValue>, &RequestError>| {
                 entered(answer.as_deref().map_err(|error| *error));
@@ -201,8 +205,13 @@ impl Simulated {
                 entered(answer.as_deref());
             }))
         };
+
         let answer = timeout(ENTER_TIMEOUT, first).await.map_err(|_| "request timed out")?;
-        answer.map_err(|_| "client is closed")?.inspect(|_| self.keep(call, kept))
+        let outcome = answer.map_err(|_| "client is closed")?;
+        if outcome.is_ok() {
+            self.keep(call, kept);
+        }
+        outcome
     }
 
     async fn subscribe(&self, client: &Client, call: Call) -> Outcome {

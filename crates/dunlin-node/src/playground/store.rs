@@ -62,13 +62,17 @@ impl SharedStore {
         // Keys can have any characters, so the name is a hash.
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one((service, key));
         let path = self.dir.join(format!("{hash:016x}.{EXTENSION}"));
+
         self.run(move || {
+            // The nodes are separate processes, so only a file lock makes the update atomic.
             let lock = File::create(path.with_extension("lock"))?;
             lock.lock()?;
             let before = read(&path)?;
             let mut after = before.clone();
             let output = change(&mut after);
-            if let Some(entry) = after.filter(|entry| before.as_ref() != Some(entry)) {
+            if let Some(entry) = after
+                && before.as_ref() != Some(&entry)
+            {
                 write(&path, &entry)?;
             }
             Ok(output)
@@ -84,7 +88,11 @@ impl SharedStore {
             for file in fs::read_dir(dir)? {
                 let path = file?.path();
                 if path.extension().is_some_and(|extension| extension == EXTENSION) {
-                    headers.extend(open(&path)?.map(|(header, _)| header).filter(|header| header.has_value));
+                    if let Some((header, _)) = open(&path)?
+                        && header.has_value
+                    {
+                        headers.push(header);
+                    }
                 }
             }
             Ok(headers)
@@ -117,6 +125,7 @@ impl SharedStore {
             has_value: value.is_some(),
             wake_at,
         };
+
         self.update(service, key, move |stored| {
             if stored.as_ref().is_some_and(|stored| stored.header.id() > id) {
                 return Err(RoomStoreError::Superseded);
@@ -142,7 +151,7 @@ impl RoomStore for SharedStore {
                 return Err(RoomStoreError::Superseded);
             }
             header.set_id(id.max(SaveId { token, number: 0 }));
-            Ok(header.has_value.then(|| value.clone()))
+            Ok(if header.has_value { Some(value.clone()) } else { None })
         })
         .await?
     }
@@ -199,12 +208,16 @@ impl RoomStore for SharedStore {
         rooms.retain(|room| is_due(room.wake_at) && services.contains(&room.service.as_str()));
         rooms.sort_by_key(|room| room.wake_at);
         rooms.truncate(count_max);
+
         let mut claimed = Vec::new();
         for Header { service, key, .. } in rooms {
             // Another node may have claimed or saved the room since it was listed.
-            let claiming = self.update(&service, &key, move |stored| {
-                let entry = stored.as_mut().filter(|entry| is_due(entry.header.wake_at));
-                entry.and_then(|entry| entry.header.wake_at.replace(retry_at)).is_some()
+            let claiming = self.update(&service, &key, move |stored| match stored {
+                Some(entry) if is_due(entry.header.wake_at) => {
+                    entry.header.wake_at = Some(retry_at);
+                    true
+                }
+                _ => false,
             });
             if claiming.await? {
                 claimed.push((service, key));

@@ -39,7 +39,9 @@ impl Subscriptions {
             if is_recovered != Some(true) {
                 subscription.items.clear();
             }
-            answer["items"].as_array().into_iter().flatten().for_each(|item| subscription.add(item));
+            for item in answer["items"].as_array().into_iter().flatten() {
+                subscription.add(item);
+            }
         }
         is_recovered
     }
@@ -59,7 +61,9 @@ impl Subscriptions {
     }
 
     pub(crate) fn handle_new_session(&mut self) {
-        self.0.values_mut().for_each(|subscription| subscription.is_live = false);
+        for subscription in self.0.values_mut() {
+            subscription.is_live = false;
+        }
     }
 
     pub(crate) fn forget_stale(&mut self) {
@@ -82,6 +86,7 @@ impl Subscription {
         let (Some(position), Some(event)) = (item["position"].as_str(), item["event"].as_str()) else {
             return;
         };
+
         if event == "$erased" && item["from"].is_null() {
             let is_all = item["body"]["all"] == true;
             let positions = item["body"]["positions"].as_array();
@@ -89,6 +94,7 @@ impl Subscription {
                 |known: &Item| positions.into_iter().flatten().any(|erased| *erased == known.position);
             self.items.retain(|known| !is_all && !is_listed(known));
         }
+
         if self.items.iter().any(|known| known.position == position) {
             return;
         }

@@ -41,6 +41,7 @@ enum Area {
 pub(crate) fn view(playground: &Playground, query: &ViewQuery) -> Value {
     let slots = playground.nodes().into_iter().flat_map(|nodes| &nodes.slots);
     let nodes: Vec<_> = slots.map(|slot| (&slot.role.name, slot.phase(), slot.census())).collect();
+
     let mut world = playground.world.lock();
     world.remove_departed();
     let content = match query.area {
@@ -52,6 +53,7 @@ pub(crate) fn view(playground: &Playground, query: &ViewQuery) -> Value {
             nodes.iter().map(|(name, _, census)| json!({ "node": name, "rooms": census.rooms })).collect()
         }
     };
+
     let nodes = nodes.iter().map(
         |(name, phase, census)| json!({ "name": name, "phase": phase, "sessions": census.sessions.len() }),
     );
@@ -107,8 +109,11 @@ fn columns(world: &World, first: Option<ClientId>, is_channels: bool) -> Value {
         let rooms: Vec<_> =
             rooms.filter(|room| room.service.starts_with(SERVICE_PREFIX) == is_channels).collect();
         let is_empty = if is_channels { observed.subscriptions.is_empty() } else { rooms.is_empty() };
-        let channels = is_channels.then_some(&observed.subscriptions);
-        (!is_empty).then(|| json!({ "client": id, "rooms": rooms, "channels": channels }))
+        if is_empty {
+            return None;
+        }
+        let channels = if is_channels { Some(&observed.subscriptions) } else { None };
+        Some(json!({ "client": id, "rooms": rooms, "channels": channels }))
     });
     columns.take(COLUMNS_MAX).collect()
 }

@@ -140,15 +140,18 @@ impl World {
         if let Some(id) = sys.other.get(SIMULATED_FIELD) {
             return id.as_u64()?.try_into().ok();
         }
+
         let identity = client_of(sys).map(|(identity, _)| identity);
         let known = self.clients.iter().find(|(_, client)| identity.is_some() && client.identity == identity);
         if let Some((id, _)) = known {
             return Some(*id);
         }
+
         self.remove_departed();
         if self.clients.len() >= CLIENTS_MAX {
             return None;
         }
+
         self.real_count += 1;
         let id = self.add_client(format!("real-{}", self.real_count));
         let library = sys.kind.as_deref().or(sys.platform.as_deref()).unwrap_or("unknown library");
@@ -195,7 +198,9 @@ impl World {
     }
 
     pub(crate) fn record(&mut self, id: ClientId, event: Event) {
-        self.accounts.values_mut().for_each(|account| account.record(id, &event));
+        for account in self.accounts.values_mut() {
+            account.record(id, &event);
+        }
         if let Some(line) = self.clients.get(&id).map(|client| client.name.clone()).zip(event.into_line()) {
             let line = self.stamp(line);
             push(&mut self.lines, line, LINES_MAX);

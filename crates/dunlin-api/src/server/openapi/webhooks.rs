@@ -19,6 +19,7 @@ pub(super) fn operations() -> Value {
             "responses": { "200": success },
         } })
     };
+
     let reply = json!({ "description": "The reply", "content": content("ServiceReply") });
     let taken = json!({ "description": "Any 2xx status acknowledges the events" });
     json!({

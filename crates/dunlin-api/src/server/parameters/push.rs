@@ -67,8 +67,9 @@ impl Push {
     /// Returns the selected clients. An empty list counts as unset if another field is set, and otherwise
     /// selects no client.
     pub(crate) fn selection(&self) -> Result<Recipients> {
-        let filled = |field, list: &Option<Vec<String>>| {
-            list.clone().filter(|list| !list.is_empty()).map(|list| limited(field, list)).transpose()
+        let filled = |field, list: &Option<Vec<String>>| match list {
+            Some(list) if !list.is_empty() => limited(field, list.clone()).map(Some),
+            _ => Ok(None),
         };
         let selections = [
             self.group.clone().map(Recipients::Group),
@@ -76,8 +77,9 @@ impl Push {
             self.user.clone().map(|user| Recipients::Users(vec![user])),
             filled("users", &self.users)?.map(Recipients::Users),
             self.session.as_ref().map(|id| session_id("session", id)).transpose()?.map(Recipients::Session),
-            self.all.then_some(Recipients::All),
+            if self.all { Some(Recipients::All) } else { None },
         ];
+
         let mut selections = selections.into_iter().flatten();
         match (selections.next(), selections.next()) {
             (Some(selection), None) => Ok(selection),

@@ -53,7 +53,7 @@ impl Runner {
     async fn run_batch_once(&self, id: Id, task_digest: &[u8], commands: Vec<Command>) -> Result<Answer> {
         let reads: Vec<Option<Command>> = commands
             .iter()
-            .map(|command| matches!(command, Command::History(_)).then(|| command.clone()))
+            .map(|command| if matches!(command, Command::History(_)) { Some(command.clone()) } else { None })
             .collect();
         let is_read: Vec<bool> = reads.iter().map(Option::is_some).collect();
         let key = id.0.clone();

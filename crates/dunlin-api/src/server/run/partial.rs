@@ -26,8 +26,11 @@ impl Answer {
         let command_count = answers.len();
         let failed_count = answers.iter().filter(|answer| answer.status != 200).count();
         let results = answers.into_iter().map(Self::into_batch_result).collect();
-        let failure =
-            (failed_count > 0).then(|| format!("{failed_count} of {command_count} commands failed"));
+        let failure = if failed_count > 0 {
+            Some(format!("{failed_count} of {command_count} commands failed"))
+        } else {
+            None
+        };
         Self::completed(raw(&Results { results }), failure.as_deref())
     }
 
@@ -48,6 +51,10 @@ impl Done {
         if !self.missing.is_empty() {
             return Some(format!("no response from these nodes: {}", self.missing.join(", ")));
         }
-        (self.failed_channels > 0).then(|| format!("{} of the channels failed", self.failed_channels))
+        if self.failed_channels > 0 {
+            Some(format!("{} of the channels failed", self.failed_channels))
+        } else {
+            None
+        }
     }
 }
