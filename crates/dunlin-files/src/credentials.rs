@@ -134,15 +134,18 @@ fn check(
 ) -> Result<(), FileError> {
     let of_chain = |reason| FileError::new(certificate_path, reason);
     let of_key = |reason| FileError::new(key_path, reason);
+
     let own = chain.first().map(ParsedCertificate::try_from).and_then(Result::ok);
     let own = own.ok_or_else(|| of_chain(Reason::InvalidCertificate { position: 1 }))?;
     let signer = any_supported_type(key)
         .map_err(|_| of_key(Reason::UnsupportedKey { kind: chain.first().and_then(unsupported_key) }))?;
+
     // rustls provides the public key for every key type that it supports.
     let Some(public_key) = signer.public_key() else { return Ok(()) };
     if own.subject_public_key_info() == public_key {
         return Ok(());
     }
+
     let is_own = |certificate| {
         ParsedCertificate::try_from(certificate)
             .is_ok_and(|certificate| certificate.subject_public_key_info() == public_key)
@@ -167,6 +170,7 @@ fn warnings(chain: &[CertificateDer<'_>], path: &Path, now: SystemTime) -> Vec<C
             _ => {}
         }
     }
+
     for (position, pair) in (1..).zip(chain.windows(2)) {
         if let [certificate, issuer] = pair
             && !may_be_signed_by(certificate, issuer)

@@ -79,7 +79,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
     #[must_use]
     pub fn latest_if_valid(&self) -> Option<Arc<T>> {
         let has_failed = self.0.failure.lock().is_some();
-        (!has_failed || !self.is_stale()).then(|| self.latest())
+        if has_failed && self.is_stale() { None } else { Some(self.latest()) }
     }
 
     /// Whether the files have changed since they were read.

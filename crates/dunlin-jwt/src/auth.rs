@@ -144,11 +144,13 @@ impl JwtAuth {
         if token.len() > TOKEN_LEN_MAX {
             return Err(Refused::TooLong);
         }
+
         let header = jsonwebtoken::decode_header(token).map_err(|error| Refused::of(&error))?;
         // A verifier must understand every critical extension (RFC 7515, 4.1.11), and we support none.
         if header.crit.is_some() {
             return Err(Refused::Invalid);
         }
+
         let keys = self.0.keys.latest().ok_or(Refused::KeyUnavailable)?;
         let mut refused = Refused::UnknownKey;
         for key in keys.find(header.kid.as_deref()) {
@@ -158,6 +160,7 @@ impl JwtAuth {
                 }
                 continue;
             }
+
             let mut validation = self.0.rules.validation.clone();
             validation.algorithms.clone_from(&key.algorithms);
             match jsonwebtoken::decode::<Box<RawValue>>(token, &key.key, &validation) {
@@ -165,7 +168,9 @@ impl JwtAuth {
                     // An issuer that truncates a name can leave half of a surrogate pair.
                     let claims: Map<String, Value> = dunlin_wire::parse_json(token.claims.get().as_bytes())
                         .map_err(|_| Refused::Invalid)?;
-                    self.0.rules.claims.iter().try_for_each(|claim| claim.check(&claims))?;
+                    for claim in &self.0.rules.claims {
+                        claim.check(&claims)?;
+                    }
                     return Ok(Claims::from(claims));
                 }
                 // Another key with the same ID may have signed the token.
@@ -189,7 +194,11 @@ impl JwtAuth {
     /// When the session must close. A time beyond the clock's range means never.
     fn session_end(&self, claims: &Claims) -> Option<SystemTime> {
         let Rules { ends_sessions, validation, .. } = &self.0.rules;
-        let secs = claims.get("exp").filter(|_| *ends_sessions).and_then(Value::as_f64)?;
+        if !ends_sessions {
+            return None;
+        }
+
+        let secs = claims.get("exp").and_then(Value::as_f64)?;
         let after_1970 = Duration::try_from_secs_f64(secs).ok()?;
         UNIX_EPOCH.checked_add(after_1970)?.checked_add(Duration::from_secs(validation.leeway))
     }

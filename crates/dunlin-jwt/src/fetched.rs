@@ -129,6 +129,7 @@ async fn follow(url: KeyUrl, state: watch::Sender<State>) {
                 (None, backoff.pause(fastrand::f64()))
             }
         };
+
         state.send_modify(|state| {
             *state = State {
                 is_failing: keys.is_none(),
@@ -136,6 +137,7 @@ async fn follow(url: KeyUrl, state: watch::Sender<State>) {
                 phase: Phase::Cooldown,
             };
         });
+
         sleep(pause.min(COOLDOWN)).await;
         state.send_modify(|state| state.phase = Phase::Idle);
         let wanted = states.wait_for(|state| state.phase == Phase::Fetching);

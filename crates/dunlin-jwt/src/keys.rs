@@ -197,6 +197,7 @@ fn json_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
         let column = error.column();
         KeyError::Json { path: path.to_owned(), line, column }
     };
+
     let value: Value = serde_json::from_str(text).map_err(syntax)?;
     let jwks = match &value {
         Value::Object(fields) if fields.contains_key("keys") => value["keys"].as_array().map(Vec::as_slice),
@@ -218,6 +219,7 @@ fn json_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
             "an empty key set; an issuer that signs with a shared secret publishes no keys",
         ));
     }
+
     let mut keys = Vec::new();
     let mut fault = None;
     for jwk in jwks {
@@ -226,6 +228,7 @@ fn json_keys(path: &Path, text: &str) -> Result<Vec<Key>, KeyError> {
             Err(found) => fault = fault.or(Some(found)),
         }
     }
+
     match fault {
         Some(found) if keys.is_empty() => return Err(unsuitable(found)),
         // One unsupported key doesn't invalidate the others (RFC 7517, 5).
@@ -266,6 +269,7 @@ fn jwk_key(jwk: &Value) -> Result<Option<Key>, &'static str> {
     if !matches!(jwk["kty"].as_str(), Some("RSA" | "EC" | "OKP" | "oct")) {
         return Err("a key whose `kty` is not RSA, EC, OKP or oct");
     }
+
     let jwk: &Jwk = &serde_json::from_value(jwk.clone()).map_err(|_| DAMAGED)?;
     let common = &jwk.common;
     let is_for_signatures = common.public_key_use.as_ref().is_none_or(|is| *is == PublicKeyUse::Signature)
@@ -273,6 +277,7 @@ fn jwk_key(jwk: &Value) -> Result<Option<Key>, &'static str> {
     if !is_for_signatures {
         return Ok(None);
     }
+
     let key = DecodingKey::from_jwk(jwk).map_err(|_| DAMAGED)?;
     let is_short = key.try_get_as_bytes().is_ok_and(|secret| secret.len() < SECRET_LEN_MIN);
     if key.family() == AlgorithmFamily::Hmac && is_short {
@@ -281,6 +286,7 @@ fn jwk_key(jwk: &Value) -> Result<Option<Key>, &'static str> {
         );
         return Ok(None);
     }
+
     let mut algorithms = algorithms_for(&key);
     if let Some(only) = &common.key_algorithm
         && !is_ed25519(jwk, *only)

@@ -100,7 +100,10 @@ impl KeySource {
         match self {
             Self::Files(..) if self.latest().is_none() => Err(Refused::KeyUnavailable),
             Self::Files(..) | Self::Secret(_) => Err(Refused::UnknownKey),
-            Self::Url(keys) => keys.fetch_again().await.then_some(()).ok_or(Refused::KeyUnavailable),
+            Self::Url(keys) => {
+                let is_fetched = keys.fetch_again().await;
+                if is_fetched { Ok(()) } else { Err(Refused::KeyUnavailable) }
+            }
         }
     }
 

@@ -105,7 +105,10 @@ fn checked(location: &Location) -> Result<Uri, &'static str> {
     const MALFORMED: &str =
         "is malformed; expected a URL such as https://login.example/.well-known/jwks.json";
     let uri: Uri = location.path.to_string_lossy().trim().parse().map_err(|_| MALFORMED)?;
-    let authority = uri.authority().filter(|authority| !authority.host().is_empty()).ok_or(MALFORMED)?;
+    let authority = match uri.authority() {
+        Some(authority) if !authority.host().is_empty() => authority,
+        _ => return Err(MALFORMED),
+    };
     if authority.as_str().contains('@') {
         return Err("has a user or password, which are not supported");
     }
@@ -113,6 +116,7 @@ fn checked(location: &Location) -> Result<Uri, &'static str> {
     if authority.port().is_none() && authority.as_str() != host {
         return Err(MALFORMED);
     }
+
     let is_loopback = host.eq_ignore_ascii_case("localhost")
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
     let is_plain = uri.scheme() == Some(&Scheme::HTTP);

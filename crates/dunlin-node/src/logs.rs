@@ -174,6 +174,7 @@ pub(crate) fn init(format: Format, level: &str, traces: Option<(&str, &str)>) ->
     let queue = Arc::new(Queue::start(PatientWriter(stderr()), PAUSE, report).map_err(LogError::Thread)?);
     let direct = Direct { queue: queue.clone(), style };
     let (subscriber, filter) = subscriber(style, level, EventQueue(queue))?;
+
     #[cfg(feature = "otel")]
     let handle = {
         let traces = traces.map(|(collector, node)| traces::Traces::new(collector, node)).transpose()?;
@@ -187,6 +188,7 @@ pub(crate) fn init(format: Format, level: &str, traces: Option<(&str, &str)>) ->
         subscriber.try_init()?;
         LogHandle { filter, direct }
     };
+
     panics::log(handle.direct.clone());
     Ok(handle)
 }
@@ -250,6 +252,7 @@ where
         }))
         .event_format(Lines { style, limits: SharedRateLimits::new() })
         .with_filter(filter);
+
     Ok((tracing_subscriber::registry().with(lines), handle))
 }
 
@@ -313,6 +316,7 @@ where
             ROOM_REPORTS if *event.metadata().level() == Level::ERROR => (Vec::new(), true),
             _ => self.limits.check(Place(event.metadata())),
         };
+
         let time = now();
         for Suppressed { place: Place(place), lines } in suppressed {
             let from = format!("{}:{}", place.file().unwrap_or_default(), place.line().unwrap_or_default());
@@ -324,6 +328,7 @@ where
         if !is_admitted {
             return Ok(());
         }
+
         let fields = Vec::with_capacity(event.metadata().fields().len());
         let mut content = Content { message: String::new(), fields };
         event.record(&mut content);
@@ -342,16 +347,17 @@ where
     S: Subscriber + for<'a> LookupSpan<'a>,
     N: for<'a> FormatFields<'a> + 'static,
 {
-    let Some(scope) = context.lookup_current().filter(|_| event.is_contextual()).map(|span| span.scope())
-    else {
+    if !event.is_contextual() {
         return String::new();
-    };
+    }
+    let Some(scope) = context.lookup_current().map(|span| span.scope()) else { return String::new() };
+
     let named = scope.from_root().map(|span| {
         let extensions = span.extensions();
         let fields = extensions.get::<FormattedFields<N>>().map(|fields| fields.fields.trim_start());
-        match fields.filter(|fields| !fields.is_empty()) {
-            Some(fields) => format!("{}{{{fields}}}", span.name()),
-            None => span.name().to_owned(),
+        match fields {
+            Some(fields) if !fields.is_empty() => format!("{}{{{fields}}}", span.name()),
+            _ => span.name().to_owned(),
         }
     });
     named.collect::<Vec<_>>().join(":")

@@ -80,15 +80,17 @@ struct Destination {
 
 pub(super) fn run(args: &GenArgs, app: &App) -> Result<ExitCode> {
     let (document, untyped) = match &args.from {
-        Some(file) => read(file).map(|document| {
+        Some(file) => {
+            let document = read(file)?;
             let untyped = document.untyped();
             (document, untyped)
-        })?,
+        }
         None => of_program(app, args.version.as_deref())?,
     };
     if args.strict && !untyped.is_empty() {
         bail!("--strict needs a schema for:\n  {}", untyped.join("\n  "));
     }
+
     match &args.output {
         Output::Ts(destination) => {
             let is_declarations =
@@ -144,10 +146,12 @@ fn of_program(app: &App, version: Option<&str>) -> Result<(Document, Vec<String>
             "this program has no routes: run `cargo run -- gen` in your project, or name an API document with --from"
         );
     }
+
     json["name"] = program_name().unwrap_or_default().into();
     if let Some(version) = version {
         json["version"] = version.into();
     }
+
     let untyped = own
         .untyped
         .iter()
@@ -164,19 +168,23 @@ fn check(file: &Path, new: &Document, allow_breaking: bool) -> Result<ExitCode> 
     let old = read(file)?;
     let name = file.display();
     if old.is_same(new) {
-        return print_text(&format!("{name} is up to date\n")).map(|()| ExitCode::SUCCESS);
+        print_text(&format!("{name} is up to date\n"))?;
+        return Ok(ExitCode::SUCCESS);
     }
+
     let changes = dunlin_gen::changes(&old, new);
     let (breaking, compatible): (Vec<_>, Vec<_>) = changes.iter().partition(|change| change.is_breaking);
     let mut report = String::new();
     for (label, changes) in [("breaking:  ", &breaking), ("compatible:", &compatible)] {
         report.extend(changes.iter().map(|change| format!("{label} {change}\n")));
     }
+
     let verdict = match breaking.len() {
         0 => "no change breaks clients".to_owned(),
         1 => "1 change breaks clients that were generated from it".to_owned(),
         count => format!("{count} changes break clients that were generated from it"),
     };
+
     // The verdict stands even if stdout is closed.
     print_text(&format!("{report}{name} is out of date: {verdict}. `gen json --out {name}` updates it.\n"))
         .ok();

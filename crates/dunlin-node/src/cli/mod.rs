@@ -121,10 +121,11 @@ fn with_own_examples(command: clap::Command, program: &str) -> clap::Command {
     // The examples of `gen` already distinguish between a project and the `dunlin` command.
     const RENAMED: [&str; 4] = ["serve", "check-config", "dev", "health"];
     command.mut_subcommands(|subcommand| {
-        let help = subcommand.get_after_help().map(ToString::to_string);
-        let Some(mut help) = help.filter(|_| RENAMED.contains(&subcommand.get_name())) else {
+        if !RENAMED.contains(&subcommand.get_name()) {
             return subcommand;
-        };
+        }
+        let Some(mut help) = subcommand.get_after_help().map(ToString::to_string) else { return subcommand };
+
         for name in RENAMED {
             help = help.replace(&format!("{NAME} {name} "), &format!("{program} {name} "));
         }
@@ -180,6 +181,7 @@ pub fn run_once(level: &str, command: impl FnOnce() -> anyhow::Result<ExitCode>)
             return ExitCode::from(EXIT_USAGE);
         }
     };
+
     let done = command();
     log.finish();
     match done {

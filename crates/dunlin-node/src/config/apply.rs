@@ -33,10 +33,14 @@ pub(crate) struct Configured {
 impl Config {
     /// The node's configured name, or else the hostname.
     pub(crate) fn name(&self) -> String {
-        let host = || rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let is_name = |name: &String| !name.is_empty();
-        let name = self.node.name.clone().filter(is_name).or_else(|| Some(host()).filter(is_name));
-        name.unwrap_or_else(|| NAMELESS.to_owned())
+        if let Some(name) = &self.node.name
+            && !name.is_empty()
+        {
+            return name.clone();
+        }
+
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        if host.is_empty() { NAMELESS.to_owned() } else { host }
     }
 }
 
@@ -71,7 +75,10 @@ impl AdminSection {
     /// [`AdminError`](dunlin_admin::AdminError) if the token can't be read, or is invalid.
     pub fn config(&self) -> Result<Option<AdminConfig>, dunlin_admin::AdminError> {
         let Some(config) = self.port() else { return Ok(None) };
-        Ok(Some(self.read_token()?.into_iter().fold(config, AdminConfig::token)))
+        match self.read_token()? {
+            Some(token) => Ok(Some(config.token(token))),
+            None => Ok(Some(config)),
+        }
     }
 
     pub(super) fn read_token(&self) -> Result<Option<Token>, dunlin_admin::AdminError> {
@@ -110,6 +117,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     if let Some(problem) = features::problems(config).first() {
         anyhow::bail!("{problem}");
     }
+
     let name = config.name();
     let limit = RateLimit::per_session(1, Duration::from_secs(1));
     limit.set_calls(config.clients.calls_per_second_max.0);
@@ -117,6 +125,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         Some(services) => app.only(services.iter().map(String::as_str)),
         None => app,
     };
+
     let meter = MeterLayer::new(name.clone());
     let mut app = app.on_resumed(meter.resumes()).layer(meter).layer(limit.clone());
     app = app.configure(|gate| {
@@ -132,6 +141,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
         app = app.listen(config.clients.listener(addr));
     }
     app = with_logins(app, &config.clients);
+
     #[cfg(feature = "jwt")]
     if let Some(jwt) = &config.clients.jwt {
         app = super::tokens::apply(app, jwt)?;
@@ -145,6 +155,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     {
         app = super::adapters::apply(app, config)?;
     }
+
     let mut cluster =
         config.cluster.listen.as_deref().map(|listen| self::config(&name, listen, &config.cluster));
     if let (Some(own), Some(cluster)) = (app.cluster_settings().0, &mut cluster) {
@@ -154,6 +165,7 @@ pub(crate) async fn apply(config: &Config, app: App) -> anyhow::Result<Configure
     {
         cluster = cluster.map(|cluster| super::etcd::apply(cluster, &config.cluster)).transpose()?;
     }
+
     app = super::store::apply(app, config, &name, cluster.as_mut()).await?;
     #[cfg(feature = "api")]
     if config.api.is_some() {
@@ -228,6 +240,7 @@ pub(super) fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.linger = clients.linger.0;
     gate.pacing = clients.pacing.map(|interval| interval.0);
     gate.drain_window = clients.drain_window.0;
+
     gate.packet_body_in_max = clients.packet_body_in_max.len();
     gate.packet_body_out_max = clients.packet_body_out_max.len();
     gate.inflated_len_max = clients.inflated_len_max.len();
@@ -236,6 +249,7 @@ pub(super) fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
     gate.strict_call_order = clients.strict_call_order;
     gate.rooms_per_minute_max = clients.rooms_per_minute_max;
     gate.rooms_per_address_max = clients.rooms_per_address_max.0;
+
     gate.send_queue = SendQueue {
         bytes_max: u32::try_from(clients.send_queue_bytes_max.0).unwrap_or(u32::MAX),
         packets_max: clients.send_queue_packets_max,
@@ -246,6 +260,7 @@ pub(super) fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
             WhenFull::Coalesce => dunlin::WhenFull::Coalesce,
         },
     };
+
     gate.resume = resume(clients);
     gate.upgrade_headers_len_max = clients.upgrade_headers_len_max.len();
     gate.websocket_path.clone_from(&clients.websocket_path);
@@ -255,6 +270,7 @@ pub(super) fn set_gate(clients: &ClientsSection, gate: &mut GateConfig) {
         [] => OriginPolicy::SameHost,
         origins => OriginPolicy::List(origins.to_vec()),
     };
+
     gate.connections_max = clients.connections_max.0.and_then(|max| usize::try_from(max).ok());
     gate.connections_per_address_max = clients.connections_per_address_max.0;
     gate.connections_per_private_address_max = clients.connections_per_private_address_max.0;
@@ -287,6 +303,7 @@ pub(super) fn config(name: &str, listen: &str, section: &ClusterSection) -> Clus
     config.labels.clone_from(&section.labels);
     config.nano_master.clone_from(&section.nano_master);
     config.nano_heartbeat = section.nano_heartbeat.0;
+
     config.timing = Timing {
         heartbeat: section.timing.heartbeat.0,
         silence_max: section.timing.silence_max.0,
@@ -294,6 +311,7 @@ pub(super) fn config(name: &str, listen: &str, section: &ClusterSection) -> Clus
         lease_ttl: section.timing.lease_ttl.0,
         join_timeout: section.timing.join_timeout.0,
     };
+
     if let Some(voter) = &section.voter {
         let mut voter_config = VoterConfig::new(voter.id, &voter.dir);
         voter_config.is_joining = voter.join;
@@ -303,6 +321,7 @@ pub(super) fn config(name: &str, listen: &str, section: &ClusterSection) -> Clus
         config.voter = Some(voter_config);
         config.voter_has_moved = voter.moved;
     }
+
     config.tls = section.tls.as_ref().map(ClusterTlsSection::files);
     config.allow_plain_text = section.allow_plain_text;
     config

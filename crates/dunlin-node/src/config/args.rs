@@ -58,8 +58,11 @@ impl ConfigArgs {
     /// Returns a warning if the working directory has a settings file, but no file is read.
     pub(crate) fn unread_file(&self) -> Option<String> {
         let is_unread = self.config.is_none() && Path::new(PROJECT_FILE).is_file();
-        is_unread
-            .then(|| format!("./{PROJECT_FILE} was not read; to include it, pass --config {PROJECT_FILE}"))
+        if is_unread {
+            Some(format!("./{PROJECT_FILE} was not read; to include it, pass --config {PROJECT_FILE}"))
+        } else {
+            None
+        }
     }
 
     /// Returns an error if a settings file in the working directory has logins, but the node would run
@@ -116,7 +119,10 @@ impl NodeArgs {
         if let Some(script) = &self.script {
             let ConfigArgs { config, mut set, .. } = self.config.clone();
             set.push(("scripts.main".to_owned(), script.clone()));
-            let config = config.or_else(|| Some(PathBuf::from(PROJECT_FILE)).filter(|file| file.exists()));
+            let config = match config {
+                None if Path::new(PROJECT_FILE).exists() => Some(PathBuf::from(PROJECT_FILE)),
+                config => config,
+            };
             let fallback = "clients.listen = ['127.0.0.1:3250']";
             return ConfigArgs {
                 config,

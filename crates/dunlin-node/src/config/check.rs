@@ -89,7 +89,7 @@ fn open_cookies(config: &Config, app: &App) -> Option<Problem> {
     gate.upgrade_headers.extend(config.clients.login.iter().flat_map(|login| login.headers.clone()));
     let message = "is `*` and logins use cookies, so any website could connect as its visitor; list your \
                    own, as in `origins = [\"https://game.example\"]`";
-    gate.takes_cookies_from_any_origin().then(|| Problem::error("clients.origins", message))
+    if gate.takes_cookies_from_any_origin() { Some(Problem::error("clients.origins", message)) } else { None }
 }
 
 /// Warns about a cluster node without any role. Backends and voters need no client port.
@@ -105,10 +105,15 @@ fn idle_node(config: &Config, app: &App) -> Option<Problem> {
         || !config.http_services.is_empty()
         || !config.webhooks.is_empty()
         || !app.serves_nothing();
+
     let message = "is empty, and this node runs no services and is not a voter; \
                    set an address such as 0.0.0.0:3250 to accept clients";
     // Outside a cluster, an empty `clients.listen` is already an error.
-    (cluster.listen.is_some() && !has_role).then(|| Problem::warning("clients.listen", message))
+    if cluster.listen.is_some() && !has_role {
+        Some(Problem::warning("clients.listen", message))
+    } else {
+        None
+    }
 }
 
 /// Returns a problem if the settings name a service that the program does not have.
@@ -136,6 +141,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
             "is empty, so nothing can connect to this node; set clients.listen, cluster.listen, or both",
         );
     }
+
     // The gate shortens the default window and the default delay by itself.
     let is_default = clients.drain_window == ClientsSection::default().drain_window;
     if !is_default && clients.drain_window.0 > node.stop_timeout.0 / 2 {
@@ -152,6 +158,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
         );
         checker.problems.push(Problem::warning("node.stop_delay", message));
     }
+
     checker.clients(clients);
     checker.cluster(cluster);
     checker.admin(admin);
@@ -170,6 +177,7 @@ pub(crate) fn problems(config: &Config) -> Vec<Problem> {
     checker
         .problems
         .extend(super::guests::problem(clients).into_iter().chain(super::scripts::problem(config)));
+
     config.inherited.revise(&mut checker.problems);
     let hiding = Hiding::of(config);
     for problem in &mut checker.problems {
@@ -204,6 +212,7 @@ impl Checker {
                 return Vec::new();
             }
         };
+
         if let Some(addr) = addrs.first().copied() {
             let mut listening = self.listening.iter();
             let shared = listening.find(|(other, taken)| *other != key && is_shared(*taken, addr)).copied();
@@ -225,13 +234,15 @@ impl Checker {
         for addr in &clients.listen {
             self.listen("clients.listen", addr);
         }
+
         let mut listener = clients.clone();
-        listener.tls = listener.tls.filter(|tls| !is_any_pipe([&tls.certificate, &tls.key]));
+        listener.tls.take_if(|tls| is_any_pipe([&tls.certificate, &tls.key]));
         match listener.listener("").check() {
             Err(error @ StartError::ProxyRange { .. }) => self.add("clients.proxies", error.to_string()),
             Err(StartError::Tls(error)) => self.add("clients.tls", chain(&*error)),
             checked => self.problems.extend(of_certificates("clients.tls", checked)),
         }
+
         for origin in clients.origins.iter().filter(|origin| *origin != "*") {
             if !OriginPolicy::is_valid_entry(origin) {
                 self.add(
@@ -244,6 +255,7 @@ impl Checker {
             let message = "rejects all browsers, because clients.origins is empty; list your origins there";
             self.problems.push(Problem::warning("clients.origins_exact", message));
         }
+
         if clients.websocket_path.as_ref().is_some_and(|path| !path.starts_with('/')) {
             self.add("clients.websocket_path", "must begin with /");
         }
@@ -253,6 +265,7 @@ impl Checker {
                 "must be at least 1s, because the protocol counts in whole seconds",
             );
         }
+
         self.resume(clients);
         self.proxy_header(clients);
         self.not_zero("clients.request_timeout", clients.request_timeout);
@@ -299,14 +312,16 @@ impl Checker {
 
     fn admin(&mut self, admin: &AdminSection) {
         let mut port = admin.clone();
-        port.tls = port.tls.filter(|tls| !is_any_pipe([&tls.certificate, &tls.key]));
+        port.tls.take_if(|tls| is_any_pipe([&tls.certificate, &tls.key]));
         let Some(port) = port.port() else { return };
+
         let addrs = self.listen("admin.listen", &admin.listen);
         if let Some(url) = &admin.advertise
             && !["http://", "https://"].iter().any(|scheme| url.starts_with(scheme))
         {
             self.add("admin.advertise", format!("`{url}` is not a URL, such as http://10.0.0.1:7070"));
         }
+
         let key = if admin.token.is_some() { "admin.token" } else { "admin.token_file" };
         match admin.read_token() {
             Err(error) => self.add(key, chain(&error)),
@@ -321,6 +336,7 @@ impl Checker {
             }
             Ok(_) => {}
         }
+
         match port.check() {
             Err(AdminError::Tls(error)) => self.add("admin.tls", chain(&*error)),
             Err(error) => self.add("admin.authority", chain(&error)),

@@ -106,6 +106,7 @@ mod with_feature {
         pub fn problems(&self) -> Vec<Problem> {
             let mut found = Vec::new();
             let mut add = |key, message: String| found.push(Problem::error(key, message));
+
             if self.members.is_empty() {
                 add(
                     "cluster.etcd.members",
@@ -123,6 +124,7 @@ mod with_feature {
                     "is empty, so dunlin would own every key in the etcd cluster".to_owned(),
                 );
             }
+
             match (&self.user, &self.password_file) {
                 (Some(_), _) if self.password.is_some() => {}
                 (None, _) if self.password.is_some() => {
@@ -142,6 +144,7 @@ mod with_feature {
                 }
                 (None, None) => {}
             }
+
             match &self.tls {
                 Some(tls) if tls.certificate.is_some() != tls.key.is_some() => {
                     add("cluster.etcd.tls", "needs both certificate and key, or neither".to_owned());
@@ -171,6 +174,7 @@ mod with_feature {
                     .to_owned(),
             );
         }
+
         let Some((scheme @ ("http" | "https"), addr)) = url.split_once("://") else {
             return Some(format!("`{url}` is not a URL, such as http://10.0.0.1:2379"));
         };
@@ -183,8 +187,9 @@ mod with_feature {
         if let Err(error) = check_url(url) {
             return Some(chain(&error));
         }
+
         let port = addr.trim_end_matches('/').rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-        port.is_none().then(|| format!("`{url}` has no port, such as {url}:2379"))
+        if port.is_none() { Some(format!("`{url}` has no port, such as {url}:2379")) } else { None }
     }
 }
 

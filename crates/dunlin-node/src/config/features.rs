@@ -45,6 +45,7 @@ fn problems_with(config: &Config, features: &[(&str, bool)]) -> Vec<Problem> {
         ("store.postgres_url_file", store.postgres_url_file.is_some(), "postgres"),
         ("webhooks", !config.webhooks.is_empty(), "http-services"),
     ];
+
     let missing =
         settings.into_iter().filter(|(_, is_set, name)| *is_set && !features.contains(&(name, true)));
     missing.map(|(key, _, name)| Problem::error(key, advice(name))).collect()

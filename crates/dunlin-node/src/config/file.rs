@@ -36,6 +36,7 @@ impl ConfigFile {
             ConfigError::Syntax { place: place(path, &text, span), message }
         })?;
         let file = Self { path: path.to_owned(), text, table };
+
         let is_list = |key: &&str| file.table.get(*key).is_some_and(Value::is_array);
         if let Some(key) = ["pusher", "pusher_apps"].into_iter().find(is_list) {
             let from = file.place(key).unwrap_or_else(|| path.display().to_string());
@@ -43,6 +44,7 @@ impl ConfigFile {
                 "is not a list; write [pusher], and [pusher_apps.NAME] for each additional application";
             return Err(ConfigError::Value { from, key: key.to_owned(), message: message.to_owned() });
         }
+
         match unknown("", &file.table) {
             Some(key) => {
                 let from = file.place(&key).unwrap_or_else(|| path.display().to_string());

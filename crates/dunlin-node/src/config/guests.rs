@@ -13,7 +13,7 @@ const ID_LEN: usize = 8;
 pub(super) fn problem(clients: &ClientsSection) -> Option<Problem> {
     let message = "can't be combined with clients.jwt or clients.login, which accept no guests; remove one";
     let has_accounts = clients.jwt.is_some() || clients.login.is_some();
-    (clients.guests && has_accounts).then(|| Problem::error("clients.guests", message))
+    if clients.guests && has_accounts { Some(Problem::error("clients.guests", message)) } else { None }
 }
 
 /// Logs clients in as guests. A client without a secret is a new guest in each session.
@@ -21,9 +21,11 @@ pub(super) fn apply(app: App) -> App {
     // The previous session may be on a crashed node, so a login doesn't wait for it.
     app.logins(Logins::newest_wins().without_waiting()).validate_first(|session, handshake| async move {
         // Other players see the user ID, so it must not reveal the secret.
-        let secret = handshake.user["secret"].as_str().filter(|secret| !secret.is_empty());
-        let hash = secret.map(|secret| fingerprint(secret.as_bytes(), ID_LEN));
-        session.bind(hash.unwrap_or_else(|| session.id().to_string())).await?;
+        let uid = match handshake.user["secret"].as_str() {
+            Some(secret) if !secret.is_empty() => fingerprint(secret.as_bytes(), ID_LEN),
+            _ => session.id().to_string(),
+        };
+        session.bind(uid).await?;
         Ok(Admitted::new())
     })
 }

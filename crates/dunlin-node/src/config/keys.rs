@@ -82,15 +82,28 @@ pub(super) fn find(path: &str) -> Option<&'static Key> {
 pub(super) fn visit_texts(settings: &mut toml::Table, visit: &mut impl FnMut(&'static Key, &mut String)) {
     fn walk(path: &str, value: &mut toml::Value, visit: &mut impl FnMut(&'static Key, &mut String)) {
         match value {
-            toml::Value::String(text) => find(path).into_iter().for_each(|key| visit(key, text)),
-            toml::Value::Array(items) => items.iter_mut().for_each(|item| walk(path, item, visit)),
+            toml::Value::String(text) => {
+                if let Some(key) = find(path) {
+                    visit(key, text);
+                }
+            }
+            toml::Value::Array(items) => {
+                for item in items {
+                    walk(path, item, visit);
+                }
+            }
             toml::Value::Table(table) => {
-                table.iter_mut().for_each(|(name, value)| walk(&format!("{path}.{name}"), value, visit));
+                for (name, value) in table {
+                    walk(&format!("{path}.{name}"), value, visit);
+                }
             }
             _ => {}
         }
     }
-    settings.iter_mut().for_each(|(name, value)| walk(name, value, visit));
+
+    for (name, value) in settings {
+        walk(name, value, visit);
+    }
 }
 
 /// Whether there are keys below a path.
@@ -103,7 +116,7 @@ fn below(path: &str, outer: &str) -> Option<usize> {
     let mut names = path.split('.');
     let is_same =
         |outer: &str| names.next().is_some_and(|name| name == outer || [name, outer].contains(&NAME));
-    outer.split('.').all(is_same).then(|| names.count())
+    if outer.split('.').all(is_same) { Some(names.count()) } else { None }
 }
 
 /// The keys whose values differ between two configurations.
@@ -130,6 +143,7 @@ fn walk(root: &Value, schema: &Value, path: &str, default: &Value, keys: &mut Ve
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         let default = default.get(name).unwrap_or(&absent);
         let resolved = resolve(root, property);
+
         if resolved["properties"].is_object() {
             walk(root, property, &path, default, keys);
             continue;
@@ -139,6 +153,7 @@ fn walk(root: &Value, schema: &Value, path: &str, default: &Value, keys: &mut Ve
             walk(root, named, &format!("{path}.{NAME}"), &absent, keys);
             continue;
         }
+
         let docs = property["description"].as_str().or(resolved["description"].as_str()).unwrap_or_default();
         let default = if default.is_null() { &property["default"] } else { default };
         keys.push(Key {
@@ -171,6 +186,7 @@ fn kind(schema: &Value) -> String {
     if let Some(options) = schema["oneOf"].as_array() {
         return choices(options.iter().filter_map(|option| option["const"].as_str()).collect());
     }
+
     let of_type = |name: &str| {
         schema["type"] == name
             || schema["type"].as_array().is_some_and(|types| types.iter().any(|one| one == name))

@@ -21,7 +21,9 @@ impl Program {
         let settings = settings_of(app);
         let mut keys = changed(&Config::default(), &settings);
         // Setting the delay has an effect even with the default value.
-        keys.extend(app.is_stop_delay_set().then_some("node.stop_delay"));
+        if app.is_stop_delay_set() {
+            keys.push("node.stop_delay");
+        }
         let (cluster, _) = app.cluster_settings();
         let has_registry = cluster.is_some_and(|cluster| cluster.registry.is_some());
 

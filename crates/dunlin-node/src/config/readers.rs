@@ -20,12 +20,16 @@ pub(crate) fn root_only_files(config: &Config) -> Option<String> {
     visit_texts(&mut Table::try_from(config).ok()?, &mut |key, text| {
         let is_file =
             key.names_secret_file() || key.name() == "certificate" || key.name().ends_with("authority");
-        files.extend((is_file && is_root_only(Path::new(text))).then(|| text.clone()));
+        if is_file && is_root_only(Path::new(text)) {
+            files.insert(text.clone());
+        }
     });
+
     let files = Vec::from_iter(files).join(", ");
-    (!files.is_empty()).then(|| {
-        format!("only root can read {files}; if the node runs as another user, run this check as that user")
-    })
+    if files.is_empty() {
+        return None;
+    }
+    Some(format!("only root can read {files}; if the node runs as another user, run this check as that user"))
 }
 
 /// Whether a file or one of its folders excludes all users but root.

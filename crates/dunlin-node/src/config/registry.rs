@@ -16,8 +16,11 @@ const ADDRESSES_MAX: usize = 6;
 /// reach.
 pub(super) async fn apply(cluster: &mut ClusterConfig, postgres: &Postgres) -> Result<()> {
     cluster.registry = Some(Arc::new(postgres.registry(&cluster.cluster)));
-    let listen = cluster.listen.parse::<SocketAddr>().ok().filter(|addr| addr.ip().is_unspecified());
-    let Some(listen) = listen.filter(|_| cluster.advertise.is_none()) else { return Ok(()) };
+    let Ok(listen) = cluster.listen.parse::<SocketAddr>() else { return Ok(()) };
+    if !listen.ip().is_unspecified() || cluster.advertise.is_some() {
+        return Ok(());
+    }
+
     let routed: Vec<_> = postgres.addresses().await.into_iter().filter_map(source_for).collect();
     if listen.is_ipv4() && !routed.is_empty() && routed.iter().all(|ip| ip.is_ipv6() && !ip.is_loopback()) {
         tracing::warn!(
@@ -25,6 +28,7 @@ pub(super) async fn apply(cluster: &mut ClusterConfig, postgres: &Postgres) -> R
             listen.port()
         );
     }
+
     let ips = choose(listen.ip(), &routed, &own_addresses())?;
     let addrs: Vec<_> = ips.into_iter().map(|ip| SocketAddr::new(ip, listen.port()).to_string()).collect();
     cluster.advertise = Some(addrs.join(","));
@@ -47,12 +51,14 @@ fn choose(listen: IpAddr, routed: &[IpAddr], own: &BTreeSet<IpAddr>) -> Result<V
         IpAddr::V4(ip) => !ip.is_loopback() && !ip.is_link_local(),
         IpAddr::V6(ip) => listen.is_ipv6() && !ip.is_loopback() && !ip.is_unicast_link_local(),
     };
+
     // IPv6 comes first, because container bridges use the same IPv4 addresses on every machine.
     let (ipv6, ipv4): (Vec<_>, Vec<_>) =
         own.iter().filter(|ip| is_internal(**ip)).partition(|ip| ip.is_ipv6());
     let mut seen = BTreeSet::new();
     let candidates = routed.iter().chain(ipv6).chain(ipv4).filter(is_reachable);
     let ips: Vec<_> = candidates.filter(|ip| seen.insert(**ip)).take(ADDRESSES_MAX).copied().collect();
+
     ensure!(
         !ips.is_empty(),
         "cannot find an address to advertise to other nodes among [{}]; set {}",

@@ -107,31 +107,34 @@ impl Sources {
             }
             None => None,
         };
+
         let table = file.map_or(&self.fallback, |file| &file.table).clone();
         let overrides = self.overrides();
-        match self.merge(&table, &overrides, None)? {
+
+        let error = match self.merge(&table, &overrides, None)? {
             Ok(config) => {
                 self.check_spelling(&table, &config)?;
-                Ok(config)
+                return Ok(config);
             }
-            Err(error) => {
-                if let Some(file) = file {
-                    file.check()?;
-                }
-                // An override is invalid if the settings are valid without it.
-                let is_invalid = |at: &usize| matches!(self.merge(&table, &overrides, Some(*at)), Ok(Ok(_)));
-                let (from, key) = match (0..overrides.len()).find(is_invalid) {
-                    Some(at) => (overrides[at].from.clone(), overrides[at].path.clone()),
-                    None => {
-                        let key = error.path().to_string();
-                        let is_from_code = self.program.values.contains_key(&*key);
-                        let unplaced = if is_from_code { "your code" } else { "the configuration" };
-                        (self.place(&key).unwrap_or_else(|| unplaced.to_owned()), key)
-                    }
-                };
-                Err(ConfigError::Value { from, key, message: message(error.inner()) })
-            }
+            Err(error) => error,
+        };
+
+        if let Some(file) = file {
+            file.check()?;
         }
+
+        // An override is invalid if the settings are valid without it.
+        let is_invalid = |at: &usize| matches!(self.merge(&table, &overrides, Some(*at)), Ok(Ok(_)));
+        let (from, key) = match (0..overrides.len()).find(is_invalid) {
+            Some(at) => (overrides[at].from.clone(), overrides[at].path.clone()),
+            None => {
+                let key = error.path().to_string();
+                let is_from_code = self.program.values.contains_key(&*key);
+                let unplaced = if is_from_code { "your code" } else { "the configuration" };
+                (self.place(&key).unwrap_or_else(|| unplaced.to_owned()), key)
+            }
+        };
+        Err(ConfigError::Value { from, key, message: message(error.inner()) })
     }
 
     /// Merges the table of the file with the overrides, except for the one at position `without`.
@@ -147,6 +150,7 @@ impl Sources {
                 put(&mut table, &one.path, one.text).map_err(|error| error.into_config_error(one))?;
             }
         }
+
         hide_misplaced(&mut table);
         addresses::resolve(&mut table, &self.environment).map_err(|(key, message)| {
             let from = self.place(&key).unwrap_or_else(|| "the configuration".to_owned());
@@ -245,6 +249,7 @@ pub(super) fn message(error: &toml::de::Error) -> String {
     if message.contains("-----BEGIN ") {
         return "expected a file path, found the contents of a PEM file".to_owned();
     }
+
     let quoted = message.find(['`', '"']).and_then(|at| message.split_at_checked(at));
     let line = match quoted {
         Some((before, rest)) if before.starts_with("invalid ") || rest.contains(['@', '?']) => {
@@ -255,6 +260,7 @@ pub(super) fn message(error: &toml::de::Error) -> String {
         }
         _ => message.to_owned(),
     };
+
     let line = line.lines().next().unwrap_or_default();
     match line.rsplit_once("expected ") {
         Some((before, "u16")) => format!("{before}expected a number from 0 to {} without quotes", u16::MAX),
@@ -326,7 +332,10 @@ fn put(table: &mut Table, path: &str, text: &str) -> Result<(), PutError> {
     while let Some(name) = names.next() {
         // An uppercase variable matches names case-insensitively.
         let known = table.keys().find(|known| known.eq_ignore_ascii_case(name));
-        let name = known.filter(|_| !table.contains_key(name)).map_or(name, String::as_str).to_owned();
+        let name = match known {
+            Some(known) if !table.contains_key(name) => known.clone(),
+            _ => name.to_owned(),
+        };
         if names.peek().is_none() {
             table.insert(name, value);
             break;

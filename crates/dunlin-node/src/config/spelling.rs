@@ -61,7 +61,8 @@ fn with_name_of(key: &str, path: &str) -> String {
 }
 
 fn only(mut paths: impl Iterator<Item = String>) -> Option<String> {
-    paths.next().filter(|_| paths.next().is_none())
+    let first = paths.next()?;
+    if paths.next().is_none() { Some(first) } else { None }
 }
 
 #[cfg(test)]

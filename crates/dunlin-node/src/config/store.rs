@@ -65,10 +65,12 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
             "set only one of directory, postgres_url_file and postgres_url; an empty value unsets one";
         return vec![Problem::error("store", message)];
     }
+
     if config.cluster.registry.is_some() && !store.is_set() {
         let message = "needs a database; set store.postgres_url or store.postgres_url_file";
         return vec![Problem::error("cluster.registry", message)];
     }
+
     let message = match &store.directory {
         Some(path) if path.to_string_lossy().contains("://") => {
             "is a URL; save it in a file, and set store.postgres_url_file to that file's path"
@@ -94,7 +96,10 @@ pub(super) async fn apply(
     cluster: Option<&mut ClusterConfig>,
 ) -> anyhow::Result<App> {
     let store = &config.store;
-    let app = store.history_memory_max.map(Size::len).into_iter().fold(app, App::history_memory_max);
+    let app = match store.history_memory_max {
+        Some(size) => app.history_memory_max(size.len()),
+        None => app,
+    };
     #[cfg(feature = "postgres")]
     if let Some(postgres) = store.postgres()? {
         let mut cluster = cluster;
@@ -102,7 +107,9 @@ pub(super) async fn apply(
         let prepared = postgres.prepare_or_retry(store.migrate).await;
         prepared.with_context(|| format!("cannot use the database {postgres}"))?;
 
-        if let Some(cluster) = cluster.as_deref_mut().filter(|_| config.cluster.registry.is_some()) {
+        if let Some(cluster) = cluster.as_deref_mut()
+            && config.cluster.registry.is_some()
+        {
             super::registry::apply(cluster, &postgres).await?;
             check_protocol(Some(cluster)).await?;
         }
@@ -146,8 +153,10 @@ mod with_feature {
             else {
                 return Ok(None);
             };
-            let config =
-                self.postgres_connections_max.into_iter().fold(config, PostgresConfig::connections_max);
+            let config = match self.postgres_connections_max {
+                Some(count) => config.connections_max(count),
+                None => config,
+            };
             Postgres::with_config(config).map(Some)
         }
     }

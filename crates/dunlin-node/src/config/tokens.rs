@@ -97,6 +97,7 @@ mod with_feature {
         if section.allow_plain_http {
             builder = builder.allow_plain_http();
         }
+
         for (claim, values) in &section.claims {
             anyhow::ensure!(
                 !values.is_empty(),
@@ -114,6 +115,7 @@ mod with_feature {
         for audience in &section.audiences {
             builder = builder.audience(audience);
         }
+
         if let Some(place) = &section.token_at {
             builder = builder.token_at(place);
         }

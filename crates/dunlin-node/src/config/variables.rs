@@ -69,7 +69,7 @@ pub(super) fn misspelled(name: &str, value: &str, config: &Config) -> Option<Mis
         Some(path) => !may_be_for_app(path, config),
         None => NODE_SECTIONS.iter().any(|section| rest.to_uppercase().starts_with(section)),
     };
-    is_for_node.then_some(Misspelled { meant })
+    if is_for_node { Some(Misspelled { meant }) } else { None }
 }
 
 /// Finds the setting for a name such as `JWT_SECRET`, which lacks its section. If the node has logins, the
@@ -77,7 +77,7 @@ pub(super) fn misspelled(name: &str, value: &str, config: &Config) -> Option<Mis
 fn missing_login(name: &str, config: &Config) -> Option<String> {
     let path = respelled(&format!("clients_{name}"))?;
     let is_login = path.starts_with("clients.jwt.") || path.starts_with("clients.login.");
-    (is_login && config.clients.jwt.is_none() && config.clients.login.is_none()).then_some(path)
+    if is_login && config.clients.jwt.is_none() && config.clients.login.is_none() { Some(path) } else { None }
 }
 
 /// Whether others need this setting's value too, and the node is closed without it.

@@ -52,14 +52,16 @@ pub(super) fn confine(config: Config, role: &Role<'_>) -> Result<Config, Problem
         balance: false,
         ..ClusterSection::default()
     };
-    if let Some(directory) = role.store.filter(|_| config.store.is_set()) {
+    if let Some(directory) = role.store
+        && config.store.is_set()
+    {
         if role.voter.is_some() && config.store.directory.is_none() {
             let message = "multiple nodes need a shared database; \
                            add --store to let them write to the one in store.postgres_url_file";
             return Err(Problem::error("store", message));
         }
         // Multiple nodes share the playground's own store instead.
-        let directory = role.voter.is_none().then(|| directory.to_owned());
+        let directory = if role.voter.is_none() { Some(directory.to_owned()) } else { None };
         let history_memory_max = config.store.history_memory_max;
         config.store = StoreSection { directory, history_memory_max, ..StoreSection::default() };
     }

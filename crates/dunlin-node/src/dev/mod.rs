@@ -47,10 +47,12 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
     let sources = config.sources(&app);
     let mut project = Project::default();
     let mut options = options.clone();
+
     if options.starts_nodes() {
         // The nodes have the same settings, apart from these values.
-        let voter = (options.nodes > 1).then_some("http://127.0.0.1:1");
-        let role = Role { name: "node", store: (!options.store).then(|| ".".as_ref()), voter };
+        let voter = if options.nodes > 1 { Some("http://127.0.0.1:1") } else { None };
+        let store = if options.store { None } else { Some(".".as_ref()) };
+        let role = Role { name: "node", store, voter };
         let adjust = |config: Config, app: &App| {
             project = describe(&config, app)?;
             // Without a secret, a simulated guest would become another user in each new session.
@@ -61,6 +63,7 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
             }
             confine(config, &role)
         };
+
         // This drops the application, which may have opened files that its nodes need.
         if load(&config, app, false, adjust).is_none() {
             return ExitCode::from(EXIT_USAGE);
@@ -68,6 +71,7 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
     } else {
         drop(app);
     }
+
     // The page shows the failures that its buttons cause.
     run_once("error", || {
         if !options.starts_nodes() {
@@ -79,13 +83,15 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
 }
 
 fn describe(config: &Config, app: &App) -> Result<Project, Problem> {
-    let resolve = |key, listen: Option<&String>| {
-        let resolved = listen.filter(|listen| *listen != OFF).map(|listen| {
+    let resolve = |key, listen: Option<&String>| match listen {
+        Some(listen) if listen != OFF => {
             let addr = listen.to_socket_addrs().ok().and_then(Iterator::min);
-            addr.ok_or_else(|| Problem::error(key, "is not a valid host and port, such as 127.0.0.1:3250"))
-        });
-        resolved.transpose()
+            addr.map(Some)
+                .ok_or_else(|| Problem::error(key, "is not a valid host and port, such as 127.0.0.1:3250"))
+        }
+        _ => Ok(None),
     };
+
     Ok(Project {
         name: name(),
         has_routes: app.routes().is_ok_and(|routes| !routes.is_empty()),
@@ -106,12 +112,13 @@ fn name() -> String {
 }
 
 fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
-    let store = (!args.options.store).then_some(&*child.store);
+    let store = if args.options.store { None } else { Some(&*child.store) };
     let role = Role { name: &child.name, store, voter: child.voter.as_deref() };
     let sources = args.node.config();
     let Some(loaded) = load(&sources, app, true, |config, _| confine(config, &role)) else {
         return ExitCode::from(EXIT_USAGE);
     };
+
     let config = loaded.config;
     let warnings = loaded.warnings;
     let app = loaded.app;
@@ -127,6 +134,7 @@ fn run_child(args: &DevArgs, child: &Child, app: App) -> ExitCode {
         crate::scripts::Watcher::new(loaded.scripted, &app, sources.sources(&app).file, reporter.edits());
     #[cfg(feature = "http-services")]
     let report = reporter.exchanges();
+
     run_node(config, warnings, loaded.cleanup, |config, log| {
         let serving = serve(config, app, sources, log, |node, urls| {
             #[cfg(feature = "scripts")]

@@ -141,7 +141,7 @@ impl Backlog {
     /// Begins a flush, and returns the value of `written` at which it ends. Returns `None` if an earlier
     /// flush timed out and nothing was written since.
     pub(super) fn begin_flush(&self) -> Option<u64> {
-        (!self.is_stuck).then_some(self.added)
+        if self.is_stuck { None } else { Some(self.added) }
     }
 
     /// Whether the flush that ends at `until` is complete.

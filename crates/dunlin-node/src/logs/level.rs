@@ -34,7 +34,7 @@ pub(crate) enum LevelError {
 pub(crate) fn from_environment() -> Option<String> {
     let level = std::env::var("RUST_LOG").ok()?;
     let level = trimmed(&level);
-    (!level.is_empty()).then(|| level.to_owned())
+    if level.is_empty() { None } else { Some(level.to_owned()) }
 }
 
 /// A node's effective log level. `RUST_LOG` overrides the setting, even after a reload.

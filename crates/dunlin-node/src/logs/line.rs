@@ -184,7 +184,7 @@ impl Line<'_> {
 
     /// Text: time, level, target, spans, message, fields.
     fn human(&self, is_styled: bool, len_max: usize) -> String {
-        let (dim, colour, plain) = match self.level {
+        let (dim, color, plain) = match self.level {
             _ if !is_styled => ("", "", ""),
             Level::ERROR => (DIM, "\u{1b}[31m", PLAIN),
             Level::WARN => (DIM, "\u{1b}[33m", PLAIN),
@@ -193,12 +193,14 @@ impl Line<'_> {
         };
         let level = self.level.as_str();
         let padding = if level.len() < "ERROR".len() { " " } else { "" };
+
         let mut line = String::with_capacity(LINE_LEN_USUAL);
-        line.extend([dim, self.time, plain, " ", colour, padding, level, plain, " "]);
+        line.extend([dim, self.time, plain, " ", color, padding, level, plain, " "]);
         line.extend([dim, self.target, ":", plain, " "]);
         if !self.spans.is_empty() {
             line.extend([self.spans, ": "]);
         }
+
         line.push_str(&self.content.message);
         for (name, value) in &self.content.fields {
             line.extend([" ", name, "="]);
@@ -210,6 +212,7 @@ impl Line<'_> {
                 value => write!(line, "{value}").unwrap_or_default(),
             }
         }
+
         cut(&mut line, len_max - 1);
         line.push('\n');
         line
@@ -235,6 +238,7 @@ impl Line<'_> {
             cut(&mut text, text_len_max);
             Value::from(text)
         };
+
         let mut object = Map::new();
         object.insert("time".to_owned(), json!(self.time));
         object.insert("level".to_owned(), json!(self.level.as_str()));
@@ -243,6 +247,7 @@ impl Line<'_> {
         if !self.spans.is_empty() {
             object.insert("spans".to_owned(), short(self.spans));
         }
+
         let fields = self.content.fields.iter().map(|(name, value)| {
             let value = value.as_str().map_or_else(|| value.clone(), short);
             ((*name).to_owned(), value)

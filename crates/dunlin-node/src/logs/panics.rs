@@ -23,7 +23,7 @@ const WRITE_TIME_MAX: Duration = Duration::from_millis(20);
 pub(super) fn log(log: Direct) {
     let current = take_hook();
     let standard = take_hook();
-    let own = (!is_same(&*current, &*standard)).then_some(current);
+    let own = if is_same(&*current, &*standard) { None } else { Some(current) };
     let limits = SharedRateLimits::new();
     set_hook(Box::new(move |panic| {
         if let Some(own) = &own {

@@ -147,12 +147,15 @@ fn write(shared: &Shared, mut out: impl Write, pause: Duration, report: impl Fn(
             state.is_idle
         };
         shared.has_work.wait_while(&mut state, is_idle);
+
         while let Some(next) = state.backlog.take_next() {
+            // Write without the lock, so that a slow output doesn't block the threads that log.
             drop(state);
             let written = match &next {
                 Next::Lines(batch) => out.write_all(&batch.text),
                 Next::Report(dropped) => out.write_all(report(*dropped).as_bytes()),
             };
+
             state = shared.state.lock();
             // After an error, such as a full disk, the lines count as dropped.
             match written {
@@ -163,6 +166,7 @@ fn write(shared: &Shared, mut out: impl Write, pause: Duration, report: impl Fn(
                 shared.has_written.notify_all();
             }
         }
+
         if state.is_closed {
             return;
         }

@@ -119,7 +119,9 @@ impl Public {
         let version = fingerprint(hashes.as_bytes(), VERSION_LEN);
         let mut is_versioned = false;
         for (url, (_, body)) in files.iter_mut().filter(|(_, (content_type, _))| content_type == JAVASCRIPT) {
-            if let Some(text) = str::from_utf8(body).ok().filter(|text| text.contains(VERSION)) {
+            if let Ok(text) = str::from_utf8(body)
+                && text.contains(VERSION)
+            {
                 *body = text.replace(VERSION, &version).into();
                 forget_compressed(&mut compressed, url);
                 is_versioned = true;
@@ -162,7 +164,7 @@ impl Public {
     fn html(&self, name: &str) -> Option<Bytes> {
         let relative = name.trim_start_matches("./").trim_start_matches('/');
         let (content_type, body) = self.files.get(&url_of(relative))?;
-        content_type.starts_with("text/html").then(|| body.clone())
+        if content_type.starts_with("text/html") { Some(body.clone()) } else { None }
     }
 
     /// Describes the files that aren't served although they seem meant to be.
@@ -180,13 +182,14 @@ impl Public {
         names.truncate(SKIPPED_NAMES_MAX);
 
         let count = self.skipped.len();
-        (count > 0).then(|| {
-            format!(
-                "skipped {count} of its files, such as {}: unknown type, or a link to another place; list \
-                further types in `scripts.content_types`",
-                names.join(", ")
-            )
-        })
+        if count == 0 {
+            return None;
+        }
+        Some(format!(
+            "skipped {count} of its files, such as {}: unknown type, or a link to another place; list \
+             further types in `scripts.content_types`",
+            names.join(", ")
+        ))
     }
 
     pub(super) fn mount(&self, mut app: App) -> App {

@@ -43,9 +43,12 @@ impl Watcher {
     /// Also sends the playground the routes, because `gen json` doesn't load scripts.
     pub(crate) fn new(scripted: Scripted, app: &App, settings: Option<PathBuf>, edits: Edits) -> Self {
         let Scripted { rooms, mut public } = scripted;
-        if let Some(Ok(document)) = rooms.is_some().then(|| app.api_document()) {
+        if rooms.is_some()
+            && let Ok(document) = app.api_document()
+        {
             edits.set_types(document.json.to_string());
         }
+
         let stripper = public.as_mut().map(|public| take(&mut public.stripper)).unwrap_or_default();
         let public = public.map(|public| (public.directory, public.version));
         Self { rooms, public, stripper, settings: settings.map(stamp), edits, error: None }

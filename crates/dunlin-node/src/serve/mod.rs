@@ -76,7 +76,10 @@ pub(crate) fn run_node<F: Future<Output = Result<()>>>(
     // A second signal asks for an immediate end.
     let is_aborted =
         served.as_ref().is_err_and(|error| matches!(error.downcast_ref(), Some(ServeError::Aborted)));
-    let cleaned = cleanup.filter(|_| !is_aborted).map_or(Ok(()), |cleanup| cleanup());
+    let cleaned = match cleanup {
+        Some(cleanup) if !is_aborted => cleanup(),
+        _ => Ok(()),
+    };
     if let Some(error) = served.as_ref().err().or(cleaned.as_ref().err()) {
         log.fail(error);
     }
@@ -140,7 +143,7 @@ pub(crate) fn check(args: &CheckConfigArgs, app: App) -> Result<ExitCode> {
     }
 
     let Loaded { config, warnings, .. } = loaded;
-    let root_only = geteuid().is_root().then(|| root_only_files(&config)).flatten();
+    let root_only = if geteuid().is_root() { root_only_files(&config) } else { None };
     for warning in warnings.into_iter().chain(root_only) {
         writeln!(stderr(), "warning: {warning}").ok();
     }
@@ -176,6 +179,7 @@ pub(crate) fn load(
         Ok(config) if is_starting => config.log.format.into(),
         _ => Format::Human,
     };
+
     let checked = loaded.and_then(|config| {
         let config = adjust(config, &app).map_err(|problem| vec![placed(&sources, &problem)])?;
         let mut problems = problems(&config);
@@ -184,6 +188,7 @@ pub(crate) fn load(
         #[cfg(feature = "scripts")]
         let app = scripted.mount(app, &config.scripts);
         problems.extend(program_problem(&config, &app));
+
         let mut errors = Vec::new();
         let mut warnings = Vec::new();
         for problem in problems {
@@ -200,6 +205,7 @@ pub(crate) fn load(
         if !errors.is_empty() {
             return Err(errors);
         }
+
         Ok(Loaded {
             config,
             warnings,
@@ -212,8 +218,16 @@ pub(crate) fn load(
             scripted,
         })
     });
-    let print = |error: &String| drop(write!(stderr(), "{}", logs::last_line(format, error)));
-    checked.map_err(|errors| errors.iter().for_each(print)).ok()
+
+    match checked {
+        Ok(loaded) => Some(loaded),
+        Err(errors) => {
+            for error in &errors {
+                write!(stderr(), "{}", logs::last_line(format, error)).ok();
+            }
+            None
+        }
+    }
 }
 
 /// Formats a problem along with where the setting came from.
@@ -233,6 +247,7 @@ pub(crate) async fn serve(
     // handles, and an unhandled SIGHUP would kill a node that has just started.
     let mut signals = StopSignals::catch().context("cannot install the SIGINT and SIGTERM handlers")?;
     let hangups = signal(SignalKind::hangup()).context("cannot install the SIGHUP handler")?;
+
     let admin = start_admin(&config.admin, &log).await?;
     let sources = args.sources(&app);
     let Configured { mut app, name, cluster, limit } = apply(&config, app).await?;
@@ -242,6 +257,7 @@ pub(crate) async fn serve(
         }
         app = app.cluster(cluster);
     }
+
     let node = tokio::select! {
         started = app.defer_readiness().start() => Arc::new(started.map_err(not_started)?),
         () = signals.first() => {
@@ -253,20 +269,24 @@ pub(crate) async fn serve(
         admin.watch(&name, &node);
     }
     node.echo(FIRST_ECHO_TIMEOUT).await.context("the node started but is not responding")?;
+
     #[cfg(feature = "api")]
     let api = start_api(&config, &node).await?;
     #[cfg(feature = "api")]
     let api_url = api.as_ref().map(Api::url);
     #[cfg(not(feature = "api"))]
     let api_url: Option<String> = None;
+
     // Only now, because a platform sends requests to the server API as soon as `/readyz` succeeds.
     node.mark_ready();
     started(&node, [admin.as_ref().map(Admin::url), api_url.clone()])?;
     report_started(&name, &node, admin.as_ref(), api_url.as_deref());
+
     let reload = Reload::new(sources, config, log.clone(), limit);
     let reloading = tokio::spawn(reload.run(node.clone(), hangups));
     let served = node.run_until(signals).await;
     reloading.abort();
+
     #[cfg(feature = "api")]
     if let Some(api) = api {
         api.stop().await;
@@ -295,7 +315,8 @@ fn not_started(error: StartError) -> anyhow::Error {
 
 async fn start_admin(section: &AdminSection, log: &LogHandle) -> Result<Option<Admin>> {
     let Some(config) = section.config()? else { return Ok(None) };
-    let (log, current) = (log.clone(), log.clone());
+    let current = log.clone();
+    let log = log.clone();
     let config = config
         .log_level(Arc::new(move |level| log.set_level(level).map_err(|error| error.to_string())))
         .current_log_level(Arc::new(move || current.level()));
@@ -322,10 +343,15 @@ fn label(cluster: &mut ClusterConfig, config: &Config, admin: &Admin) {
         let url = admin.url();
         let (scheme, _) = url.split_once("://")?;
         let is_meant = config.cluster.registry.is_some() && addr.ip().is_unspecified();
-        is_meant.then(|| format!("{scheme}://{host}:{}", addr.port()))
+        if is_meant { Some(format!("{scheme}://{host}:{}", addr.port())) } else { None }
     };
-    let url = config.admin.advertise.as_deref().map(masked_url).or_else(|| is_reachable.then(|| admin.url()));
-    if let Some(url) = url.or_else(at_cluster_host) {
+
+    let url = match &config.admin.advertise {
+        Some(url) => Some(masked_url(url)),
+        None if is_reachable => Some(admin.url()),
+        None => at_cluster_host(),
+    };
+    if let Some(url) = url {
         cluster.labels.insert(LABEL.to_owned(), url);
     }
 }

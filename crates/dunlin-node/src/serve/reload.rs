@@ -46,6 +46,7 @@ impl Reload {
                 );
             }
         };
+
         let problems = problems(&config);
         let errors = problems.iter().filter(|problem| problem.severity == Severity::Error);
         let errors: Vec<String> = errors.map(|problem| placed(&sources, problem)).collect();
@@ -55,6 +56,7 @@ impl Reload {
                 "cannot reload the settings; the old ones stay in effect"
             );
         }
+
         if let Err(error) = node.reload_tls() {
             tracing::error!(
                 error = format!("{:#}", anyhow::Error::from(error)),

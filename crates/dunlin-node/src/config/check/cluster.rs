@@ -23,13 +23,16 @@ impl Checker {
             }
             return;
         };
+
         let addrs = self.listen("cluster.listen", listen);
         match advertise {
             Some(addrs) if addrs.contains(',') && voter.is_some() => {
                 self.add("cluster.advertise", "must be a single address on a voter");
             }
             Some(addrs) => {
-                addrs.split(',').for_each(|addr| self.remote_address("cluster.advertise", addr.trim()));
+                for addr in addrs.split(',') {
+                    self.remote_address("cluster.advertise", addr.trim());
+                }
             }
             // The node finds its address when it starts.
             None if registry.is_some() && listen.parse().is_ok_and(|addr: SocketAddr| addr.port() != 0) => {}
@@ -44,6 +47,7 @@ impl Checker {
         if let Some(addr) = nano_master {
             self.remote_address("cluster.nano_master", addr);
         }
+
         match (registry, etcd) {
             (Some(_), Some(_)) => self.add("cluster.registry", "cannot be set together with cluster.etcd"),
             (Some(_), None) => self.no_voters(cluster, "cluster.registry"),
@@ -61,6 +65,7 @@ impl Checker {
         if let Some(voter) = voter {
             self.voter(voter, listen, cluster);
         }
+
         if let Some(tls) = tls
             && !is_any_pipe([&tls.authority, &tls.certificate, &tls.key])
         {
@@ -97,6 +102,7 @@ impl Checker {
             self.add("cluster.voter.id", refusal.to_string());
         }
         self.not_zero("cluster.voter.tick", voter.tick);
+
         let dir = &*voter.dir;
         if dir.as_os_str().is_empty() {
             self.add("cluster.voter.dir", "is empty; set it to a directory path");

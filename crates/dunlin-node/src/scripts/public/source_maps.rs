@@ -23,7 +23,7 @@ pub(super) fn without_inline_maps(body: &[u8]) -> Option<Bytes> {
             kept.push_str(piece);
         }
     }
-    (kept.len() < body.len()).then(|| Bytes::from(kept))
+    if kept.len() < body.len() { Some(Bytes::from(kept)) } else { None }
 }
 
 /// Skips a map's parameters and data, but not the rest of its line, since it may be in a string for `eval`.
@@ -35,7 +35,7 @@ fn after_inline_map(text: &str) -> Option<&str> {
     }
 
     let rest = data.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "+/=".contains(c));
-    (rest.len() < data.len()).then_some(rest)
+    if rest.len() < data.len() { Some(rest) } else { None }
 }
 
 /// Returns the map without the text of `room_files`, or `None` if it contains none of them.
@@ -48,7 +48,7 @@ pub(super) fn redacted(map: &[u8], room_files: &[PathBuf]) -> Option<Bytes> {
     let names: Vec<&str> = own_files.filter_map(|path| path.file_name()?.to_str()).collect();
     let mut map = original.clone();
     redact(&mut map, &names);
-    (map != original).then(|| map.to_string().into())
+    if map == original { None } else { Some(map.to_string().into()) }
 }
 
 /// Compares only file names, because a map's paths depend on the bundler and on where it ran.

@@ -78,7 +78,7 @@ pub(super) fn inherent_encoding(url: &str, content_type: &str, body: &[u8]) -> O
     let is_gzip = GZIP_EXTENSIONS.contains(&&*extension_of(url)) && body.starts_with(&GZIP_MAGIC);
     // With a type such as `application/gzip` in the settings, the client wants the file itself.
     let is_inner_type = content_type.starts_with("image/") || content_type.starts_with("model/");
-    (is_gzip && is_inner_type).then_some(ContentEncoding::Gzip)
+    if is_gzip && is_inner_type { Some(ContentEncoding::Gzip) } else { None }
 }
 
 /// Returns the last name's extension in lowercase, which may be empty.
@@ -95,7 +95,7 @@ fn export_type(extension: &str) -> Option<&'static str> {
         // Defold splits its archive into numbered pieces.
         _ => {
             let stem = extension.trim_end_matches(|c: char| c.is_ascii_digit());
-            matches!(stem, "arcd" | "arci" | "dmanifest" | "projectc").then_some(BINARY)
+            if matches!(stem, "arcd" | "arci" | "dmanifest" | "projectc") { Some(BINARY) } else { None }
         }
     }
 }
@@ -105,7 +105,7 @@ fn well_known_type(url: &str) -> Option<&'static str> {
     let name = url.strip_prefix('/')?.strip_prefix(WELL_KNOWN)?.strip_prefix('/')?;
     let is_json = matches!(name, "apple-app-site-association" | "openid-configuration" | "webauthn");
     let content_type = if is_json { "application/json" } else { "text/plain; charset=utf-8" };
-    extension_of(url).is_empty().then_some(content_type)
+    if extension_of(url).is_empty() { Some(content_type) } else { None }
 }
 
 /// What ordinary web pages consist of.
