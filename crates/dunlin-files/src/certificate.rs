@@ -100,7 +100,7 @@ pub fn is_signed_by(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_
 #[must_use]
 pub fn key_of_version_1<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'a>> {
     let certificate = Certificate::parse(certificate)?;
-    certificate.is_version_1.then(|| certificate.key_info.into())
+    if certificate.is_version_1 { Some(certificate.key_info.into()) } else { None }
 }
 
 /// Returns the certificate's key type if rustls with ring can't sign with it.
@@ -155,7 +155,10 @@ impl<'a> Certificate<'a> {
             *algorithm.public_key_alg_id() == *self.key_algorithm
                 && *algorithm.signature_alg_id() == *certificate.signature_algorithm
         });
-        let algorithm = usable.next().filter(|_| self.unsupported_key().is_none())?;
+        if self.unsupported_key().is_some() {
+            return None;
+        }
+        let algorithm = usable.next()?;
         Some(algorithm.verify_signature(self.key, certificate.signed, certificate.signature).is_ok())
     }
 
@@ -193,10 +196,12 @@ fn time(element: Element<'_>) -> Option<SystemTime> {
     if text.len() != "20300102030405".len() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     // No certificate in use predates 1970.
     if *text < *"1970" {
         return Some(SystemTime::UNIX_EPOCH);
     }
+
     let (date, time) = text.split_at(8);
     let year = &date[..4];
     let month = &date[4..6];

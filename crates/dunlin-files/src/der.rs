@@ -49,7 +49,8 @@ impl<'a> Reader<'a> {
 
     /// Reads the next element, which must have `tag`, and returns its content.
     pub(crate) fn content(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.element().filter(|element| element.tag == tag).map(|element| element.content)
+        let element = self.element()?;
+        if element.tag == tag { Some(element.content) } else { None }
     }
 
     /// Reads a sequence, and returns a reader for its elements.

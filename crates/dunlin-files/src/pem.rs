@@ -81,6 +81,7 @@ pub fn sections(text: &str) -> Result<Vec<Section>, Reason> {
     if text.trim_start().starts_with(BEGIN_IN_BASE64) {
         return Err(Reason::Base64OfPem);
     }
+
     let mut sections = Vec::new();
     let mut line = 1;
     let mut counted = 0;

@@ -28,11 +28,13 @@ const ACL_LEN_MAX: usize = 64 << 10;
 pub fn replace_secret(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let (path, present) = follow_links(path)?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+
     // The temporary file has mode 0600 and a unique name, and is removed on error.
     let mut new = NamedTempFile::new_in(folder)?;
     if let Some(present) = present {
         copy_access(&path, &present, new.as_file())?;
     }
+
     new.write_all(bytes)?;
     new.as_file().sync_all()?;
     new.persist(&path)?;

@@ -56,7 +56,7 @@ pub fn trimmed(text: &str) -> &str {
     let text = text.trim_matches(|character: char| character.is_whitespace() || character == '\u{feff}');
     let unquoted = ['"', '\''].into_iter().find_map(|quote| {
         let inner = text.strip_prefix(quote)?.strip_suffix(quote)?;
-        (!inner.contains(quote)).then(|| inner.trim())
+        if inner.contains(quote) { None } else { Some(inner.trim()) }
     });
     unquoted.unwrap_or(text)
 }

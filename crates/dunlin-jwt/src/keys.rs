@@ -44,6 +44,7 @@ impl KeySet {
     /// Reads a file or folder, keeping only the keys for the accepted `algorithms`.
     pub(crate) fn read(path: &Path, algorithms: &[Algorithm]) -> Result<Self, KeyError> {
         let file_error = |source| KeyError::File { path: path.to_owned(), source };
+
         let mut keys = Vec::new();
         if path.is_dir() {
             for file in pem_files(path).map_err(file_error)? {
@@ -62,6 +63,7 @@ impl KeySet {
                 None => published_keys(path, &text)?,
             };
         }
+
         Self::of(path, keys, algorithms)
     }
 

@@ -106,7 +106,7 @@ pub(super) fn assignment(line: &str) -> Option<(&str, &str)> {
     let name = name.trim_start_matches("export ").trim_start_matches("export\t").trim();
     let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte));
     let is_padding = written.bytes().all(|byte| byte == b'=') && !is_snake_case(name);
-    (is_name && !is_padding).then_some((name, written))
+    if is_name && !is_padding { Some((name, written)) } else { None }
 }
 
 /// Whether a word is written like `JWT_SECRET` or `jwt_secret`, as random text is not.
