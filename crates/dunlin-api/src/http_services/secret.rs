@@ -138,8 +138,10 @@ impl Secrets {
             // A list whose lines have names would silently lose all but one of its secrets.
             let is_list =
                 secret_lines(&text).count() > 1 && secret_lines(&text).all(|(_, line)| line.contains(PREFIX));
-            let keys = Self::parse(&secrets.concat()).ok().filter(|_| !is_list);
-            return keys.ok_or_else(|| SecretError::Variable { path: path.to_owned() });
+            return match Self::parse(&secrets.concat()) {
+                Ok(keys) if !is_list => Ok(keys),
+                _ => Err(SecretError::Variable { path: path.to_owned() }),
+            };
         }
 
         let mut keys = Vec::new();

@@ -21,6 +21,7 @@ impl PusherLimits {
             ("client_events_per_second_max", self.client_events_per_second_max, 1_000),
             ("subscriptions_max", self.subscriptions_max, 10_000),
         ];
+
         for (name, value, max) in ranges {
             if !(1..=max).contains(&value) {
                 return Err(SetupError::Limit { name, max });

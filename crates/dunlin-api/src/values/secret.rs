@@ -50,5 +50,5 @@ pub fn unless_empty<'de, D: Deserializer<'de>, T: From<String>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
     let text = String::deserialize(deserializer)?;
-    Ok((!text.is_empty()).then(|| text.into()))
+    if text.is_empty() { Ok(None) } else { Ok(Some(text.into())) }
 }

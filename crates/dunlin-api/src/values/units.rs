@@ -183,10 +183,10 @@ impl<'de> Deserialize<'de> for Limit {
             }
 
             fn visit_i64<E: Error>(self, limit: i64) -> Result<Limit, E> {
-                let found = u32::try_from(limit).ok().filter(|limit| *limit > 0);
-                found
-                    .map(|limit| Limit(Some(limit)))
-                    .ok_or_else(|| E::invalid_value(Unexpected::Signed(limit), &self))
+                match u32::try_from(limit) {
+                    Ok(limit @ 1..) => Ok(Limit(Some(limit))),
+                    _ => Err(E::invalid_value(Unexpected::Signed(limit), &self)),
+                }
             }
         }
         deserializer.deserialize_any(Number)

@@ -232,13 +232,18 @@ impl ChannelSection {
             (self.linger.is_some_and(|linger| linger.0 > HOUR), "linger must be at most 1h"),
             (limits.contains(&Some(0)), "members_max, channels_max and subscriptions_max must be at least 1"),
         ];
+
         let errors = errors.into_iter().filter(|(is_so, _)| *is_so);
-        let problems = errors.map(|(_, message)| Problem::error("channels", message));
+        let mut problems: Vec<_> = errors.map(|(_, message)| Problem::error("channels", message)).collect();
         #[cfg(feature = "http-services")]
-        let problems = problems.chain(self.service().filter(|_| asks).and_then(|service| {
-            Some(Problem::error("channels", dunlin_files::chain(&service.check().err()?)))
-        }));
-        problems.chain(self.warnings(config)).collect()
+        if asks
+            && let Some(service) = self.service()
+            && let Err(error) = service.check()
+        {
+            problems.push(Problem::error("channels", dunlin_files::chain(&error)));
+        }
+        problems.extend(self.warnings(config));
+        problems
     }
 
     fn warnings(&self, config: &Config) -> Vec<Problem> {
@@ -272,6 +277,7 @@ impl ChannelSection {
                 "in-memory channels are never freed with history_age = \"none\"; add stored = true",
             ),
         ];
+
         let warnings = warnings.into_iter().filter(|(is_so, _)| *is_so);
         warnings.map(|(_, message)| Problem::warning("channels", message)).collect()
     }
@@ -299,25 +305,56 @@ impl ChannelSection {
             Allow::Owner => ChannelRules::owner(),
             Allow::Matching => ChannelRules::matching(&texts(&self.patterns))?,
         };
+
         let mut rules =
             rules.history(self.history, self.history_age.0).info_claims(&texts(&self.info_claims));
         rules = rules.recheck_at_renewal(self.recheck_at_renewal);
-        rules = self.removal_lasts.iter().fold(rules, |rules, time| rules.removal_lasts(time.0));
-        rules = if self.literal_removals { rules.literal_removals() } else { rules };
-        rules = if self.stored { rules.stored() } else { rules };
-        rules = if self.presence { rules.presence() } else { rules };
-        rules = if self.may_send { rules.may_send() } else { rules };
-        rules = if self.may_pass { rules.may_pass() } else { rules };
-        rules = self.recheck_every.iter().fold(rules, |rules, every| rules.recheck_every(every.0));
-        rules = self.linger.iter().fold(rules, |rules, linger| rules.linger(linger.0));
-        rules = self.members_max.into_iter().fold(rules, ChannelRules::members_max);
-        rules = self.channels_max.into_iter().fold(rules, ChannelRules::channels_max);
-        Ok(self.subscriptions_max.into_iter().fold(rules, ChannelRules::subscriptions_max))
+
+        if self.literal_removals {
+            rules = rules.literal_removals();
+        }
+        if self.stored {
+            rules = rules.stored();
+        }
+        if self.presence {
+            rules = rules.presence();
+        }
+        if self.may_send {
+            rules = rules.may_send();
+        }
+        if self.may_pass {
+            rules = rules.may_pass();
+        }
+
+        if let Some(time) = &self.removal_lasts {
+            rules = rules.removal_lasts(time.0);
+        }
+        if let Some(every) = &self.recheck_every {
+            rules = rules.recheck_every(every.0);
+        }
+        if let Some(linger) = &self.linger {
+            rules = rules.linger(linger.0);
+        }
+
+        if let Some(count) = self.members_max {
+            rules = rules.members_max(count);
+        }
+        if let Some(count) = self.channels_max {
+            rules = rules.channels_max(count);
+        }
+        if let Some(count) = self.subscriptions_max {
+            rules = rules.subscriptions_max(count);
+        }
+        Ok(rules)
     }
 
     #[cfg(feature = "http-services")]
     fn service(&self) -> Option<HttpService> {
-        let url = self.url.as_ref().filter(|_| self.has_secret())?;
+        if !self.has_secret() {
+            return None;
+        }
+        let url = self.url.as_ref()?;
+
         Some(HttpService {
             secret_file: self.secret_file.clone().unwrap_or_default(),
             secret: self.secret.clone(),

@@ -33,13 +33,17 @@ pub(super) fn problems(config: &Config) -> Vec<Problem> {
                 Problem::error("pusher_apps", format!("{key}: {message}"))
             }
         }));
+
         let is_name = |name: &str| {
             (1..=NAME_LEN_MAX).contains(&name.len()) && is_plain(name) && !name.contains(['.', '~'])
         };
-        if let Some(name) = name.filter(|name| !is_name(name)) {
+        if let Some(name) = name
+            && !is_name(name)
+        {
             let message = format!("the name {name:?} must have 1 to {NAME_LEN_MAX} letters, digits, _ and -");
             problems.push(Problem::error("pusher_apps", message));
         }
+
         let suffix = name.map(|name| format!("_{name}")).unwrap_or_default();
         let plain = format!("pusher{suffix}");
         let presence = format!("pusher-presence{suffix}");
@@ -83,6 +87,7 @@ fn errors(
             "needs store.directory on one node, or store.postgres_url_file",
         ),
     ];
+
     errors.into_iter().filter(|(is_so, ..)| *is_so).map(|(_, key, message)| (key, message.to_owned()))
 }
 
