@@ -102,7 +102,7 @@ pub trait Frozen: Send + 'static {
     fn write(&self, format: Format, output: &mut dyn Write) -> Result<(), String>;
 
     /// Checks that what [`write`](Self::write) has written loads as a state with this digest.
-    fn verify(_digest: &Digest, _written: &mut dyn Read) -> Result<(), String> {
+    fn verify(_digest: &Digest, _format: Format, _written: &mut dyn Read) -> Result<(), String> {
         Ok(())
     }
 }

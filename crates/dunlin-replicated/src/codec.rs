@@ -6,9 +6,11 @@
 //! - `codec/loss.rs` compares two encodings. serde skips fields that it doesn't know, so an older version
 //!   would apply half of a newer one's command. [`decode`] therefore encodes its result again, and fails if
 //!   anything is missing from that.
+//! - `codec/marks.rs` stores the options that MessagePack would lose.
 
 mod digest;
 mod loss;
+mod marks;
 #[cfg(test)]
 mod tests;
 
@@ -20,12 +22,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::digest::{Digest, Shape, of_any_size};
+use self::marks::Marked;
 
 /// Why a value isn't the same after a round trip.
 pub(crate) const CHANGED: &str =
-    "it would decode as another value, as `Some(None)`, `Some(())` and an ambiguous `untagged` enum do";
+    "it would decode as another value, as an ambiguous `untagged` enum does, or `Some(None)` in a command";
 
-/// How a sequence of bytes, such as a `Vec<u8>`, is stored.
+/// How a sequence of bytes, such as a `Vec<u8>`, is stored, and whether `Some(None)` is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Format {
     /// As an array of integers. Any type and any version reads this.
@@ -33,6 +36,10 @@ pub enum Format {
     Plain = 1,
     /// As bytes. serde can't read those as a sequence inside a tagged enum or a flattened field.
     Binary = 2,
+    /// [`Plain`](Self::Plain) with [marks].
+    MarkedPlain = 3,
+    /// [`Binary`](Self::Binary) with [marks].
+    MarkedBinary = 4,
 }
 
 impl Format {
@@ -41,6 +48,8 @@ impl Format {
         match number {
             None | Some(1) => Ok(Self::Plain),
             Some(2) => Ok(Self::Binary),
+            Some(3) => Ok(Self::MarkedPlain),
+            Some(4) => Ok(Self::MarkedBinary),
             Some(number) => Err(format!("it has format {number}, from a newer version of dunlin-replicated")),
         }
     }
@@ -48,17 +57,36 @@ impl Format {
     pub(crate) fn number(self) -> Option<u32> {
         (self != Self::Plain).then_some(self as u32)
     }
+
+    /// Adds marks if the value with this digest needs them. Older versions read all other values.
+    pub(crate) const fn for_value(self, digest: &Digest) -> Self {
+        match self {
+            Self::Plain if digest.needs_marks() => Self::MarkedPlain,
+            Self::Binary if digest.needs_marks() => Self::MarkedBinary,
+            format => format,
+        }
+    }
+
+    pub(crate) const fn is_binary(self) -> bool {
+        matches!(self, Self::Binary | Self::MarkedBinary)
+    }
+
+    const fn has_marks(self) -> bool {
+        matches!(self, Self::MarkedPlain | Self::MarkedBinary)
+    }
 }
 
 /// Encodes a value into `output`. The error is for operators.
 pub(crate) fn write(value: &impl Serialize, format: Format, output: impl Write) -> Result<(), String> {
-    let mode = match format {
-        Format::Plain => BytesMode::Normal,
-        Format::Binary => BytesMode::ForceIterables,
-    };
+    let mode = if format.is_binary() { BytesMode::ForceIterables } else { BytesMode::Normal };
     // In tagged enums and flattened fields, serde reads only the human-readable form of types like `IpAddr`.
     let mut serializer = Serializer::new(output).with_struct_map().with_human_readable().with_bytes(mode);
-    value.serialize(&mut serializer).map_err(|error| dunlin_files::chain(&error))
+
+    let written = match format.has_marks() {
+        true => Marked(value).serialize(&mut serializer),
+        false => value.serialize(&mut serializer),
+    };
+    written.map_err(|error| dunlin_files::chain(&error))
 }
 
 /// Encodes a value, unless that takes more than `len_max` bytes.
@@ -72,14 +100,15 @@ pub(crate) fn encode(value: &impl Serialize, format: Format, len_max: usize) -> 
 }
 
 /// Encodes a value that has this digest, and checks that it decodes unchanged. Returns the format too, which
-/// is [`Format::Plain`] unless `wanted` works and makes a difference.
+/// is a plain one unless `wanted` works and makes a difference.
 pub(crate) fn encode_exactly<T: Serialize + DeserializeOwned>(
     value: &T,
     digest: &Digest,
     wanted: Format,
     len_max: usize,
 ) -> Result<(Vec<u8>, Format), String> {
-    let attempt = |format| {
+    let attempt = |format: Format| {
+        let format = format.for_value(digest);
         let encoded = encode(value, format, len_max)?;
         let decoded: T =
             decode(&encoded, format).map_err(|reason| format!("it would not decode: {reason}"))?;
@@ -107,14 +136,18 @@ pub(crate) fn decode_state<T: Serialize + DeserializeOwned>(
     format: Format,
     checksum: Option<u64>,
 ) -> Result<T, String> {
-    let value = decode_unchecked(bytes)?;
+    let value = decode_unchecked(bytes, format)?;
     if checksum.is_none() || checksum != Some(Digest::of_state(&value)?.content()) {
         loss::check(bytes, &encode(&value, format, usize::MAX)?)?;
     }
     Ok(value)
 }
 
-pub(crate) fn decode_unchecked<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn decode_unchecked<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<T, String> {
+    if format.has_marks() {
+        return marks::decode(bytes).map_err(|error| error.to_string());
+    }
+
     let mut deserializer = Deserializer::from_read_ref(bytes).with_human_readable();
     T::deserialize(&mut deserializer).map_err(|error| error.to_string())
 }

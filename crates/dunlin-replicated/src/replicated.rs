@@ -199,7 +199,8 @@ impl<S: Replicable> Replicated<S> {
         match self.ledger.clients.find(number) {
             Seen::New => None,
             Seen::Before(output) => {
-                let output = output.as_ref().and_then(|output| codec::decode(output, Format::Plain).ok());
+                let output =
+                    output.as_ref().and_then(|output| codec::decode(output, Format::MarkedPlain).ok());
                 Some(output.map_or(Outcome::NoOutput, Outcome::Output))
             }
             Seen::Forgotten => Some(Outcome::Forgotten),
@@ -312,7 +313,7 @@ impl<S: Replicable> Machine for Replicated<S> {
 
         for ((index, opened), output) in waiting.into_iter().zip(outputs) {
             let encoded =
-                || Some(codec::encode(&output, Format::Plain, REMEMBERED_ANSWER_LEN_MAX).ok()?.into());
+                || Some(codec::encode(&output, Format::MarkedPlain, REMEMBERED_ANSWER_LEN_MAX).ok()?.into());
             self.ledger.clients.set_outcome(opened.number.0, index, encoded);
             opened.outcome = Some(Outcome::Output(output));
         }

@@ -167,7 +167,7 @@ impl<S: StateMachine> Twin<S> {
         let apply = || {
             for _ in 0..count_max {
                 let Some((encoded, entry)) = self.backlog.lock().pop_front() else { break };
-                let command = codec::decode_unchecked(&encoded.bytes)?;
+                let command = codec::decode_unchecked(&encoded.bytes, encoded.format)?;
                 events::capture(|| copy.apply(command, entry));
             }
             Ok(())
@@ -198,10 +198,10 @@ impl<S: StateMachine> Frozen for FrozenState<S> {
         self.look(|state| codec::write(state, format, output))
     }
 
-    fn verify(digest: &Digest, written: &mut dyn Read) -> Result<(), String> {
+    fn verify(digest: &Digest, format: Format, written: &mut dyn Read) -> Result<(), String> {
         let mut encoded = Vec::new();
         written.read_to_end(&mut encoded).map_err(|error| error.to_string())?;
-        if caught(|| digest.matches(&codec::decode_unchecked::<S>(&encoded)?))? {
+        if caught(|| digest.matches(&codec::decode_unchecked::<S>(&encoded, format)?))? {
             return Ok(());
         }
         Err(format!("{}, or its clone has changed because clones share a lock or an atomic", codec::CHANGED))

@@ -41,6 +41,8 @@ pub struct Digest {
     is_of_command: bool,
     len: u64,
     has_bytes: bool,
+    /// Whether a `Some` contains `None` or `()`.
+    has_empty_some: bool,
 }
 
 impl Digest {
@@ -54,6 +56,7 @@ impl Digest {
             is_of_command: false,
             len: 0,
             has_bytes: false,
+            has_empty_some: false,
         }
     }
 
@@ -112,6 +115,12 @@ impl Digest {
     /// Whether there is a sequence of bytes, for which the formats differ.
     pub(crate) const fn has_bytes(&self) -> bool {
         self.has_bytes
+    }
+
+    /// Whether the value is stored with [marks](super::marks). A command never is, because a member that
+    /// can't read them may be down, and the shape wouldn't tell.
+    pub(crate) const fn needs_marks(&self) -> bool {
+        self.has_empty_some && !self.is_of_command
     }
 
     fn add_feature(&mut self, hash: u64) {

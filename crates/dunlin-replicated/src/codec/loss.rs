@@ -125,6 +125,11 @@ impl<'de> Visitor<'de> for Collector<'_, 'de> {
         self.push(Token::Bytes(bytes))
     }
 
+    /// An extension, such as a mark.
+    fn visit_newtype_struct<D: de::Deserializer<'de>>(self, parts: D) -> Result<IsPresent, D::Error> {
+        self.deserialize(parts)
+    }
+
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut items: A) -> Result<IsPresent, A::Error> {
         while items.next_element_seed(self.nested(false))?.is_some() {}
         Ok(true)

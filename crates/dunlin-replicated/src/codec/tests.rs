@@ -168,6 +168,92 @@ fn a_value_that_would_decode_as_another_is_not_encoded() {
     assert!(exactly(&(Some(Some(0_u8)), Ambiguous::Large(300), f64::NAN)).is_ok());
 }
 
+#[expect(clippy::option_option, reason = "that is what marks store")]
+type Nested<T> = Option<Option<T>>;
+
+fn assert_state_survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(state: &T, expected: Format) {
+    let digest = Digest::of_state(state).unwrap();
+    let (bytes, format) = encode_exactly(state, &digest, Format::Binary, usize::MAX).unwrap();
+    assert_eq!((&decode::<T>(&bytes, format).unwrap(), format), (state, expected));
+}
+
+#[test]
+fn a_state_keeps_an_empty_some_wherever_it_is() {
+    #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+    struct Wrapper(Option<u8>);
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum External {
+        Unit,
+        Newtype(Option<()>),
+        Tuple(Nested<u8>, u128),
+        Struct { field: Nested<String> },
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    enum Tagged {
+        Set { field: Nested<u8>, address: IpAddr, list: Vec<u8> },
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Flat {
+        #[serde(flatten)]
+        fields: BTreeMap<String, Nested<u8>>,
+    }
+
+    // The last two numbers are the first bytes of a nil and of a mark.
+    let options = [None, Some(None), Some(Some(0_u8)), Some(Some(0xc0)), Some(Some(0xd6))];
+    assert_state_survives(&options, Format::MarkedPlain);
+    assert_state_survives(&options.map(Some), Format::MarkedPlain);
+    assert_state_survives(&BTreeMap::from([(Some(Wrapper(None)), Some(()))]), Format::MarkedPlain);
+    assert_state_survives(&Flat { fields: [("a".to_owned(), Some(None))].into() }, Format::MarkedPlain);
+    assert_state_survives(&(Some(()), vec![200_u8; 9]), Format::MarkedBinary);
+
+    let variants = [
+        External::Unit,
+        External::Newtype(Some(())),
+        External::Tuple(Some(None), u128::MAX),
+        External::Struct { field: Some(None) },
+    ];
+    assert_state_survives(&variants.map(Some), Format::MarkedPlain);
+    let tagged = Tagged::Set { field: Some(None), address: [127, 0, 0, 1].into(), list: vec![1] };
+    assert_state_survives(&tagged, Format::MarkedPlain);
+    assert_state_survives(&(None::<()>, Some(Some(1))), Format::Plain);
+}
+
+#[test]
+fn a_type_that_borrows_its_text_loads_beside_a_mark() {
+    #[derive(Debug, PartialEq, Serialize)]
+    struct Name(String);
+
+    impl<'de> Deserialize<'de> for Name {
+        fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            <&str>::deserialize(deserializer).map(|name| Self(name.to_owned()))
+        }
+    }
+
+    assert_state_survives(&(Name("Zoë".to_owned()), Some(())), Format::MarkedPlain);
+}
+
+#[test]
+fn an_older_version_does_not_drop_a_field_with_a_mark() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Older {}
+
+    let newer = encode(&BTreeMap::from([("note", Some(()))]), Format::MarkedPlain, usize::MAX).unwrap();
+    let error = decode::<Older>(&newer, Format::MarkedPlain).unwrap_err();
+    assert_eq!(error, "decoding it would drop the field `note`");
+}
+
+/// Every later version must read these bytes. Never change them.
+#[test]
+fn formats_3_and_4_of_a_state_are_read() {
+    let plain = &b"\x93\xd6\x01Some\xd6\x02Some\x91\xcc\xc8"[..];
+    let binary = &b"\x93\xd6\x01Some\xd6\x02Some\xc4\x01\xc8"[..];
+    for (number, bytes) in [(3, plain), (4, binary)] {
+        let state = decode(bytes, Format::of_number(Some(number)).unwrap());
+        assert_eq!(state, Ok((Some(None::<u8>), Some(Some(())), vec![200_u8])));
+    }
+}
+
 fn sums(state: &impl Serialize) -> (u64, u64) {
     let digest = Digest::of_state(state).unwrap();
     (digest.content(), digest.order())

@@ -97,7 +97,7 @@ impl Probe {
 #[derive(Debug, Clone)]
 pub(crate) struct Encoded {
     pub(crate) bytes: Bytes,
-    format: Format,
+    pub(crate) format: Format,
 }
 
 /// A command that is ready for the log.

@@ -114,7 +114,8 @@ impl<F: Frozen> Snapshot<F> {
         let has_bytes = self.digest.get().is_none_or(Digest::has_bytes);
         let is_binary =
             has_bytes && self.ledger.takes_binary() && !self.ledger.local.is_plain.load(Ordering::Relaxed);
-        if is_binary { Format::Binary } else { Format::Plain }
+        let format = if is_binary { Format::Binary } else { Format::Plain };
+        self.digest.get().map_or(format, |digest| format.for_value(digest))
     }
 
     fn header(&self) -> io::Result<Header> {
@@ -164,7 +165,7 @@ impl<F: Frozen> Image for Snapshot<F> {
 
     fn verify(&self, input: &mut impl Read) -> Result<(), ImageError> {
         let verify = |stored: Stored<'_>| match (self.digest.get(), stored.contents) {
-            (Some(digest), Some(written)) => match F::verify(digest, written) {
+            (Some(digest), Some(written)) => match F::verify(digest, stored.format, written) {
                 Err(reason) if self.ledger.local.is_restored && reason.starts_with(CHANGED) => {
                     tracing::warn!(reason, "the restored state is not exactly the old one");
                     Ok(())
@@ -177,7 +178,7 @@ impl<F: Frozen> Image for Snapshot<F> {
     }
 
     fn simplify(&self) -> bool {
-        self.format() == Format::Binary && !self.ledger.local.is_plain.swap(true, Ordering::Relaxed)
+        self.format().is_binary() && !self.ledger.local.is_plain.swap(true, Ordering::Relaxed)
     }
 }
 

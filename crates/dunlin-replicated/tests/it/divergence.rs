@@ -143,25 +143,57 @@ async fn a_hook_rebuilds_an_index_and_a_command_that_would_change_is_rejected() 
 }
 
 #[tokio::test]
-async fn a_state_that_no_snapshot_holds_exactly_is_still_restored() {
-    #[derive(Clone, Default, Serialize, Deserialize)]
-    struct Marked(u64, Option<()>);
+async fn a_state_with_an_empty_some_survives_snapshots_and_a_backup() {
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[expect(clippy::option_option, reason = "it is the usual way to clear a field")]
+    struct Marked(Option<()>, Option<Option<u64>>);
 
     impl StateMachine for Marked {
-        type Command = u64;
+        type Command = ();
         type Output = ();
 
-        fn apply(&mut self, number: u64, _: Entry) {
-            *self = Self(number, Some(()));
+        fn apply(&mut self, (): (), _: Entry) {
+            *self = Self(Some(()), Some(None));
         }
     }
 
     let site = Site::new(1);
     let member: Group<Marked> = site.start(1).await;
+    until(async || member.propose(()).await.is_ok() && site.snapshot_count(1) >= 2).await;
+    member.backup(site.dir(8)).await.unwrap();
+    member.stop().await;
+
+    site.empty(1);
+    site.builder::<Marked>(1).restore_backup(site.dir(8)).unwrap();
+    assert_eq!(site.start::<Marked>(1).await.read(Marked::clone).await, Ok(Marked(Some(()), Some(None))));
+}
+
+#[tokio::test]
+async fn a_state_that_no_snapshot_holds_exactly_is_still_restored() {
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Ambiguous {
+        #[default]
+        Empty,
+        Small(u8),
+        Large(u64),
+    }
+
+    impl StateMachine for Ambiguous {
+        type Command = u64;
+        type Output = ();
+
+        fn apply(&mut self, number: u64, _: Entry) {
+            *self = Self::Large(number);
+        }
+    }
+
+    let site = Site::new(1);
+    let member: Group<Ambiguous> = site.start(1).await;
     member.propose(7).await.unwrap();
     assert!(rejection(member.backup(site.dir(8)).await).contains("would decode as another value"));
     member.stop().await;
 
-    site.builder::<Marked>(1).restore_directory(site.dir(1)).unwrap();
-    assert_eq!(site.start::<Marked>(1).await.read(|state| (state.0, state.1)).await, Ok((7, None)));
+    site.builder::<Ambiguous>(1).restore_directory(site.dir(1)).unwrap();
+    assert_eq!(site.start::<Ambiguous>(1).await.read(Ambiguous::clone).await, Ok(Ambiguous::Small(7)));
 }

@@ -248,7 +248,9 @@ impl<'a> Serializer for Walker<'a> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<Part, Error> {
         self.digest.add_feature(mix(self.place.path, Kind::Some as u64));
-        Ok(value.serialize(self)?.inside(Kind::Some as u64))
+        let part = value.serialize(Walker { digest: self.digest, place: self.place })?;
+        self.digest.has_empty_some |= part.content == Kind::Nil as u64 || part.content == Kind::Unit as u64;
+        Ok(part.inside(Kind::Some as u64))
     }
 
     fn serialize_unit(self) -> Result<Part, Error> {
