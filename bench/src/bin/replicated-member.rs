@@ -54,7 +54,7 @@ struct Arguments {
 #[derive(Default, Clone, Serialize, Deserialize)]
 struct Keys(HashMap<String, String>);
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 struct Put {
     key: String,
     value: String,

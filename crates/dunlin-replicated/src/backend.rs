@@ -26,7 +26,7 @@ pub trait Replicable: 'static {
     /// The argument of a read's closure.
     type State;
     /// The argument of [`Group::propose`](crate::Group::propose).
-    type Command: Serialize + DeserializeOwned + Send;
+    type Command: PartialEq + Serialize + DeserializeOwned + Send;
     /// The result of a command.
     type Output: Serialize + DeserializeOwned + Send + 'static;
 

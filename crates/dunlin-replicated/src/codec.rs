@@ -99,20 +99,30 @@ pub(crate) fn encode(value: &impl Serialize, format: Format, len_max: usize) -> 
     }
 }
 
-/// Encodes a value that has this digest, and checks that it decodes unchanged. Returns the format too, which
-/// is a plain one unless `wanted` works and makes a difference.
+/// An encoding, and what it decodes as.
+pub(crate) struct RoundTrip<T> {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) format: Format,
+    pub(crate) decoded: T,
+}
+
+/// Encodes a value that has this digest, and checks that it decodes unchanged. Its format is a plain one unless
+/// `wanted` works and makes a difference.
 pub(crate) fn encode_exactly<T: Serialize + DeserializeOwned>(
     value: &T,
     digest: &Digest,
     wanted: Format,
     len_max: usize,
-) -> Result<(Vec<u8>, Format), String> {
+) -> Result<RoundTrip<T>, String> {
     let attempt = |format: Format| {
         let format = format.for_value(digest);
-        let encoded = encode(value, format, len_max)?;
-        let decoded: T =
-            decode(&encoded, format).map_err(|reason| format!("it would not decode: {reason}"))?;
-        if digest.matches(&decoded)? { Ok((encoded, format)) } else { Err(CHANGED.to_owned()) }
+        let bytes = encode(value, format, len_max)?;
+        let decoded: T = decode(&bytes, format).map_err(|reason| format!("it would not decode: {reason}"))?;
+        if digest.matches(&decoded)? {
+            Ok(RoundTrip { bytes, format, decoded })
+        } else {
+            Err(CHANGED.to_owned())
+        }
     };
 
     if wanted == Format::Binary

@@ -14,8 +14,8 @@ use serde::de::DeserializeOwned;
 ///
 /// For a state that doesn't fit in memory, implement [`Store`](crate::Store) instead.
 pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// A change to the state, usually an enum.
-    type Command: Serialize + DeserializeOwned + Send;
+    /// A change to the state, usually an enum. It is rejected unless it decodes as an equal value.
+    type Command: PartialEq + Serialize + DeserializeOwned + Send;
 
     /// What [`Group::propose`](crate::Group::propose) returns. Use a `Result` for commands that can be
     /// refused.

@@ -17,8 +17,8 @@ pub type StoreResult<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 /// The library never holds the whole state in memory. It moves and compares it as a stream of
 /// [records](Self::Record).
 pub trait Store: Sized + Send + Sync + 'static {
-    /// A change to the state, usually an enum.
-    type Command: Serialize + DeserializeOwned + Send;
+    /// A change to the state, usually an enum. It is rejected unless it decodes as an equal value.
+    type Command: PartialEq + Serialize + DeserializeOwned + Send;
 
     /// What [`Group::propose`](crate::Group::propose) returns. Use a `Result` for commands that can be
     /// refused.

@@ -24,7 +24,7 @@ pub(crate) struct Job {
     pub(crate) body: Vec<u8>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 pub(crate) enum Command {
     Put {
         body: Vec<u8>,

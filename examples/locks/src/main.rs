@@ -15,7 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 #[derive(Default, Clone, Serialize, Deserialize)]
 struct Locks(BTreeMap<String, (u64, SystemTime)>);
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Command {
     Acquire { name: String, seconds: u32 },

@@ -27,7 +27,7 @@ pub(crate) struct Cells {
     last: Option<(u64, SystemTime)>,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Write {
     Put { key: Vec<u8>, value: Vec<u8> },
     Delete { key: Vec<u8> },

@@ -19,7 +19,7 @@ use dunlin_rafthost::image::ImageError;
 use dunlin_rafthost::log::create_dir_durably;
 
 use super::{Backend, Frozen, Location, Step, Stored, caught};
-use crate::codec::{self, Digest, Format};
+use crate::codec::{self, Digest, Format, RoundTrip};
 use crate::store::{Store, StoreResult};
 
 /// Maximum size of a record in bytes. It must fit in memory a few times.
@@ -268,12 +268,13 @@ impl<T: Store> Frozen for FrozenStore<T> {
         self.for_each(|record| {
             let digest = Digest::of_state(&record)?;
             let encoded = codec::encode_exactly(&record, &digest, wanted, RECORD_LEN_MAX);
-            let (encoded, format) = encoded.map_err(|reason| format!("cannot store a record: {reason}"))?;
+            let RoundTrip { bytes, format, .. } =
+                encoded.map_err(|reason| format!("cannot store a record: {reason}"))?;
 
-            output.write_all(&u32::try_from(encoded.len())?.to_le_bytes())?;
+            output.write_all(&u32::try_from(bytes.len())?.to_le_bytes())?;
             output.write_all(&(format as u32).to_le_bytes())?;
             output.write_all(&digest.content().to_le_bytes())?;
-            Ok(output.write_all(&encoded)?)
+            Ok(output.write_all(&bytes)?)
         })
     }
 }

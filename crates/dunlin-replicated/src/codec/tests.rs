@@ -135,7 +135,8 @@ fn a_value_over_the_limit_is_not_encoded() {
 }
 
 fn exactly<T: Serialize + DeserializeOwned>(value: &T) -> Result<(usize, Format), String> {
-    let (bytes, format) = encode_exactly(value, &Digest::of_command(value)?, Format::Binary, usize::MAX)?;
+    let RoundTrip { bytes, format, .. } =
+        encode_exactly(value, &Digest::of_command(value)?, Format::Binary, usize::MAX)?;
     Ok((bytes.len(), format))
 }
 
@@ -173,7 +174,7 @@ type Nested<T> = Option<Option<T>>;
 
 fn assert_state_survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(state: &T, expected: Format) {
     let digest = Digest::of_state(state).unwrap();
-    let (bytes, format) = encode_exactly(state, &digest, Format::Binary, usize::MAX).unwrap();
+    let RoundTrip { bytes, format, .. } = encode_exactly(state, &digest, Format::Binary, usize::MAX).unwrap();
     assert_eq!((&decode::<T>(&bytes, format).unwrap(), format), (state, expected));
 }
 

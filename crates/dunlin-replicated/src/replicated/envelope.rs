@@ -15,8 +15,10 @@ use serde::de::DeserializeOwned;
 
 use super::Outcome;
 use crate::audit::Vote;
-use crate::codec::{self, Digest, Format, Shape};
+use crate::codec::{self, Digest, Format, RoundTrip, Shape};
 use crate::versions::Reply;
+
+const UNEQUAL: &str = "it would decode as an unequal value, as it does if a `#[serde(skip)]` field is set";
 
 /// The data of a log entry.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -114,13 +116,19 @@ impl Proposed {
     /// # Errors
     ///
     /// The reason why the command can't be stored.
-    pub fn new<C: Serialize + DeserializeOwned>(
+    pub fn new<C: PartialEq + Serialize + DeserializeOwned>(
         command: &C,
         takes_binary: impl FnOnce() -> bool,
     ) -> Result<Self, String> {
         let digest = Digest::of_command(command)?;
         let wanted = if digest.has_bytes() && takes_binary() { Format::Binary } else { Format::Plain };
-        let (bytes, format) = codec::encode_exactly(command, &digest, wanted, COMMAND_LEN_MAX)?;
+        let RoundTrip { bytes, format, decoded } =
+            codec::encode_exactly(command, &digest, wanted, COMMAND_LEN_MAX)?;
+
+        // serde shows a skipped field to no serializer. A command with a NaN doesn't even equal itself.
+        if decoded.ne(command) && command.eq(command) {
+            return Err(UNEQUAL.to_owned());
+        }
         Ok(Self { encoded: Encoded { bytes: bytes.into(), format }, shape: digest.into_shape() })
     }
 

@@ -16,7 +16,7 @@ use crate::state_machine::{Entry, StateMachine};
 const OLD: u64 = 10;
 const NEW: u64 = 20;
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 enum Before {
     #[default]
     Reset,
@@ -25,7 +25,7 @@ enum Before {
     },
 }
 
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 enum After {
     #[default]
     Reset,
@@ -40,7 +40,9 @@ enum After {
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Last<C>(C);
 
-impl<C: Clone + Default + Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine for Last<C> {
+impl<C: Clone + Default + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine
+    for Last<C>
+{
     type Command = C;
     type Output = ();
 

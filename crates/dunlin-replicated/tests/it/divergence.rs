@@ -103,7 +103,7 @@ struct Jobs {
     by_tag: BTreeMap<String, u64>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 struct Tag {
     job: u64,
     #[expect(clippy::option_option, reason = "it is the usual way to clear a field")]
@@ -140,6 +140,37 @@ async fn a_hook_rebuilds_an_index_and_a_command_that_would_change_is_rejected() 
     }
     member.stop().await;
     assert_eq!(site.start::<Jobs>(1).await.read(|jobs| jobs.by_tag.len() as u64).await, Ok(count));
+}
+
+#[tokio::test]
+async fn a_command_with_a_skipped_field_is_rejected_if_that_field_is_set() {
+    #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+    struct Payment {
+        amount: f64,
+        #[serde(skip)]
+        fee: u64,
+    }
+
+    impl StateMachine for Payment {
+        type Command = Self;
+        type Output = ();
+
+        fn apply(&mut self, command: Self, _: Entry) {
+            *self = command;
+        }
+    }
+
+    let site = Site::new(1);
+    let member: Group<Payment> = site.start(1).await;
+    let reason = rejection(member.propose(Payment { amount: 1.0, fee: 2 }).await);
+    assert!(
+        reason.starts_with("cannot store the command") && reason.contains("`#[serde(skip)]`"),
+        "{reason}"
+    );
+
+    for amount in [1.0, f64::NAN] {
+        assert_eq!(member.propose(Payment { amount, fee: 0 }).await, Ok(()));
+    }
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ struct Old {
     total: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type")]
 enum OldCommand {
     Add { amount: u64 },
@@ -38,7 +38,7 @@ struct New {
     resets: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Serialize, Deserialize)]
 #[serde(tag = "type")]
 enum NewCommand {
     Add { amount: u64, fee: Option<u64> },
@@ -108,7 +108,9 @@ async fn a_value_that_only_a_newer_type_holds_is_rejected_and_blocks_no_other() 
         }
     }
 
-    impl<A: Clone + Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine for Addresses<A> {
+    impl<A: Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine
+        for Addresses<A>
+    {
         type Command = A;
         type Output = ();
 
@@ -205,7 +207,7 @@ async fn an_old_member_stops_at_a_snapshot_with_a_new_field() {
 }
 
 /// Doesn't survive serde while its note is empty.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 struct Lossy {
     #[serde(skip_serializing_if = "String::is_empty")]
     note: String,
