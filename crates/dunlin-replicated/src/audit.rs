@@ -3,6 +3,9 @@
 //! After commands, the leader puts a *check* into the log. Each member computes a checksum of its state at
 //! that entry, and proposes it as its *vote*. So every member sees every vote, and judges only itself.
 //!
+//! A type may store a `HashMap` as a list, whose order means nothing. So a member whose state differs only in
+//! that way first tests, at the next check, whether the order even survives a save and a load.
+//!
 //! Invariant: a member is found odd only if most voters agree with each other, so stopping it costs no
 //! quorum.
 
@@ -54,6 +57,16 @@ pub(crate) enum Finding {
     Odd(String),
 }
 
+/// What the order of the lists in this member's stored state means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    Untested,
+    /// It survives a save and a load, so `apply` can depend on it.
+    Stable,
+    /// It doesn't, so it isn't compared.
+    Arbitrary,
+}
+
 /// The votes of the latest checks.
 #[derive(Debug)]
 pub(crate) struct Audit {
@@ -61,11 +74,30 @@ pub(crate) struct Audit {
     checks: BTreeMap<u64, BTreeMap<u64, Vote>>,
     /// Index of the latest check with a finding.
     judged: u64,
+    order: Order,
+    /// Whether a state has differed only in its order since that was last tested.
+    is_reordered: bool,
 }
 
 impl Audit {
     pub(crate) const fn new(id: u64) -> Self {
-        Self { id, checks: BTreeMap::new(), judged: 0 }
+        Self { id, checks: BTreeMap::new(), judged: 0, order: Order::Untested, is_reordered: false }
+    }
+
+    /// Whether the next check should test the order. A short list can pass by chance, so the test is repeated
+    /// for as long as the members differ.
+    pub(crate) fn doubts_order(&self) -> bool {
+        self.is_reordered && self.order != Order::Arbitrary
+    }
+
+    /// Whether a finding waits for that test.
+    pub(crate) fn needs_check(&self) -> bool {
+        self.is_reordered && self.order == Order::Untested
+    }
+
+    pub(crate) const fn handle_order(&mut self, order: Order) {
+        self.order = order;
+        self.is_reordered = false;
     }
 
     /// Handles a vote in the log. This member's own may be from an earlier process with another state.
@@ -75,9 +107,8 @@ impl Audit {
 
     /// Handles any vote, and returns what is now known, unless a later check has a finding.
     pub(crate) fn handle_vote(&mut self, vote: Vote, voters: &[u64]) -> Option<Finding> {
-        let votes = self.checks.entry(vote.index).or_default();
-        votes.insert(vote.member, vote);
-        let finding = votes.get(&self.id).and_then(|own| judge(own, votes, voters));
+        self.checks.entry(vote.index).or_default().insert(vote.member, vote);
+        let finding = self.judge(vote.index, voters);
         if self.checks.len() > CHECKS_KEPT {
             self.checks.pop_first();
         }
@@ -87,44 +118,48 @@ impl Audit {
         self.judged = self.judged.max(vote.index);
         is_news.then_some(finding)
     }
-}
 
-fn judge(own: &Vote, votes: &BTreeMap<u64, Vote>, voters: &[u64]) -> Option<Finding> {
-    let counted = || votes.values().filter(|vote| voters.contains(&vote.member) && vote.is_comparable(own));
-    let members = |holds: &dyn Fn(&Vote) -> bool| -> Vec<u64> {
-        counted().filter(|vote| holds(vote)).map(|vote| vote.member).collect()
-    };
-    let is_majority = |members: &[u64]| members.len() > voters.len() / 2;
-    let index = own.index;
+    fn judge(&mut self, index: u64, voters: &[u64]) -> Option<Finding> {
+        let votes = self.checks.get(&index)?;
+        let own = votes.get(&self.id)?;
+        let counted =
+            || votes.values().filter(|vote| voters.contains(&vote.member) && vote.is_comparable(own));
+        let members = |holds: &dyn Fn(&Vote) -> bool| -> Vec<u64> {
+            counted().filter(|vote| holds(vote)).map(|vote| vote.member).collect()
+        };
+        let is_majority = |members: &[u64]| members.len() > voters.len() / 2;
+        let has_own_order = |vote: &Vote| vote.order == own.order || self.order == Order::Arbitrary;
 
-    if is_majority(&members(&|vote| vote.order == own.order)) {
-        return Some(Finding::Agreed);
-    }
+        if is_majority(&members(&|vote| vote.content == own.content && has_own_order(vote))) {
+            return Some(Finding::Agreed);
+        }
 
-    for other in counted().filter(|vote| vote.content != own.content) {
-        let agreeing = members(&|vote| vote.content == other.content);
-        if is_majority(&agreeing) {
-            return Some(Finding::Odd(format!(
-                "its state at entry {index} differs from that of the members {agreeing:?}, which are a majority"
+        for other in counted().filter(|vote| vote.content != own.content) {
+            let agreeing = members(&|vote| vote.content == other.content);
+            if is_majority(&agreeing) {
+                return Some(Finding::Odd(format!(
+                    "its state at entry {index} differs from that of the members {agreeing:?}, which are a majority"
+                )));
+            }
+        }
+
+        let differing = members(&|vote| vote.content != own.content);
+        if !differing.is_empty() && !is_majority(&members(&|vote| vote.content == own.content)) {
+            return Some(Finding::Disputed(format!(
+                "its state at entry {index} differs from that of the members {differing:?}, and no majority agrees"
             )));
         }
-    }
 
-    let differing = members(&|vote| vote.content != own.content);
-    if !differing.is_empty() && !is_majority(&members(&|vote| vote.content == own.content)) {
-        return Some(Finding::Disputed(format!(
-            "its state at entry {index} differs from that of the members {differing:?}, and no majority agrees"
-        )));
-    }
-
-    // A type may store a `HashMap` as a list, so another order alone stops no member.
-    let reordered = members(&|vote| vote.content == own.content && vote.order != own.order);
-    (!reordered.is_empty()).then(|| {
+        // The test of the order can be wrong, so another order alone stops no member.
+        let reordered = members(&|vote| vote.content == own.content && !has_own_order(vote));
+        self.is_reordered |= !reordered.is_empty();
+        (!reordered.is_empty() && self.order == Order::Stable).then(|| {
         Finding::Disputed(format!(
             "a list in its state at entry {index} has another order than on the members {reordered:?} (sort any \
              list that is made from a `HashMap` or a `HashSet`)"
         ))
     })
+    }
 }
 
 #[cfg(test)]
@@ -171,8 +206,16 @@ mod tests {
     #[test]
     fn another_order_alone_stops_no_member() {
         let votes = [vote(1, 7), vote(2, 7), Vote { order: 8, ..vote(3, 7) }];
+        let finding = |order| {
+            let mut audit = Audit::new(3);
+            audit.handle_order(order);
+            (votes.iter().filter_map(|vote| audit.handle_vote(*vote, VOTERS)).last(), audit.needs_check())
+        };
+
+        assert_eq!(finding(Order::Untested), (None, true));
+        assert_eq!(finding(Order::Arbitrary), (Some(Finding::Agreed), false));
         assert!(
-            matches!(finding(3, &votes), Some(Finding::Disputed(reason)) if reason.contains("another order"))
+            matches!(finding(Order::Stable), (Some(Finding::Disputed(reason)), false) if reason.contains("another order"))
         );
     }
 

@@ -99,6 +99,9 @@ pub trait Frozen: Send + 'static {
 
     fn digest(&self) -> Result<Digest, String>;
 
+    /// The digest that it would have after a save and a load.
+    fn reloaded_digest(&self) -> Result<Digest, String>;
+
     fn write(&self, format: Format, output: &mut dyn Write) -> Result<(), String>;
 
     /// Checks that what [`write`](Self::write) has written loads as a state with this digest.

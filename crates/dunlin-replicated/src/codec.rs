@@ -162,6 +162,11 @@ pub(crate) fn decode_unchecked<T: DeserializeOwned>(bytes: &[u8], format: Format
     T::deserialize(&mut deserializer).map_err(|error| error.to_string())
 }
 
+/// Returns what a value is after a save and a load.
+pub(crate) fn reload<T: Serialize + DeserializeOwned>(value: &T) -> Result<T, String> {
+    decode_unchecked(&encode(value, Format::MarkedPlain, usize::MAX)?, Format::MarkedPlain)
+}
+
 /// A buffer that stops an encoding once it is too long.
 struct Limited {
     bytes: Vec<u8>,

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::audit::Vote;
-use crate::backend::{Frozen as _, Replicable};
+use crate::audit::{Order, Vote};
+use crate::backend::{Frozen, Replicable};
 use crate::codec::Digest;
 use crate::observer::Queues;
 use crate::replicated::{Announcement, Check, Envelope, Note, Probe, Replicated, voters_of};
@@ -30,6 +30,12 @@ const REPLY_COUNT_MAX: usize = 1_024;
 
 /// The longest reason in a reply, in bytes. serde's messages can quote a whole value.
 const REFUSAL_LEN_MAX: usize = 1_024;
+
+/// A test of a state's order reloads about this many bytes, but the state at least once.
+const ORDER_TEST_LEN: u64 = 8 * 1024 * 1024;
+
+/// The most reloads in that test. A map with two keys keeps its order in about half of them.
+const ORDER_TEST_COUNT_MAX: u64 = 32;
 
 /// Identifies the code that reads a state's commands. This blocks while it reads the executable.
 pub(crate) fn build_of<S>() -> u64 {
@@ -138,8 +144,9 @@ async fn vote<S: Replicable>(
         };
 
         let index = check.index;
-        let digest = match spawn_blocking(move || digest_of(check)).await {
-            Ok(Ok(digest)) => digest,
+        let tests_order = observer.audit.lock().doubts_order();
+        let (digest, order) = match spawn_blocking(move || examine(check, tests_order)).await {
+            Ok(Ok(examined)) => examined,
             Ok(Err(reason)) if handle.check_running().is_ok() => {
                 tracing::error!(index, reason, "cannot compute the state's checksum");
                 continue;
@@ -147,6 +154,9 @@ async fn vote<S: Replicable>(
             Ok(Err(_)) | Err(_) => return,
         };
         observer.set_state_len(digest.len());
+        if let Some(order) = order {
+            observer.audit.lock().handle_order(order);
+        }
 
         let vote = Vote::new(index, handle.id().0, build, &digest);
         let finding = observer.audit.lock().handle_vote(vote, &voters_of(&handle.roster()));
@@ -158,8 +168,19 @@ async fn vote<S: Replicable>(
 }
 
 /// Consumes the whole check, whose turn lasts as long as its state is frozen.
-fn digest_of<S: Replicable>(check: Check<S>) -> Result<Digest, String> {
-    let digest = check.state.as_ref().map_err(String::clone)?.digest();
+fn examine<S: Replicable>(check: Check<S>, tests_order: bool) -> Result<(Digest, Option<Order>), String> {
+    let state = check.state.as_ref().map_err(String::clone)?;
+    let digest = state.digest()?;
+    let order = tests_order.then(|| test_order(state, &digest));
+
     drop(check);
-    digest
+    Ok((digest, order))
+}
+
+/// Finds out whether a state's lists keep their order when it is saved and loaded.
+fn test_order(state: &impl Frozen, digest: &Digest) -> Order {
+    let count = (ORDER_TEST_LEN / digest.len().max(1)).clamp(1, ORDER_TEST_COUNT_MAX);
+    // A state that doesn't load is reported by its next snapshot.
+    let mut reloads = (0..count).map_while(|_| state.reloaded_digest().ok());
+    if reloads.any(|reloaded| reloaded.order() != digest.order()) { Order::Arbitrary } else { Order::Stable }
 }

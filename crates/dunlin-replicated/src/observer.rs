@@ -92,6 +92,10 @@ impl<S: Replicable> Changes<S> {
     }
 
     pub(crate) fn report(&self, finding: Option<Finding>) {
+        if self.audit.lock().needs_check() {
+            self.needs_check.notify_one();
+        }
+
         let Some(finding) = finding else { return };
         self.finding.send_if_modified(|known| {
             let is_news = *known != finding && !matches!(known, Finding::Odd(_));

@@ -264,6 +264,12 @@ impl<T: Store> Frozen for FrozenStore<T> {
         Ok(digest)
     }
 
+    fn reloaded_digest(&self) -> Result<Digest, String> {
+        let mut digest = Digest::new();
+        self.for_each(|record| Ok(digest.add(&codec::reload(&record)?)?))?;
+        Ok(digest)
+    }
+
     fn write(&self, wanted: Format, output: &mut dyn Write) -> Result<(), String> {
         self.for_each(|record| {
             let digest = Digest::of_state(&record)?;

@@ -194,6 +194,10 @@ impl<S: StateMachine> Frozen for FrozenState<S> {
         Ok(digest)
     }
 
+    fn reloaded_digest(&self) -> Result<Digest, String> {
+        self.look(|state| Digest::of_state(&codec::reload(state)?))
+    }
+
     fn write(&self, format: Format, output: &mut dyn Write) -> Result<(), String> {
         self.look(|state| codec::write(state, format, output))
     }

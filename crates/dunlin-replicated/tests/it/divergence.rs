@@ -95,6 +95,64 @@ async fn the_votes_of_processes_that_have_ended_stop_no_member() {
     }
 }
 
+/// A map that is stored as a list of its entries, in any order.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "Vec<(u64, u64)>", into = "Vec<(u64, u64)>")]
+struct Listed(HashMap<u64, u64>);
+
+impl From<Vec<(u64, u64)>> for Listed {
+    fn from(entries: Vec<(u64, u64)>) -> Self {
+        Self(entries.into_iter().collect())
+    }
+}
+
+impl From<Listed> for Vec<(u64, u64)> {
+    fn from(listed: Listed) -> Self {
+        listed.0.into_iter().collect()
+    }
+}
+
+impl StateMachine for Listed {
+    type Command = u64;
+    type Output = ();
+
+    fn apply(&mut self, value: u64, _: Entry) {
+        self.0.extend((0..30).map(|key| (key, value)));
+    }
+}
+
+#[tokio::test]
+async fn a_hash_map_that_is_stored_as_an_unsorted_list_degrades_no_member() {
+    let site = Site::new(3);
+    for member in start_and_check::<Listed>(&site).await.values() {
+        wait_status(member, |status| status.health == Health::Healthy).await;
+    }
+}
+
+#[tokio::test]
+async fn a_list_that_apply_fills_from_a_hash_set_degrades_the_members() {
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Queue(Vec<u64>);
+
+    impl StateMachine for Queue {
+        type Command = u64;
+        type Output = ();
+
+        fn apply(&mut self, count: u64, _: Entry) {
+            self.0.extend((0..count).collect::<HashSet<_>>());
+        }
+    }
+
+    let site = Site::new(3);
+    let members: Members<Queue> = site.start_all(1..=3).await;
+    members[&1].propose(30).await.unwrap();
+    for member in members.values() {
+        let says_so =
+            |health: &Health| matches!(health, Health::Degraded(reason) if reason.contains("another order"));
+        wait_status(member, |status| says_so(&status.health)).await;
+    }
+}
+
 /// Jobs by ID, and an index of them that isn't stored.
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Jobs {
