@@ -20,6 +20,10 @@ use crate::versions::Reply;
 
 const UNEQUAL: &str = "it would decode as an unequal value, as it does if a `#[serde(skip)]` field is set";
 
+/// How an unreadable command gets into the log, although every member is asked first.
+const OTHER_BUILD: &str = "another build proposed it before this one started, or while this member was down or \
+    silent; run a build that reads it, and the member continues";
+
 /// The data of a log entry.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Envelope {
@@ -181,7 +185,8 @@ impl Envelope {
         let envelope = Self::decode(data.clone()).map_err(|source| ApplyError::Command { index, source })?;
         let Self { client, sequence, request, command, format, features, time_us, note } = envelope;
 
-        let unreadable = |reason| ApplyError::Unreadable { index, reason };
+        let unreadable =
+            |reason| ApplyError::Unreadable { index, reason: format!("{OTHER_BUILD}: {reason}") };
         let format = Format::of_number(format).map_err(unreadable)?;
         let decode = |bytes: Bytes| Ok((codec::decode(&bytes, format)?, Encoded { bytes, format }));
         let command = command.map(decode).transpose().map_err(unreadable)?;

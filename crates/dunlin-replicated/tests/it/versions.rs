@@ -7,7 +7,7 @@ use dunlin_replicated::{Entry, Error, Group, Health, StateMachine};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::site::{BRIEF, Members, Site, failure, patiently, rejection, wait_status};
+use crate::site::{BRIEF, Members, Site, failure, patiently, rejection, start, wait_status};
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct Old {
@@ -97,28 +97,28 @@ async fn a_new_command_is_rejected_until_all_members_can_read_it() {
     assert_eq!(upgraded.read(|state| (state.total, state.fees)).await, Ok((14, Some(1))));
 }
 
+#[derive(Clone, Serialize, Deserialize)]
+struct Addresses<A>(Vec<A>);
+
+impl<A> Default for Addresses<A> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
+
+impl<A: Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine
+    for Addresses<A>
+{
+    type Command = A;
+    type Output = ();
+
+    fn apply(&mut self, address: A, _: Entry) {
+        self.0.push(address);
+    }
+}
+
 #[tokio::test]
 async fn a_value_that_only_a_newer_type_holds_is_rejected_and_blocks_no_other() {
-    #[derive(Clone, Serialize, Deserialize)]
-    struct Addresses<A>(Vec<A>);
-
-    impl<A> Default for Addresses<A> {
-        fn default() -> Self {
-            Self(Vec::new())
-        }
-    }
-
-    impl<A: Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static> StateMachine
-        for Addresses<A>
-    {
-        type Command = A;
-        type Output = ();
-
-        fn apply(&mut self, address: A, _: Entry) {
-            self.0.push(address);
-        }
-    }
-
     let site = Site::new(3);
     let old: Members<Addresses<Ipv4Addr>> = site.start_all(1..=2).await;
     let new: Group<Addresses<IpAddr>> = site.start(3).await;
@@ -134,6 +134,28 @@ async fn a_value_that_only_a_newer_type_holds_is_rejected_and_blocks_no_other() 
         assert!(error.had_no_effect(), "{error}");
     }
     assert_eq!(old[&1].read(|addresses| addresses.0.len()).await, Ok(1));
+}
+
+#[tokio::test]
+async fn a_member_that_was_down_stops_at_a_value_of_a_newer_type_and_says_why() {
+    let site = Site::new(3);
+    let mut new: Members<Addresses<IpAddr>> = Members::new();
+    for id in 1..=2 {
+        new.insert(id, start(site.builder(id).snapshot_entries(50_000)).await);
+    }
+    let old: Group<Addresses<Ipv4Addr>> = site.start(3).await;
+    wait_builds(&new[&1], 2).await;
+    new[&1].propose("10.0.0.1".parse().unwrap()).await.unwrap();
+    old.stop().await;
+
+    // Both addresses are texts, and only the old member's own code could tell them apart.
+    new[&1].propose("::1".parse().unwrap()).await.unwrap();
+    let cause = failure::<Addresses<Ipv4Addr>>(site.builder(3)).await;
+    assert!(cause.contains("can't read") && cause.contains("invalid IPv4 address"), "{cause}");
+    assert!(cause.contains("while this member was down or silent; run a build that reads it"), "{cause}");
+
+    let upgraded: Group<Addresses<IpAddr>> = site.start(3).await;
+    assert_eq!(upgraded.read(|addresses| addresses.0.len()).await, Ok(2));
 }
 
 #[tokio::test]
