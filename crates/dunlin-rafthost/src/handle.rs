@@ -231,6 +231,16 @@ impl<M: Machine> Handle<M> {
         timeout(WITHDRAW_TIMEOUT, proposing).await.unwrap_or(Err(NodeError::TimedOut))
     }
 
+    /// Ends all pending requests as their deadlines would, so that a command that no leader has received
+    /// fails with [`NodeError::Unproposed`].
+    pub fn withdraw_all(&self) {
+        let requests = self.shared.waiting.lock().ids();
+        for request in requests {
+            // A request that doesn't fit in the inbox stays pending.
+            self.send_input(Input::Withdraw(request)).ok();
+        }
+    }
+
     /// Registers a [client](crate::numbers) without a timeout, and returns its ID. `first_command` encodes
     /// the no-op of a client and a request.
     ///

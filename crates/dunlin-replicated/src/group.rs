@@ -167,8 +167,8 @@ impl<S: Replicable> Group<S> {
         self.member.supervisor.stopped().await
     }
 
-    /// Stops this member, which can then start again from its directory. A leader first hands over, so that
-    /// the others don't wait for an election.
+    /// Stops this member, which can then start again from its directory. It rejects new commands, and waits
+    /// up to 2 s for those in flight. A leader then hands over, so that the others don't wait for an election.
     ///
     /// # Cancel safety
     ///
@@ -238,6 +238,7 @@ impl<S: Replicable> Group<S> {
     async fn without_effect(&self, operation: &str, error: NodeError) -> Error {
         match error {
             NodeError::Stopped => self.stopped().await,
+            _ if self.member.supervisor.is_stopping() => self.stopped().await,
             error => Error::Unavailable(format!("cannot {operation}: {}", self.cause(error).await)),
         }
     }
@@ -250,6 +251,9 @@ impl<S: Replicable> Group<S> {
     async fn cause(&self, error: NodeError) -> String {
         match error {
             NodeError::Stopped => self.stopped().await.to_string(),
+            NodeError::TimedOut if self.member.supervisor.is_stopping() => {
+                "no quorum responded before this member was stopped".to_owned()
+            }
             NodeError::NoLeader | NodeError::TimedOut | NodeError::Unproposed => {
                 let status = self.member.supervisor.status.borrow();
                 let lost = status.members.iter().filter(|(_, member)| !member.is_connected);

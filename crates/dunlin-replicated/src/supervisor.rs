@@ -9,8 +9,10 @@ use dunlin_rafthttp::{MemberId, PeerTls, Transport};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, timeout};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::audit::Finding;
 use crate::backend::Replicable;
@@ -50,6 +52,8 @@ pub(crate) struct Supervisor<S: Replicable> {
     phase: watch::Receiver<Phase<S>>,
     pub(crate) status: watch::Sender<Status>,
     stop: CancellationToken,
+    /// The commands in flight. A stop closes it, and waits for them.
+    commands: TaskTracker,
 }
 
 impl<S: Replicable> Supervisor<S> {
@@ -59,9 +63,14 @@ impl<S: Replicable> Supervisor<S> {
             phase: watch::Sender::new(Phase::Starting),
             status: watch::Sender::new(Status::waiting(setup.settings.id, "it is starting".to_owned())),
             stop: CancellationToken::new(),
+            commands: TaskTracker::new(),
         };
-        let supervisor =
-            Self { phase: task.phase.subscribe(), status: task.status.clone(), stop: task.stop.clone() };
+        let supervisor = Self {
+            phase: task.phase.subscribe(),
+            status: task.status.clone(),
+            stop: task.stop.clone(),
+            commands: task.commands.clone(),
+        };
         tokio::spawn(task.run(setup, context));
         supervisor
     }
@@ -111,7 +120,20 @@ impl<S: Replicable> Supervisor<S> {
         running.publish(&self.status, false);
     }
 
+    /// Counts a command as in flight until the token is dropped. Returns `None` if the member is stopping.
+    pub(crate) fn begin_command(&self) -> Option<TaskTrackerToken> {
+        // The token comes first, so that a concurrent stop either sees it or is seen here.
+        let token = self.commands.token();
+        (!self.is_stopping()).then_some(token)
+    }
+
+    /// Whether the program has asked the member to stop.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.commands.is_closed()
+    }
+
     pub(crate) fn stop(&self) {
+        self.commands.close();
         self.stop.cancel();
     }
 
@@ -140,6 +162,7 @@ struct Task<S: Replicable> {
     phase: watch::Sender<Phase<S>>,
     status: watch::Sender<Status>,
     stop: CancellationToken,
+    commands: TaskTracker,
 }
 
 fn stopped_by_program() -> Error {
@@ -204,6 +227,9 @@ impl<S: Replicable> Task<S> {
         self.phase.send_replace(Phase::Running(running.clone()));
 
         self.follow(&running, cures).await;
+        if handle.check_running().is_ok() {
+            self.drain(handle).await;
+        }
         node.stop().await;
         duties.await.ok();
 
@@ -217,6 +243,14 @@ impl<S: Replicable> Task<S> {
         };
         handle.observer().topics.close(cause.clone());
         cause
+    }
+
+    /// Lets the commands in flight finish, so that their callers learn the outcomes.
+    async fn drain(&self, handle: &Handle<Replicated<S>>) {
+        if timeout(DRAIN_TIMEOUT, self.commands.wait()).await.is_err() {
+            handle.withdraw_all();
+            timeout(WITHDRAWAL_TIMEOUT, self.commands.wait()).await.ok();
+        }
     }
 
     /// Keeps the status current until the member has to stop.
@@ -257,6 +291,12 @@ impl<S: Replicable> Task<S> {
         }
     }
 }
+
+/// How long a stop waits for the commands in flight. That includes an election at the default tick.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long it then waits for the remaining ones to learn whether a leader has received them.
+const WITHDRAWAL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The longest time for which a status can miss a lost connection.
 const STATUS_REFRESH: Duration = Duration::from_secs(1);

@@ -71,6 +71,10 @@ impl<O> Waiting<O> {
         self.requests.is_empty()
     }
 
+    pub(crate) fn ids(&self) -> Vec<RequestId> {
+        self.requests.keys().copied().collect()
+    }
+
     /// Removes a request whose caller has stopped waiting, whether or not it completed.
     pub(crate) fn forget(&mut self, request: RequestId) {
         self.requests.remove(&request);

@@ -41,16 +41,22 @@ impl<S: Replicable> Group<S> {
         drop(command);
         let features = self.admit(&running, &proposed, deadline).await?;
 
+        let Some(in_flight) = self.member.supervisor.begin_command() else {
+            return Err(self.stopped().await);
+        };
         let sender = Sender { handle: &running.handle, deadline };
-        let failure =
-            match self.member.numbers.execute(&sender, Envelope { features, ..proposed.envelope() }).await {
-                Ok(output) => {
-                    self.member.supervisor.include_applied(&running);
-                    metrics::histogram!("dunlin_replicated_commit_seconds").record(begin.elapsed());
-                    return output.ok_or(Error::OutputLost);
-                }
-                Err(failure) => failure,
-            };
+        let executed =
+            self.member.numbers.execute(&sender, Envelope { features, ..proposed.envelope() }).await;
+        drop(in_flight);
+
+        let failure = match executed {
+            Ok(output) => {
+                self.member.supervisor.include_applied(&running);
+                metrics::histogram!("dunlin_replicated_commit_seconds").record(begin.elapsed());
+                return output.ok_or(Error::OutputLost);
+            }
+            Err(failure) => failure,
+        };
         Err(match failure {
             Failure::Unproposed(error) => self.without_effect(OPERATION, error).await,
             Failure::Unknown(error) => self.with_unknown_outcome(OPERATION, error).await,

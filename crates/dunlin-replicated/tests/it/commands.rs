@@ -118,6 +118,32 @@ async fn a_wait_ends_with_another_members_command_or_with_the_stop() {
 }
 
 #[tokio::test]
+async fn a_stop_lets_the_commands_in_flight_finish_and_rejects_later_ones() {
+    let (_site, members) = Site::with_three().await;
+    let member = &members[&1];
+    write(member, "first").await;
+
+    let early = join_all((0..8).map(|number| member.propose(number.to_string())));
+    let (early, (), late) = tokio::join!(biased; early, member.stop(), member.propose("late".to_owned()));
+    assert!(early.iter().all(Result::is_ok), "{early:?}");
+    assert_eq!(late, Err(Error::Stopped("this member was stopped".to_owned())));
+    assert_eq!(lines(&members[&2]).await.len(), 9);
+}
+
+#[tokio::test]
+async fn a_command_that_no_leader_has_received_before_a_stop_had_no_effect() {
+    let (_site, members) = Site::with_three().await;
+    let member = &members[&1];
+    write(member, "first").await;
+    members[&2].stop().await;
+    members[&3].stop().await;
+    wait_status(member, |status| status.leader.is_none()).await;
+
+    let (proposed, ()) = tokio::join!(biased; member.propose("lost".to_owned()), member.stop());
+    assert_eq!(proposed, Err(Error::Stopped("this member was stopped".to_owned())));
+}
+
+#[tokio::test]
 async fn the_largest_command_reaches_all_members_and_a_larger_one_is_rejected() {
     let (_site, members) = Site::with_three().await;
     let follower = &members[&(leader(&members[&1]).await % 3 + 1)];
