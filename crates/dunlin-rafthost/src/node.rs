@@ -61,6 +61,7 @@ mod waiting;
 mod writer;
 
 pub use self::restart::{FoundVoter, ReplayError, replay};
+pub(crate) use self::restore::is_restored_after;
 pub use self::restore::{NewGroup, RestoreError, Target};
 pub(crate) use self::run::Input;
 pub(crate) use self::shared::Shared;

@@ -67,7 +67,8 @@ impl Refusal {
             ),
             Self::InUse { id } => format!(
                 "the directory is empty, but member {id} was started from another directory before, and what \
-                 it has acknowledged is missing here; use that directory, or {}",
+                 it has acknowledged is missing here; if you are restoring the group, an old member still runs, \
+                 so stop it and move its directory aside; otherwise use that directory, or {}",
                 cures.replace(*id)
             ),
             Self::NotMember { id } => format!(

@@ -23,7 +23,8 @@ use crate::cures::Cures;
 use crate::handle::Handle;
 use crate::limits::{GROUP_CHECK_PAUSE, LISTEN_TICKS};
 use crate::machine::Machine;
-use crate::node::{FoundVoter, Node, NodeConfig, StartError};
+use crate::node::{FoundVoter, Node, NodeConfig, StartError, is_restored_after};
+use crate::report::Report;
 use crate::roster::Member;
 
 /// Configures a transport for TLS or plain text.
@@ -201,21 +202,45 @@ async fn stop_in_other_group<M: Machine>(
     let Some(own) = transport.group() else { return };
     let id = handle.id().0;
     let others: Vec<Member> = members.iter().filter(|member| member.id != id).cloned().collect();
-    let is_foreign = |reply: &Reply| matches!(reply, Reply::Report(report) if GroupId::new(report.group).is_some_and(|group| group != own));
+    let if_foreign = |reply| match reply {
+        Reply::Report(report) if GroupId::new(report.group).is_some_and(|group| group != own) => Some(report),
+        _ => None,
+    };
 
     while handle.report().leader == 0 {
         let replies = ask_all(&transport, &others).await;
-        let foreign: Vec<u64> =
-            replies.into_iter().filter(|(_, reply)| is_foreign(reply)).map(|(id, _)| id).collect();
+        let foreign: Vec<Report> = replies.into_values().filter_map(if_foreign).collect();
         if foreign.len() > members.len() / 2 {
+            let ids: Vec<u64> = foreign.iter().map(|report| report.id).collect();
+            let advice = advise(&handle.report(), &foreign, &cures);
             return handle.fail(format!(
-                "the directory belongs to group {own}, but the members {foreign:?} are in another group; use \
-                 this member's own directory; if this is it, the others have lost theirs, so {}; to join \
-                 them, {}",
-                cures.restore(),
-                cures.replace(id)
+                "the directory belongs to group {own}, but the members {ids:?} are in another group; {advice}"
             ));
         }
         sleep(GROUP_CHECK_PAUSE).await;
     }
+}
+
+/// Tells the operator of a member what to do about the members of another group.
+fn advise(own: &Report, foreign: &[Report], cures: &Cures) -> String {
+    let last_index = |report: &Report| report.committed.max(report.found.map_or(0, |found| found.last_index));
+    let own_index = last_index(own);
+    let foreign_index = foreign.iter().map(last_index).max().unwrap_or(0);
+
+    if is_restored_after(own_index, foreign_index) {
+        return "this one comes from a restore, so if those are the old members, stop them, move their \
+                directories aside, and start all founders again"
+            .to_owned();
+    }
+    if is_restored_after(foreign_index, own_index) {
+        return "theirs comes from a restore, so if this is an old member, move its directory aside, and start \
+                it with an empty one"
+            .to_owned();
+    }
+
+    format!(
+        "use this member's own directory; if this is it, the others have lost theirs, so {}; to join them, {}",
+        cures.restore(),
+        cures.replace(own.id)
+    )
 }

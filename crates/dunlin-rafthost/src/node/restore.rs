@@ -44,6 +44,11 @@ const NUMBER_MAX: u64 = 1 << 52;
 /// A restored group's first term is its first index divided by this, so terms grow by one per second.
 const INDEXES_PER_TERM: u64 = 1_000_000;
 
+/// Whether a log with this last index may come from a restore of a group with the `older` one.
+pub(crate) const fn is_restored_after(index: u64, older: u64) -> bool {
+    index >= JUMP && index > older
+}
+
 /// The first voter of a new group. The others start with empty directories, and receive all data from it.
 #[derive(Debug, Clone, Copy)]
 pub struct Target<'a> {

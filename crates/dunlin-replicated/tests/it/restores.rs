@@ -48,9 +48,34 @@ async fn a_survivor_founds_a_group_in_place_that_an_old_member_cannot_join() {
     assert_eq!(write(&members[&2], "new").await, 2);
     let cause = failure::<Journal>(site.builder(3)).await;
     assert!(cause.contains("the members [1, 2] are in another group"), "{cause}");
+    assert!(cause.contains("if this is an old member, move its directory aside"), "{cause}");
 
     site.empty(3);
     assert_eq!(lines(&site.start(3).await).await, ["acknowledged", "new"]);
+}
+
+#[tokio::test]
+async fn a_restore_beside_running_old_members_says_to_stop_them() {
+    let (site, members) = Site::with_three().await;
+    write(&members[&1], "saved").await;
+    members[&1].backup(site.dir(8)).await.unwrap();
+    members[&1].stop().await;
+    site.empty(1);
+    site.builder::<Journal>(1).restore_backup(site.dir(8)).unwrap();
+
+    let cause = failure::<Journal>(site.builder(1)).await;
+    assert!(cause.contains("[2, 3]") && cause.contains("if those are the old members, stop them"), "{cause}");
+
+    members[&2].stop().await;
+    site.empty(2);
+    let restored: Group<Journal> = site.start(1).await;
+    let cause = failure::<Journal>(site.builder(2)).await;
+    assert!(cause.contains("an old member still runs, so stop it"), "{cause}");
+
+    members[&3].stop().await;
+    site.empty(3);
+    let _others: Members = site.start_all(2..=3).await;
+    assert_eq!(lines(&restored).await, ["saved"]);
 }
 
 #[tokio::test]
