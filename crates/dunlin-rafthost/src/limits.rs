@@ -101,6 +101,10 @@ pub const BEHIND_LEN_MAX: u64 = 64 * 1024 * 1024;
 /// are cheaper to send than a snapshot.
 pub const SNAPSHOT_TAIL_LEN_MAX: usize = 16 * 1024 * 1024;
 
+/// How many entries a member frees at a time after a snapshot. Its task does nothing else meanwhile, and
+/// needs about half a millisecond for these.
+pub(crate) const FREED_ENTRIES_MAX: u64 = 1_024;
+
 /// Retry interval for writes to a full disk.
 pub const DISK_FULL_PAUSE: Duration = Duration::from_millis(200);
 

@@ -144,19 +144,25 @@ impl<D: Disk> Log<D> {
     /// [`LogError::Disk`] if the disk fails, after which every call returns [`LogError::Poisoned`] and the
     /// member must stop.
     pub fn compact(&mut self, index: LogIndex) -> Result<usize, LogError> {
-        self.check_poisoned()?;
-        let covered = index.min(self.state.mark.index);
         let mut removed_count = 0;
-        while self.segments.len() > 1
-            && let Some(segment) = self.segments.front().filter(|segment| segment.last_index <= covered)
-        {
-            // Sync each removal before the next, so a crash never leaves a gap.
-            let file = segment.name.to_string();
-            self.removed(&file)?;
-            self.segments.pop_front();
+        while self.remove_oldest(index)? {
             removed_count += 1;
         }
         Ok(removed_count)
+    }
+
+    /// Does one step of [`compact`](Self::compact), and returns whether it has removed a segment.
+    pub(crate) fn remove_oldest(&mut self, index: LogIndex) -> Result<bool, LogError> {
+        self.check_poisoned()?;
+        let covered = index.min(self.state.mark.index);
+        let oldest = self.segments.front().filter(|_| self.segments.len() > 1);
+        let Some(segment) = oldest.filter(|segment| segment.last_index <= covered) else { return Ok(false) };
+
+        // Sync each removal before the next, so a crash never leaves a gap.
+        let file = segment.name.to_string();
+        self.removed(&file)?;
+        self.segments.pop_front();
+        Ok(true)
     }
 
     /// Whether the entry at `index` has this term. Terms are known for the snapshot mark and the entries

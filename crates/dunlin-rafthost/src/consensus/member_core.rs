@@ -1,7 +1,7 @@
 //! [`MemberCore`]: a member's Raft core, built on `dunlin-raft`.
 //!
-//! It adds IDs for read index requests, retains a bounded log tail before each snapshot, and transfers
-//! leadership when the leader is no longer a voter.
+//! It adds IDs for read index requests, retains a bounded log tail before each snapshot, frees the older
+//! entries in small steps, and transfers leadership when the leader is no longer a voter.
 
 use bytes::Bytes;
 use dunlin_raft::{Config, Raft, StepError, Write};
@@ -10,13 +10,15 @@ use dunlin_rafthttp::raftpb::{
 };
 
 use super::{CoreConfig, CoreError, CoreStatus, Persist, Progress, RaftCore, Ready, Recovered, Role};
-use crate::limits::SNAPSHOT_TAIL_LEN_MAX;
+use crate::limits::{FREED_ENTRIES_MAX, SNAPSHOT_TAIL_LEN_MAX};
 
 /// The core that members run.
 #[derive(Debug)]
 pub struct MemberCore {
     raft: Raft,
     id: u64,
+    /// The entries before this index are no longer needed.
+    first_needed: LogIndex,
 }
 
 impl MemberCore {
@@ -42,7 +44,7 @@ impl MemberCore {
         let snapshot = Snapshot { metadata, ..Snapshot::default() };
         let disk = dunlin_raft::Recovered { hard_state, snapshot, entries };
         let raft = Raft::new(settings, disk).map_err(|_| CoreError::Refused)?;
-        Ok(Self { raft, id })
+        Ok(Self { raft, id, first_needed: 0 })
     }
 
     /// The Raft state machine, for checks across the members of a simulated group.
@@ -63,6 +65,14 @@ impl MemberCore {
         let fit = self.raft.progress().filter(|member| voters.contains(&member.id) && member.is_active);
         if let Some(id) = fit.max_by_key(|member| member.matched).map(|member| member.id) {
             self.raft.transfer_leader(id);
+        }
+    }
+
+    /// Frees some of the entries that are no longer needed. Freeing all at once would pause the member.
+    fn free_entries(&mut self) {
+        let Some(first_index) = self.raft.entries().next().map(|entry| entry.index) else { return };
+        if first_index < self.first_needed {
+            self.raft.compact(self.first_needed.min(first_index + FREED_ENTRIES_MAX));
         }
     }
 
@@ -87,6 +97,7 @@ impl From<StepError> for CoreError {
 
 impl RaftCore for MemberCore {
     fn handle_tick(&mut self) {
+        self.free_entries();
         self.raft.handle_tick();
         if self.raft.status().role == dunlin_raft::Role::Leader && !self.is_voter() {
             self.hand_over();
@@ -154,6 +165,7 @@ impl RaftCore for MemberCore {
 
     fn handle_applied(&mut self, index: LogIndex) {
         self.raft.handle_applied(index);
+        self.free_entries();
     }
 
     fn has_pending_change(&self) -> bool {
@@ -169,9 +181,9 @@ impl RaftCore for MemberCore {
     }
 
     fn handle_snapshot_taken(&mut self, snapshot: SnapshotMetadata, first_index: LogIndex) {
-        let first_index = first_index.max(self.tail_begin(snapshot.index));
+        self.first_needed = first_index.max(self.tail_begin(snapshot.index));
         self.raft.offer_snapshot(Snapshot { metadata: snapshot, ..Snapshot::default() });
-        self.raft.compact(first_index);
+        self.free_entries();
     }
 
     fn take_snapshot_wanted(&mut self) -> bool {

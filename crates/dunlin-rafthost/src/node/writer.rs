@@ -1,6 +1,8 @@
 //! The thread that writes the log: it combines all queued writes into one batch, and reports when the batch
 //! is durable.
 //!
+//! After a snapshot, it removes one old segment between two batches, so that no write waits for all of them.
+//!
 //! On a full disk, it retries the same batch until space is available. If a snapshot is taken in the
 //! meantime, its mark is written first, since that lets the log free space.
 
@@ -9,7 +11,7 @@ use std::ops::ControlFlow;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use dunlin_rafthttp::raftpb::SnapshotMetadata;
+use dunlin_rafthttp::raftpb::{LogIndex, SnapshotMetadata};
 use tokio::sync::mpsc;
 
 use crate::driver::{WriteBatch, WriteJob};
@@ -28,7 +30,7 @@ pub(super) enum Written {
         /// Size of the log on disk, in bytes.
         log_len: u64,
     },
-    /// This snapshot's mark is durable, and the log has been compacted.
+    /// This snapshot's mark is durable.
     Marked(SnapshotMetadata),
     /// The disk is full, and the write will be retried. Contains the cause.
     Full(String),
@@ -45,6 +47,8 @@ pub(super) struct Writer<D> {
     written: mpsc::Sender<Written>,
     /// Dequeued jobs to run next.
     next: VecDeque<WriteJob>,
+    /// Index of the last mark, while the log may still have segments that it covers.
+    covered: Option<LogIndex>,
 }
 
 impl<D: Disk> Writer<D> {
@@ -53,13 +57,13 @@ impl<D: Disk> Writer<D> {
         jobs: mpsc::Receiver<WriteJob>,
         written: mpsc::Sender<Written>,
     ) -> Self {
-        Self { log, jobs, written, next: VecDeque::new() }
+        Self { log, jobs, written, next: VecDeque::new(), covered: None }
     }
 
     /// Runs until the queue is closed or the disk fails.
     pub(super) fn run(mut self) {
         let mut left_over = None;
-        while let Some(first) = self.next.pop_front().or_else(|| self.jobs.blocking_recv()) {
+        while let Some(first) = self.next_job() {
             let mut batch = WriteBatch::after(left_over.take());
             let mut next = Some(first);
             while let Some(job) = next.take() {
@@ -77,6 +81,17 @@ impl<D: Disk> Writer<D> {
         }
     }
 
+    /// Waits for a job, and compacts the log meanwhile. Returns `None` if the writer must end.
+    fn next_job(&mut self) -> Option<WriteJob> {
+        while self.covered.is_some() {
+            self.remove_segment().continue_value()?;
+            if !self.next.is_empty() || !self.jobs.is_empty() {
+                break;
+            }
+        }
+        self.next.pop_front().or_else(|| self.jobs.blocking_recv())
+    }
+
     fn write(&mut self, batch: WriteBatch) -> ControlFlow<()> {
         let WriteBatch { entries, hard_state, snapshot, number, must_sync, is_mark, .. } = batch;
         let mut took = None;
@@ -89,16 +104,24 @@ impl<D: Disk> Writer<D> {
 
         match snapshot.filter(|_| is_mark) {
             None => self.send(Written::Persisted { number, took, log_len: self.log.len_bytes() }),
-            Some(snapshot) => self.compact(snapshot),
+            Some(snapshot) => self.finish_mark(snapshot),
         }
     }
 
-    /// Removes the log entries covered by a marked snapshot.
-    fn compact(&mut self, snapshot: SnapshotMetadata) -> ControlFlow<()> {
-        match self.log.compact(snapshot.index) {
-            Ok(_) => self.send(Written::Marked(snapshot)),
-            Err(error) => self.fail(error),
+    fn finish_mark(&mut self, snapshot: SnapshotMetadata) -> ControlFlow<()> {
+        self.covered = Some(snapshot.index);
+        self.send(Written::Marked(snapshot))
+    }
+
+    /// Removes the oldest segment if a mark covers it.
+    fn remove_segment(&mut self) -> ControlFlow<()> {
+        let Some(index) = self.covered else { return ControlFlow::Continue(()) };
+        match self.log.remove_oldest(index) {
+            Ok(true) => {}
+            Ok(false) => self.covered = None,
+            Err(error) => return self.fail(error),
         }
+        ControlFlow::Continue(())
     }
 
     /// Appends a batch, and retries while the disk is full.
@@ -117,7 +140,9 @@ impl<D: Disk> Writer<D> {
                     if self.written.is_closed() {
                         return ControlFlow::Break(());
                     }
-                    if !self.mark_ahead()? {
+                    if self.covered.is_some() {
+                        self.remove_segment()?;
+                    } else if !self.mark_ahead()? {
                         thread::sleep(DISK_FULL_PAUSE);
                     }
                 }
@@ -150,7 +175,7 @@ impl<D: Disk> Writer<D> {
         match self.log.append(Batch { snapshot: Some(&snapshot), ..Batch::default() }) {
             Ok(()) => {
                 self.next.remove(place);
-                self.compact(snapshot)?;
+                self.finish_mark(snapshot)?;
                 ControlFlow::Continue(true)
             }
             Err(error) if error.is_retryable() => ControlFlow::Continue(false),

@@ -11,6 +11,7 @@ use std::io::{self, Seek as _, SeekFrom, Write as _};
 #[cfg(unix)]
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::thread::{self, JoinHandle};
 
 use super::{Disk, is_full};
 
@@ -64,6 +65,8 @@ pub struct FsDisk {
     /// Directory handle, used for syncs.
     directory: File,
     tail: Option<Tail>,
+    /// The thread that frees the space of the last removed file.
+    freeing: Option<JoinHandle<()>>,
     /// Holds the directory lock.
     _lock: File,
 }
@@ -166,7 +169,7 @@ impl FsDisk {
         take(&lock, &path, lock_path)?;
         let directory =
             File::open(&path).map_err(|source| DirectoryError::Open { path: path.clone(), source })?;
-        Ok(Self { path, directory, tail: None, _lock: lock })
+        Ok(Self { path, directory, tail: None, freeing: None, _lock: lock })
     }
 
     /// Resolves a file's path. A name that escapes the directory is a bug in this crate.
@@ -199,6 +202,21 @@ impl FsDisk {
 
     fn forget(&mut self, name: &str) {
         self.tail.take_if(|tail| tail.name == name);
+    }
+
+    /// Frees a removed file on another thread. The file system does that when the last handle is closed, and
+    /// takes about 20 ms for a segment.
+    fn free_later(&mut self, file: File) {
+        let previous = self.freeing.take();
+        let free = move || {
+            if let Some(previous) = previous {
+                previous.join().ok();
+            }
+            drop(file);
+        };
+
+        // Without a thread, the file is closed here.
+        self.freeing = thread::Builder::new().name("raft-log-free".to_owned()).spawn(free).ok();
     }
 }
 
@@ -258,7 +276,11 @@ impl Disk for FsDisk {
 
     fn remove(&mut self, name: &str) -> io::Result<()> {
         self.forget(name);
-        fs::remove_file(self.place(name)?)
+        let path = self.place(name)?;
+        let file = File::open(&path)?;
+        fs::remove_file(path)?;
+        self.free_later(file);
+        Ok(())
     }
 
     fn rename(&mut self, from: &str, to: &str) -> io::Result<()> {

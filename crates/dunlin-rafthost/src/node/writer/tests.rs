@@ -62,6 +62,29 @@ fn on_a_full_disk_a_snapshot_is_recorded_before_the_waiting_write() {
 }
 
 #[test]
+fn a_write_after_a_snapshot_waits_for_the_removal_of_at_most_one_segment() {
+    let (disk, identity) = (MemDisk::default(), Identity { cluster_id: 1, member_id: 2 });
+    let (mut log, _) =
+        Log::open(disk.clone(), identity, LogConfig::default().with_segment_len(1_000)).unwrap();
+    for index in 1..=10 {
+        let entries = [Entry { index, term: 1, data: vec![7; 1_000].into(), ..Entry::default() }];
+        log.append(Batch { entries: &entries, ..Batch::default() }).unwrap();
+    }
+
+    let (jobs, queue) = mpsc::channel(16);
+    let (tell, mut written) = mpsc::channel(16);
+    let snapshot = SnapshotMetadata { index: 10, term: 1, ..SnapshotMetadata::default() };
+    jobs.blocking_send(WriteJob::Mark(snapshot)).unwrap();
+    jobs.blocking_send(step(11, 10)).unwrap();
+    drop(jobs);
+    Writer::new(log, queue, tell).run();
+
+    assert!(matches!(written.blocking_recv(), Some(Written::Marked(_))));
+    assert!(matches!(written.blocking_recv(), Some(Written::Persisted { log_len: 9_000.., .. })));
+    assert_eq!(disk.list().unwrap().len(), 1, "the others are removed once it is idle");
+}
+
+#[test]
 fn a_failed_disk_ends_the_writer_with_its_cause() {
     let (disk, jobs, mut written) = start();
     disk.fail_all_after(0);
