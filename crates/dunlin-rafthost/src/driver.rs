@@ -140,6 +140,8 @@ pub struct Driver<C> {
     delayed: Vec<Message>,
     /// Whether the disk or state machine is so far behind that a leader must stop proposing.
     is_behind: bool,
+    /// Whether a leader may hold new commands back, so that more share a batch.
+    is_batching: bool,
     /// The configuration after each change since the last snapshot, keyed by the change's index.
     conf_states: BTreeMap<u64, ConfState>,
     ready_reads: Vec<RequestId>,
@@ -177,6 +179,7 @@ impl<C: RaftCore> Driver<C> {
             persisted: 0,
             delayed: Vec::new(),
             is_behind: false,
+            is_batching: false,
             conf_states: BTreeMap::from([(snapshot.index, snapshot.conf_state.clone())]),
             ready_reads: Vec::new(),
             forwarded: Vec::new(),

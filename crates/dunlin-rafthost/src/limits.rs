@@ -29,6 +29,16 @@ pub const CHANGE_PAUSE: Duration = Duration::from_millis(10);
 /// heartbeats to respond to a new leader.
 pub const CHANGE_QUORUM_WAIT: Duration = Duration::from_secs(1);
 
+/// The longest time for which a leader holds new commands back while earlier ones are uncommitted. A commit
+/// on a local network takes less, and a slower one is not worth the wait.
+pub(crate) const BATCH_DELAY_MAX: Duration = Duration::from_millis(3);
+
+/// A leader with fewer uncommitted entries holds no command back. Its load is too low to gain from that.
+pub(crate) const BATCH_UNCOMMITTED_MIN: u64 = 8;
+
+/// This many commands make a batch that is worth a write of its own, so a leader doesn't hold them back.
+pub(crate) const BATCH_COUNT: usize = 256;
+
 /// Maximum number of pending reads per member.
 pub const READS_MAX: usize = 65_536;
 

@@ -16,7 +16,9 @@ impl<C: RaftCore> Driver<C> {
         }
 
         let new_status = self.take_status();
-        self.propose_waiting();
+        if !self.holds_commands() {
+            self.propose_waiting();
+        }
         let ready = self.poll_core();
 
         let mut step = Step {

@@ -66,6 +66,10 @@ impl Proposals {
         }
     }
 
+    pub(super) fn waiting_count(&self) -> usize {
+        self.waiting.len()
+    }
+
     /// Returns the next batch: either application entries up to [`PROPOSED_LEN_MAX`], or a single membership
     /// change.
     pub(super) fn next_waiting(&self) -> Vec<(RequestId, &Proposal)> {

@@ -1,7 +1,8 @@
 //! Passes queued proposals to the core: first those that other members have forwarded, then the local ones.
 //!
 //! Proposals that arrived since the last step are batched, because each proposal triggers an append to every
-//! follower.
+//! follower. Under load, a leader also holds new commands back until its previous batch is committed. They
+//! would mostly wait for the members' current syncs anyway, and now share the next messages and syncs.
 
 use std::time::SystemTime;
 
@@ -10,9 +11,25 @@ use dunlin_rafthttp::raftpb::EntryType;
 use super::stamp::stamped;
 use super::{Driver, RequestId, change, leads};
 use crate::consensus::RaftCore;
-use crate::limits::{PROPOSALS_LEN_MAX, PROPOSALS_MAX};
+use crate::limits::{BATCH_COUNT, BATCH_UNCOMMITTED_MIN, PROPOSALS_LEN_MAX, PROPOSALS_MAX};
 
 impl<C: RaftCore> Driver<C> {
+    /// Lets a leader hold new commands back while many entries are uncommitted. The caller limits how long.
+    pub(crate) const fn set_batching(&mut self, is_batching: bool) {
+        self.is_batching = is_batching;
+    }
+
+    /// Whether commands are being held back.
+    pub(crate) fn holds_commands(&self) -> bool {
+        let count = self.forwarded.len() + self.proposals.waiting_count();
+        if !self.is_batching || !(1..BATCH_COUNT).contains(&count) {
+            return false;
+        }
+
+        let status = self.core.look();
+        leads(&status) && status.last_index - status.committed >= BATCH_UNCOMMITTED_MIN
+    }
+
     /// Proposes everything in the queues, unless there is no leader or this one is behind.
     pub(super) fn propose_waiting(&mut self) {
         let status = self.core.look();

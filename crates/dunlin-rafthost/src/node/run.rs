@@ -95,6 +95,8 @@ pub(super) struct Runner<M: Machine> {
     /// Last applied index for which the state's subscribers were woken.
     announced_applied: Cell<u64>,
     sync_took: Duration,
+    /// Until when a leader may hold new commands back for the commit of its last batch.
+    pub(super) batch_deadline: Instant,
     /// Size of the log on disk, in bytes.
     log_len: u64,
     health: Health,
@@ -164,6 +166,7 @@ impl<M: Machine> Runner<M> {
             applied_at_tick: 0,
             announced_applied: Cell::new(0),
             sync_took: Duration::ZERO,
+            batch_deadline: Instant::now(),
             log_len,
             health: Health::Running,
             stall: None,
@@ -230,6 +233,7 @@ impl<M: Machine> Runner<M> {
                 tick.set(sleep_until(self.ticks.next_timeout()));
             }
 
+            let holds_commands = self.driver.holds_commands();
             let mut is_read = false;
             tokio::select! {
                 // Handle completed work before new work.
@@ -248,6 +252,7 @@ impl<M: Machine> Runner<M> {
                     is_read = true;
                     self.driver.handle_gathered();
                 }
+                () = sleep_until(self.batch_deadline), if holds_commands => {}
                 Some(result) = self.snapshot_written.recv() => self.handle_snapshot_written(result),
                 input = inbox.recv() => {
                     let Some(input) = input else { return Ok(()) };

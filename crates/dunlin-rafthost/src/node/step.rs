@@ -8,12 +8,13 @@ use std::time::SystemTime;
 
 use dunlin_rafthttp::raftpb::{Entry, Message, MessageType, SnapshotMetadata};
 use tokio::sync::mpsc::error::TrySendError;
+use tokio::time::Instant;
 
 use super::run::{End, Runner};
 use super::{Done, applier};
 use crate::consensus::{CoreStatus, Persist};
 use crate::driver::{RequestId, Step, WriteJob};
-use crate::limits::{BEHIND_LEN_MAX, STEPS_MAX};
+use crate::limits::{BATCH_DELAY_MAX, BEHIND_LEN_MAX, STEPS_MAX};
 use crate::machine::{Machine, Observer as _};
 
 /// Work to do once a write completes.
@@ -40,6 +41,7 @@ impl<M: Machine> Runner<M> {
         self.mark_snapshot();
         self.update_backpressure();
         self.set_time();
+        self.driver.set_batching(Instant::now() < self.batch_deadline);
 
         while self.to_write.capacity() > 1
             && let Some(step) = self.driver.poll()
@@ -133,6 +135,9 @@ impl<M: Machine> Runner<M> {
             self.reject(request, error.into());
         }
 
+        if !step.persist.entries.is_empty() {
+            self.batch_deadline = Instant::now() + BATCH_DELAY_MAX;
+        }
         if step.number > 0 {
             self.write(step.number, step.persist, step.messages_after)?;
         }

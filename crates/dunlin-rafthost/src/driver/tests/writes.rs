@@ -55,3 +55,28 @@ fn delayed_messages_are_limited() {
     driver.handle_persisted(number);
     assert_eq!(driver.poll().unwrap().messages.len(), HELD_MESSAGES_MAX);
 }
+
+#[test]
+fn a_leader_holds_commands_back_only_under_load_and_until_the_commit_or_the_deadline() {
+    let (mut group, leader) = Group::led(3);
+    let mut requests = 1..;
+    // Returns how many entries the leader appends.
+    let mut propose = |group: &mut Group, count| {
+        let before = group.driver(leader).status().last_index;
+        for request in requests.by_ref().take(count) {
+            group.driver(leader).handle_proposal(request, proposal("a")).unwrap();
+        }
+        let messages = group.member(leader).perform_steps();
+        group.in_flight.extend(messages);
+        group.driver(leader).status().last_index - before
+    };
+
+    group.driver(leader).set_batching(true);
+    assert_eq!([1, 7, 1].map(|count| propose(&mut group, count)), [1, 7, 0]);
+    group.settle();
+    assert_eq!(group.member(leader).applied.len(), 9);
+
+    assert_eq!([8, 255, 1, 1].map(|count| propose(&mut group, count)), [8, 0, 256, 0]);
+    group.driver(leader).set_batching(false);
+    assert_eq!(propose(&mut group, 0), 1);
+}
