@@ -28,6 +28,9 @@ use self::marks::Marked;
 pub(crate) const CHANGED: &str =
     "it would decode as another value, as an ambiguous `untagged` enum does, or `Some(None)` in a command";
 
+/// Room for the headers that a digest's length leaves out, in bytes. It suffices for most commands.
+const HEADERS_LEN: u64 = 16;
+
 /// How a sequence of bytes, such as a `Vec<u8>`, is stored, and whether `Some(None)` is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Format {
@@ -91,9 +94,22 @@ pub(crate) fn write(value: &impl Serialize, format: Format, output: impl Write) 
 
 /// Encodes a value, unless that takes more than `len_max` bytes.
 pub(crate) fn encode(value: &impl Serialize, format: Format, len_max: usize) -> Result<Vec<u8>, String> {
-    let mut output = Limited { bytes: Vec::with_capacity(64), len_max, is_full: false };
+    let mut bytes = Vec::new();
+    encode_into(value, format, len_max, &mut bytes)?;
+    Ok(bytes)
+}
+
+/// Like [`encode`], but replaces the contents of a buffer.
+pub(crate) fn encode_into(
+    value: &impl Serialize,
+    format: Format,
+    len_max: usize,
+    bytes: &mut Vec<u8>,
+) -> Result<(), String> {
+    bytes.clear();
+    let mut output = Limited { bytes, len_max, is_full: false };
     match write(value, format, &mut output) {
-        Ok(()) => Ok(output.bytes),
+        Ok(()) => Ok(()),
         Err(_) if output.is_full => Err(format!("it is over the limit of {len_max} bytes")),
         Err(reason) => Err(reason),
     }
@@ -116,7 +132,10 @@ pub(crate) fn encode_exactly<T: Serialize + DeserializeOwned>(
 ) -> Result<RoundTrip<T>, String> {
     let attempt = |format: Format| {
         let format = format.for_value(digest);
-        let bytes = encode(value, format, len_max)?;
+        let mut bytes =
+            Vec::with_capacity(usize::try_from(digest.len() + HEADERS_LEN).unwrap_or(0).min(len_max));
+        encode_into(value, format, len_max, &mut bytes)?;
+
         let decoded: T = decode(&bytes, format).map_err(|reason| format!("it would not decode: {reason}"))?;
         if digest.matches(&decoded)? {
             Ok(RoundTrip { bytes, format, decoded })
@@ -147,10 +166,21 @@ pub(crate) fn decode_state<T: Serialize + DeserializeOwned>(
     checksum: Option<u64>,
 ) -> Result<T, String> {
     let value = decode_unchecked(bytes, format)?;
-    if checksum.is_none() || checksum != Some(Digest::of_state(&value)?.content()) {
+    let is_whole = match checksum {
+        Some(checksum) => checksum == Digest::of_state(&value)?.content(),
+        None => encodes_as(&value, format, bytes),
+    };
+
+    if !is_whole {
         loss::check(bytes, &encode(&value, format, usize::MAX)?)?;
     }
     Ok(value)
+}
+
+/// Whether a value's encoding is exactly these bytes. That is the usual case, and needs no buffer.
+fn encodes_as(value: &impl Serialize, format: Format, bytes: &[u8]) -> bool {
+    let mut expected = Expected(bytes);
+    write(value, format, &mut expected).is_ok() && expected.0.is_empty()
 }
 
 pub(crate) fn decode_unchecked<T: DeserializeOwned>(bytes: &[u8], format: Format) -> Result<T, String> {
@@ -167,14 +197,28 @@ pub(crate) fn reload<T: Serialize + DeserializeOwned>(value: &T) -> Result<T, St
     decode_unchecked(&encode(value, Format::MarkedPlain, usize::MAX)?, Format::MarkedPlain)
 }
 
+/// The bytes that an encoding must continue with.
+struct Expected<'a>(&'a [u8]);
+
+impl Write for Expected<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 = self.0.strip_prefix(bytes).ok_or(io::ErrorKind::InvalidData)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// A buffer that stops an encoding once it is too long.
-struct Limited {
-    bytes: Vec<u8>,
+struct Limited<'a> {
+    bytes: &'a mut Vec<u8>,
     len_max: usize,
     is_full: bool,
 }
 
-impl Write for Limited {
+impl Write for Limited<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.is_full = bytes.len() > self.len_max - self.bytes.len();
         if self.is_full { Err(io::ErrorKind::FileTooLarge.into()) } else { self.bytes.write(bytes) }

@@ -30,6 +30,7 @@ use dunlin_rafthost::node::NewGroup;
 use dunlin_rafthost::roster::Roster;
 use dunlin_rafthttp::raftpb::LogIndex;
 use parking_lot::Mutex;
+use serde::Serialize;
 
 use self::envelope::Opened;
 pub(crate) use self::envelope::{Announcement, Encoded, Note, Probe};
@@ -55,6 +56,25 @@ pub struct Replicated<S: Replicable> {
     notices: Mutex<Vec<Notice<S>>>,
     /// Each [`Check`] holds a clone, so that only one runs at a time.
     checking: Arc<()>,
+    outputs: OutputEncoder,
+}
+
+/// Encodes the outputs that retries receive. Equal ones in a row, such as `()`, share their bytes.
+#[derive(Default)]
+struct OutputEncoder {
+    buffer: Vec<u8>,
+    last: Bytes,
+}
+
+impl OutputEncoder {
+    /// Returns `None` if the output is too large, or can't be encoded.
+    fn encode(&mut self, output: &impl Serialize) -> Option<Bytes> {
+        codec::encode_into(output, Format::MarkedPlain, REMEMBERED_ANSWER_LEN_MAX, &mut self.buffer).ok()?;
+        if self.last != self.buffer {
+            self.last = Bytes::copy_from_slice(&self.buffer);
+        }
+        Some(self.last.clone())
+    }
 }
 
 /// Everything but the program's state.
@@ -143,7 +163,13 @@ impl<S: StateMachine> Replicated<S> {
 
 impl<S: Replicable> Replicated<S> {
     fn new(backend: S::Backend, ledger: Ledger) -> Self {
-        Self { backend, ledger, notices: Mutex::default(), checking: Arc::default() }
+        Self {
+            backend,
+            ledger,
+            notices: Mutex::default(),
+            checking: Arc::default(),
+            outputs: OutputEncoder::default(),
+        }
     }
 
     /// Limits the number of remembered clients. All members of a group must use the same limit.
@@ -312,9 +338,7 @@ impl<S: Replicable> Machine for Replicated<S> {
         }
 
         for ((index, opened), output) in waiting.into_iter().zip(outputs) {
-            let encoded =
-                || Some(codec::encode(&output, Format::MarkedPlain, REMEMBERED_ANSWER_LEN_MAX).ok()?.into());
-            self.ledger.clients.set_outcome(opened.number.0, index, encoded);
+            self.ledger.clients.set_outcome(opened.number.0, index, || self.outputs.encode(&output));
             opened.outcome = Some(Outcome::Output(output));
         }
         Ok(())

@@ -178,8 +178,14 @@ impl<M: Machine> Applier<M> {
         self.shared.set_applied(unpublished.index);
 
         let mut waiting = self.shared.waiting.lock();
-        for (request, done) in unpublished.done.drain(..) {
-            waiting.complete(request, done);
+        let with_caller = |(request, done)| Some((waiting.take(request)?, done));
+        let awaited: Vec<_> = unpublished.done.drain(..).filter_map(with_caller).collect();
+        // A caller that wakes up takes this lock first.
+        drop(waiting);
+
+        for (caller, done) in awaited {
+            // The caller may stop waiting at the same moment.
+            caller.send(done).ok();
         }
     }
 

@@ -86,10 +86,15 @@ impl<O> Waiting<O> {
         std::mem::take(&mut self.forgotten)
     }
 
+    /// Removes a request, and returns where its outcome goes, unless its caller has stopped waiting.
+    pub(crate) fn take(&mut self, request: RequestId) -> Option<oneshot::Sender<Done<O>>> {
+        self.requests.remove(&request)
+    }
+
     /// Completes a request. Returns whether its caller was still waiting.
     pub(crate) fn complete(&mut self, request: RequestId, done: Done<O>) -> bool {
         // The caller may stop waiting at the same moment.
-        self.requests.remove(&request).is_some_and(|tell| tell.send(done).is_ok())
+        self.take(request).is_some_and(|tell| tell.send(done).is_ok())
     }
 
     /// Fails all pending requests with [`NodeError::Stopped`].
