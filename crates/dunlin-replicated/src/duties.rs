@@ -87,6 +87,7 @@ async fn announce<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64) {
     let reader = handle.clone();
     let stored =
         spawn_blocking(move || reader.change_machine(|machine| machine.stored_index())).await.unwrap_or(0);
+
     loop {
         if propose(handle, note.clone()).await.is_ok() {
             // The store's commands were committed before this announcement.
@@ -96,6 +97,7 @@ async fn announce<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64) {
                      changed, or is another group's, so replace this member"
                 ));
             }
+
             handle.observer().has_announced.store(true, Ordering::Relaxed);
             handle.observer().needs_check.notified().await;
         }

@@ -216,6 +216,7 @@ impl<S: Replicable> Group<S> {
     async fn look<R>(&self, running: &Running<S>, look: impl FnOnce(&S::State) -> R) -> Result<R> {
         let handle = &running.handle;
         let mut unlocked = None;
+
         while handle.check_running().is_ok() {
             // A command that fails stops the member before it releases the lock, so check again.
             if let Some(replicated) = handle.try_machine().filter(|_| handle.check_running().is_ok()) {
@@ -223,6 +224,7 @@ impl<S: Replicable> Group<S> {
                 let Some(state) = replicated.view() else { break };
                 return Ok(look(state));
             }
+
             match &mut unlocked {
                 None => unlocked = Some(handle.observer().unlocked.subscribe()),
                 Some(unlocked) => tokio::select! {
@@ -262,6 +264,7 @@ impl<S: Replicable> Group<S> {
                     true => format!("this member did not catch up within {:?}", self.timeout),
                     false => format!("no quorum responded within {:?}", self.timeout),
                 };
+
                 if let Health::Degraded(reason) = &status.health {
                     cause += &format!("; member {} is degraded: {reason}", status.id);
                 }

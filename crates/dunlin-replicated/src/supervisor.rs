@@ -177,6 +177,7 @@ impl<S: Replicable> Task<S> {
         let known = DirectoryIdentity::read(&setup.config.dir).ok().flatten();
         let id = known.map_or(setup.settings.id, |known| known.member.0);
         let build = spawn_blocking(duties::build_of::<S>);
+
         let error = match self.start(setup).await {
             Ok(Some(node)) => {
                 let running = Running {
@@ -193,6 +194,7 @@ impl<S: Replicable> Task<S> {
             )),
             Err(error) => Error::Stopped(format!("{context}: {}", error.explain(id, &cures))),
         };
+
         self.status.send_modify(|status| {
             status.health = Health::Stopped(error.to_string());
             status.leader = None;

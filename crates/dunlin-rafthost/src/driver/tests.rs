@@ -63,6 +63,7 @@ impl Member {
             out.extend(step.messages);
             self.snapshots_sent += step.snapshots.len();
             out.extend(step.snapshots);
+
             let installed = step.persist.snapshot.clone();
             if let Some(snapshot) = installed.clone() {
                 self.disk = Recovered { snapshot, ..Recovered::default() };
@@ -72,11 +73,13 @@ impl Member {
                 self.disk.entries.extend(step.persist.entries);
             }
             self.disk.hard_state = step.persist.hard_state.unwrap_or(self.disk.hard_state);
+
             self.driver.handle_persisted(step.number);
             if let Some(snapshot) = installed {
                 self.driver.handle_installed(&snapshot);
             }
             out.extend(step.messages_after);
+
             self.apply(&step.committed);
             self.reads.extend(step.reads);
             self.refused.extend(step.refused);
@@ -134,10 +137,12 @@ impl Group {
             for member in self.members.values_mut() {
                 self.in_flight.extend(member.perform_steps());
             }
+
             let messages = std::mem::take(&mut self.in_flight);
             if messages.is_empty() {
                 return;
             }
+
             for message in messages {
                 if self.cut.contains(&message.from) || self.cut.contains(&message.to) {
                     continue;
@@ -145,6 +150,7 @@ impl Group {
                 let Some(member) = self.members.get_mut(&message.to) else { continue };
                 let (from, is_snapshot) = (message.from, message.is(MessageType::Snap));
                 member.receive(message);
+
                 if is_snapshot {
                     let to = member.driver.status();
                     assert!(to.term > 0);
@@ -282,6 +288,7 @@ fn with_slow_commits_proposals_are_repeated_at_growing_intervals() {
     let before = group.driver(leader).status().last_index;
     group.cut.extend(group.others(leader));
     group.driver(leader).handle_proposal(1, proposal("slow")).unwrap();
+
     let (mut proposed, mut ticks) = (Vec::new(), 0);
     while ticks < 700 && leads(&group.driver(leader).status()) {
         group.member(leader).perform_steps();
@@ -292,13 +299,16 @@ fn with_slow_commits_proposals_are_repeated_at_growing_intervals() {
             let alive = Message { msg_type: answer, from, to: leader, term, ..Message::default() };
             group.member(leader).receive(alive);
         }
+
         let last = group.driver(leader).status().last_index;
         if last > before + proposed.len() as u64 {
             proposed.push(ticks);
         }
+
         group.driver(leader).handle_tick();
         ticks += 1;
     }
+
     assert_eq!(proposed, [0, 20, 60, 140, 300, 620]);
 }
 
@@ -329,6 +339,7 @@ fn a_read_waits_until_earlier_commits_are_applied() {
     group.driver(follower).handle_read(5).unwrap();
     let asked = group.member(follower).perform_steps();
     group.in_flight.extend(asked);
+
     for _ in 0..3 {
         // The follower receives everything but applies nothing.
         let ids = group.others(follower);
@@ -340,6 +351,7 @@ fn a_read_waits_until_earlier_commits_are_applied() {
             group.member(message.to).receive(message);
         }
     }
+
     let driver = group.driver(follower);
     let applied_before = driver.applied();
     while let Some(step) = driver.poll() {
@@ -351,6 +363,7 @@ fn a_read_waits_until_earlier_commits_are_applied() {
             return;
         }
     }
+
     // All of it was applied before the request.
     assert_eq!(applied_before, driver.status().committed);
 }
@@ -407,14 +420,17 @@ fn a_follower_that_needs_compacted_entries_gets_a_snapshot() {
         group.propose(leader, 1, data);
         group.driver(leader).handle_forgotten(1);
     }
+
     let index = group.driver(leader).applied();
     let snapshot = group.driver(leader).snapshot_at(index).unwrap();
     assert_eq!(snapshot.conf_state.voters, [1, 2, 3]);
     group.driver(leader).handle_snapshot_taken(snapshot.clone(), 1);
+
     group.cut.clear();
     group.tick(20);
     assert_eq!(group.members[&leader].snapshots_sent, 1);
     assert_eq!(group.members[&behind].disk.snapshot, snapshot);
+
     group.propose(leader, 2, "after");
     group.tick(2);
     assert_eq!(group.members[&behind].applied, ["after"], "the rest is in the snapshot");
@@ -433,6 +449,7 @@ fn a_single_voter_sends_no_message_of_a_term_that_is_not_durable() {
 
     // The disk completes one write per tick.
     let (mut writes, mut written, mut sent) = (VecDeque::new(), 1, Vec::new());
+
     for _ in 0..60 {
         member.driver.handle_tick();
         while let Some(step) = member.driver.poll() {
@@ -444,12 +461,14 @@ fn a_single_voter_sends_no_message_of_a_term_that_is_not_durable() {
                 writes.push_back((step.number, term, step.messages_after));
             }
         }
+
         if let Some((number, term, messages_after)) = writes.pop_front() {
             written = written.max(term);
             sent.extend(messages_after);
             member.driver.handle_persisted(number);
         }
     }
+
     let look = member.driver.status();
     assert!(leads(&look) && look.term > 1);
     assert!(sent.iter().any(|message| message.is(MessageType::App) && message.term == look.term));

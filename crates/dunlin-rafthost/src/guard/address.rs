@@ -71,6 +71,7 @@ mod tests {
             ("http://voter-3:7001", "voter-3.example:7001", Compared::Unknown),
             ("memory", "10.0.0.3:7001", Compared::Unknown),
         ];
+
         for (one, other, expected) in rows {
             assert_eq!((compare(one, other), compare(other, one)), (expected, expected), "{one} {other}");
         }

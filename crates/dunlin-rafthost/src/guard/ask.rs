@@ -195,6 +195,7 @@ pub async fn ask_until_decided<P: Peers>(
     };
     let is_founder = |id: u64| settings.voters.iter().any(|voter| voter.id == id);
     let knows_peers = !is_joining && settings.voters.len() > 1;
+
     let mut asking = FuturesUnordered::new();
     let mut survey = Survey::default();
     let mut has_waited = false;
@@ -205,6 +206,7 @@ pub async fn ask_until_decided<P: Peers>(
                 asking.push(ask(member.id, peers.connect(member), true));
             }
         }
+
         let elapsed = begin.elapsed();
         let had_waited = std::mem::replace(&mut has_waited, elapsed >= VOTERS_ANSWER_TIME);
         let has_heard_all = elapsed >= patience.listen && survey.is_complete();
@@ -219,6 +221,7 @@ pub async fn ask_until_decided<P: Peers>(
             decision if has_heard_all || patience.listen.is_zero() => return Ok(decision),
             _ => {}
         }
+
         if has_heard_all && is_lenient && survey.has_unsupported {
             return Ok(as_configured(settings));
         }
@@ -230,6 +233,7 @@ pub async fn ask_until_decided<P: Peers>(
             let state = survey.explain(settings);
             tracing::info!(voter = id, state, "the voter's directory is empty; waiting for other voters");
         }
+
         if patience.limit.is_some_and(|limit| elapsed >= limit) {
             return Err(survey.silent());
         }

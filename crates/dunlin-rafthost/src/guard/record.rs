@@ -100,6 +100,7 @@ mod tests {
                     Next::Refused => panic!("no voter was started twice"),
                 }
             }
+
             if is_settled {
                 return claims;
             }

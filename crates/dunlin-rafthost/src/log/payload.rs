@@ -77,6 +77,7 @@ mod tests {
         let snapshot = SnapshotMetadata { index: 1, term: 1, ..SnapshotMetadata::default() };
         let start = Start { cluster_id: 7, member_id: 8, ..Start::default() };
         let batch = Batch { entries: &entries, hard_state, snapshot: Some(&snapshot) };
+
         let mut out = Vec::new();
         encode(&batch, true, Some(&start), &mut out);
         let payload = Payload {
@@ -87,6 +88,7 @@ mod tests {
             start: Some(start),
         };
         assert_eq!(out, payload.encode_to_vec());
+
         let mut out = Vec::new();
         encode(&Batch::default(), false, None, &mut out);
         assert_eq!(out, Payload::default().encode_to_vec());

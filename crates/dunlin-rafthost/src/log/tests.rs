@@ -83,6 +83,7 @@ impl Written {
 fn script() -> Vec<Written> {
     let mut zeros = Written::entries(6..8, 1, 0);
     zeros.entries[0].data = vec![0; 1200].into();
+
     vec![
         Written::default().voted(1, 7, 0),
         Written::entries(1..3, 1, 40),
@@ -202,6 +203,7 @@ fn an_invalid_batch_changes_nothing_and_the_log_remains_usable() {
     let disk = written(&before);
     let (mut log, recovered) = open(&disk).unwrap();
     let calls = disk.call_count();
+
     let mut hole = Written::entries(6..9, 1, 10);
     hole.entries.remove(1);
     let cases = [
@@ -214,12 +216,14 @@ fn an_invalid_batch_changes_nothing_and_the_log_remains_usable() {
             BatchError::Covered { index: 9, mark: 9 },
         ),
     ];
+
     for (written, expected) in cases {
         match written.write(&mut log) {
             Err(LogError::Batch(error)) => assert_eq!(error, expected),
             other => panic!("{expected:?}: {other:?}"),
         }
     }
+
     log.append(Batch::default()).unwrap();
     assert_eq!(disk.call_count(), calls, "something was written");
     assert_eq!(open(&disk).unwrap().1, recovered);
@@ -260,17 +264,21 @@ fn compaction_removes_the_segments_that_a_mark_covers_and_no_other() {
         Written::entries(7..10, 1, 300),
         Written::entries(10..11, 1, 300),
     ]);
+
     let (mut log, _) = open(&disk).unwrap();
     let (segment_count, len_bytes) = (log.segment_count(), log.len_bytes());
     assert_eq!(segment_count, 4);
+
     assert_eq!(log.compact(9).unwrap(), 0, "no mark is in force");
     Written::mark(8, 1).write(&mut log).unwrap();
     assert_eq!(log.compact(5).unwrap(), 1);
     assert_eq!(log.compact(20).unwrap(), 1, "entry 9 is needed");
     assert_eq!((log.segment_count(), files(&disk).len()), (2, 2));
     assert!(log.len_bytes() < len_bytes);
+
     let recovered = open(&disk).unwrap().1;
     assert_eq!((recovered.snapshot, recovered.entries), (mark(8, 1), entries(9..11, 1, 300)));
+
     Written::mark(10, 1).write(&mut log).unwrap();
     assert_eq!(log.compact(10).unwrap(), 1);
     assert_eq!(open(&disk).unwrap().1.entries, []);

@@ -53,6 +53,7 @@ impl Outcomes {
     ) {
         let mut outcome = OutcomeGuard { outcomes: self.clone(), to: message.to, has_arrived: false };
         let transport = transport.clone();
+
         tokio::spawn(async move {
             match database.await {
                 Ok((database, database_len)) => {
@@ -94,11 +95,13 @@ impl<M: Machine> Runner<M> {
                 drop(machine);
                 export(&mut image, &mut BlockingPipe(pipe))
             };
+
             // The peer rejects an image without its trailer.
             if let Err(error) = export() {
                 tracing::warn!(%error, index, "cannot stream the state to a member");
             }
         });
+
         let database: Database = Box::pin(database);
         self.outcomes.send(
             message,
@@ -163,12 +166,14 @@ mod tests {
         let transport =
             Transport::builder(MemberId(1), ClusterId(1)).plain_text().start(IgnoringRaft).unwrap();
         let outcomes = Outcomes::default();
+
         // The transport knows neither peer, and the second snapshot has no file.
         for (to, index) in [(2, 5), (3, 6)] {
             let mut message = Message { msg_type: MessageType::Snap.into(), to, ..Message::default() };
             message.snapshot.metadata.index = index;
             outcomes.send(message, &transport, open(snapshots.path(index)));
         }
+
         let mut known = BTreeMap::new();
         while known.len() < 2 {
             known.extend(outcomes.take());

@@ -141,6 +141,7 @@ impl Members {
 
     fn apply_step(&mut self, change_type: ConfChangeType, id: MemberId, context: &Bytes) {
         let known = self.members.remove(&id);
+
         match change_type {
             ConfChangeType::AddNode | ConfChangeType::AddLearnerNode => {
                 let is_learner = change_type == ConfChangeType::AddLearnerNode;

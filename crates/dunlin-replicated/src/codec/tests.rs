@@ -354,6 +354,7 @@ mod generations {
 
     pub(super) fn draw(rng: &mut fastrand::Rng) -> After {
         let fee = rng.bool().then(|| rng.u8(..2));
+
         match rng.u8(..12) {
             0 => After::Added,
             1 => After::Internal(InternalAfter::A { fee }),

@@ -127,6 +127,7 @@ impl<S: Replicable> Group<S> {
             if id == running.handle.id().0 {
                 return Err(Setback::Refused("a member can't replace itself; ask another one".to_owned()));
             }
+
             let roster = running.handle.roster();
             if let Some((successor, place)) = *planned.lock()
                 && roster.is_removed(id)
@@ -134,9 +135,11 @@ impl<S: Replicable> Group<S> {
             {
                 return Ok(successor);
             }
+
             if !roster.is_removed(id) {
                 running.prepare_to_remove(id, deadline).await?;
             }
+
             let wants_vote = roster.member(id).is_none_or(|lost| Role::of(lost) != Role::Learner);
             match roster.replacement(id, Vec::new(), wants_vote) {
                 Ok((successor, changes)) => {
@@ -150,6 +153,7 @@ impl<S: Replicable> Group<S> {
                 Err(error) => Err(Setback::Refused(error.to_string())),
             }
         };
+
         self.change(&format!("replace member {id}"), replace).await
     }
 
@@ -196,6 +200,7 @@ impl<S: Replicable> Group<S> {
     {
         let deadline = self.deadline();
         let mut may_have_effect = false;
+
         loop {
             let error = match self.caught_up(operation, deadline).await {
                 Err(error) => error,
@@ -220,6 +225,7 @@ impl<S: Replicable> Group<S> {
                     Err(Setback::Refused(reason)) => Error::Rejected(format!("cannot {operation}: {reason}")),
                 },
             };
+
             return Err(if may_have_effect { Error::OutcomeUnknown(error.to_string()) } else { error });
         }
     }

@@ -208,6 +208,7 @@ impl<S: Subject> World<S> {
         let place = self.rng.usize(..3);
         let count = self.rng.usize(1..12);
         let member = &mut self.members[place];
+
         match self.rng.u8(..20) {
             0 => self.note(Note::Check(())),
             1 | 2 => self.vote(place),

@@ -209,6 +209,7 @@ impl World<'_> {
     fn step(&mut self) {
         let place = self.rng.usize(..3);
         let Member { build, is_up, .. } = self.members[place];
+
         match self.rng.u8(..60) {
             0 => self.start(place, NEW),
             1 | 2 => self.members[place].is_up = false,

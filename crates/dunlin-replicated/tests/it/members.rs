@@ -73,6 +73,7 @@ async fn invalid_changes_are_rejected_with_the_reason() {
         (member.replace_member(1).await.map(drop), "can't replace itself"),
         (member.transfer_leadership(9).await, "it is no voter"),
     ];
+
     for (result, expected) in rows {
         let reason = rejection(result);
         assert!(reason.contains(expected), "{reason}");

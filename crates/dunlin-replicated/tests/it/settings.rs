@@ -85,6 +85,7 @@ async fn a_wrong_setting_is_named_before_the_directory_is_created() {
         (site.builder(1).tick(Duration::ZERO), "the tick must be at least 1ms"),
         (site.builder(1).listen(taken.local_addr().unwrap()), "cannot listen on 127.0.0.1:"),
     ];
+
     for (builder, expected) in rows {
         let cause = failure(builder).await;
         assert!(cause.starts_with("cannot start member ") && cause.contains(expected), "{cause}");

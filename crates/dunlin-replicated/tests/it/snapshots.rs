@@ -23,6 +23,7 @@ async fn throttle(listener: TcpListener, target: SocketAddr) {
                 }
                 std::io::Result::Ok(())
             };
+
             tokio::select! {
                 sent = slowly => sent,
                 received = tokio::io::copy(&mut from_far, &mut to_near) => received.map(drop),

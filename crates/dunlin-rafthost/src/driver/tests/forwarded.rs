@@ -55,6 +55,7 @@ fn the_leader_refuses_invalid_forwarded_changes_without_proposing_them() {
     let (mut group, leader) = Group::led(3);
     let [asked, gone] = group.others(leader)[..] else { panic!() };
     ask(&mut group, asked, AddLearnerNode, 4).unwrap();
+
     let last_index = group.driver(leader).status().last_index;
     ask(&mut group, asked, AddNode, 4).unwrap();
     let behind = group.member(leader).refused_forwarded.pop();
@@ -62,6 +63,7 @@ fn the_leader_refuses_invalid_forwarded_changes_without_proposing_them() {
         matches!(behind, Some(ForwardedChangeError::Change(ChangeError::Behind { id: 4, .. }))),
         "{behind:?}"
     );
+
     group.cut.insert(gone);
     group.tick(25);
     ask(&mut group, asked, RemoveNode, asked).unwrap();
@@ -70,6 +72,7 @@ fn the_leader_refuses_invalid_forwarded_changes_without_proposing_them() {
         matches!(quorum, Some(ForwardedChangeError::Change(ChangeError::Quorum { active: 1, .. }))),
         "{quorum:?}"
     );
+
     assert_eq!(group.driver(leader).status().last_index, last_index);
     assert_eq!(voters(&mut group, leader), [1, 2, 3]);
 }
@@ -86,12 +89,14 @@ fn a_leader_validates_forwarded_changes_one_by_one_against_its_state() {
         let msg_type = MessageType::Prop.into();
         Message { msg_type, from, to: leader, entries, ..Message::default() }
     };
+
     let driver = group.driver(leader);
     let removed = MemberError::Removed { id: 4 };
     let refused = driver.handle_message(forwarded(vec![change.clone(), command]), |_| Err(removed));
     assert_eq!(refused, Err(ForwardedChangeError::Member(removed)));
     let refused = driver.handle_message(forwarded(vec![unreadable]), |_| Ok(()));
     assert_eq!(refused, Err(ForwardedChangeError::Unreadable));
+
     driver.handle_message(forwarded(vec![change]), |_| Ok(())).unwrap();
     group.tick(2);
     assert!(group.members.values().all(|member| member.applied == ["beside"]));
@@ -110,9 +115,11 @@ fn a_forwarded_change_waits_for_the_one_in_progress_and_is_validated_after_it() 
     let entries = vec![entry((AddLearnerNode, 4)), entry((RemoveNode, 4)), entry((AddLearnerNode, 4))];
     let msg_type = MessageType::Prop.into();
     let message = Message { msg_type, from: follower, to: leader, entries, ..Message::default() };
+
     let driver = group.driver(leader);
     driver.handle_message(message, |_| Ok(())).unwrap();
     assert!(driver.take_forwarded_changes().is_none());
+
     let removed = MemberError::Removed { id: 4 };
     for (turn, learners) in [vec![4], vec![]].into_iter().enumerate() {
         group.tick(2);
@@ -122,6 +129,7 @@ fn a_forwarded_change_waits_for_the_one_in_progress_and_is_validated_after_it() 
         let taken = driver.handle_message(message, |_| if turn == 1 { Err(removed) } else { Ok(()) });
         assert_eq!(taken, if turn == 1 { Err(ForwardedChangeError::Member(removed)) } else { Ok(()) });
     }
+
     assert!(group.driver(leader).take_forwarded_changes().is_none());
 }
 

@@ -123,11 +123,13 @@ fn a_leader_without_a_vote_steps_down_and_answers_no_reads() {
     let (mut group, leader) = Group::led(3);
     let [learner, voter] = group.others(leader)[..] else { panic!() };
     group.change(leader, ConfChangeType::AddLearnerNode, learner).unwrap();
+
     // Our leader would reject this change, but a leader running another implementation may have proposed it.
     let (_, proposal) = change_entry(ConfChangeType::AddLearnerNode, leader);
     group.driver(leader).core.propose(proposal.entry_type, proposal.data).unwrap();
     group.settle();
     group.tick(2);
+
     group.cut.insert(voter);
     group.driver(leader).handle_read(77).unwrap();
     group.driver(learner).handle_read(78).unwrap();
@@ -137,6 +139,7 @@ fn a_leader_without_a_vote_steps_down_and_answers_no_reads() {
         group.members.values().all(|member| member.reads.is_empty()),
         "the remaining voter was not asked"
     );
+
     group.cut.clear();
     assert_eq!(group.wait_for_leader(), voter);
     group.tick(5);
@@ -150,6 +153,7 @@ fn a_leader_without_a_vote_steps_down_and_answers_no_reads() {
 fn a_change_that_a_snapshot_contains_is_not_applied_again() {
     let mut member = Member::new(2, Recovered::bootstrap((1..=3).map(|id| (id, Bytes::new()))));
     member.perform_steps();
+
     let driver = &mut member.driver;
     let (change, Proposal { entry_type, data, .. }) = change_entry(ConfChangeType::AddLearnerNode, 4);
     let added = Entry { entry_type: entry_type.into(), term: 2, index: 4, data };
@@ -163,12 +167,14 @@ fn a_change_that_a_snapshot_contains_is_not_applied_again() {
     let append =
         Message { log_term: 1, index: 3, entries: vec![added], commit: 4, ..message(MessageType::App) };
     driver.handle_message(append, |_| Ok(())).unwrap();
+
     let mut handed_out = 0;
     while let Some(step) = driver.poll() {
         driver.handle_persisted(step.number);
         handed_out = step.committed.last().map_or(handed_out, |entry| entry.index);
     }
     assert_eq!(handed_out, 4);
+
     // Before the change is applied, the leader sends a snapshot in which the learner has already been
     // removed.
     let mut snapshot = message(MessageType::Snap);
@@ -176,8 +182,10 @@ fn a_change_that_a_snapshot_contains_is_not_applied_again() {
     snapshot.snapshot.metadata = SnapshotMetadata { index: 50, term: 2, conf_state };
     let metadata = snapshot.snapshot.metadata.clone();
     driver.handle_message(snapshot, |_| Ok(())).unwrap();
+
     driver.handle_applied(4, vec![AppliedChange { index: 4, change, is_rafts: true }]);
     assert_eq!(driver.snapshot_at(4), None, "and there is no snapshot at its index");
+
     let step = driver.poll().unwrap();
     driver.handle_persisted(step.number);
     driver.handle_installed(&metadata);
@@ -202,12 +210,15 @@ fn a_committed_change_is_synced_and_a_leader_cannot_leave_a_group_of_two() {
     let other = group.others(leader)[0];
     let refused = group.change(leader, ConfChangeType::RemoveNode, leader);
     assert_eq!(refused, Err(ChangeError::LeavesOne { id: leader }));
+
     let (change, proposal) = change_entry(ConfChangeType::RemoveNode, other);
     group.driver(leader).handle_change(1, (&change, proposal)).unwrap();
+
     let mut is_synced = None;
     for _ in 0..20 {
         let said = group.member(other).perform_steps();
         said.into_iter().for_each(|message| group.member(leader).receive(message));
+
         let mut heard = Vec::new();
         let driver = group.driver(leader);
         while let Some(step) = driver.poll() {
@@ -220,5 +231,6 @@ fn a_committed_change_is_synced_and_a_leader_cannot_leave_a_group_of_two() {
         }
         heard.into_iter().for_each(|message| group.member(other).receive(message));
     }
+
     assert_eq!(is_synced, Some(true));
 }

@@ -88,6 +88,7 @@ fn a_member_stops_when_a_leader_that_an_old_copy_has_elected_lacks_its_committed
 fn histories_that_differ_within_one_term_are_told_apart_by_their_data() {
     let (mut group, _) = Group::led(3);
     let copies: Vec<_> = (1..=3).map(|id| (id, group.member(id).disk.clone())).collect();
+
     // The same elections take place twice.
     let run = |group: &mut Group, data| {
         copies.iter().for_each(|(id, copy)| group.start_from(*id, copy.clone()));
@@ -97,9 +98,11 @@ fn histories_that_differ_within_one_term_are_told_apart_by_their_data() {
         group.write(leader, data);
         (leader, late, group.member(late).disk.clone())
     };
+
     let (leader, late, newest) = run(&mut group, "first");
     assert_eq!(run(&mut group, "second").0, leader);
     assert_eq!(group.driver(leader).status().term, newest.hard_state.term);
+
     group.start_from(late, newest);
     group.driver(leader).handle_unreachable(late);
     group.cut.clear();

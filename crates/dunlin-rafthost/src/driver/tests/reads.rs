@@ -51,6 +51,7 @@ fn requests_for_a_read_index_during_a_round_share_the_next_round() {
     for id in &followers {
         group.driver(*id).handle_read(10).unwrap();
     }
+
     let mut heartbeats = 0;
     while heartbeats == 0 || !group.in_flight.is_empty() {
         for message in std::mem::take(&mut group.in_flight) {
@@ -61,6 +62,7 @@ fn requests_for_a_read_index_during_a_round_share_the_next_round() {
             group.in_flight.extend(member.perform_steps());
         }
     }
+
     assert!(followers.iter().all(|id| group.members[id].reads == [10]));
     assert_eq!(
         heartbeats,

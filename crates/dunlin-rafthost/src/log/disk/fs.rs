@@ -341,15 +341,18 @@ mod tests {
         disk.append("b", b"there").unwrap();
         disk.append("a", b" you").unwrap();
         disk.sync("a").unwrap();
+
         disk.truncate("a", 5).unwrap();
         disk.append("a", b"!").unwrap();
         disk.sync("a").unwrap();
         disk.rewrite("a", 1, b"ello").unwrap();
         disk.sync("a").unwrap();
+
         disk.rename("a", "c").unwrap();
         disk.append("c", b"!").unwrap();
         disk.remove("b").unwrap();
         disk.sync_directory().unwrap();
+
         assert_eq!(disk.list().unwrap(), ["c"]);
         assert_eq!(disk.read("c").unwrap(), b"hello!!");
         assert_eq!(disk.create("c").unwrap_err().kind(), io::ErrorKind::AlreadyExists);

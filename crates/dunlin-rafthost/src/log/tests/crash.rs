@@ -53,6 +53,7 @@ fn crashes(disk: &MemDisk, step: usize) -> Vec<MemDisk> {
         }
         Fate::Kept
     });
+
     let mut found = vec![kept];
     let (synced_len, len) = bytes.unwrap_or_default();
     for of_bytes in fates(synced_len, len, step) {
@@ -116,6 +117,7 @@ fn a_crash_of_the_process_alone_loses_nothing() {
 fn crash_while_opening_after_a_crash_loses_nothing_acknowledged() {
     let script = script();
     let mut tried = 0;
+
     for calls in 0..=call_count(&script) {
         let (disk, acknowledged, attempted) = run_until(calls, &script);
         for torn in crashes(&disk, 100) {
@@ -133,6 +135,7 @@ fn crash_while_opening_after_a_crash_loses_nothing_acknowledged() {
             }
         }
     }
+
     println!("{tried} crashes while opening");
     assert!(tried > 2_000, "{tried}");
 }
@@ -150,6 +153,7 @@ fn the_log_can_be_written_after_every_crash() {
                 snapshot: recovered.snapshot,
                 entries: recovered.entries,
             };
+
             for count in 1..4 {
                 let written = Written::entries(last_index + count..last_index + count + 1, 9, 300);
                 written.write(&mut log).unwrap();

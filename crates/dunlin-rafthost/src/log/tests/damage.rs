@@ -56,6 +56,7 @@ fn every_flipped_bit_is_refused_with_its_file_and_the_offset_of_its_frame() {
     let disk = written(&small());
     let good = contents(&disk);
     assert!(good.len() >= 3);
+
     let mut flips = 0;
     for (at, (name, bytes)) in good.iter().enumerate() {
         let mut starts = frame_offsets(bytes);
@@ -69,6 +70,7 @@ fn every_flipped_bit_is_refused_with_its_file_and_the_offset_of_its_frame() {
             flips += 1;
         }
     }
+
     println!("{flips} flips");
     assert!(flips > 15_000, "{flips}");
 }
@@ -101,6 +103,7 @@ fn an_earlier_segment_of_any_other_length_is_rejected() {
         for len in 0..bytes.len() {
             let mut cut = good.clone();
             cut[at].1.truncate(len);
+
             match open(&with(&cut)) {
                 Err(LogError::Damaged { file, what, .. }) if &file == name => {
                     assert_eq!(what, Damage::TornInside, "{len}");
@@ -261,6 +264,7 @@ fn invalid_frames_with_valid_checksums_are_rejected() {
         encode(&written.batch(), false, start, &mut out);
         out
     };
+
     let first = payload(&Written::entries(1..3, 1, 10), Some(&start));
     let max = payload(&Written::entries(u64::MAX - 1..u64::MAX, 1, 10), None);
     let cases = [
@@ -281,6 +285,7 @@ fn invalid_frames_with_valid_checksums_are_rejected() {
             Damage::Misfit(BatchError::MarkBehind { index: 1, mark: 2 }),
         ),
     ];
+
     for (payloads, expected) in cases {
         let mut segment = Segment::new(name);
         let mut bytes = Vec::new();
@@ -326,6 +331,7 @@ proptest! {
         let start = place.index(bytes.len());
         let end = (start + removed_len).min(bytes.len());
         bytes.splice(start..end, put);
+
         match open(&with(&changed)) {
             Ok((_, recovered)) => prop_assert!(states(&small()).iter().any(|state| state.is(&recovered))),
             Err(LogError::Damaged { .. }) => {}

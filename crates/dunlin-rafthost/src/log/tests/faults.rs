@@ -9,6 +9,7 @@ fn failed_sync_poisons_the_log_and_loses_nothing_acknowledged() {
         let disk = MemDisk::default();
         let Ok((mut log, _)) = open(&disk) else { unreachable!("the first syncs do not fail") };
         disk.fail_sync_after(syncs);
+
         let mut acknowledged = Model::default();
         let Some(failed) = script.iter().find(|written| {
             let is_failed = written.write(&mut log).map_err(|error| match error {
@@ -23,11 +24,13 @@ fn failed_sync_poisons_the_log_and_loses_nothing_acknowledged() {
             assert!(syncs > 15, "{syncs}");
             break;
         };
+
         let calls = disk.call_count();
         assert!(matches!(failed.write(&mut log), Err(LogError::Poisoned)));
         assert!(matches!(log.append(Batch::default()), Err(LogError::Poisoned)));
         assert!(matches!(log.compact(0), Err(LogError::Poisoned)));
         assert_eq!(disk.call_count(), calls, "a poisoned log must not use the disk");
+
         let mut attempted = acknowledged.clone();
         attempted.apply(failed);
         for fate in [Fate::Lost, Fate::Kept] {
@@ -48,11 +51,13 @@ fn data_that_is_readable_after_a_failed_sync_is_durable_after_opening() {
             assert!(syncs > 15, "{syncs}");
             break;
         }
+
         // Restart the process without a reboot. The unwritten data is still readable, and the OS considers it
         // written.
         let (mut log, recovered) = open(&disk).unwrap();
         let again = open(&disk.crash(|_| Fate::Lost)).unwrap().1;
         assert_eq!(recovered, again, "{syncs}");
+
         let next_index = log.last_index() + 1;
         Written::entries(next_index..next_index + 1, 9, 10).write(&mut log).unwrap();
         let last = open(&disk.crash(|_| Fate::Lost)).unwrap().1;
@@ -95,6 +100,7 @@ fn a_log_on_a_full_disk_is_unchanged_and_usable_when_there_is_space() {
         disk.set_free_len(Some(free_len));
         let mut is_full = false;
         let mut log = open_with_room(&disk, &mut is_full);
+
         let mut model = Model::default();
         for written in &script {
             if let Err(error) = written.write(&mut log) {
@@ -112,6 +118,7 @@ fn a_log_on_a_full_disk_is_unchanged_and_usable_when_there_is_space() {
             }
             model.apply(written);
         }
+
         model.assert_is(&open(&disk).unwrap().1);
         if !is_full {
             assert!(free_len > 3_000, "{free_len}");
@@ -128,6 +135,7 @@ fn a_power_failure_during_the_cleanup_of_a_full_disk_loses_nothing() {
         let disk = MemDisk::default();
         let (mut log, _) = open(&disk).unwrap();
         disk.set_free_len(Some(free_len));
+
         let mut acknowledged = Model::default();
         for written in &script {
             // Cut the power during the cleanup that follows the first disk-full error.

@@ -79,6 +79,7 @@ fn steps() -> impl Strategy<Value = Vec<ModelStep>> {
 /// What a step writes in the given state, if anything.
 fn write_of(step: &ModelStep, model: &Model, term: &mut u64) -> Option<Written> {
     let last_index = model.last_index();
+
     Some(match *step {
         ModelStep::Append { back, count, new_term, len, zeros } => {
             *term += u64::from(new_term);
@@ -115,6 +116,7 @@ proptest! {
         let (mut log, _) = open(&disk).unwrap();
         let mut model = Model::default();
         let mut term = 1;
+
         for step in &steps {
             match write_of(step, &model, &mut term) {
                 Some(written) => {
@@ -133,6 +135,7 @@ proptest! {
             }
             prop_assert_eq!(log.last_index(), model.last_index());
         }
+
         let recovered = open(&disk).unwrap().1;
         prop_assert!(model.is(&recovered), "{model:?}\n{recovered:?}");
     }
