@@ -95,7 +95,7 @@ pub const SNAPSHOT_RESERVE_LEN: u64 = 64 * 1024 * 1024;
 
 /// Snapshot bytes written between syncs, so the log doesn't wait for the whole snapshot. Free space is
 /// rechecked each time.
-pub const SNAPSHOT_PIECE_LEN: u64 = 2 * 1024 * 1024;
+pub const SNAPSHOT_PIECE_LEN: u64 = 512 * 1024;
 
 /// Delay before a failed snapshot is retried. It doubles with each failure, up to [`SNAPSHOT_PAUSE_MAX`].
 pub const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_secs(1);

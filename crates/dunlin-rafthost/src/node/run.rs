@@ -170,7 +170,8 @@ impl<M: Machine> Runner<M> {
             log_len,
             health: Health::Running,
             stall: None,
-            schedule: Schedule::new(config.snapshot_entries, config.snapshot_log_len_min),
+            schedule: Schedule::new(config.snapshot_entries, config.snapshot_log_len_min)
+                .staggered(config.id.0),
             snapshot_phase: SnapshotPhase::Idle,
             snapshot_failure: None,
             early_change: None,

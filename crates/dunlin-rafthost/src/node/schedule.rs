@@ -10,11 +10,16 @@ use dunlin_net::Backoff;
 
 use crate::limits::{SNAPSHOT_DELAY_FACTOR, SNAPSHOT_PAUSE_MAX, SNAPSHOT_PAUSE_MIN, SNAPSHOT_STATE_UNIT};
 
+/// The number of different rhythms. With consecutive IDs, no quorum of three or five voters shares one.
+const STAGGER_COUNT: u64 = 3;
+
 /// Counts of applied entries, and the time of the next attempt.
 #[derive(Debug)]
 pub(super) struct Schedule {
     entries_max: u64,
     len_min: u64,
+    /// By how many eighths the log of a large state may be longer than on other members.
+    stagger: u64,
     /// Entries since the last snapshot.
     since: Applied,
     /// Entries that the snapshot in progress covers.
@@ -43,7 +48,13 @@ impl Schedule {
         let since = Applied::default();
         let in_work = Applied::default();
         let backoff = Backoff::new(SNAPSHOT_PAUSE_MIN, SNAPSHOT_PAUSE_MAX);
-        Self { entries_max, len_min, since, in_work, state_len: 0, retry_at: None, backoff }
+        Self { entries_max, len_min, stagger: 0, since, in_work, state_len: 0, retry_at: None, backoff }
+    }
+
+    /// Gives a member its own rhythm for the snapshots of a large state. While one member writes its
+    /// snapshot, the others then still form a quorum whose disks are free.
+    pub(super) const fn staggered(self, member: u64) -> Self {
+        Self { stagger: member % STAGGER_COUNT, ..self }
     }
 
     /// Adds applied entries. `state_len` is the length of the state after them.
@@ -68,7 +79,11 @@ impl Schedule {
     fn is_long(&self, factor: u64) -> bool {
         let count_max = self.entries_max.saturating_mul((self.state_len / SNAPSHOT_STATE_UNIT).max(1));
         let len_max = self.len_min.saturating_mul(factor).max(self.state_len);
-        self.since.count >= count_max.saturating_mul(factor) || self.since.len >= len_max
+
+        let stagger = if self.state_len >= SNAPSHOT_STATE_UNIT { self.stagger } else { 0 };
+        let staggered = |limit: u64| limit.saturating_add(limit / 8 * stagger);
+        self.since.count >= staggered(count_max.saturating_mul(factor))
+            || self.since.len >= staggered(len_max)
     }
 
     /// Whether a snapshot would free more log space than it uses. On a full disk, such a snapshot is taken
@@ -141,6 +156,19 @@ mod tests {
         assert!(schedule.is_due(now) && !schedule.is_overdue());
         schedule.handle_applied(applied(70_000, 0), 80 * MIB);
         assert!(schedule.is_overdue());
+    }
+
+    #[test]
+    fn three_members_snapshot_a_large_state_at_different_times() {
+        let due_count = |len| {
+            let is_due = |member: &u64| {
+                let mut schedule = Schedule::new(1_000, 64 * MIB).staggered(*member);
+                schedule.handle_applied(applied(1, len), 80 * MIB);
+                schedule.is_due(Instant::now())
+            };
+            (1..=3).filter(is_due).count()
+        };
+        assert_eq!([79, 80, 90, 100].map(|len| due_count(len * MIB)), [0, 1, 2, 3]);
     }
 
     #[test]

@@ -11,6 +11,8 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Instant;
 
 use dunlin_files::chain;
 use dunlin_rafthttp::{free_space, snapshot_file_name};
@@ -285,7 +287,11 @@ impl Write for Output<'_> {
         self.file.write_all(bytes)?;
         self.piece += bytes.len() as u64;
         if self.piece >= SNAPSHOT_PIECE_LEN {
+            let begin = Instant::now();
             self.file.sync_data()?;
+            // Leave the disk to the log for as long as this piece has occupied it.
+            thread::sleep(begin.elapsed());
+
             self.written += std::mem::take(&mut self.piece);
             // The log or another program may have used the free space meanwhile.
             self.failure =
