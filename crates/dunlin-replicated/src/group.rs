@@ -209,7 +209,8 @@ impl<S: Replicable> Group<S> {
     async fn once_caught_up(&self, operation: &str, deadline: Instant) -> Result<Running<S>> {
         match self.member.has_caught_up.load(Ordering::Acquire) {
             true => self.running(operation, deadline).await,
-            false => self.caught_up(operation, deadline).await,
+            // Boxed because it is rare, and would make the future of every request several times as large.
+            false => Box::pin(self.caught_up(operation, deadline)).await,
         }
     }
 

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use dunlin_files::chain;
 use dunlin_rafthttp::Transport;
-use dunlin_rafthttp::raftpb::Message;
+use dunlin_rafthttp::raftpb::{HardState, Message};
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -78,6 +78,8 @@ pub(super) struct Runner<M: Machine> {
     pub(super) tell_snapshot_written: mpsc::Sender<SnapshotWritten>,
     /// Follow-up work for the writes in progress, in order.
     pub(super) unwritten: VecDeque<Unwritten>,
+    /// The hard state, if only its commit index has changed since the last job for the writer.
+    pub(super) unsaved_commit: Option<HardState>,
     /// Jobs waiting for space in the applier's queue.
     pub(super) unapplied: VecDeque<applier::Job>,
     /// Bytes of entries waiting to be written.
@@ -157,6 +159,7 @@ impl<M: Machine> Runner<M> {
             snapshot_written,
             tell_snapshot_written,
             unwritten: VecDeque::new(),
+            unsaved_commit: None,
             unapplied: VecDeque::new(),
             unwritten_len: 0,
             unapplied_len: 0,

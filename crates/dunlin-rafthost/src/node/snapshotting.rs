@@ -13,6 +13,7 @@ use dunlin_rafthttp::raftpb::LogIndex;
 use super::applier;
 use super::run::Runner;
 use super::snapshots::WriteError;
+use crate::consensus::Persist;
 use crate::driver::WriteJob;
 use crate::machine::{Image as _, Machine, Observer as _};
 
@@ -108,6 +109,12 @@ impl<M: Machine> Runner<M> {
             self.snapshot_phase = SnapshotPhase::Idle;
             return;
         };
+
+        // The mark is written with a commit index that covers it. The writer is idle while one is unsaved.
+        if let Some(hard_state) = self.unsaved_commit.take() {
+            let persist = Persist { hard_state: Some(hard_state), ..Persist::default() };
+            self.to_write.try_send(WriteJob::Step { number: 0, persist }).ok();
+        }
         if self.to_write.try_send(WriteJob::Mark(snapshot)).is_ok() {
             self.snapshot_phase = SnapshotPhase::Marking;
         }

@@ -163,7 +163,17 @@ impl<M: Machine> Runner<M> {
     }
 
     /// Queues a job for the writer, and keeps the messages that must wait for it.
-    fn write(&mut self, number: u64, persist: Persist, messages: Vec<Message>) -> Result<(), End> {
+    fn write(&mut self, number: u64, mut persist: Persist, messages: Vec<Message>) -> Result<(), End> {
+        // The writer would only keep a new commit index for its next batch, so don't wake it for that.
+        let has_data = persist.must_sync || !persist.entries.is_empty() || persist.snapshot.is_some();
+        persist.hard_state = persist.hard_state.or(self.unsaved_commit.take());
+        if !has_data && self.unwritten.is_empty() {
+            self.unsaved_commit = persist.hard_state;
+            self.driver.handle_persisted(number);
+            self.send(messages);
+            return Ok(());
+        }
+
         let snapshot = persist.snapshot.clone();
         let len = len_of(&persist.entries);
         self.unwritten_len += len;

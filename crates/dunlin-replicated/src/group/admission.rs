@@ -41,7 +41,7 @@ impl<S: Replicable> Group<S> {
                 return Err(unconfirmed(&members));
             }
 
-            match timeout_at(deadline, running.probe(command)).await {
+            match timeout_at(deadline, Box::pin(running.probe(command))).await {
                 Ok(Ok(())) => next_probe = Some(deadline.min(Instant::now() + PROBE_TIME)),
                 Err(_) if next_probe.is_some() => return Err(unconfirmed(&members)),
                 Err(_) => return Err(self.without_effect(OPERATION, NodeError::Unproposed).await),

@@ -102,7 +102,7 @@ impl<S: Replicable> Numbered for Sender<'_, S> {
     async fn begin(&self) -> Result<u64, Failure> {
         let registering =
             self.handle.register_client(|client, request| Envelope::default().seal((client, 1), request));
-        timeout_at(self.deadline, registering)
+        timeout_at(self.deadline, Box::pin(registering))
             .await
             .unwrap_or(Err(NodeError::Unproposed))
             .map_err(Failure::Unproposed)

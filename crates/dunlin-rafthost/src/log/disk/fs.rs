@@ -92,10 +92,13 @@ impl Tail {
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let appended = self.file.write_all(bytes);
-        // On error, some of the bytes may have been written.
-        self.len = self.file.stream_position()?;
-        appended?;
+        if let Err(error) = self.file.write_all(bytes) {
+            // Some of the bytes may have been written.
+            self.len = self.file.stream_position()?;
+            return Err(error);
+        }
+
+        self.len += bytes.len() as u64;
         if self.len > self.file_len { self.write_ahead() } else { Ok(()) }
     }
 
