@@ -80,3 +80,21 @@ fn a_leader_holds_commands_back_only_under_load_and_until_the_commit_or_the_dead
     group.driver(leader).set_batching(false);
     assert_eq!(propose(&mut group, 0), 1);
 }
+
+#[test]
+fn the_entries_before_a_snapshot_are_freed_in_steps_even_on_an_idle_member() {
+    let (mut group, leader) = Group::led(1);
+    for request in 1..=3_000 {
+        group.driver(leader).handle_proposal(request, proposal("a")).unwrap();
+    }
+    group.settle();
+
+    let driver = group.driver(leader);
+    let snapshot = driver.snapshot_at(driver.applied()).unwrap();
+    driver.handle_snapshot_taken(snapshot, 10);
+    assert!(driver.core().raft().entries().count() > 1_500);
+
+    driver.handle_tick();
+    driver.handle_tick();
+    assert_eq!(driver.core().raft().entries().count(), 10);
+}
