@@ -168,6 +168,11 @@ fn has_table(status: &Report, me: Newcomer<'_>) -> bool {
 
 /// Handles the case in which no responding voter has a group.
 fn begin(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>) -> Decision {
+    // A voter that has just joined knows no members yet. Its group has not responded so far.
+    if answers.values().any(|status| !status.is_waiting && status.members.is_empty()) {
+        return Decision::Wait;
+    }
+
     let other = answers.iter().find(|(_, status)| !has_table(status, me));
     if let (Some((other, _)), false) = (other, me.is_joining) {
         return Decision::Refuse(Refusal::OtherTable { other: *other });

@@ -52,6 +52,14 @@ fn joined(id: u64, of: &Report) -> Decision {
 }
 
 #[test]
+fn a_voter_that_has_just_joined_neither_founds_a_group_nor_has_another_list() {
+    let joining = || Report { found: Some(FoundLog::default()), ..Report::default() };
+    assert_eq!(decide_for(1, &[(3, joining())], true), Decision::Wait);
+    assert_eq!(decide_for(1, &[(2, waiting()), (3, joining())], true), Decision::Wait);
+    assert_eq!(decide_for(1, &[(2, running(&[2])), (3, joining())], true), joined(1, &running(&[2])));
+}
+
+#[test]
 fn a_new_group_begins_only_when_all_voters_have_responded() {
     assert_eq!(decide_for(2, &[], true), Decision::Wait);
     assert_eq!(decide_for(2, &[(1, waiting())], false), Decision::Wait);
