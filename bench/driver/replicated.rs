@@ -39,7 +39,7 @@ impl Area for Replicated {
     const PEERS: &[Side] = &[Side::Raftexample];
     const BINARIES: &[&str] = &["registry-load", "replicated-member"];
     const BARS: &[Bar] = &[
-        bar(("replicated/put/64", ""), COST.0, Bound::Ratio(Side::Raftexample, 0.4)),
+        bar(("replicated/put/64", ""), COST.0, Bound::Ratio(Side::Raftexample, 0.26)),
         bar(("replicated/", ""), LOST.0, Bound::Ours(0.0)),
     ];
 
