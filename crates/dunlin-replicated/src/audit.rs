@@ -214,9 +214,8 @@ mod tests {
 
         assert_eq!(finding(Order::Untested), (None, true));
         assert_eq!(finding(Order::Arbitrary), (Some(Finding::Agreed), false));
-        assert!(
-            matches!(finding(Order::Stable), (Some(Finding::Disputed(reason)), false) if reason.contains("another order"))
-        );
+        let (Some(Finding::Disputed(reason)), false) = finding(Order::Stable) else { panic!() };
+        assert!(reason.contains("another order"), "{reason}");
     }
 
     #[test]

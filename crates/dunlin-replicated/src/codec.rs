@@ -39,9 +39,9 @@ pub enum Format {
     Plain = 1,
     /// As bytes. serde can't read those as a sequence inside a tagged enum or a flattened field.
     Binary = 2,
-    /// [`Plain`](Self::Plain) with [marks].
+    /// [`Plain`](Self::Plain) with marks.
     MarkedPlain = 3,
-    /// [`Binary`](Self::Binary) with [marks].
+    /// [`Binary`](Self::Binary) with marks.
     MarkedBinary = 4,
 }
 
@@ -122,8 +122,8 @@ pub(crate) struct RoundTrip<T> {
     pub(crate) decoded: T,
 }
 
-/// Encodes a value that has this digest, and checks that it decodes unchanged. Its format is a plain one unless
-/// `wanted` works and makes a difference.
+/// Encodes a value that has this digest, and checks that it decodes unchanged. Its format is a plain one
+/// unless `wanted` works and makes a difference.
 pub(crate) fn encode_exactly<T: Serialize + DeserializeOwned>(
     value: &T,
     digest: &Digest,

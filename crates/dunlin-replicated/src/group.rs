@@ -168,7 +168,8 @@ impl<S: Replicable> Group<S> {
     }
 
     /// Stops this member, which can then start again from its directory. It rejects new commands, and waits
-    /// up to 2 s for those in flight. A leader then hands over, so that the others don't wait for an election.
+    /// up to 2 s for those in flight. A leader then hands over, so that the others don't wait for an
+    /// election.
     ///
     /// # Cancel safety
     ///

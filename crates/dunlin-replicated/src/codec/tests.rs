@@ -169,7 +169,6 @@ fn a_value_that_would_decode_as_another_is_not_encoded() {
     assert!(exactly(&(Some(Some(0_u8)), Ambiguous::Large(300), f64::NAN)).is_ok());
 }
 
-#[expect(clippy::option_option, reason = "that is what marks store")]
 type Nested<T> = Option<Option<T>>;
 
 fn assert_state_survives<T: Serialize + DeserializeOwned + PartialEq + Debug>(state: &T, expected: Format) {

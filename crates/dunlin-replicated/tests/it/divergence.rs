@@ -234,7 +234,6 @@ async fn a_command_with_a_skipped_field_is_rejected_if_that_field_is_set() {
 #[tokio::test]
 async fn a_state_with_an_empty_some_survives_snapshots_and_a_backup() {
     #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-    #[expect(clippy::option_option, reason = "it is the usual way to clear a field")]
     struct Marked(Option<()>, Option<Option<u64>>);
 
     impl StateMachine for Marked {
