@@ -1,4 +1,7 @@
 //! The standard Prometheus process metrics. Linux only.
+//!
+//! `metrics-process` has the same values, but would lengthen a first build. On Linux it compiles parsers for
+//! all of `/proc`, which takes as long as compiling rustls. On macOS it needs bindgen and libclang.
 
 /// Renders the metrics as text. This can block, because older kernels require listing every open file
 /// descriptor.

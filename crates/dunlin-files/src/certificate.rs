@@ -1,5 +1,8 @@
 //! Extracts a certificate's validity period, issuer and key type (RFC 5280). rustls may accept certificates
 //! that this parser can't read, so nothing is rejected here.
+//!
+//! `x509-parser` could read these few fields, but would add 18 crates to every server's first build. They
+//! take twice as long to compile as rustls.
 
 use std::time::SystemTime;
 

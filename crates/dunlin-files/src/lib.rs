@@ -1,4 +1,4 @@
-//! Reads files that operators provide: certificates, private keys and other secrets. Configures TLS with them.
+//! Reads files that operators provide: certificates, private keys and other secrets. Configures TLS.
 //!
 //! - `text.rs`: decodes text, regardless of which editor wrote it.
 //! - `secret.rs`: the two forms of a secret file. `secret/env_file.rs` reads `.env` files, and
