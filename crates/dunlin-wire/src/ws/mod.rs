@@ -40,6 +40,7 @@ pub use encode::{
 };
 pub use error::WsError;
 pub use header::{Opcode, Role};
+pub(crate) use limits::FRAME_HEADER_LEN_MAX;
 pub use limits::{HEAD_LEN_MAX, HEADER_COUNT_MAX, WsLimits};
 pub use mask::apply_mask;
 pub use origin::OriginPolicy;
