@@ -6,7 +6,7 @@ use std::fmt;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::frame::{Call, Client, RoomState};
+use crate::frame::{Call, Client, RoomState, SenderPosition};
 
 /// A client has reconnected to the sender with a token that the receiver issued.
 // Tags 8, 15 and 17 are reserved.
@@ -289,7 +289,7 @@ pub struct Late {
     pub generation: u32,
     /// With `ends_ordered_call`: how far the session has received each node's broadcasts.
     #[prost(message, repeated, tag = "11")]
-    pub positions: Vec<super::SenderPosition>,
+    pub positions: Vec<SenderPosition>,
 }
 
 /// A session has moved to the sender from another gate.
