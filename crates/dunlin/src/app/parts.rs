@@ -17,7 +17,7 @@ use crate::login::Logins;
 use crate::service::ServiceSet;
 use crate::session::revocations::{Listener, RevocationLog};
 
-type OnStarted = Box<dyn Fn(&Node) + Send + Sync>;
+pub(super) type OnStarted = Box<dyn Fn(&Node) + Send + Sync>;
 
 pub(crate) struct Parts {
     pub(super) services: ServiceSet,

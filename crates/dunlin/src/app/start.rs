@@ -15,7 +15,7 @@ use super::blocked::BlockedLog;
 use super::blocking_work::BlockingWork;
 use super::exposure::{Exposure, StopDelay};
 use super::node::{Node, NodeParts};
-use super::parts::Parts;
+use super::parts::{OnStarted, Parts};
 use super::room_threads::{PoolSize, start_room_threads};
 use super::runtimes::{RuntimeSlot, Runtimes};
 use super::shards::{Guests, ShardRuntime, Shards};
@@ -147,9 +147,7 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     shared.own_routes.set(router.for_shard());
     let mut guard = AbortGuard(Some(shared.clone()));
     #[cfg(feature = "cluster")]
-    let gate_listens = if with_sockets { Some(&*listens) } else { None };
-    #[cfg(feature = "cluster")]
-    let router = match cluster.join(&shared, router, gate_listens).await {
+    let router = match cluster.join(&shared, router, if with_sockets { Some(&listens) } else { None }).await {
         Ok(router) => router,
         Err(error) => return Err(give_up(&shared, lifecycle, stop_timeout, error).await),
     };
@@ -192,10 +190,14 @@ async fn start_parts(mut parts: Parts, with_sockets: bool) -> Result<Node, Start
     let node = Node::new(parts, lifecycle, runtimes, blocked_log);
     guard.0.take();
     node.follow_tls_files();
-    for hook in on_started.iter() {
-        contain("on_started hook", || hook(&node));
-    }
+    run_started_hooks(&on_started, &node);
     Ok(node)
+}
+
+fn run_started_hooks(hooks: &[OnStarted], node: &Node) {
+    for hook in hooks {
+        contain("on_started hook", || hook(node));
+    }
 }
 
 /// Limits connections to what the process's file descriptors allow, after raising their limit.
