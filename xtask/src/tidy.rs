@@ -20,6 +20,7 @@ mod documents;
 mod json;
 mod layers;
 mod lines;
+mod markdown;
 mod prose;
 mod sources;
 mod versions;

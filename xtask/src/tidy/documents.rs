@@ -3,9 +3,15 @@
 //! A span between backticks with the extension of a file cites a file, by its path from the root or the end of that
 //! path (`edge/shard.rs`). On pages about the code, other spans cite names: `name` must be in the code, "`name` in
 //! `file.rs`" in that file, and `NAME = value` must be a constant with that value.
+//!
+//! Links are checked here instead of with lychee, so that tidy needs no other program, and so that a link to a
+//! file that Git ignores fails. `.ci/book.mjs` checks the anchors while it rewrites the book's links.
 
 use std::collections::HashSet;
 
+use super::markdown::{
+    first_column_spans, joined_spans, links, links_below, prose_words, rust_blocks, spans,
+};
 use super::{Finding, Source, resolve};
 
 #[cfg(test)]
@@ -37,7 +43,7 @@ const BOOK: &str = "docs/";
 const BOOK_CONTENTS: &str = "docs/SUMMARY.md";
 
 /// The parts of the book that users read from top to bottom.
-const GUIDE_PARTS: [&str; 2] = ["Start\n", "Guides\n"];
+const GUIDE_PARTS: [&str; 2] = ["Start", "Guides"];
 
 /// Words of prose in a guide: about ten minutes of reading.
 const GUIDE_WORDS_MAX: usize = 2_000;
@@ -89,20 +95,17 @@ fn stale_symptoms(page: &Source, files: &[Source]) -> Vec<Finding> {
     let code = files.iter().filter(|file| is_product(&file.path)).flat_map(|file| file.text.lines());
     let is_comment = |line: &str| ["//", "/*", "* "].iter().any(|start| line.trim_start().starts_with(start));
     let literals: String = code.filter(|line| line.contains(['"', '`']) && !is_comment(line)).collect();
-    let mut findings = Vec::new();
-    for (number, line) in prose(&page.text) {
-        let cell = line.split('|').nth(1).unwrap_or_default();
-        for (_, text) in spans(cell).filter(|(_, text)| !literals.contains(*text)) {
-            findings.push(Finding::at_line(&page.path, number, format!("no error or log line has `{text}`")));
-        }
-    }
-    findings
+
+    let stale = first_column_spans(&page.text).into_iter().filter(|(_, text)| !literals.contains(text));
+    stale
+        .map(|(line, text)| Finding::at_line(&page.path, line, format!("no error or log line has `{text}`")))
+        .collect()
 }
 
 /// Finds pages that the book does not contain.
 fn unlisted_pages(contents: &Source, paths: &[&str]) -> Vec<Finding> {
     let listed: HashSet<String> =
-        links(&contents.text).filter_map(|(_, target)| resolve(BOOK_CONTENTS, target)).collect();
+        links(&contents.text).iter().filter_map(|(_, target)| resolve(BOOK_CONTENTS, target)).collect();
     let pages = paths.iter().filter(|path| path.starts_with(BOOK) && path.ends_with(".md"));
     let unlisted = pages.filter(|path| **path != BOOK_CONTENTS && !listed.contains(**path));
     unlisted.map(|path| Finding::new(BOOK_CONTENTS, format!("does not list {path}"))).collect()
@@ -110,12 +113,9 @@ fn unlisted_pages(contents: &Source, paths: &[&str]) -> Vec<Finding> {
 
 /// Finds guides with too much prose.
 fn long_guides(contents: &Source, files: &[Source]) -> Vec<Finding> {
-    let parts = contents.text.split("\n# ");
-    let guides: HashSet<String> = parts
-        .filter(|part| GUIDE_PARTS.iter().any(|title| part.starts_with(title)))
-        .flat_map(links)
-        .filter_map(|(_, target)| resolve(BOOK_CONTENTS, target))
-        .collect();
+    let targets = links_below(&contents.text, &GUIDE_PARTS);
+    let guides: HashSet<String> =
+        targets.iter().filter_map(|target| resolve(BOOK_CONTENTS, target)).collect();
 
     let mut findings = Vec::new();
     for guide in files.iter().filter(|file| guides.contains(&file.path)) {
@@ -129,22 +129,13 @@ fn long_guides(contents: &Source, files: &[Source]) -> Vec<Finding> {
     findings
 }
 
-/// Counts the words of a page. Code blocks and pictures never count.
-fn prose_words(text: &str) -> usize {
-    prose(text)
-        .filter(|(_, line)| !line.starts_with("![") && !line.trim_start().starts_with('<'))
-        .flat_map(|(_, line)| line.split_whitespace())
-        .filter(|word| word.chars().any(char::is_alphanumeric))
-        .count()
-}
-
 /// Whether a page describes the current tree; the changelog also describes earlier ones.
 fn is_current(path: &str) -> bool {
     !path.starts_with("CHANGELOG")
 }
 
 fn missing_files(page: &Source, paths: &[&str]) -> Vec<Finding> {
-    let cited = spans(&page.text).filter(|(_, span)| is_file(span));
+    let cited = spans(&page.text).into_iter().filter(|(_, span)| is_file(span));
     let missing = cited.filter(|(_, span)| !paths.iter().any(|path| is_tail(path, span)));
     missing
         .map(|(line, span)| Finding::at_line(&page.path, line, format!("there is no `{span}` in the tree")))
@@ -182,7 +173,7 @@ fn dead_links(page: &Source, paths: &[&str]) -> Vec<Finding> {
 }
 
 fn unknown_names(page: &Source, known: &HashSet<&str>) -> Vec<Finding> {
-    let cited = spans(&page.text).filter(|(_, span)| is_name(span));
+    let cited = spans(&page.text).into_iter().filter(|(_, span)| is_name(span));
     let unknown = cited.filter(|(_, span)| !names(span).all(|name| known.contains(name)));
     unknown
         .map(|(line, span)| Finding::at_line(&page.path, line, format!("no `{span}` in the code")))
@@ -192,19 +183,15 @@ fn unknown_names(page: &Source, known: &HashSet<&str>) -> Vec<Finding> {
 /// Finds names that are not in the file that a page names for them.
 fn misplaced_names(page: &Source, files: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (line_number, line) in prose(&page.text) {
-        let pieces: Vec<&str> = line.split('`').collect();
-        for piece in pieces.windows(3).skip(1).step_by(2) {
-            let &[name, between, file] = piece else { continue };
-            if !is_name(name) || !is_file(file) || ![" in ", " of ", " ("].contains(&between) {
-                continue;
-            }
-            let last = names(name).last().unwrap_or_default();
-            let holds = |source: &Source| names(&source.text).any(|known| known == last);
-            if !files.iter().any(|source| is_tail(&source.path, file) && holds(source)) {
-                let fault = format!("there is no `{last}` in `{file}`");
-                findings.push(Finding::at_line(&page.path, line_number, fault));
-            }
+    for (line, name, file) in joined_spans(&page.text, &[" in ", " of ", " ("]) {
+        if !is_name(&name) || !is_file(&file) {
+            continue;
+        }
+
+        let last = names(&name).last().unwrap_or_default();
+        let holds = |source: &Source| names(&source.text).any(|known| known == last);
+        if !files.iter().any(|source| is_tail(&source.path, &file) && holds(source)) {
+            findings.push(Finding::at_line(&page.path, line, format!("there is no `{last}` in `{file}`")));
         }
     }
     findings
@@ -217,7 +204,9 @@ fn stale_constants(page: &Source, files: &[Source]) -> Vec<Finding> {
         let code = files.iter().filter(|file| file.extension() == "rs");
         code.flat_map(|file| file.text.lines()).any(|line| line.contains(&start) && line.ends_with(&end))
     };
-    let cited = spans(&page.text).filter_map(|(line, span)| Some((line, span.split_once(" = ")?)));
+
+    let spans = spans(&page.text);
+    let cited = spans.iter().filter_map(|(line, span)| Some((*line, span.split_once(" = ")?)));
     let is_constant =
         |name: &str| name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_');
     let stale = cited.filter(|(_, (name, value))| is_constant(name) && !is_so(name, value));
@@ -248,55 +237,4 @@ fn stale_examples(page: &Source, examples: &[&Source]) -> Vec<Finding> {
     let blocks = rust_blocks(&page.text).into_iter().filter(|(_, block)| !is_found(block));
     let fault = format!("this code is not in {SHOWN_FROM} word for word");
     blocks.map(|(line, _)| Finding::at_line(&page.path, line, fault.clone())).collect()
-}
-
-/// Each fenced block of Rust with the line it begins at.
-fn rust_blocks(text: &str) -> Vec<(usize, String)> {
-    let mut blocks = Vec::new();
-    let mut open: Option<(bool, usize, String)> = None;
-
-    for (index, line) in text.lines().enumerate() {
-        let fence = line.trim_start().strip_prefix("```");
-        match (&mut open, fence) {
-            (Some(_), Some(_)) => {
-                if let Some((true, line_number, block)) = open.take() {
-                    blocks.push((line_number, block));
-                }
-            }
-            (None, Some(language)) => open = Some((language.starts_with("rust"), index + 1, String::new())),
-            (Some((_, _, block)), None) => {
-                block.push_str(line);
-                block.push('\n');
-            }
-            (None, None) => {}
-        }
-    }
-
-    blocks
-}
-
-/// Each span between backticks with its line, fenced blocks aside.
-fn spans(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    prose(text).flat_map(|(number, line)| line.split('`').skip(1).step_by(2).map(move |span| (number, span)))
-}
-
-/// Each target of a link or picture with its line, fenced blocks aside.
-fn links(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    prose(text).flat_map(|(number, line)| {
-        let after = line.split("](").skip(1);
-        let marked = after.filter_map(|rest| rest.split_once(')').map(|(target, _)| target));
-        let pictured = ["src=\"", "srcset=\""].into_iter().flat_map(|name| line.split(name).skip(1));
-        let pictured = pictured.filter_map(|rest| rest.split_once('"').map(|(target, _)| target));
-        marked.chain(pictured).map(move |target| (number, target))
-    })
-}
-
-/// Each line outside of fenced blocks, with its number.
-pub(super) fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    let mut is_fenced = false;
-    text.lines().enumerate().filter_map(move |(index, line)| {
-        let is_fence = line.trim_start().starts_with("```");
-        is_fenced ^= is_fence;
-        (!is_fenced && !is_fence).then_some((index + 1, line))
-    })
 }

@@ -4,6 +4,7 @@
 
 use std::collections::HashSet;
 
+use super::markdown::prose_lines;
 use super::{Finding, Source};
 
 #[cfg(test)]
@@ -19,7 +20,7 @@ const COMMENT_COLUMNS_MAX: usize = 110;
 pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for page in files.iter().filter(|file| file.is_manual()) {
-        for (number, line) in super::documents::prose(&page.text) {
+        for (number, line) in prose_lines(&page.text) {
             let columns = line.chars().count();
             if columns > COLUMNS_MAX && can_wrap(line) {
                 let fault = format!("{columns} columns; wrap prose at {COLUMNS_MAX}");

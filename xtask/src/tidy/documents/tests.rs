@@ -102,7 +102,8 @@ fn readme_may_show_only_code_of_the_example() {
 
 #[test]
 fn quoted_symptom_must_be_a_text_of_the_product() {
-    let symptoms = page(SYMPTOMS, "| 409 `the room is full` | raise `members_max` |\n");
+    let symptoms =
+        page(SYMPTOMS, "| error | fix |\n|---|---|\n| 409 `the room is full` | raise `members_max` |\n");
     let faults = |path: &str, code: &str| stale_symptoms(&symptoms, &[page(path, code)]).len();
     assert_eq!(faults("crates/a/src/room.rs", r#"conflict("the room is full")"#), 0);
     assert_eq!(faults("crates/a/src/room.rs", r#"conflict("no seat is free")"#), 1);
