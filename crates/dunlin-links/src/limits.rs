@@ -6,8 +6,8 @@ use std::time::Duration;
 /// spent on a node that stops reading.
 pub const LINK_QUEUE_LEN_MAX: usize = 16 * 1024 * 1024;
 
-/// A frame over this size is *large*. A few of those would fill the send queue for all other sessions, so they
-/// have their own capacity.
+/// A frame over this size is *large*. A few of those would fill the send queue for all other sessions, so
+/// they have their own capacity.
 pub(crate) const SMALL_FRAME_LEN_MAX: usize = 2 * 1024 * 1024;
 
 /// The capacity in bytes for a link's large frames: four of the largest packets.

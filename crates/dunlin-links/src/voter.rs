@@ -1,7 +1,8 @@
 //! Voter startup: from an existing directory, as an initial member of a new group, or by joining a running
 //! group.
 //!
-//! [`dunlin_rafthost::guard`] decides all of that. This module connects it to the node's configuration and port.
+//! [`dunlin_rafthost::guard`] decides all of that. This module connects it to the node's configuration and
+//! port.
 //!
 //! - `voter/settings.rs`: the voter as configured. `voter/peers.rs`: reaches the other voters.
 //! - `voter/refusal.rs`: why a voter must not start, in terms of the node's settings and commands.

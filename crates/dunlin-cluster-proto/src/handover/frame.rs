@@ -107,7 +107,8 @@ pub enum ClaimStatus {
     Moved = 3,
 }
 
-/// A session in transit to another gate. The sender delivers broadcasts to it until it sends [`Late::groups`].
+/// A session in transit to another gate. The sender delivers broadcasts to it until it sends
+/// [`Late::groups`].
 // Tag 22 is reserved.
 #[derive(Clone, PartialEq, Message)]
 pub struct SessionState {
