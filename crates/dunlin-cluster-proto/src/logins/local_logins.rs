@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!          request            result: ok                      Displace
-//! waiting ─────▶ asked ──────────────────────▶ logged in ─────────────────▶ ending ─ the session has ended ─▶ Displaced
+//! waiting ─────▶ asked ──────────────────────▶ logged in ──────────────▶ ending ─ session ends ─▶ Displaced
 //!    │             ├─ result: replaced ▶ end     ▲  │ retries the request
 //!    └─ no reply ──┴─────────────────────────────┘◀─┘ until it has a token
 //! ```
