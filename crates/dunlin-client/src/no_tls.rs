@@ -1,14 +1,13 @@
 //! Stands in for `tls.rs` when the `tls` feature is off. Addresses that require TLS return an error.
 
-use std::convert::Infallible;
-
 use tokio::net::TcpStream;
 
 use crate::error::ConnectError;
 use crate::link::Io;
 
 /// Cannot be built without the `tls` feature.
-pub(crate) type TlsConfig = Infallible;
+#[derive(Debug, Clone)]
+pub(crate) struct TlsConfig(());
 
 /// There is nothing to set.
 #[derive(Debug, Clone, Default)]
@@ -24,7 +23,7 @@ impl TlsSettings {
 pub(crate) async fn open_tls(
     _tcp: TcpStream,
     _host: &str,
-    config: &TlsConfig,
+    _config: &TlsConfig,
 ) -> Result<Box<dyn Io>, ConnectError> {
-    match *config {}
+    Err(ConnectError::TlsUnsupported)
 }
