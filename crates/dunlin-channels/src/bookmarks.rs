@@ -134,7 +134,9 @@ impl Bookmarks {
     pub(crate) fn resume(&mut self, expires_at: Instant) {
         for (session, marked) in &self.sessions {
             self.by_mark.insert(marked.entry(*session));
-            self.expiries.extend(marked.parked_at.is_some().then_some((expires_at, *session)));
+            if marked.parked_at.is_some() {
+                self.expiries.push_back((expires_at, *session));
+            }
         }
     }
 
@@ -169,6 +171,7 @@ impl Bookmarks {
         if let Some(bookmark) = &arrival.taken {
             self.remove(bookmark.session);
         }
+
         let (start, next) = match self.remove(session) {
             Some(known) => (known.start, known.next),
             None if arrival.is_new => self.begin(client.mark, &arrival, now_s),
@@ -180,6 +183,7 @@ impl Bookmarks {
             Start::Reset(_) | Start::Warned(_) => (start, arrival.is_new),
             Start::Continued | Start::Fresh(_) => (start, false),
         };
+
         let taken = arrival.taken.map(Box::new);
         self.insert(session, Marked { client, taken, parked_at: None, next, start });
         is_reset
@@ -210,6 +214,7 @@ impl Bookmarks {
     ) -> Option<SessionId> {
         let Marked { client: Client { mark, .. }, next, start, .. } = self.remove(session)?;
         let age_s = |at_s: u32| u64::from(now_s.saturating_sub(at_s));
+
         // A browser that reloads after each reset without a Close frame would otherwise do so forever.
         let is_reload = ending == Ending::Broken
             && matches!(start, Start::Reset(at) | Start::Warned(at) if age_s(at) < RELOAD_TIME.as_secs());
@@ -220,12 +225,14 @@ impl Bookmarks {
             }
             return None;
         }
+
         self.traces.add(mark, next, now_s);
         let later = (mark, Rank::Fresh(next.saturating_add(1), 0), FIRST)..(mark, Rank::Parked(0), FIRST);
         let &(_, rank, successor) = self.by_mark.range(later).next_back()?;
         if !matches!(rank, Rank::Fresh(_, at_s) if age_s(at_s) < SUCCESSOR_TIME.as_secs()) {
             return None;
         }
+
         let marked = self.remove(successor)?;
         self.insert(successor, Marked { next: 0, start: Start::Suspected, ..marked });
         Some(successor)
@@ -248,7 +255,8 @@ impl Bookmarks {
         let other = self.parked(mark).next();
         if let Some(other) = other.and_then(|other| self.sessions.get_mut(&other)) {
             // A tab that inherited another tab's socket ID would skip items that exclude only the other tab.
-            (other.client.socket, marked.client.socket) = Default::default();
+            other.client.socket = Default::default();
+            marked.client.socket = Default::default();
             if other.parked_at.as_deref() != Some(&position) {
                 self.ambiguous.insert(mark);
             }
@@ -306,7 +314,10 @@ impl Bookmarks {
 
     /// The part to save in the room store: only the traces, because sessions aren't saved.
     pub(crate) fn to_saved(&self) -> Option<Self> {
-        self.has_traces().then(|| Self { traces: self.traces.clone(), ..Self::default() })
+        if !self.has_traces() {
+            return None;
+        }
+        Some(Self { traces: self.traces.clone(), ..Self::default() })
     }
 
     /// Estimates the serialized size.

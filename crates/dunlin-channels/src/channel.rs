@@ -97,6 +97,7 @@ impl Channel {
         let namespace = namespaces.of_service(room.service())?.clone();
         let name = Arc::<str>::from(format!("{}:{}", namespace.name, room.key()));
         let now = Instant::now();
+
         let has_begun = self.history.lock().has_begun();
         if namespace.store.is_none() && !has_begun {
             *self.history.lock() = History::after(Position { number: 0, time_us: namespace.shared.now_us() });
@@ -106,11 +107,13 @@ impl Channel {
             // This node's polls ignored the channel until now, so it may have missed items.
             namespace.shared.open.behind.lock().insert(name.clone());
         }
+
         self.members.resume(now + namespace.rules.linger);
         self.bookmarks.iter_mut().for_each(|bookmarks| bookmarks.resume(now + BOOKMARK_TIME));
         let is_due = self.position_due.is_some() && self.members.session_count() > 0;
-        self.position_due = is_due.then_some(now + POSITION_DELAY);
+        self.position_due = if is_due { Some(now + POSITION_DELAY) } else { None };
         self.place = Some(Place { name, namespace, cluster });
+
         if has_begun {
             self.keep_position(&room);
         }
@@ -393,10 +396,14 @@ impl Channel {
     #[notify(internal)]
     async fn alarm(&mut self, room: Room) -> Result<()> {
         let now = Instant::now();
-        self.alarm_at.take_if(|at| *at <= now);
+        if self.alarm_at.is_some_and(|at| at <= now) {
+            self.alarm_at = None;
+        }
         self.expire_bookmarks(&room, Some(now));
         self.members.handle_time(Some(now));
-        if self.position_due.take_if(|due| *due <= now).is_some() {
+
+        if self.position_due.is_some_and(|due| due <= now) {
+            self.position_due = None;
             let json = format!("{{\"position\":\"{}\"}}", self.history.lock().last());
             Push::Item(json).broadcast(&room, &self.place()?.name);
         }
@@ -410,9 +417,11 @@ impl Channel {
             return Ok(());
         }
         self.trace(&room, &session, why);
-        let leaves_at = Instant::now() + self.place()?.namespace.rules.linger;
+
+        let linger_end = Instant::now() + self.place()?.namespace.rules.linger;
         let lingers = self.members.subscription(session.id()).is_some_and(|of| of.lingers);
-        self.members.handle_left(session.id(), (lingers || may_return(&session, why)).then_some(leaves_at));
+        let leaves_at = if lingers || may_return(&session, why) { Some(linger_end) } else { None };
+        self.members.handle_left(session.id(), leaves_at);
         if self.members.session_count() == 0 {
             self.keep_position(&room);
         }
@@ -454,13 +463,16 @@ impl Channel {
     /// `None` if presence is disabled.
     #[synced(version = self.members.version())]
     fn members(&self) -> Option<BTreeMap<&str, &RawValue>> {
+        if !self.has_presence() {
+            return None;
+        }
         let users = self.members.users_after(None).take_while(|_| self.members.are_listed());
-        self.has_presence().then(|| users.map(|(uid, info)| (uid, info.json())).collect())
+        Some(users.map(|(uid, info)| (uid, info.json())).collect())
     }
 
     #[synced]
     fn count(&self) -> Option<usize> {
-        self.has_presence().then(|| self.members.user_count())
+        if self.has_presence() { Some(self.members.user_count()) } else { None }
     }
 }
 

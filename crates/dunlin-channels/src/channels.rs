@@ -162,7 +162,8 @@ impl Channels {
     pub async fn publish_in_order(&self, channel: &str, items: Vec<Item>) -> Vec<Result<Position>> {
         if items.len() > 1
             && let Ok((name, key)) = split_name(channel)
-            && let Some(namespace) = self.own(name).filter(|namespace| namespace.is_saved())
+            && let Some(namespace) = self.own(name)
+            && namespace.is_saved()
         {
             return Box::pin(self.publish_with_one_save(namespace, key, &items)).await;
         }

@@ -47,10 +47,11 @@ impl Entry {
         // 80 bytes cover the field names, the position and a typical event name.
         let mut json = Vec::with_capacity(body.as_bytes().len() + 80);
         serde_json::to_writer(&mut json, published).expect("an item has only texts and valid JSON");
+
         Self {
             position: published.position,
             id: id.as_deref().map(Box::from),
-            author: author.as_deref().filter(|_| from.is_none()).map(Box::from),
+            author: if from.is_none() { author.as_deref().map(Box::from) } else { None },
             json: String::from_utf8(json).expect("JSON is UTF-8").into(),
         }
     }
@@ -97,7 +98,10 @@ impl Entry {
     }
 
     pub(crate) fn notice(&self) -> Option<Notice> {
-        serde_json::from_str(self.erasure_body().filter(|body| *body != "null")?).ok()
+        match self.erasure_body()? {
+            "null" => None,
+            body => serde_json::from_str(body).ok(),
+        }
     }
 
     /// Whether it is a notice that erases all older items.
@@ -123,6 +127,6 @@ impl Entry {
     fn erasure_body(&self) -> Option<&str> {
         let (_position, rest) = self.json.split_once(',')?;
         let body = rest.strip_prefix("\"event\":\"$erased\",\"body\":")?.strip_suffix('}')?;
-        Some(body).filter(|body| !body.ends_with('"'))
+        if body.ends_with('"') { None } else { Some(body) }
     }
 }

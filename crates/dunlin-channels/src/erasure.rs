@@ -107,11 +107,13 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
     let unconfirmed = |cause| refusal::unconfirmed("erasure", cause);
     let began = Instant::now();
     let options = CallOptions::default();
+
     let there = OfUser { uid: uid.to_owned(), searches_store: own.and_then(store_of).is_none() };
     let others =
         cluster.call_others_raw(ROUTE, serde_json::to_vec(&there).map_err(refusal::internal)?, &options);
     let here = OfUser { uid: uid.to_owned(), searches_store: true };
     let (others, here) = join(others, here.apply(cluster, own)).await;
+
     let mut answered = BTreeSet::new();
     let mut result = here.map(|erased| *count += erased);
     for node in others? {
@@ -121,6 +123,7 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
             Err(error) => result = Err(unconfirmed("a node failed or is not responding").with_cause(error)),
         }
     }
+
     let in_memory = own.iter().flat_map(|own| own.0.values()).filter(|namespace| namespace.store.is_none());
     let mut hosts = in_memory.flat_map(|of| cluster.other_nodes_with(&[SERVICE_PREFIX, &of.name].concat()));
     if hosts.any(|node| !answered.contains(&node)) {
@@ -139,6 +142,7 @@ fn store_of(own: &Namespaces) -> Option<&dyn HistoryStore> {
 impl OfUser {
     async fn apply(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
         let Some((own, shared)) = own.zip(own.and_then(Namespaces::shared)) else { return Ok(0) };
+
         let is_by = Entry::is_by(&self.uid);
         let has_items = |history: &History| history.entries().iter().any(&is_by);
         let open = shared.open.names(|name| !own.is_stored(name));
@@ -153,7 +157,12 @@ impl OfUser {
             names.extend(keys.iter().map(|key| namespace.channel(key)));
         }
         let mut count = self.erase_in(cluster, None, names).await?;
-        let Some(store) = store_of(own).filter(|_| self.searches_store) else { return Ok(count) };
+
+        if !self.searches_store {
+            return Ok(count);
+        }
+        let Some(store) = store_of(own) else { return Ok(count) };
+
         // The last search's result, if it erased nothing. Another node may win the race once, but not twice.
         let mut fruitless = Vec::new();
         loop {
@@ -182,10 +191,12 @@ impl OfUser {
     ) -> Result<usize> {
         let erase_one = move |name: String| async move {
             let what = Erase::User(self.uid.clone());
-            match found_in.filter(|(own, _)| !own.is_stored(&name)) {
+            match found_in {
                 // The namespace is no longer stored, or isn't served here. The next search finds the rest.
-                Some((_, store)) => Ok(limited(store.erase(&name, &what)).await?.count),
-                None => erase(cluster, &name, what, Origin::AllChannels).await,
+                Some((own, store)) if !own.is_stored(&name) => {
+                    Ok(limited(store.erase(&name, &what)).await?.count)
+                }
+                _ => erase(cluster, &name, what, Origin::AllChannels).await,
             }
         };
         let counts = stream::iter(names).map(erase_one).buffer_unordered(ERASURES_MAX);

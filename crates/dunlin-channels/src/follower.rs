@@ -77,12 +77,14 @@ impl Follower {
         if self.shared.stalls.lock().is_empty() {
             return;
         }
+
         let mut names = open.names(|name| namespaces.is_stored(name));
         {
             let mut stalls = self.shared.stalls.lock();
             stalls.retain(now, |name| open.room(name).is_some());
             names.retain(|name| stalls.take_notice(now, name));
         }
+
         for room in names.iter().filter_map(|name| open.room(name)) {
             // A member that misses this push receives a gap notice, and resubscribes anyway.
             room.broadcast(&RoomLost::new(room.service(), room.key())).ok();
@@ -147,6 +149,7 @@ impl Follower {
     async fn behind(&self, cluster: &Cluster, namespaces: &Namespaces) -> dunlin::Result<Vec<Arc<str>>> {
         let open = &self.shared.open;
         let is_stored = |name: &str| namespaces.is_stored(name);
+
         if let Changes::Known(channels) = limited(self.store.poll()).await?
             && !self.is_in_doubt.load(Ordering::Relaxed)
         {
@@ -158,6 +161,7 @@ impl Follower {
                 |(name, newest): &(String, _)| open.find(name, |history| !history.has_passed(*newest));
             return Ok(stored.filter_map(lacking).collect());
         }
+
         // Comparing positions takes one query for many channels. Reading each channel would flood a store
         // that has just been slow, and delay the channels that do have new items.
         self.is_in_doubt.store(true, Ordering::Relaxed);
@@ -187,7 +191,7 @@ async fn catch_up(shared: &Shared, cluster: &Cluster, due: HashSet<Arc<str>>) ->
         let has_more =
             has_more.or_else(|error| if refusal::is(&error, "no_room") { Ok(false) } else { Err(error) });
         shared.stalls.lock().handle_read(began, &name, has_more.is_err());
-        has_more.unwrap_or(true).then_some(name)
+        if has_more.unwrap_or(true) { Some(name) } else { None }
     };
     let reads: Vec<_> = stream::iter(due).map(read).buffer_unordered(CATCH_UPS_MAX).collect().await;
     reads.into_iter().flatten().collect()

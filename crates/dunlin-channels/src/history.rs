@@ -157,30 +157,34 @@ impl History {
 
     /// Builds the notice that erases the first batch of these items, with their count. `None` if none remain.
     pub(crate) fn notice_for(&self, what: &Erase) -> Option<(Notice, usize)> {
-        let with_content = |position: Option<Position>| {
-            position.filter(|at| self.index_of(*at).is_some_and(|index| self.entries[index].has_content()))
-        };
+        let with_content =
+            |at: &Position| self.index_of(*at).is_some_and(|index| self.entries[index].has_content());
+
         let positions: Vec<_> = match what {
             Erase::All => {
                 let uncleared = self.entries.range(self.uncleared_start()..);
                 let is_done = self.last().number == 0 || (uncleared.len() == 0 && !self.is_empty());
+                if is_done {
+                    return None;
+                }
                 let count = uncleared.filter(|entry| entry.has_content()).count();
-                return (!is_done).then(|| (Notice { all: true, ..Notice::default() }, count));
+                return Some((Notice { all: true, ..Notice::default() }, count));
             }
             // Clients may still display an item that is no longer in the history.
             Erase::At(position) if (1..=self.before.number).contains(&position.number) => {
                 return Some((Notice { positions: vec![*position], all: false }, 0));
             }
-            Erase::At(position) => with_content(Some(*position)).into_iter().collect(),
-            Erase::Id(id) => with_content(self.position_of(id)).into_iter().collect(),
+            Erase::At(position) => [*position].into_iter().filter(with_content).collect(),
+            Erase::Id(id) => self.position_of(id).into_iter().filter(with_content).collect(),
             Erase::User(uid) => {
                 let is_by = Entry::is_by(uid);
                 let entries = self.entries.iter().filter(|entry| is_by(entry) && entry.has_content());
                 entries.map(|entry| entry.position).take(ERASED_COUNT_MAX).collect()
             }
         };
+
         let count = positions.len();
-        (count > 0).then_some((Notice { positions, all: false }, count))
+        if count > 0 { Some((Notice { positions, all: false }, count)) } else { None }
     }
 
     pub(crate) fn expire(&mut self, time_us: u64) {
@@ -210,7 +214,7 @@ impl History {
     pub(crate) fn count_after(&self, position: Position) -> Option<usize> {
         let passed = usize::try_from(position.number.checked_sub(self.before.number)?).ok()?;
         let later = self.entries.len().checked_sub(passed)?;
-        (self.position_before(passed) == position).then_some(later)
+        if self.position_before(passed) == position { Some(later) } else { None }
     }
 
     fn index_of(&self, position: Position) -> Option<usize> {

@@ -51,6 +51,7 @@ impl Info {
                 (_, later) => later,
             });
         }
+
         let Some(own) = merged else { return Ok(granted.cloned().unwrap_or_else(Self::empty)) };
         let Some(granted) = granted else { return Self::new(&own) };
         match (own, granted.value()?) {

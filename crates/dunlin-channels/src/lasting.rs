@@ -62,11 +62,12 @@ impl Namespace {
     pub(crate) fn deciding_login(&self, session: &Session, channel: &str) -> Option<TokenTimes> {
         let token = TokenTimes::of(session);
         match &self.rules.patterns {
-            Some(patterns) => {
-                patterns.grants_by_value(session, channel).then(|| token.or_login_time(session, patterns))
+            Some(patterns) if patterns.grants_by_value(session, channel) => {
+                Some(token.or_login_time(session, patterns))
             }
             // The check may read a token's claims. Without a token, a mere reconnect would undo the removal.
-            None => (self.rules.basis == Basis::Application).then_some(token),
+            None if self.rules.basis == Basis::Application => Some(token),
+            _ => None,
         }
     }
 
@@ -100,7 +101,10 @@ impl Namespace {
         channel: &str,
         login: Option<TokenTimes>,
     ) -> bool {
-        let Some(uid) = session.uid().filter(|_| self.rules.removal_time().is_some()) else { return false };
+        let Some(uid) = session.uid() else { return false };
+        if self.rules.removal_time().is_none() {
+            return false;
+        }
         let applies = |span: Span| {
             span.until_us > self.shared.now_us() && login.is_none_or(|login| login.predates(span.from_us))
         };

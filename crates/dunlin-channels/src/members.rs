@@ -46,6 +46,13 @@ pub(crate) struct Subscription {
     pub(crate) lingers: bool,
 }
 
+impl Subscription {
+    /// Returns the user, if presence lists them for this session.
+    fn listed_uid(&self) -> Option<Box<str>> {
+        if self.is_listed { self.uid.clone() } else { None }
+    }
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct User {
     /// Number of listed sessions.
@@ -100,12 +107,18 @@ impl Members {
         if self.subscriptions.is_empty() {
             self.changes.push(Change::Occupied);
         }
-        if let Some(uid) = new.uid.as_deref().filter(|_| new.is_listed) {
+        if new.is_listed
+            && let Some(uid) = new.uid.as_deref()
+        {
             self.add_session(uid, granted);
         }
+
         let is_same = |old: &Subscription| new.is_listed && old.uid == new.uid;
         // A session that subscribes again keeps its info.
-        let ended = self.subscriptions.get(&session).filter(|old| !is_same(old)).map(|_| session);
+        let ended = match self.subscriptions.get(&session) {
+            Some(old) if !is_same(old) => Some(session),
+            _ => None,
+        };
         if let Some(old) = self.subscriptions.insert(session, new) {
             self.remove_session(ended, old, None);
         }
@@ -141,9 +154,10 @@ impl Members {
     pub(crate) fn handle_info(&mut self, session: SessionId, own: &Value) -> Result<()> {
         let subscription = self.subscriptions.get(&session).ok_or_else(refusal::not_subscribed)?;
         let own = Info::new(own)?;
-        let Some(uid) = subscription.uid.clone().filter(|_| subscription.is_listed) else { return Ok(()) };
+        let Some(uid) = subscription.listed_uid() else { return Ok(()) };
         let user = self.users.get_mut(&uid).expect("the user of a listed session is listed");
         Info::merged([&own].into_iter(), user.granted.as_ref())?;
+
         user.own.retain(|(other, _)| *other != session);
         user.own.drain(..user.own.len().saturating_sub(OWN_INFOS_MAX - 1));
         user.own.push((session, own));
@@ -152,8 +166,9 @@ impl Members {
     }
 
     pub(crate) fn handle_granted(&mut self, session: SessionId, granted: &Value) -> Result<()> {
-        let listed = self.subscriptions.get(&session).filter(|subscription| subscription.is_listed);
-        let Some(uid) = listed.and_then(|subscription| subscription.uid.clone()) else { return Ok(()) };
+        let Some(uid) = self.subscriptions.get(&session).and_then(Subscription::listed_uid) else {
+            return Ok(());
+        };
         self.users.get_mut(&uid).expect("the user of a listed session is listed").granted =
             Some(Info::new(granted)?);
         self.merge_info(&uid);
@@ -203,6 +218,7 @@ impl Members {
             self.users.insert(uid.into(), Box::new(user));
             return;
         };
+
         let has_lingered = user.sessions == 0;
         user.sessions += 1;
         user.leaves_at = None;
@@ -217,7 +233,10 @@ impl Members {
 
     /// `ended` is the session whose info to drop.
     fn remove_session(&mut self, ended: Option<SessionId>, old: Subscription, leaves_at: Option<Instant>) {
-        let Some(uid) = old.uid.filter(|_| old.is_listed) else { return };
+        if !old.is_listed {
+            return;
+        }
+        let Some(uid) = old.uid else { return };
         let user = self.users.get_mut(&uid).expect("the user of a listed session is listed");
         user.sessions -= 1;
         match leaves_at {

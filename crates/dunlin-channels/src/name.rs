@@ -34,8 +34,10 @@ pub fn check_namespace(name: &str) -> Result<(), NamespaceError> {
 ///
 /// 400 if either part is missing or invalid.
 pub fn split_name(name: &str) -> Result<(&str, &str)> {
-    let parts = name.split_once(':').filter(|(namespace, _)| check_namespace(namespace).is_ok());
-    let (namespace, key) = parts.ok_or_else(refusal::bad_name)?;
+    let (namespace, key) = name.split_once(':').ok_or_else(refusal::bad_name)?;
+    if check_namespace(namespace).is_err() {
+        return Err(refusal::bad_name());
+    }
     check_label("key of a channel", key, KEY_LEN_MAX)?;
     Ok((namespace, key))
 }
@@ -49,13 +51,14 @@ pub(crate) fn wildcard_prefixes(name: &str) -> impl Iterator<Item = &str> {
 
 /// Returns `org:acme/` for `org:acme/*`, and `None` for a name without a wildcard.
 pub(crate) fn strip_wildcard(name: &str) -> Option<&str> {
-    name.strip_suffix('*').filter(|prefix| wildcard_prefixes(prefix).last() == Some(*prefix))
+    let prefix = name.strip_suffix('*')?;
+    if wildcard_prefixes(prefix).last() == Some(prefix) { Some(prefix) } else { None }
 }
 
 /// Returns `org:acme` for `org:acme/*`, and `None` for a name without a wildcard or with no key before it.
 pub(crate) fn wildcard_root(name: &str) -> Option<&str> {
     let root = strip_wildcard(name)?.strip_suffix(|last: char| last.is_ascii_punctuation())?;
-    split_name(root).is_ok().then_some(root)
+    if split_name(root).is_ok() { Some(root) } else { None }
 }
 
 /// Rejects an empty or overlong string, and control characters, which databases and logs might alter.

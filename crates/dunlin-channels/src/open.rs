@@ -95,6 +95,7 @@ impl OpenChannels {
         if self.memory.load(Ordering::Relaxed) <= self.memory_max {
             return;
         }
+
         let memories = by_name.values().map(|open| open.history.lock().memory()).collect();
         let share = fair_share(memories, self.memory_max / 8 * 7);
         let mut excess = usize::MAX;
@@ -105,6 +106,7 @@ impl OpenChannels {
                 excess = self.memory.load(Ordering::Relaxed).saturating_sub(self.memory_max / 8 * 7);
             }
         }
+
         if let Some(left_out) = self.shortenings.admit() {
             let limit = self.memory_max;
             tracing::warn!(
@@ -118,8 +120,8 @@ impl OpenChannels {
 
     /// Updates a channel's occupancy, unless a newer room has taken over its name.
     pub(crate) fn set_occupied(&self, name: &str, history: &SharedHistory, occupied: Option<Occupied>) {
-        if let Some(open) =
-            self.by_name.lock().get_mut(name).filter(|open| Arc::ptr_eq(&open.history, history))
+        if let Some(open) = self.by_name.lock().get_mut(name)
+            && Arc::ptr_eq(&open.history, history)
         {
             open.occupied = occupied.map(Box::new);
         }
@@ -151,9 +153,7 @@ impl OpenChannels {
     /// Returns the channel's name if it's open and its history satisfies `is_meant`.
     pub(crate) fn find(&self, name: &str, is_meant: impl FnOnce(&History) -> bool) -> Option<Arc<str>> {
         let by_name = self.by_name.lock();
-        by_name
-            .get_key_value(name)
-            .filter(|(_, open)| is_meant(&open.history.lock()))
-            .map(|(name, _)| name.clone())
+        let (name, open) = by_name.get_key_value(name)?;
+        if is_meant(&open.history.lock()) { Some(name.clone()) } else { None }
     }
 }

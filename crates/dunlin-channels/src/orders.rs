@@ -75,6 +75,7 @@ impl Orders {
         let result = carry_out(&self.shared, cluster, channels, users, &order).await;
         let is_final = |error: &Error| matches!(error.code(), Error::BAD_REQUEST | Error::NOT_FOUND);
         let has_ended = result.as_ref().err().is_none_or(is_final);
+
         if let Err(error) = result
             && let Some(left_out) = self.failures.admit()
         {
@@ -90,6 +91,7 @@ impl Orders {
             };
             tracing::warn!(kind, channel, error, is_retried, left_out, "queued SQL command failed");
         }
+
         if has_ended {
             // If this fails, the command runs again.
             limited(self.store.end_order(number)).await.ok();

@@ -38,9 +38,16 @@ impl Older {
         if !ask.pages || is_known || before.number == 0 || before.time_us < expiry_us {
             return None;
         }
-        let since = ask.since.filter(|since| since.number < before.number);
+
+        let since = match ask.since {
+            Some(since) if since.number < before.number => Some(since),
+            _ => None,
+        };
         let (_, lacking) = history.last_start(ask.last.unwrap_or(0));
-        (since.is_some() || lacking > 0).then_some(Self { since, lacking, before })
+        if since.is_none() && lacking == 0 {
+            return None;
+        }
+        Some(Self { since, lacking, before })
     }
 }
 
@@ -58,34 +65,45 @@ pub(crate) fn subscription(
     let entries = history.entries();
     let before = history.position_before(0);
     let hidden = entries.partition_point(|entry| entry.position.time_us < hidden_us);
+
     // A client without `pages` receives a single response, which must end with the newest item.
     let fitting_start = |start: usize| {
         let start = start.max(hidden);
         if ask.pages { start } else { entries.len() - page_count(entries.range(start..).rev()) }
     };
+
     let since = if ask.is_since_start && before.number == 0 { Some(before) } else { ask.since };
-    let missed = since.and_then(|since| history.count_after(since)).map(|count| entries.len() - count);
-    let missed = missed.filter(|start| fitting_start(*start) == *start);
-    let (start, is_cut) = missed.map_or_else(
-        || {
+    let missed = match since.and_then(|since| history.count_after(since)).map(|count| entries.len() - count) {
+        Some(start) if fitting_start(start) == start => Some(start),
+        _ => None,
+    };
+    let (start, is_cut) = match missed {
+        Some(start) => (start, false),
+        None => {
             let (wanted, lacking) = history.last_start(ask.last.unwrap_or(0));
             let start = fitting_start(wanted);
             (start, start > wanted || window.map_or(lacking > 0, |window| window.is_cut))
-        },
-        |start| (start, false),
-    );
+        }
+    };
     let end = start + page_count(entries.range(start..));
     let position = history.position_before(end);
+
     let (recovered, result) = match (since, missed) {
         (None, _) => ("", Some("new")),
         // A recovery that spans several pages counts once.
-        (_, Some(_)) => ("\"recovered\":true,", (position == newest).then_some("recovered")),
+        (_, Some(_)) if position != newest => ("\"recovered\":true,", None),
+        (_, Some(_)) => ("\"recovered\":true,", Some("recovered")),
         (_, None) => ("\"recovered\":false,", Some("reset")),
     };
+
     let mut head = format!("\"position\":\"{position}\",{recovered}");
-    head.extend(
-        [(position != newest).then_some("\"more\":true,"), is_cut.then_some(CUT)].into_iter().flatten(),
-    );
+    if position != newest {
+        head.push_str("\"more\":true,");
+    }
+    if is_cut {
+        head.push_str(CUT);
+    }
+
     // Only a client that already has older items needs the erasure notices.
     let is_sent = |entry: &&Entry| if missed.is_some() { !entry.is_erased() } else { entry.has_content() };
     (with_items(&head, entries.range(start..end).filter(is_sent)), result)
@@ -110,12 +128,16 @@ pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> 
         page.reverse();
         (page, has_more, is_cut)
     };
+
     let mut head = ask.after.map(|after| format!("\"after\":\"{after}\",")).unwrap_or_default();
-    head.push_str(if is_cut { CUT } else { "" });
+    if is_cut {
+        head.push_str(CUT);
+    }
     let edge = if ask.after.is_some() { page.last() } else { page.first() };
-    if let Some(edge) = edge.filter(|_| has_more) {
+    if has_more && let Some(edge) = edge {
         write!(head, "\"next\":\"{}\",", edge.position).ok();
     }
+
     let is_sent = |entry: &&Entry| if ask.after.is_some() { !entry.is_erased() } else { entry.has_content() };
     Ok(with_items(&head, page.iter().copied().filter(is_sent)))
 }

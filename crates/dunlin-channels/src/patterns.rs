@@ -76,6 +76,7 @@ fn parse(pattern: &str) -> Result<Vec<Part>, &'static str> {
         // Otherwise user 7 could read the channels of user 77.
         return Err("put a separator between a placeholder and `*`, as in \"org:{claims.org_id}/*\"");
     }
+
     let mut parts = Vec::new();
     while !rest.is_empty() {
         let (part, after) = if let Some(inside) = rest.strip_prefix('{') {
@@ -97,10 +98,13 @@ fn parse(pattern: &str) -> Result<Vec<Part>, &'static str> {
         parts.push(part);
         rest = after;
     }
+
     if parts.iter().all(|part| matches!(part, Part::Text(_))) {
         return Err("it has no placeholder, so it would allow all clients");
     }
-    parts.extend(has_rest.then_some(Part::Rest));
+    if has_rest {
+        parts.push(Part::Rest);
+    }
     Ok(parts)
 }
 
@@ -112,6 +116,7 @@ fn is_match(parts: &[Part], name: &str, session: &Session, is_valid: &dyn Fn(&Pa
                 .strip_prefix(text)
                 .is_some_and(|rest| is_valid(part, text) && is_match(later, rest, session, is_valid))
     };
+
     let value = match part {
         Part::Rest => return true,
         Part::Text(text) => return continues(text),
@@ -119,6 +124,7 @@ fn is_match(parts: &[Part], name: &str, session: &Session, is_valid: &dyn Fn(&Pa
         Part::Claim(path) => claim(session, path),
         Part::Attribute(path) => find(path, &|name| session.shared(name)),
     };
+
     let values =
         value.as_ref().map(|value| value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice));
     values.unwrap_or_default().iter().any(|value| match value {

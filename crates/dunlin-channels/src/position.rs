@@ -43,10 +43,12 @@ impl FromStr for Position {
 
     fn from_str(text: &str) -> Result<Self, PositionError> {
         // Databases store signed 64-bit integers.
-        let parse = |digits: &str| digits.parse().ok().filter(|number| i64::try_from(*number).is_ok());
+        let parse = |digits: &str| match digits.parse::<u64>() {
+            Ok(number) if i64::try_from(number).is_ok() => Ok(number),
+            _ => Err(PositionError),
+        };
         let (number, time_us) = text.split_once('-').ok_or(PositionError)?;
-        let (number, time_us) = parse(number).zip(parse(time_us)).ok_or(PositionError)?;
-        Ok(Self { number, time_us })
+        Ok(Self { number: parse(number)?, time_us: parse(time_us)? })
     }
 }
 

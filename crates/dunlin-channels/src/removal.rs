@@ -129,8 +129,10 @@ impl Removal {
 
     /// Returns the removal from the root channel, if this is a wildcard that has one.
     fn root(&self, scope: Scope) -> Option<Self> {
-        let root = wildcard_root(&self.channel).filter(|_| scope == Scope::Wildcard)?;
-        Some(Self::new(root, &self.uid))
+        if scope != Scope::Wildcard {
+            return None;
+        }
+        Some(Self::new(wildcard_root(&self.channel)?, &self.uid))
     }
 
     fn namespace<'a>(&self, own: Option<&'a Namespaces>) -> Option<&'a Namespace> {
@@ -194,10 +196,12 @@ impl Removal {
         let body = serde_json::to_vec(&request).map_err(refusal::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let deadline = Instant::now() + CONFIRM_TIME;
+
         let mut applied = Applied::default();
         loop {
             let began = Instant::now();
             let mut failure = None;
+
             // Ask all nodes on each attempt: new ones may have joined, and removing twice is harmless.
             let others = cluster.call_others_raw(ROUTE, body.clone(), &options);
             let (others, here) = join(others, self.apply(cluster, own, scope)).await;
@@ -215,10 +219,12 @@ impl Removal {
                     }
                 }
             }
+
             // Write even after a failure, so that the node that has failed finds the removal when it returns.
             let written = applied.write(cluster).await;
             // The calls above miss a channel that was moving between nodes.
             applied.count += self.call_channel(cluster).await?;
+
             // Check this last, to cover the whole attempt. An absent node's list of peers may be stale.
             if cluster.may_have_been_absent(began) {
                 failure =

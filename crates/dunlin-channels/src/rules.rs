@@ -240,8 +240,9 @@ impl ChannelRules {
     /// `None` if a removal only ends subscriptions.
     pub(crate) fn removal_time(&self) -> Option<RemovalTime> {
         match self.removal_lasts {
-            Some(time) => (!time.is_zero()).then_some(RemovalTime::Fixed(time)),
-            None => matches!(self.basis, Basis::User | Basis::Patterns).then_some(RemovalTime::OfTokens),
+            Some(time) if !time.is_zero() => Some(RemovalTime::Fixed(time)),
+            None if matches!(self.basis, Basis::User | Basis::Patterns) => Some(RemovalTime::OfTokens),
+            _ => None,
         }
     }
 

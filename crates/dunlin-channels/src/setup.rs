@@ -90,6 +90,7 @@ impl Extension for Setup {
         if self.rules.is_empty() {
             return Ok(app);
         }
+
         let open = OpenChannels::new(self.memory_max.unwrap_or(HISTORIES_LEN_MAX_DEFAULT));
         let shared = Arc::new(Shared::new(open, self.hooks));
         let mut namespaces = HashMap::new();
@@ -104,6 +105,7 @@ impl Extension for Setup {
                 options(rooms, &namespace)
             });
         }
+
         let open = shared.clone();
         app = app.on_revocations(move |cluster, records| {
             Box::pin(catch_up::apply(open.clone(), cluster, records))
@@ -114,6 +116,7 @@ impl Extension for Setup {
         if let Some(store) = self.store {
             app = app.service(Orders::new(shared, store));
         }
+
         let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
         let app =
             app.route_with(removal::SCOPE_ROUTE, RouteOptions::default().internal(), removal::report_scope);
@@ -145,6 +148,7 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         .mailbox(MAILBOX_LEN)
         .idle(namespace.idle())
         .sync_every(PRESENCE_EVERY);
+
     let rooms = if rules.basis == Basis::Nothing { rooms.on_logout(report_logout) } else { rooms };
     let rooms = match rules.basis {
         Basis::Patterns => rooms.on_renewal(report_renewal, true),
@@ -154,6 +158,7 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         _ if rules.has_presence && !rules.info_claims.is_empty() => rooms.on_renewal(report_claims, true),
         _ => rooms,
     };
+
     let checked = namespace.clone();
     let rooms = match namespace.store {
         Some(_) => rooms.durable().checks_history_store(move || checked.clone().check_store()),

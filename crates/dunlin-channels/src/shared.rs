@@ -108,7 +108,11 @@ impl Shared {
 
     /// Same as [`limited`], and records a failure under the channel's name for operators.
     pub(crate) async fn limited<T>(&self, channel: &str, call: StoreFuture<'_, T>) -> Result<T> {
-        limited(call).await.inspect_err(|error| self.failures.add(channel, chain(error)))
+        let result = limited(call).await;
+        if let Err(error) = &result {
+            self.failures.add(channel, chain(error));
+        }
+        result
     }
 
     pub(crate) fn before_us(&self, age: Duration) -> u64 {
@@ -155,7 +159,7 @@ impl Namespace {
         let items = counter!("dunlin_channel_items_total", "namespace" => name.clone());
         let quiet = Arc::new(Semaphore::new(QUIET_CHANNELS_MAX.min(rules.channels_max / 2)));
         Self {
-            store: store.filter(|_| rules.is_stored),
+            store: if rules.is_stored { store } else { None },
             name,
             rules,
             shared,

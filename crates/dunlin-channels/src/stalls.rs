@@ -42,7 +42,13 @@ impl Stalls {
     }
 
     pub(crate) fn last_poll(&self) -> Option<Result<(), String>> {
-        self.has_polled.then(|| self.down.as_ref().map_or(Ok(()), |(_, error)| Err(error.clone())))
+        if !self.has_polled {
+            return None;
+        }
+        match &self.down {
+            Some((_, error)) => Some(Err(error.clone())),
+            None => Some(Ok(())),
+        }
     }
 
     pub(crate) fn handle_read(&mut self, began: Instant, name: &Arc<str>, has_failed: bool) {

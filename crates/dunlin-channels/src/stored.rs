@@ -73,6 +73,7 @@ impl Namespace {
     pub(crate) async fn read_older(&self, ask: &Subscribe, older: Older) -> Result<Option<Window>> {
         let Some(store) = self.store.as_deref() else { return Ok(None) };
         let name = &self.channel(&ask.key);
+
         let since = match older.since {
             Some(_) if ask.is_since_start => self.read_start(store, name).await?,
             since => since,
@@ -82,6 +83,7 @@ impl Namespace {
         {
             return Ok(Some(Window { history, is_cut: false }));
         }
+
         // Erased items don't count, so only reading backward reveals where the `last` items start.
         let Older { before: mut start, mut lacking, .. } = older;
         for pages in 0..LAST_PAGES_MAX {
@@ -93,10 +95,11 @@ impl Namespace {
             if page.is_empty() {
                 break;
             }
-            let index;
-            (index, lacking) = page.last_start(lacking);
+            let (index, still_lacking) = page.last_start(lacking);
+            lacking = still_lacking;
             start = page.position_before(index);
         }
+
         if lacking == older.lacking && start == older.before {
             return Ok(None);
         }
@@ -106,6 +109,7 @@ impl Namespace {
     pub(crate) async fn read_history(&self, store: &dyn HistoryStore, ask: &ReadHistory) -> Result<Reply> {
         let name = &self.channel(&ask.key);
         let expiry_us = self.expiry_us();
+
         if let Some(after) = ask.after {
             let exact = if self.is_start(after) { self.read_start(store, name).await? } else { Some(after) };
             let exact = exact.ok_or_else(refusal::unknown_position)?;
@@ -114,12 +118,14 @@ impl Namespace {
             window.expire(expiry_us);
             return pages::history(&window, ask, !window.is_empty());
         }
+
         let (number, count_max) = ask.range();
         let mut window = self.read_below(store, name, number, count_max).await?;
         if count_max < PAGE_COUNT_MAX && !window.entries().iter().all(Entry::has_content) {
             // Erased items don't count toward the limit, so read a full page instead.
             window = self.read_below(store, name, number, PAGE_COUNT_MAX).await?;
         }
+
         window.expire(expiry_us);
         let before = window.position_before(0);
         pages::history(&window, ask, before.number > 0 && before.time_us >= expiry_us)
@@ -134,8 +140,8 @@ impl Namespace {
 
     /// The position of item 0, unless item 1 has expired.
     async fn read_start(&self, store: &dyn HistoryStore, name: &str) -> Result<Option<Position>> {
-        Ok(Some(self.read_below(store, name, 2, 1).await?.position_before(0))
-            .filter(|start| start.number == 0))
+        let start = self.read_below(store, name, 2, 1).await?.position_before(0);
+        Ok(if start.number == 0 { Some(start) } else { None })
     }
 
     async fn read_below(

@@ -70,7 +70,7 @@ impl Channel {
     pub(super) fn current_epoch(&self) -> Option<u64> {
         let epoch = self.epoch?;
         let place = self.place.as_ref()?;
-        (!place.cluster.may_have_been_absent(epoch.here_since)).then_some(epoch.id)
+        if place.cluster.may_have_been_absent(epoch.here_since) { None } else { Some(epoch.id) }
     }
 
     /// Registers the subscription's client, and adds the adapter's fields to the response. Also returns
@@ -84,22 +84,33 @@ impl Channel {
     ) -> Result<(Reply, bool)> {
         let now_us = self.place()?.namespace.shared.now_us();
         let epoch = self.current_epoch().unwrap_or_else(|| self.epoch.insert(Epoch::new(now_us)).id);
-        let start = (!is_lost).then_some(since.map_or(arrival.last, |since| since.number));
+        let start = if is_lost { None } else { Some(since.map_or(arrival.last, |since| since.number)) };
+
         // The new subscription already exists, so this reports neither a leave nor an empty channel.
-        arrival.taken.iter().for_each(|bookmark| self.members.handle_left(bookmark.session, None));
-        let earlier_socket = arrival.taken.as_ref().map(|bookmark| bookmark.socket.clone());
+        let mut earlier_socket = None;
+        if let Some(bookmark) = &arrival.taken {
+            self.members.handle_left(bookmark.session, None);
+            if !bookmark.socket.is_empty() {
+                earlier_socket = Some(bookmark.socket.clone());
+            }
+        }
         let now_s = now_s(self.place.as_ref());
-        let is_reset = client.is_some_and(|client| {
-            self.bookmarks.get_or_insert_default().handle_subscribe(session, client, arrival, now_s)
-        });
+        let is_reset = match client {
+            Some(client) => {
+                self.bookmarks.get_or_insert_default().handle_subscribe(session, client, arrival, now_s)
+            }
+            None => false,
+        };
+
         let users = self.members.users_after(None).map(|(uid, info)| (uid, info.json()));
         let extension = Extension {
             epoch,
             start,
-            earlier_socket: earlier_socket.as_deref().filter(|socket| !socket.is_empty()),
+            earlier_socket: earlier_socket.as_deref(),
             ambiguous: is_reset,
-            members: self.has_presence().then(|| users.collect()),
+            members: if self.has_presence() { Some(users.collect()) } else { None },
         };
+
         // Splice the two JSON objects together.
         let mut json = serde_json::to_vec(&extension).map_err(refusal::internal)?;
         json.pop();
@@ -170,9 +181,10 @@ impl Channel {
 
     /// Drops expired traces. Returns `true` if that removed the last one.
     pub(super) fn expire_traces(&mut self) -> bool {
-        let Some(bookmarks) = self.bookmarks.as_mut().filter(|bookmarks| bookmarks.has_traces()) else {
+        let Some(bookmarks) = &mut self.bookmarks else { return false };
+        if !bookmarks.has_traces() {
             return false;
-        };
+        }
         bookmarks.expire_traces(now_s(self.place.as_ref()));
         !bookmarks.has_traces()
     }
@@ -195,7 +207,7 @@ impl Channel {
             room.broadcast(&MemberChange { channel, uid, has_left: info.is_none(), info }).ok();
         }
         let occupied = Occupied { name: self.shown_name()?.clone(), users: self.members.user_count() };
-        let occupied = (self.members.session_count() > 0).then_some(occupied);
+        let occupied = if self.members.session_count() > 0 { Some(occupied) } else { None };
         namespace.shared.open.set_occupied(channel, &self.history, occupied);
         Ok(())
     }

@@ -14,6 +14,7 @@ impl Channel {
     pub(super) async fn erase_items(&mut self, room: &Room, ask: &EraseItems) -> Result<Deferred<Erased>> {
         let EraseItems { what, origin, .. } = ask;
         let Place { name, namespace, .. } = self.place()?.clone();
+
         if let Some(store) = &namespace.store {
             if *origin == Origin::Store {
                 return Ok(Deferred::ready(Erased::default()));
@@ -24,6 +25,7 @@ impl Channel {
             }
             return Ok(Deferred::ready(erased));
         }
+
         let mut erased = Erased::default();
         if let Some((notice, count)) = self.current(|history| history.notice_for(what))? {
             self.publish_here(room, notice.item())?;
@@ -36,11 +38,16 @@ impl Channel {
                 "the channel's node has lost contact with the registry or with other nodes",
             ));
         }
-        let saving = (namespace.is_saved() && !erased.has_more).then(|| room.save());
+
+        let saving = if namespace.is_saved() && !erased.has_more { Some(room.save()) } else { None };
         // A node that is absent may still have an older instance of this channel.
         let log = self.place()?.log();
-        let record = (log.is_in_cluster() && *origin != Origin::AllChannels && !erased.has_more)
-            .then(|| logged::in_channel(&name, what, namespace.shared.now_us(), namespace.rules.history_age));
+        let record = if log.is_in_cluster() && *origin != Origin::AllChannels && !erased.has_more {
+            Some(logged::in_channel(&name, what, namespace.shared.now_us(), namespace.rules.history_age))
+        } else {
+            None
+        };
+
         Ok(Deferred::new(async move {
             if let Some(record) = record {
                 log.write(&record).await?;

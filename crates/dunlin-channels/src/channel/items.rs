@@ -64,15 +64,18 @@ impl Channel {
             }
             return;
         }
-        let (is_empty, place) = (self.history.lock().is_empty(), self.quiet.take());
-        let was_quiet = place.is_some();
+
+        let is_empty = self.history.lock().is_empty();
+        let permit = self.quiet.take();
+        let was_quiet = permit.is_some();
         if is_empty && self.members.session_count() == 0 {
-            self.quiet = place.or_else(|| namespace.quiet.clone().try_acquire_owned().ok());
+            self.quiet = permit.or_else(|| namespace.quiet.clone().try_acquire_owned().ok());
         }
         // Set the flag even if the channel was already quiet: an eviction that this call prevented clears it.
         if was_quiet || self.quiet.is_some() {
             room.set_expendable(self.quiet.is_some());
         }
+
         let stays = !is_empty || self.quiet.is_some();
         room.set_idle(if stays { idle.max(rules.history_age) } else { idle });
     }
@@ -83,9 +86,13 @@ impl Channel {
         if !subscription.may_send && !is_open {
             return Err(Error::forbidden("this subscription is not allowed to send"));
         }
+
         // Without a sender, members couldn't tell this item from one that the application published.
-        let from = subscription.uid.as_deref().filter(|uid| session.uid().as_deref() == Some(uid));
-        let from = from.ok_or_else(refusal::no_user)?.to_owned();
+        let from = match subscription.uid.as_deref() {
+            Some(uid) if session.uid().as_deref() == Some(uid) => uid.to_owned(),
+            _ => return Err(refusal::no_user()),
+        };
+
         if [ERASED, TOO_LARGE].contains(&&*ask.event) {
             return Err(Error::bad_request(format!("the event `{}` is reserved for notices", ask.event)));
         }
@@ -134,7 +141,7 @@ impl Channel {
         }
 
         let saving = room.save();
-        Ok(Deferred::new(async move { saving.await.then_some(positions).ok_or_else(refusal::not_saved) }))
+        Ok(Deferred::new(async move { if saving.await { Ok(positions) } else { Err(refusal::not_saved()) } }))
     }
 
     /// Adds a publisher's validated item, and asks for a save if the channel is saved. Only for namespaces
@@ -142,7 +149,7 @@ impl Channel {
     pub(crate) fn accept(&mut self, room: &Room, item: Item) -> Result<Accepted> {
         let position = self.publish_here(room, item)?;
         // A duplicate waits too, because its original may not be durable yet.
-        let saving = self.place()?.namespace.is_saved().then(|| room.save());
+        let saving = if self.place()?.namespace.is_saved() { Some(room.save()) } else { None };
         Ok(Accepted { position, saving })
     }
 
@@ -177,6 +184,7 @@ impl Channel {
             self.drop_held();
         }
         self.push(room, Push::Item(&entry.json))?;
+
         let namespace = &self.place()?.namespace;
         namespace.items.increment(1);
         let was_empty = namespace.shared.open.change(&self.history, |history| {
@@ -184,11 +192,13 @@ impl Channel {
             history.push(entry, namespace.capacity());
             was_empty
         });
+
         // Each item restarts the idle timer, so shorten the timeout again once the traces have expired.
         if was_empty || (self.members.session_count() == 0 && self.expire_traces()) {
             self.keep_position(room);
         }
-        self.position_due = (self.members.session_count() > 0).then(|| Instant::now() + POSITION_DELAY);
+        let has_sessions = self.members.session_count() > 0;
+        self.position_due = if has_sessions { Some(Instant::now() + POSITION_DELAY) } else { None };
         self.settle(room)
     }
 
@@ -196,10 +206,12 @@ impl Channel {
         if ask.before.is_some() && ask.after.is_some() {
             return Err(Error::bad_request("expected `before` or `after`, but not both"));
         }
+
         let namespace = self.place()?.namespace.clone();
         if let Some(store) = namespace.store.clone() {
             return Ok(Box::pin(async move { namespace.read_history(&*store, &ask).await }));
         }
+
         let place = self.place()?.clone();
         let log = place.log();
         if log.is_behind() {
@@ -228,9 +240,10 @@ impl Channel {
         if self.is_stalled() {
             return Err(refusal::no_store("the channel is stalled because it cannot read from its store"));
         }
-        let Some(store) = namespace.store.as_ref().filter(|_| !self.history.lock().has_begun()) else {
+        let Some(store) = &namespace.store else { return Ok(()) };
+        if self.history.lock().has_begun() {
             return Ok(());
-        };
+        }
         let capacity = namespace.capacity();
         let page = self.read(store.read_before(&name, u64::MAX, capacity.count.min(PAGE_COUNT_MAX))).await?;
         namespace.check_order(&name, page.before, &page.items)?;
@@ -260,7 +273,10 @@ impl Channel {
     pub(super) async fn read_page(&mut self, room: &Room) -> Result<bool> {
         let Place { name, namespace, .. } = self.place()?.clone();
         let (has_begun, last) = self.current(|history| (history.has_begun(), history.last()))?;
-        let Some(store) = namespace.store.as_ref().filter(|_| has_begun) else { return Ok(false) };
+        let Some(store) = &namespace.store else { return Ok(false) };
+        if !has_begun {
+            return Ok(false);
+        }
         let Some(items) = self.read(store.read_after(&name, last)).await? else {
             tracing::warn!(
                 channel = &*name,
@@ -281,6 +297,9 @@ impl Channel {
         }
         let Place { name, namespace, .. } = self.place()?;
         let result = namespace.shared.limited(name, call).await;
-        result.inspect_err(|_| self.read_failed_at = Some(Instant::now()))
+        if result.is_err() {
+            self.read_failed_at = Some(Instant::now());
+        }
+        result
     }
 }

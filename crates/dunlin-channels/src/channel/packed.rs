@@ -45,17 +45,19 @@ struct Packed<H, M, B> {
 impl Serialize for Channel {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_saved = self.place.as_ref().is_some_and(|place| place.namespace.is_saved());
-        let members = (!is_saved).then_some(&self.members);
+        let members = if is_saved { None } else { Some(&self.members) };
         let is_quiet = !is_saved && self.position_due.is_none();
         let is_in_doubt = !is_saved && self.is_in_doubt();
         let was_stalled = self.was_stalled || self.is_stalled();
-        let round_wait = self.recheck_timer.wait().filter(|_| !is_saved);
-        let saved = self.bookmarks.as_deref().filter(|_| is_saved).and_then(Bookmarks::to_saved);
+        let round_wait = if is_saved { None } else { self.recheck_timer.wait() };
+        let saved = if is_saved { self.bookmarks.as_deref().and_then(Bookmarks::to_saved) } else { None };
         let bookmarks = if is_saved { saved.as_ref() } else { self.bookmarks.as_deref() };
+
         // Trim a long history to make room for the members, or the channel couldn't move at all.
         let members_len = members.map_or(0, Members::packed_len) + bookmarks.map_or(0, Bookmarks::packed_len);
         let len_max = PACKED_LEN_MAX.saturating_sub(members_len).max(2 * PAGE_LEN_MAX);
         let history = self.history.lock();
+
         let alias = self.alias.as_deref().map(String::from);
         Packed {
             history: history.packed(len_max),
@@ -66,7 +68,7 @@ impl Serialize for Channel {
             round_wait,
             bookmarks,
             alias,
-            epoch: self.current_epoch().filter(|_| !is_saved),
+            epoch: if is_saved { None } else { self.current_epoch() },
         }
         .serialize(serializer)
     }
@@ -85,11 +87,12 @@ impl<'de> Deserialize<'de> for Channel {
             alias,
             epoch,
         } = Packed::deserialize(deserializer)?;
+
         let mut channel = Self::default();
         channel.history = Arc::new(Mutex::new(history));
         channel.members = members.unwrap_or_default();
-        channel.position_due = (!is_quiet).then(Instant::now);
-        channel.checked_at = (!is_in_doubt).then(Instant::now);
+        channel.position_due = if is_quiet { None } else { Some(Instant::now()) };
+        channel.checked_at = if is_in_doubt { None } else { Some(Instant::now()) };
         channel.was_stalled = was_stalled;
         channel.recheck_timer = RecheckTimer::resume(round_wait);
         channel.bookmarks = bookmarks;

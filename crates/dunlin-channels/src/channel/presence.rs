@@ -69,9 +69,11 @@ impl Channel {
         if changes.is_empty() {
             return Ok(true);
         }
+
         if self.is_for_entrance() {
             self.announce(room, &changes)?;
         }
+
         let Place { namespace, .. } = self.place()?;
         let name = self.shown_name()?;
         for change in &changes {
@@ -88,15 +90,19 @@ impl Channel {
 
     /// Reports presence changes, advances rechecks, and schedules `alarm` if it's now due sooner.
     pub(super) fn settle(&mut self, room: &Room) -> Result<()> {
-        let report_due = (!self.report_changes(room)?).then(|| Instant::now() + DOUBT_CHECK);
+        let is_reported = self.report_changes(room)?;
+        let report_due = if is_reported { None } else { Some(Instant::now() + DOUBT_CHECK) };
         let recheck_due = self.advance_rechecks(room)?;
         let due = [self.members.due(), self.position_due, report_due, recheck_due, self.next_recheck()];
         let due = due.into_iter().flatten().chain(self.bookmarks.as_deref().and_then(Bookmarks::due)).min();
-        if let Some(due) = due.filter(|due| self.alarm_at.is_none_or(|at| *due < at)) {
+
+        if let Some(due) = due
+            && self.alarm_at.is_none_or(|at| due < at)
+        {
             let route = name::route(&self.place()?.namespace.name, "alarm");
             // This fails only if many alarms are already scheduled, and each of them calls `settle` again.
-            self.alarm_at =
-                room.later(due.saturating_duration_since(Instant::now()), &route, &()).ok().map(|()| due);
+            let scheduled = room.later(due.saturating_duration_since(Instant::now()), &route, &());
+            self.alarm_at = if scheduled.is_ok() { Some(due) } else { None };
         }
         Ok(())
     }

@@ -86,14 +86,18 @@ impl Channel {
             // Use the round's start: a permission may have been revoked while it ran.
             self.checked_at = Some(*began);
         }
+
         let held = std::mem::take(&mut rechecks.held);
         // Only now may `push` stop buffering. Before, a new item could have overtaken the buffered ones.
         self.rechecks = None;
         if held.is_empty() || !self.is_in_doubt() {
             let name = &self.place()?.name;
-            held.iter().for_each(|push| push.broadcast(room, name));
+            for push in &held {
+                push.broadcast(room, name);
+            }
             return Ok(None);
         }
+
         // This round covers only the items buffered so far. Later ones need a check that starts after them.
         let round = Some((now, self.spawn_recheck(room, held)));
         self.rechecks = Some(Box::new(Rechecks { round, ..Rechecks::default() }));

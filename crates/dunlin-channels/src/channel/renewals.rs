@@ -53,7 +53,11 @@ impl Granted {
         let check = AssertUnwindSafe(namespace.check(session, key, data)).catch_unwind();
         let grant = timeout(RECHECK_TIMEOUT, check).await.ok()?.ok()?.ok()?;
         let may_send = grant.may_send.unwrap_or(namespace.rules.may_send);
-        (may_send == self.may_send && !(grant.is_hidden && self.is_listed)).then_some(grant)
+
+        if may_send != self.may_send || (grant.is_hidden && self.is_listed) {
+            return None;
+        }
+        Some(grant)
     }
 }
 
@@ -76,16 +80,22 @@ impl RecheckTimer {
 impl Channel {
     pub(super) fn next_recheck(&mut self) -> Option<Instant> {
         let every = self.place.as_ref().and_then(|place| place.namespace.rules.recheck_every);
-        let every = every.filter(|_| self.members.session_count() > 0);
-        self.recheck_timer.due =
-            every.and_then(|every| self.recheck_timer.due.or_else(|| Instant::now().checked_add(every)));
+        if let Some(every) = every
+            && self.members.session_count() > 0
+        {
+            self.recheck_timer.due = self.recheck_timer.due.or_else(|| Instant::now().checked_add(every));
+        } else {
+            self.recheck_timer.due = None;
+        }
         self.recheck_timer.due
     }
 
     pub(super) fn start_due_recheck(&mut self, room: &Room) {
-        if self.recheck_timer.due.take_if(|due| *due <= Instant::now()).is_some()
-            && !self.recheck_timer.is_running()
-        {
+        if self.recheck_timer.due.is_none_or(|due| due > Instant::now()) {
+            return;
+        }
+        self.recheck_timer.due = None;
+        if !self.recheck_timer.is_running() {
             self.recheck_timer.last = Some(self.spawn_recheck(room, Vec::new()));
         }
     }
@@ -108,6 +118,7 @@ async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
     let shared = &namespace.shared;
     let name = namespace.channel(room.key());
     let member = OfMember { key: room.key().to_owned(), session: session.id() };
+
     let grant = if namespace.rules.patterns.is_some() {
         namespace.check(session, room.key(), Value::Null).await.ok()
     } else {
@@ -123,15 +134,18 @@ async fn check_renewed(room: &Room, session: &Session) -> Result<()> {
             None => return Ok(()),
         }
     };
-    match grant.map(|grant| grant.info.filter(|_| namespace.rules.has_presence)) {
-        None if !room.remove(session) => {
+
+    let Some(grant) = grant else {
+        if !room.remove(session) {
             call_if_open::<IgnoredAny>(&cluster, &namespace.name, "expel", &member).await?;
         }
-        Some(Some(info)) => {
-            let ask = GrantInfo { key: member.key, session: member.session, info };
-            call_if_open::<IgnoredAny>(&cluster, &namespace.name, "grant_info", &ask).await?;
-        }
-        _ => {}
+        return Ok(());
+    };
+    if namespace.rules.has_presence
+        && let Some(info) = grant.info
+    {
+        let ask = GrantInfo { key: member.key, session: member.session, info };
+        call_if_open::<IgnoredAny>(&cluster, &namespace.name, "grant_info", &ask).await?;
     }
     Ok(())
 }

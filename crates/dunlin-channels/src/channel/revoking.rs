@@ -22,8 +22,11 @@ impl Place {
     /// Returns the time before which items must not be shown, because the other half of a split cluster may
     /// have erased them. A database has the erasures itself.
     pub(super) fn hidden_us(&self) -> u64 {
-        let split_time = self.log().split_time().filter(|_| self.namespace.store.is_none());
-        split_time.map_or(0, |time| self.namespace.shared.now_us().saturating_sub(microseconds(time)))
+        if self.namespace.store.is_some() {
+            return 0;
+        }
+        let Some(split_time) = self.log().split_time() else { return 0 };
+        self.namespace.shared.now_us().saturating_sub(microseconds(split_time))
     }
 
     /// Reads a page of an in-memory history.

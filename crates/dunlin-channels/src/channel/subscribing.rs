@@ -36,12 +36,14 @@ impl Permit {
         check_label("key of a channel", &ask.key, KEY_LEN_MAX)?;
         let rules = &namespace.rules;
         let name = namespace.channel(&ask.key);
+
+        // Note the state before the check, which can be slow, so that `admit` can tell what changed since.
         let user = session.uid();
         let claims = session.get();
         let began = Instant::now();
         let keeps_data = rules.basis == Basis::Application && !ask.data.is_null();
-        let data = keeps_data.then(|| ask.data.to_string().into_boxed_str());
-        let data = data.filter(|data| data.len() <= KEPT_DATA_LEN_MAX);
+        let data = if keeps_data { data_to_keep(&ask.data) } else { None };
+
         // Clients give up after a 500, but a check that broke has denied nothing, so ask them to retry.
         let undecided =
             |error: Error| refusal::again("the permission could not be checked").with_cause(error);
@@ -53,19 +55,21 @@ impl Permit {
             if error.code() == Error::INTERNAL { undecided(error) } else { error }
         };
         let grant = namespace.check(session, &ask.key, ask.data.take()).await.map_err(refused)?;
+
         // The check itself may have logged a guest in.
         let uid = match &grant.entrant {
             Some(entrant) => entrant.user.clone(),
             None => user.or_else(|| session.uid()).map(|uid| Box::from(&*uid)),
         };
         let is_listed = rules.has_presence && uid.is_some() && !grant.is_hidden;
-        let info = grant.info.as_ref().filter(|_| is_listed);
+        let info = if is_listed { grant.info.as_ref() } else { None };
         let info = info.map(|info| Info::within(info, rules.sizes.info)).transpose();
         let info = info.map_err(|error| match grant.entrant {
             // An adapter's info comes from the client, so the error is the client's.
             Some(_) => refused(error),
             None => refused(Error::internal("the granted info is invalid").with_cause(error)),
         })?;
+
         let may_send = grant.may_send.unwrap_or(rules.may_send);
         let info_source = if grant.hides_claims { InfoSource::Check } else { InfoSource::Claims };
         let subscription = Subscription { uid, is_listed, may_send, info_source, data, lingers: false };
@@ -83,8 +87,11 @@ impl Permit {
         if let Some(patterns) = &place.namespace.rules.patterns {
             patterns.check(session, &place.name)?;
         }
-        let uid = self.subscription.uid.as_deref().filter(|_| self.entrant.is_none());
-        let Some(uid) = uid else { return Ok(()) };
+        if self.entrant.is_some() {
+            return Ok(());
+        }
+
+        let Some(uid) = self.subscription.uid.as_deref() else { return Ok(()) };
         if session.uid().as_deref() != Some(uid) {
             return Err(refusal::again("the user logged out during the permission check"));
         }
@@ -97,6 +104,12 @@ impl Permit {
         }
         Ok(())
     }
+}
+
+/// Returns the client's `data` as JSON for later rechecks, unless it is too long to keep.
+fn data_to_keep(data: &serde_json::Value) -> Option<Box<str>> {
+    let json = data.to_string();
+    if json.len() <= KEPT_DATA_LEN_MAX { Some(json.into_boxed_str()) } else { None }
 }
 
 /// Determines which items the response needs from the store. Also sets `ask.is_since_start`.
@@ -115,12 +128,16 @@ impl Channel {
         mut permit: Permit,
     ) -> Result<Reply> {
         self.load().await?;
+
         let client = permit.entrant.as_mut().and_then(|entrant| entrant.client.take());
         let takes_bookmark = permit.entrant.as_ref().is_some_and(|entrant| entrant.takes_bookmark);
-        let returning = client.as_ref().filter(|_| takes_bookmark);
+        let returning = if takes_bookmark { client.as_ref() } else { None };
         let arrival = self.find_start(room, session.id(), returning, &mut ask).await?;
         // A bookmark changes `since`, so the page that was read ahead is the wrong one.
-        permit.window.take_if(|_| arrival.taken.is_some());
+        if arrival.taken.is_some() {
+            permit.window = None;
+        }
+
         let namespace = self.place()?.namespace.clone();
         let window =
             match (self.current(|history| older(&namespace, history, &mut ask))?, permit.window.take()) {
@@ -129,6 +146,7 @@ impl Channel {
                 // No usable page was read ahead, for example because the channel was only just loaded.
                 (Some(older), None) => Box::pin(namespace.read_older(&ask, older)).await?,
             };
+
         // Keep this after the last await, so that it sees a logout or removal during the reads.
         permit.check(self.place()?, session)?;
         // No item can be added before the session joins, so each is either in this response or pushed.
@@ -142,6 +160,7 @@ impl Channel {
         if permit.entrant.is_some() {
             self.check_list(&permit.subscription)?;
         }
+
         // The oldest check decides whether the channel is in doubt, and a slow one may be older than all.
         self.checked_at = match self.members.session_count() {
             0 => Some(permit.began),
@@ -154,6 +173,7 @@ impl Channel {
             // The login was renewed before the session joined, so the renewal skipped this channel.
             tokio::spawn(report_renewal(room.clone(), session.clone()));
         }
+
         // All rejections must come before this, or they would leave a subscription without a member.
         self.members.handle_subscribe(session.id(), permit.subscription, permit.info);
         // The claims may have changed since the check.
@@ -161,6 +181,7 @@ impl Channel {
         if self.quiet.take().is_some() {
             room.set_expendable(false);
         }
+
         let (answer, is_reset) = match permit.entrant {
             Some(entrant) => {
                 self.alias = entrant.alias.map(|key| namespace.channel(&key).into());
@@ -168,8 +189,12 @@ impl Channel {
             }
             None => (answer, false),
         };
-        is_reset.then_some("reset").or(result).into_iter().for_each(|of| namespace.count_subscription(of));
-        self.settle(room).map(|()| answer)
+        let result = if is_reset { Some("reset") } else { result };
+        if let Some(result) = result {
+            namespace.count_subscription(result);
+        }
+        self.settle(room)?;
+        Ok(answer)
     }
 
     /// Sets `since` to the client's bookmark if it has one, and reads the store up to that position.
@@ -181,14 +206,18 @@ impl Channel {
         ask: &mut Subscribe,
     ) -> Result<Arrival> {
         let is_new = ask.since.is_none();
-        let marked = client.zip(self.bookmarks.as_ref()).filter(|_| is_new);
-        let taken = marked.and_then(|(client, bookmarks)| bookmarks.find(session, client.mark));
+        let taken = match (client, &self.bookmarks) {
+            (Some(client), Some(bookmarks)) if is_new => bookmarks.find(session, client.mark),
+            _ => None,
+        };
         if let Some(bookmark) = &taken {
             ask.since = Some(bookmark.position);
         }
+
         if let Some(since) = ask.since {
             self.reach(room, since, CATCH_UP_PAGES_MAX).await?;
         }
+
         let last = self.history.lock().last();
         // A newly loaded page can take a bookmark too, and needs the `last` items if nothing follows it.
         if is_new && ask.last.is_some() && ask.since == Some(last) {
