@@ -81,7 +81,7 @@ impl Machine for Store {
 
     /// A clone shares all unchanged data with the store.
     fn copy_for(&self, command: &Command) -> Option<Self> {
-        self.removes_many(command.operation.as_ref()?).then(|| self.clone())
+        if self.removes_many(command.operation.as_ref()?) { Some(self.clone()) } else { None }
     }
 
     fn image(&mut self) -> Option<Image> {
@@ -114,12 +114,17 @@ fn own_small_parts(command: &mut Command, len: usize) {
     if len <= SHARED_COMMAND_LEN_MAX {
         return;
     }
+
     let own = |part: &mut Bytes| {
         if part.len() < len / 2 {
             *part = Bytes::copy_from_slice(part);
         }
     };
-    let own_put = |put: &mut Put| [&mut put.key, &mut put.value].into_iter().for_each(own);
+    let own_put = |put: &mut Put| {
+        own(&mut put.key);
+        own(&mut put.value);
+    };
+
     match &mut command.operation {
         Some(Operation::Put(put)) => own_put(put),
         Some(Operation::Txn(txn)) => {

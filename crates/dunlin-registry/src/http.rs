@@ -137,7 +137,10 @@ fn id(name: &str) -> Option<u64> {
         Some(digits) => u64::from_str_radix(digits, 16),
         None => name.parse(),
     };
-    id.ok().filter(|id| *id != 0)
+    match id {
+        Ok(0) | Err(_) => None,
+        Ok(id) => Some(id),
+    }
 }
 
 async fn read(body: Incoming) -> Result<Bytes, Answer> {

@@ -85,6 +85,7 @@ impl LeaseClock {
         leases: impl IntoIterator<Item = LeaseStatus>,
     ) -> Vec<LeaseStatus> {
         self.skip_gap(now);
+
         let mut over = Vec::new();
         for status in leases {
             let LeaseStatus { ttl_ms, renewed_at, .. } = status;
@@ -95,6 +96,7 @@ impl LeaseClock {
                 *known = fresh();
             }
             known.is_seen = true;
+
             let is_reported =
                 known.reported_at.is_some_and(|reported_at| now < reported_at + REPORT_INTERVAL);
             if known.ends_at <= now && !is_reported {
@@ -102,6 +104,8 @@ impl LeaseClock {
                 over.push(status);
             }
         }
+
+        // Forget the leases that the store no longer has, and reset the flag for the next call.
         self.known.retain(|_, known| std::mem::take(&mut known.is_seen));
         over
     }

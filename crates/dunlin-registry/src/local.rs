@@ -74,10 +74,12 @@ impl LocalRegistry {
         let request = self.handle.next_request();
         let is_first = begins_client(sequence, &operation);
         let command = Command { client, sequence, operation: Some(operation), request };
+
         let len = command.encoded_len();
         if len > COMMAND_LEN_MAX {
             return Err(RegistryError::TooLarge { len, len_max: COMMAND_LEN_MAX });
         }
+
         let data = command.encode_to_vec().into();
         let installed = self.handle.installed_count();
         let asking = self.handle.propose(request, data, client != 0 && !is_first);

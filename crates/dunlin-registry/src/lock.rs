@@ -100,6 +100,7 @@ impl Lock {
         let lease = LeaseId(self.registry.grant_lease(self.ttl).await?);
         let alive = CancellationToken::new();
         let lease_state = watch::Sender::new(LeaseState::Until(asked_at + self.ttl));
+
         let held = Held {
             registry: self.registry.clone(),
             lease,
@@ -108,6 +109,7 @@ impl Lock {
             _alive: alive.clone().drop_guard(),
         };
         tokio::spawn(keep(self.registry.clone(), lease, self.ttl, lease_state, alive));
+
         let key = format!("{}{lease}", self.prefix());
         let token = self.registry.put(key, value, lease).await?;
         let turn = self.wait_for_turn(token, &held);
@@ -238,6 +240,7 @@ async fn keep(
             registry.revoke_lease(lease).await.ok();
             return;
         }
+
         let asked_at = Instant::now();
         match timeout_at(end, registry.keep_alive(lease)).await {
             // Measure the TTL from before the request, since the leader's timer can't have started earlier.

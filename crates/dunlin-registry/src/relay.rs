@@ -185,6 +185,7 @@ impl RelayedRegistry {
             // When an election or an outage ends for all nodes, the direct route wins during this pause.
             sleep(self.patience / 4).await;
             let Some(relay) = found else { continue };
+
             tracing::warn!(
                 relay = relay.name(),
                 error = self.direct.outage_cause(),
@@ -198,7 +199,8 @@ impl RelayedRegistry {
 
     async fn first_working(&self, relays: &[Arc<dyn Relay>]) -> Option<Arc<dyn Relay>> {
         let works = |relay: Arc<dyn Relay>| async move {
-            self.send(&relay, Request::execute(probe()), self.patience).await.is_ok().then_some(relay)
+            let probed = self.send(&relay, Request::execute(probe()), self.patience).await;
+            if probed.is_ok() { Some(relay) } else { None }
         };
         let probes: FuturesUnordered<_> = relays.iter().cloned().map(works).collect();
         pin!(probes.filter_map(std::future::ready)).next().await

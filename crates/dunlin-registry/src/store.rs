@@ -140,6 +140,7 @@ impl Store {
 
     fn operate(&mut self, index: u64, operation: &Operation) -> Result<Option<Answer>, StoreError> {
         operation.check()?;
+
         let answer = match operation {
             Operation::Put(put) => {
                 self.check_put(put, 0)?;

@@ -196,6 +196,7 @@ impl<S: WatchedStore> WatchSource for StoreSource<S> {
                 // Read before the mark is taken: a watch without a mark has no event up to this revision.
                 let marked = self.watched.watchers().marked();
                 let events = self.read()?;
+
                 // An empty batch means that everything has been read.
                 let has_advanced = events.is_empty() && Instant::now() >= self.progress_at;
                 if has_advanced {
@@ -206,6 +207,7 @@ impl<S: WatchedStore> WatchSource for StoreSource<S> {
                     self.answered = self.next;
                     return Ok((events, self.next));
                 }
+
                 tokio::select! {
                     biased;
                     error = self.watched.ended() => return Err(error),

@@ -51,6 +51,7 @@ pub(super) async fn kept_alive(place: &Place) -> Result<(), Violation> {
                 renewed_at = asked_at;
             }
         }
+
         let is_there = place.get("kept").await?.is_some();
         // If the renewals were too slow, the attempt is inconclusive and is retried.
         if renewed_at.elapsed() < SHORT {
@@ -70,8 +71,10 @@ pub(super) async fn revoked(place: &Place) -> Result<(), Violation> {
     }
     place.put("stays", "").await?;
     place.next(&mut watch).await?;
+
     place.one.revoke_lease(lease).await.done("ending a lease")?;
     place.must_have("the keys after it", &["stays"]).await?;
+
     let mut names = Vec::new();
     let mut revisions = Vec::new();
     for _ in 0..3 {
@@ -80,6 +83,7 @@ pub(super) async fn revoked(place: &Place) -> Result<(), Violation> {
         names.push(name);
         revisions.push(revision);
     }
+
     names.sort_unstable();
     revisions.dedup();
     same(
@@ -109,6 +113,7 @@ pub(super) async fn ids(place: &Place) -> Result<(), Violation> {
     let one = place.lease(LONG).await?;
     let other = place.lease(LONG).await?;
     holds("assigned lease IDs are unique and not 0", one != other && one != 0 && other != 0)?;
+
     // Within the range that every registry supports, and unlikely to be in use.
     let lease = fastrand::u64(1 << 40..1 << 62);
     let grant = || Operation::LeaseGrant(LeaseGrant { lease, ttl_ms: 60_000 });
@@ -118,8 +123,10 @@ pub(super) async fn ids(place: &Place) -> Result<(), Violation> {
         place.one.execute(grant()).await,
         StoreError::LeaseExists { lease },
     )?;
+
     let alive = place.execute(Operation::LeaseKeepAlive(lease)).await?;
     same("the answer to a request to keep a lease alive", alive.answer, Some(Answer::Lease(lease)))?;
+
     for lease in [one, other, lease] {
         place.one.revoke_lease(lease).await.done("ending a lease")?;
     }

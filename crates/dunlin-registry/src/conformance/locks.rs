@@ -37,6 +37,7 @@ pub(super) async fn exclusion(place: &Place) -> Result<(), Violation> {
         inside.store(false, Ordering::SeqCst);
         held.release().await.done("giving up a lock")
     });
+
     try_join_all(holders).await?;
     let tokens = tokens.into_inner();
     same("the number of holders", tokens.len(), 8)?;
@@ -65,13 +66,16 @@ pub(super) async fn passed_over(place: &Place) -> Result<(), Violation> {
     let first = lock(place, &place.one).acquire().await.done("taking a lock")?;
     let second_lock = lock(place, &place.other);
     let third_lock = lock(place, &place.one);
+
     let second = tokio::spawn(async move { second_lock.acquire().await });
     waiting(place, 2).await?;
     let third = tokio::spawn(async move { third_lock.acquire().await });
     waiting(place, 3).await?;
+
     second.abort();
     waiting(place, 2).await?;
     holds("a held lock is not given to another client", !third.is_finished())?;
+
     let token = first.token();
     drop(first);
     let Ok(third) = soon("acquiring a lock that others have released", third).await? else {
@@ -86,10 +90,12 @@ pub(super) async fn lost_place(place: &Place) -> Result<(), Violation> {
     let first = lock(place, &place.one).acquire().await.done("taking a lock")?;
     let second_lock = lock(place, &place.other);
     let third_lock = lock(place, &place.one);
+
     let second = tokio::spawn(async move { second_lock.acquire().await });
     let waits = waiting(place, 2).await?;
     let third = tokio::spawn(async move { third_lock.acquire().await });
     waiting(place, 3).await?;
+
     let lease = waits.last().map_or(0, |entry| entry.lease);
     place.one.revoke_lease(lease).await.done("the end of a lease")?;
     first.release().await.done("giving up a lock")?;
@@ -97,6 +103,7 @@ pub(super) async fn lost_place(place: &Place) -> Result<(), Violation> {
         return Err(Violation::DoesNotHold { what: "a client whose lease ended stops waiting for the lock" });
     };
     refused("a lock without a lease", second.map(|held| held.token()), StoreError::LeaseUnknown { lease })?;
+
     let Ok(third) = soon("acquiring a lock that others have released", third).await? else {
         return Err(Violation::DoesNotHold { what: "the client that waits for the lock is still running" });
     };

@@ -20,6 +20,7 @@ pub(super) async fn commands(place: &Place) -> Result<(), Violation> {
         async move { registry.put(place.key(&format!("shared-{}", n % 10)), "x", 0).await.done("a put") }
     });
     let revisions: Vec<u64> = iter(puts).buffer_unordered(AT_A_TIME).try_collect().await?;
+
     let mut different = revisions.clone();
     different.sort_unstable();
     different.dedup();
@@ -27,6 +28,7 @@ pub(super) async fn commands(place: &Place) -> Result<(), Violation> {
     for n in 0..10 {
         same("the number of puts of a key", place.must_get(&format!("shared-{n}")).await?.version, 20)?;
     }
+
     // When several clients race to create a key, only one succeeds.
     let take = || Txn {
         compares: vec![Compare {
@@ -49,6 +51,7 @@ pub(super) async fn commands(place: &Place) -> Result<(), Violation> {
 pub(super) async fn puts(place: &Place) -> Result<(), Violation> {
     const PUTS: usize = 1_000;
     let mut watch = place.watch(0).await?;
+
     let putting = async {
         let puts = (0..PUTS).map(|n| async move {
             place
@@ -58,6 +61,7 @@ pub(super) async fn puts(place: &Place) -> Result<(), Violation> {
         });
         iter(puts).buffer_unordered(AT_A_TIME).try_collect::<BTreeMap<_, _>>().await
     };
+
     let watching = async {
         let mut seen = BTreeMap::new();
         let mut last = 0;
@@ -70,6 +74,7 @@ pub(super) async fn puts(place: &Place) -> Result<(), Violation> {
         }
         Ok(seen)
     };
+
     let (put, seen) = futures_util::future::try_join(putting, watching).await?;
     holds("the revision of each event is that of the answer to its put", put == seen)
 }
@@ -81,11 +86,13 @@ pub(super) async fn watches(place: &Place) -> Result<(), Violation> {
         place.other.watch(key, 0).await.done("the beginning of one of many watches")
     });
     let mut watches = try_join_all(begin).await?;
+
     let lease =
         place.other.grant_lease(Duration::from_secs(30)).await.done("the grant of a lease beside watches")?;
     place.other.keep_alive(lease).await.done("keeping a lease alive beside watches")?;
     place.other.put(place.key("other"), "", lease).await.done("a put beside watches")?;
     place.other.revoke_lease(lease).await.done("the end of a lease beside watches")?;
+
     for n in (0..WATCHES).step_by(WATCHES / 10) {
         let put = place.put(&format!("watched-{n}"), "").await?;
         if let Some(watch) = watches.get_mut(n) {

@@ -23,6 +23,7 @@ pub(super) async fn sizes(place: &Place) -> Result<(), Violation> {
             StoreError::ValueTooLong { value_len },
         ),
     ];
+
     for (put, error) in bad {
         let alone = place.one.execute(Operation::Put(put.clone())).await;
         refused("a put beyond a limit", alone, error.clone())?;
@@ -36,6 +37,7 @@ pub(super) async fn sizes(place: &Place) -> Result<(), Violation> {
             error,
         )?;
     }
+
     place.must_have("keys after refusals", &[]).await
 }
 

@@ -33,12 +33,14 @@ pub(super) async fn branches(place: &Place) -> Result<(), Violation> {
         then: vec![place.put_step("key", value)],
         otherwise: vec![get(KeyRange::key(place.key("key"))), place.put_step("late", value)],
     };
+
     let first = txn(place, take("first")).await?;
     same(
         "the first of two clients that create a key",
         (first.has_held, answers(first.steps)),
         (true, vec![Some(Answer::Put(false))]),
     )?;
+
     let second = txn(place, take("second")).await?;
     holds("the second client does not create the key", !second.has_held)?;
     let mut steps = answers(second.steps);
@@ -48,6 +50,7 @@ pub(super) async fn branches(place: &Place) -> Result<(), Violation> {
     };
     same("the entries that the second client reads", read.entries, vec![place.must_get("key").await?])?;
     same("the value", &place.must_get("key").await?.value[..], b"first")?;
+
     same("a transaction without comparisons", asks(place, Vec::new()).await?, true)?;
     place.must_have("the keys of both branches", &["key", "late"]).await
 }
@@ -57,6 +60,7 @@ pub(super) async fn comparisons(place: &Place) -> Result<(), Violation> {
     let lease = place.lease(std::time::Duration::from_secs(60)).await?;
     place.put_leased("key", "m", lease).await?;
     let entry = place.must_get("key").await?;
+
     let numbers = [
         (Compared::Version as fn(u64) -> Compared, entry.version),
         (Compared::CreateRevision, entry.create_revision),
@@ -79,6 +83,7 @@ pub(super) async fn comparisons(place: &Place) -> Result<(), Violation> {
         (value(""), [false, true, true, false]),
     ]);
     cases.extend([(Compared::Version(u64::MAX), [false, true, false, true])]);
+
     for (compared, expected) in cases {
         let mut seen = [false; 4];
         for (seen, relation) in seen.iter_mut().zip([Equal, NotEqual, Greater, Less]) {
@@ -86,6 +91,7 @@ pub(super) async fn comparisons(place: &Place) -> Result<(), Violation> {
         }
         same("whether it is equal, not equal, greater, less", (&compared, seen), (&compared, expected))?;
     }
+
     let both = |second| {
         vec![
             compare(place, "key", Equal, Compared::Version(2)),
@@ -116,6 +122,7 @@ pub(super) async fn absent(place: &Place) -> Result<(), Violation> {
             false,
         )?;
     }
+
     for relation in [Equal, NotEqual, Greater, Less] {
         for value in ["", "value"] {
             let compare = compare(place, "none", relation, Compared::Value(value.to_owned().into()));
@@ -144,10 +151,12 @@ pub(super) async fn one_revision(place: &Place) -> Result<(), Violation> {
         TxnStep::Delete(KeyRange::key(place.key("old"))).into(),
         place.put_step("b", "1"),
     ];
+
     let Answered { revision, answer } = place.execute(Operation::Txn(Txn { then, ..Txn::default() })).await?;
     let Some(Answer::Txn(answer)) = answer else {
         return Err(Violation::DoesNotHold { what: "a transaction is answered as a transaction" });
     };
+
     holds("a transaction has a revision of its own", revision > before)?;
     let revisions: Vec<u64> = answer.steps.iter().map(|step| step.revision).collect();
     same("the revision of each step", revisions, vec![revision; 4])?;

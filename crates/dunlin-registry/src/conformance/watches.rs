@@ -20,12 +20,14 @@ pub(super) async fn from_now(place: &Place) -> Result<(), Violation> {
         event = next(&mut watch).await?;
     }
     same("the first event", event, Event { kind: Put, entry: place.must_get("key").await? })?;
+
     place.one.delete(KeyRange::key(place.key("key"))).await.done("a delete")?;
     let event = next(&mut watch).await?;
     let mod_revision = event.revision();
     holds("a delete is later than the put", mod_revision > first)?;
     let entry = KeyValue { key: place.key("key"), mod_revision, ..KeyValue::default() };
     same("the event of a delete", event, Event { kind: Delete, entry })?;
+
     // Dropping watches doesn't affect other watches.
     for _ in 0..20 {
         drop(place.watch(0).await?);
@@ -77,10 +79,12 @@ pub(super) async fn only_its_keys(place: &Place) -> Result<(), Violation> {
     let mut between = watch(between).await.done("a watch of a range")?;
     let nothing = KeyRange::between(place.key("z"), place.key("a"));
     let nothing = watch(nothing).await.done("a watch of no key")?;
+
     for name in ["a", "b", "bb", "c", "ba"] {
         place.put(name, "").await?;
     }
     place.put("b", "last").await?;
+
     for (watch, expected) in [
         (&mut alone, &["b", "b"][..]),
         (&mut prefix, &["b", "bb", "ba", "b"]),
@@ -107,6 +111,7 @@ pub(super) async fn resumes(place: &Place) -> Result<(), Violation> {
     let then = (1..=3).map(|n| place.put_step(&format!("key-{n}"), "")).collect();
     place.one.txn(Txn { then, ..Txn::default() }).await.done("a transaction")?;
     place.put("key-4", "").await?;
+
     let mut from = first;
     let mut seen = Vec::new();
     // Each watch ends after one event. A revision's events are redelivered until all of them have been
@@ -132,6 +137,7 @@ pub(super) async fn resumes(place: &Place) -> Result<(), Violation> {
         from = watch.resume_revision();
     }
     same("the events of all watches together", seen.join(" "), "key-0 key-1 key-2 key-3 key-4".to_owned())?;
+
     let mut watch = place.watch(from).await?;
     let last = place.put("key-5", "").await?;
     same("the event after all others", place.next(&mut watch).await?, (Put, "key-5".to_owned(), last))

@@ -31,12 +31,14 @@ impl Numbered for RemoteRegistry {
             let client = fastrand::u64(1..);
             let operation = Some(begin_client());
             let request = ExecuteRequest { client, sequence: 1, operation, timeout_ms: self.timeout_ms() };
+
             let sending = tokio::spawn(async move {
                 let late = |_| Status::deadline_exceeded("client registration timed out");
                 timeout(limit, member.execute(request)).await.map_err(late)??;
                 tell.send_replace(client);
                 Ok::<_, Status>(client)
             });
+
             async move {
                 let client = tokio::select! {
                     sent = sending => sent.map_err(|_| Status::unavailable("client registration failed"))??,
@@ -45,6 +47,7 @@ impl Numbered for RemoteRegistry {
                 Ok(Response::new(client))
             }
         };
+
         self.ask(Lane::Requests, begin).await
     }
 
@@ -57,6 +60,7 @@ impl Numbered for RemoteRegistry {
         let lane = Lane::of(&operation);
         let request =
             ExecuteRequest { client, sequence, operation: Some(operation), timeout_ms: self.timeout_ms() };
+
         // Number of attempts that may have proposed the command.
         let uncertain = AtomicUsize::new(0);
         let execute = |mut member: Client| {
@@ -71,6 +75,7 @@ impl Numbered for RemoteRegistry {
                 done
             }
         };
+
         match self.ask(lane, execute).await?.executed {
             Some(Executed::Answered(answered)) => Ok(answered),
             Some(Executed::Refused(refusal)) => match StoreError::try_from(refusal) {

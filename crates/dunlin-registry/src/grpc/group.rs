@@ -32,7 +32,9 @@ impl ClientGroup {
     /// Switches to a new group's identity after the voters were restored or bootstrapped again.
     pub(super) fn change(&self, to: GroupId) {
         let before = GroupId::new(self.0.swap(to.get(), Ordering::Relaxed));
-        if let Some(before) = before.filter(|before| *before != to) {
+        if let Some(before) = before
+            && before != to
+        {
             tracing::warn!(%before, now = %to, "the voters formed a new Raft group; restarting watches");
         }
     }
@@ -60,20 +62,20 @@ pub(super) struct Refusals {
 
 impl Refusals {
     pub(super) fn check(&self, registry: &LocalRegistry, metadata: &MetadataMap) -> Result<(), Status> {
-        check_group(registry.group(), metadata).inspect_err(|refusal| {
-            if self.log_limit.admit().is_some() {
-                let id = registry.member_id();
-                let why = refusal.message();
-                let me = registry.members().into_iter().find(|known| known.id == id);
-                let urls = me.map_or_else(Vec::new, |me| me.urls);
-                tracing::warn!(
-                    member = id,
-                    ?urls,
-                    why,
-                    "rejected a client that expects another Raft group at this address"
-                );
-            }
-        })
+        let Err(refusal) = check_group(registry.group(), metadata) else { return Ok(()) };
+        if self.log_limit.admit().is_some() {
+            let id = registry.member_id();
+            let why = refusal.message();
+            let me = registry.members().into_iter().find(|known| known.id == id);
+            let urls = me.map_or_else(Vec::new, |me| me.urls);
+            tracing::warn!(
+                member = id,
+                ?urls,
+                why,
+                "rejected a client that expects another Raft group at this address"
+            );
+        }
+        Err(refusal)
     }
 }
 

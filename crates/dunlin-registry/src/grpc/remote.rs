@@ -89,6 +89,7 @@ impl RemoteRegistry {
             let endpoint = endpoint.http2_keep_alive_interval(KEEP_ALIVE).keep_alive_timeout(KEEP_ALIVE);
             Ok(endpoint.connect_timeout(REMOTE_PAUSE * 5))
         };
+
         let channel = |endpoint: Endpoint| {
             move |lane: Lane| {
                 let mut connector = HttpConnector::new();
@@ -100,6 +101,7 @@ impl RemoteRegistry {
                 lane.set_up(endpoint.clone()).connect_with_connector_lazy(connector)
             }
         };
+
         let endpoints = urls.into_iter().map(endpoint).collect::<Result<Vec<_>, RemoteError>>()?;
         Self::over_lanes(endpoints.into_iter().map(channel), Arc::default())
     }
@@ -188,7 +190,10 @@ impl RemoteRegistry {
         let (response, _) = timeout_at(Instant::now() + self.timeout, select_ok(asking)).await.ok()?.ok()?;
 
         let StatusResponse { id, protocol, .. } = response.into_inner();
-        (protocol != PROTOCOL).then(|| ProtocolMismatch { node: format!("voter {id}"), protocol })
+        if protocol == PROTOCOL {
+            return None;
+        }
+        Some(ProtocolMismatch { node: format!("voter {id}"), protocol })
     }
 
     pub(super) const fn group(&self) -> &ClientGroup {
@@ -265,6 +270,7 @@ impl RemoteRegistry {
         let mut others = BTreeSet::new();
         let mut has_reason = false;
         let begin = self.current.load(Ordering::Relaxed);
+
         for turn in begin.. {
             let place = turn % self.members.len();
             let Some(member) = self.members.get(place).map(|member| member.get(lane)) else { break };
@@ -277,10 +283,9 @@ impl RemoteRegistry {
                     others.insert(place);
                     // A single member may be misconfigured, so trust the group that the majority reports.
                     let has_changed = others.len() > self.members.len() / 2;
-                    group_in(status.metadata())
-                        .filter(|_| has_changed)
-                        .into_iter()
-                        .for_each(|now| self.group.change(now));
+                    if has_changed && let Some(group) = group_in(status.metadata()) {
+                        self.group.change(group);
+                    }
                     self.note_failure(reason(&status));
                     has_reason = true;
                 }
@@ -302,12 +307,14 @@ impl RemoteRegistry {
                     }
                 }
             }
+
             // Give the members time to recover after each round.
             let is_around = (turn + 1 - begin).is_multiple_of(self.members.len());
             if is_around && timeout_at(deadline, sleep(REMOTE_PAUSE)).await.is_err() {
                 break;
             }
         }
+
         tracing::debug!(reason = self.last_failure(), "registry request timed out");
         Err(RegistryError::TimedOut)
     }

@@ -52,6 +52,7 @@ impl ServedWatch {
         if !std::mem::replace(&mut self.has_begun, true) {
             return Ok(self.advanced());
         }
+
         let (events, resume_revision) = tokio::select! {
             batch = self.watch.next_batch() => batch.map_err(|error| status(&error))?,
             cause = stalled(&self.registry, self.accepted_at + WATCH_SERVED_MIN) => {
@@ -59,6 +60,7 @@ impl ServedWatch {
             }
             () = group_known(&self.registry), if !self.has_sent_group => return Ok(self.advanced()),
         };
+
         let last = events.last().map(Event::revision);
         let len: usize = events.iter().map(|event| event.entry.len()).sum();
         let events = events.into_iter().map(event).collect();

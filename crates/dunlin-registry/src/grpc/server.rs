@@ -140,6 +140,7 @@ impl Service for Served {
         self.refusals.check(&self.registry, request.metadata())?;
         let ChangeMemberRequest { change, member, timeout_ms } = request.into_inner();
         let registry = self.registry(timeout_ms);
+
         let changed = match MemberChange::try_from(change) {
             Ok(MemberChange::Add) => registry.add_member(&member).await,
             Ok(MemberChange::AddLearner) => registry.add_learner(&member).await,
@@ -171,8 +172,11 @@ fn ended_by_errors<T: Send>(
 ) -> impl Stream<Item = Result<T, Status>> + Send {
     use futures_util::StreamExt;
     stream.scan(false, |is_over, item| {
-        let goes_on = !std::mem::replace(is_over, item.is_err());
-        std::future::ready(goes_on.then_some(item))
+        if *is_over {
+            return std::future::ready(None);
+        }
+        *is_over = item.is_err();
+        std::future::ready(Some(item))
     })
 }
 
@@ -190,6 +194,7 @@ pub(super) fn status(error: &RegistryError) -> Status {
         }
         RegistryError::NoAnswer => Code::Internal,
     };
+
     let mut status = Status::new(code, chain(error));
     if let RegistryError::Compacted(compacted) = error {
         status.metadata_mut().insert(COMPACTED_REVISION, compacted.compacted.into());

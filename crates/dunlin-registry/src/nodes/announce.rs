@@ -100,10 +100,12 @@ impl Announced {
             asked: Notify::new(),
         });
         announcer.while_renewing(announcer.announce()).await?;
+
         let alive = CancellationToken::new();
         let ended = alive.clone().cancelled_owned();
         let keeper = announcer.clone();
-        let (id, answers) = (current.borrow().node_id(), current.borrow().can(features::ANSWERS));
+        let id = current.borrow().node_id();
+        let answers = current.borrow().can(features::ANSWERS);
         // Check for shutdown first, since a renewal that found the lease revoked would announce the node
         // again.
         tokio::spawn(async move {
@@ -283,6 +285,7 @@ impl Announcer {
             };
             let mut numbers = std::iter::once(before).chain(0..NODE_NUMBERS_MAX);
             let free = numbers.find(|number| !is_taken(number)).ok_or(AnnounceError::TooManyNodes)?;
+
             let key = number_key(free);
             let absent = Compare {
                 key: key.clone().into(),
@@ -304,7 +307,8 @@ impl Announcer {
             timeout(pause, self.asked.notified()).await.ok();
             pause = self.ttl / 3;
             if let Err(error) = self.while_renewing(self.keep_once()).await {
-                let (node, error) = (self.sender.borrow().name.clone(), chain(&error));
+                let node = self.sender.borrow().name.clone();
+                let error = chain(&error);
                 tracing::warn!(node, error, "cannot renew the node's record in the registry; retrying");
                 pause = self.ttl / 10;
             }
@@ -312,7 +316,11 @@ impl Announcer {
     }
 
     async fn keep_once(&self) -> Result<(), AnnounceError> {
-        let (announced, lease) = (self.announced.lock().await.clone(), self.lease());
+        // `announce` replaces the lease under this lock, so the record and the lease belong together.
+        let locked = self.announced.lock().await;
+        let announced = locked.clone();
+        let lease = self.lease();
+        drop(locked);
         let sent = Instant::now();
         let is_there = match self.registry.keep_alive(lease).await {
             // Retry a change that couldn't be written earlier.
@@ -331,10 +339,12 @@ impl Announcer {
             Err(RegistryError::Store(StoreError::LeaseUnknown { .. })) => false,
             Err(error) => return Err(error.into()),
         };
+
         if is_there {
             self.renewals.send_replace(sent);
             return Ok(());
         }
+
         tracing::warn!(
             node = announced.name,
             "the node's record is no longer in the registry; registering again"
@@ -362,12 +372,14 @@ impl Announcer {
 pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Result<(), RegistryError> {
     let (entries, _) = all(registry, KeyRange::prefix(RECORDS)).await?;
     let table = NodeTable::of(&entries);
+
     // One shared address proves nothing, because container bridges use the same addresses on every machine.
     let has_same_place = |urls: &[String]| {
         !urls.is_empty() && !node.urls.is_empty() && urls.iter().zip(&node.urls).all(|(url, own)| url == own)
     };
     let is_earlier =
         |other: &&NodeRecord| other.id != node.id && other.name == node.name && has_same_place(&other.urls);
+
     for earlier in table.iter().filter(is_earlier) {
         let key = Bytes::from(key_of(earlier.id));
         let lease = entries.iter().find(|entry| entry.key == key).map_or(0, |entry| entry.lease);
@@ -376,6 +388,7 @@ pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Resu
             id = earlier.id,
             "removing the record that this node's previous process left behind"
         );
+
         // This may be the only node, so no other one would notice the crash.
         if earlier.state() == NodeState::Up {
             metrics::counter!("dunlin_node_crashes_total").increment(1);

@@ -27,7 +27,7 @@ impl NodeTable {
     #[must_use]
     pub fn unfit_reason(&self, id: NodeId) -> Option<String> {
         let reasons: Vec<&str> = self.own_faults(id).map(|fault| &*fault.reason).collect();
-        (!reasons.is_empty()).then(|| reasons.join("; "))
+        if reasons.is_empty() { None } else { Some(reasons.join("; ")) }
     }
 
     /// Whether a node should be in the load balancer, and a rollout can proceed past it. Unfit gates stay in
@@ -128,12 +128,14 @@ impl NodeTable {
         let takes_part = |node: &&NodeRecord| matches!(node.state(), NodeState::Joining | NodeState::Up);
         let nodes: BTreeMap<u64, &NodeRecord> =
             self.iter().filter(takes_part).map(|node| (node.id, node)).collect();
+
         // Each link points from the dialing node to the dialed one.
         let mut missing = BTreeSet::new();
         for (id, report) in nodes.keys().filter_map(|id| Some((*id, self.report(NodeId(*id))?))) {
             missing.extend(report.unreached.iter().map(|to| (id, *to)));
             missing.extend(report.not_reached_by.iter().map(|from| (*from, id)));
         }
+
         let mut partners: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
         let mut not_reached: BTreeMap<u64, usize> = BTreeMap::new();
         for (from, to) in missing {
@@ -143,6 +145,7 @@ impl NodeTable {
                 *not_reached.entry(to).or_default() += 1;
             }
         }
+
         // Break ties by picking a node known to be the cause, or else the one whose exclusion is least
         // disruptive.
         let rank = |id: u64| {
@@ -152,6 +155,7 @@ impl NodeTable {
             let has_wrong_address = self.report(node.node_id())?.has_wrong_address;
             Some((has_wrong_address, is_out, is_joining, node.services.is_empty(), not_reached.get(&id), id))
         };
+
         let mut excluded = BTreeSet::new();
         while let Some((&id, _)) = partners.iter().max_by_key(|(id, others)| (others.len(), rank(**id))) {
             excluded.insert(NodeId(id));

@@ -38,8 +38,10 @@ impl ProtocolMismatch {
     /// Returns the mismatch with a node, if it has one. A [bridged](NodeRecord::is_bridged) node never does.
     #[must_use]
     pub fn of(node: &NodeRecord) -> Option<Self> {
-        let differs = node.protocol != PROTOCOL && !node.is_bridged();
-        differs.then(|| Self { node: node.name.clone(), protocol: node.protocol })
+        if node.protocol == PROTOCOL || node.is_bridged() {
+            return None;
+        }
+        Some(Self { node: node.name.clone(), protocol: node.protocol })
     }
 }
 

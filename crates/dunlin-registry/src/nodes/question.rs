@@ -47,7 +47,7 @@ impl Question {
         let compares = vec![compare(question_key(node), Relation::Equal, Compared::CreateRevision(0))];
         let put = TxnStep::Put(Put { key: question_key(node).into(), value: Bytes::new(), lease });
         let asked = registry.txn(Txn { compares, then: vec![put.into()], otherwise: Vec::new() }).await?;
-        Ok(asked.has_held.then_some(Self { node, lease }))
+        Ok(if asked.has_held { Some(Self { node, lease }) } else { None })
     }
 
     /// Whether a node has a record and no pending question. If so, removing it requires a new question.

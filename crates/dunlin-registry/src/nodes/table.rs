@@ -85,7 +85,9 @@ impl NodeTable {
 
     /// Marks a node as draining after it has announced its shutdown outside the registry.
     pub fn set_draining(&mut self, id: NodeId) {
-        if let Some(node) = self.nodes.get_mut(&id).filter(|node| node.state() != NodeState::Down) {
+        if let Some(node) = self.nodes.get_mut(&id)
+            && node.state() != NodeState::Down
+        {
             node.set_state(NodeState::Draining);
         }
     }

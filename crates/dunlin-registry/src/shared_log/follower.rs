@@ -145,6 +145,7 @@ impl Follower {
         let mut first = inbox.recv().await;
         let mut revision = 0;
         let mut changed_at = Instant::now();
+
         while !inbox.is_closed() {
             self.take(first.take(), &mut inbox);
             match self.exchange().await {
@@ -194,7 +195,7 @@ impl Follower {
         let mut len: usize = self.proposals.values().map(|(proposal, _)| proposal.command.len()).sum();
         while let Some(Request { proposal, answer }) = first.take().or_else(|| {
             let has_room = self.proposals.len() + self.reads.len() < LOG_BATCH_MAX && len < LOG_PAGE_LEN_MAX;
-            has_room.then(|| inbox.try_recv().ok())?
+            if has_room { inbox.try_recv().ok() } else { None }
         }) {
             match proposal {
                 _ if answer.is_closed() => {}
@@ -213,6 +214,7 @@ impl Follower {
             Some(position) => (position, false),
             None => (self.load().await?, true),
         };
+
         let entries = if std::mem::take(&mut self.is_poll_due) { Vec::new() } else { self.next_entries() };
         let is_poll = entries.is_empty();
         let Some(page) = self.log.exchange(position, entries).await? else {
@@ -225,17 +227,20 @@ impl Follower {
                 Ok(false)
             };
         };
+
         if !is_poll {
             self.proposals.values_mut().for_each(|(proposal, _)| proposal.is_appended = true);
         } else if page.entries.is_empty() && position.number < page.last {
             let gap = format!("the log is missing entry {}", position.number + 1);
             return Err(SharedLogError::Unavailable(gap.into()).into());
         }
+
         for Entry { tag, command } in page.entries {
             position = Position::new(position.number + 1, tag);
             self.apply(position, command)?;
         }
         self.position = Some(position);
+
         let is_at_end = position.number >= page.last;
         self.is_poll_due = !is_poll && !is_at_end;
         if is_at_end {
@@ -277,8 +282,10 @@ impl Follower {
     fn apply(&mut self, position: Position, encoded: Bytes) -> Result<(), Failure> {
         let len = encoded.len();
         // The decoder skips unknown operations and fields, which makes the re-encoded command shorter.
-        let command = Command::decode(encoded).ok().filter(|command| command.encoded_len() == len);
-        let command = command.ok_or(Failure::Unreadable(position.number))?;
+        let command = match Command::decode(encoded) {
+            Ok(command) if command.encoded_len() == len => command,
+            _ => return Err(Failure::Unreadable(position.number)),
+        };
         self.len_since_image += len;
         let outcome = self.replica.apply(position.number, &command);
         self.answer(command.request, outcome);

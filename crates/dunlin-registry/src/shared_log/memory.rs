@@ -54,7 +54,7 @@ impl Content {
             Some(own) => self.entries.get(own)?.tag == position.tag,
             None => self.deleted == 0,
         };
-        is_there.then_some(index)
+        if is_there { Some(index) } else { None }
     }
 }
 

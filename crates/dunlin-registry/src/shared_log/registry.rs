@@ -93,7 +93,7 @@ impl LogRegistry {
 
     /// Returns the store once it can serve a read.
     async fn readable(&self, consistency: Consistency) -> Result<Arc<Replica>, RegistryError> {
-        let mut replica = self.status.replica().filter(|_| consistency == Consistency::Stale);
+        let mut replica = if consistency == Consistency::Stale { self.status.replica() } else { None };
         self.with_deadline(async {
             loop {
                 if let Some(replica) = replica {

@@ -103,6 +103,7 @@ impl History {
         if revision <= self.compacted {
             return Err(Compacted { compacted: self.compacted });
         }
+
         let begin = self.events.partition_point(|event| event.revision() < revision);
         let mut found: Vec<Event> = Vec::new();
         // Track the last revision, and where its events start in `found`.
@@ -116,6 +117,7 @@ impl History {
             if !range.contains(&event.entry.key) {
                 continue;
             }
+
             if event.revision() != last {
                 last_begin = found.len();
                 last = event.revision();
@@ -127,6 +129,7 @@ impl History {
             }
             found.push(event.clone());
         }
+
         // The watch may have received earlier revisions from a member that is ahead of this one.
         Ok((found, revision.max(now + 1)))
     }

@@ -88,6 +88,7 @@ impl Keys {
         };
         let removed: Vec<(Bytes, LeaseId)> = self.walk(range).map(note).collect();
         self.len -= len;
+
         if removed.len() > self.entries.size() / 2 {
             // Rebuilding the map from the few remaining keys is faster.
             let stays = |(key, _): &(&Bytes, &Entry)| !range.contains(key);

@@ -27,6 +27,7 @@ impl Store {
         for lease in ended {
             self.revoke(LeaseRevoke { lease, if_renewed_at: None }).ok()?;
         }
+
         // A client whose sequence number is ahead of the store would be rejected forever, whereas an unknown
         // client can start over.
         self.clients = Clients::default();

@@ -29,7 +29,9 @@ impl Store {
     /// Executes one operation. A transaction's operations share a byte budget for reads, and a single
     /// revision created by the first change.
     fn step(&mut self, revision: Revision, operation: &TxnOperation, room: &mut usize) -> Answered {
-        let answer = operation.step.as_ref().map(|step| match step {
+        let Some(step) = &operation.step else { return Answered { revision, answer: None } };
+
+        let answer = match step {
             TxnStep::Put(put) => {
                 let was_there = self.put(revision, put);
                 self.revision = revision;
@@ -47,14 +49,15 @@ impl Store {
                 *room = room.saturating_sub(answer.entries.iter().map(KeyValue::len).sum());
                 Answer::Range(answer)
             }
-        });
-        Answered { revision, answer }
+        };
+        Answered { revision, answer: Some(answer) }
     }
 
     pub(super) fn holds(&self, compare: &Compare) -> bool {
         let (Ok(relation), Some(compared)) = (Relation::try_from(compare.relation), &compare.compared) else {
             return false;
         };
+
         let entry = self.keys.get(&compare.key);
         let number = |of: fn(&KeyValue) -> u64| entry.as_ref().map_or(0, of);
         let ordering = match compared {
@@ -67,6 +70,7 @@ impl Store {
                 None => return false,
             },
         };
+
         match relation {
             Relation::Equal => ordering.is_eq(),
             Relation::NotEqual => ordering.is_ne(),

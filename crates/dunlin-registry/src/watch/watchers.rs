@@ -200,7 +200,10 @@ impl Signal {
 impl Registered {
     /// Takes the mark: the revision of the first event since the last call, if there was one.
     pub(crate) fn take(&self) -> Option<u64> {
-        Some(self.signal.first.swap(NONE, Ordering::AcqRel)).filter(|revision| *revision != NONE)
+        match self.signal.first.swap(NONE, Ordering::AcqRel) {
+            NONE => None,
+            revision => Some(revision),
+        }
     }
 
     /// Waits until the watch is woken. A wakeup that arrives with no waiter is stored for the next call.

@@ -87,7 +87,11 @@ impl ImageCheck {
         }
         let Some(&prefix) = self.unread.first_chunk::<PREFIX_LEN>() else { return Ok(None) };
         let len = PREFIX_LEN + self.decoder.record_len(prefix)?;
-        Ok((self.unread.len() >= len).then(|| (prefix, self.unread.split_to(len).split_off(PREFIX_LEN))))
+        if self.unread.len() < len {
+            return Ok(None);
+        }
+        let record = self.unread.split_to(len).split_off(PREFIX_LEN);
+        Ok(Some((prefix, record)))
     }
 
     fn check_record(&mut self, prefix: [u8; PREFIX_LEN], record: &[u8]) -> Result<(), ImageError> {
