@@ -247,6 +247,7 @@ impl ClientProtocol {
                     }
                 }
             }
+
             let decoded = self.decoder.decode(&mut input, body_len_max);
             let handled = match decoded {
                 Ok(None) => break,
@@ -266,10 +267,12 @@ impl ClientProtocol {
         if self.state == ClientState::Closed && !self.has_session() {
             return;
         }
+
         // A request's timeout keeps running while it waits for the next connection.
         while let Some(id) = self.in_flight.pop_due(now) {
             self.events.push_back(ClientEvent::TimedOut { id });
         }
+
         match self.state {
             ClientState::Closed => {}
             ClientState::Handshaking => {
@@ -476,7 +479,9 @@ impl ClientProtocol {
     /// received.
     fn enter_closed(&mut self) {
         self.state = ClientState::Closed;
-        if let Some(resumption) = self.resumption.as_mut().filter(|resumption| resumption.has_session()) {
+        if let Some(resumption) = &mut self.resumption
+            && resumption.has_session()
+        {
             resumption.end(&mut self.unsent);
         }
         self.unsent.clear();

@@ -62,10 +62,12 @@ fn inflate_zlib(body: &[u8], len_max: usize) -> Result<Vec<u8>, InflateError> {
         let status = stream
             .decompress(rest, out.room(), FlushDecompress::None)
             .map_err(|_corrupt| InflateError::Corrupt)?;
+
         let taken = advanced(in_before, stream.total_in());
         rest = rest.get(taken..).unwrap_or_default();
         let written = advanced(out_before, stream.total_out());
         out.advance(written)?;
+
         match status {
             Status::StreamEnd => break,
             Status::Ok | Status::BufError if taken == 0 && written == 0 => {

@@ -77,6 +77,7 @@ impl RouteDictionary {
         for (route, code) in pairs {
             by_route.push((Self::check(route.trim(), code)?, code));
         }
+
         by_route.sort_unstable();
         for ((first_route, first), (route, second)) in by_route.iter().zip(by_route.iter().skip(1)) {
             if first_route == route {
@@ -87,6 +88,7 @@ impl RouteDictionary {
                 });
             }
         }
+
         let dictionary = Self::from_sorted(by_route);
         let codes = dictionary.by_code.iter();
         for ((code, first), (next, second)) in codes.clone().zip(codes.skip(1)) {

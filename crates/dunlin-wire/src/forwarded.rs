@@ -67,7 +67,10 @@ fn last_separator(mut list: &[u8], separator: u8) -> Option<usize> {
 fn for_parameter(entry: &str) -> Option<&str> {
     let parameters = items_from_right(entry, b';').filter_map(|parameter| parameter.split_once('='));
     let mut values = parameters.filter(|(name, _)| name.eq_ignore_ascii_case("for")).map(|(_, value)| value);
-    let value = values.next().filter(|_| values.next().is_none())?;
+    let value = values.next()?;
+    if values.next().is_some() {
+        return None;
+    }
     Some(value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value))
 }
 

@@ -77,7 +77,8 @@ pub fn hint(gate: &str, digits: u32) -> String {
 pub fn gate_of_hint(hint: &str) -> Option<&str> {
     let (gate, digits) = hint.split_once('.')?;
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    (!gate.is_empty() && digits.len() == DIGITS_LEN && digits.bytes().all(is_digit)).then_some(gate)
+    let is_hint = !gate.is_empty() && digits.len() == DIGITS_LEN && digits.bytes().all(is_digit);
+    if is_hint { Some(gate) } else { None }
 }
 
 /// The value of [`GATE_PARAMETER`] in a path with a query. It is not decoded or validated.
@@ -150,6 +151,7 @@ impl GateDecoder {
             }
             *input = rest;
             self.partial.push(byte);
+
             let Some((header, body)) = self.partial.split_first_chunk::<PACKET_HEADER_LEN>() else {
                 continue;
             };
@@ -157,6 +159,7 @@ impl GateDecoder {
             if body_len > BODY_LEN_MAX {
                 return Err(GateError::BodyTooLong { body_len });
             }
+
             if body.len() == body_len {
                 let parsed = serde_json::from_slice::<GateBody>(body);
                 self.partial = Vec::new();

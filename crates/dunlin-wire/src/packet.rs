@@ -169,6 +169,7 @@ impl PacketDecoder {
     ) -> Result<Option<Packet<'a>>, PacketError> {
         let partial = self.partial.get_or_insert_default();
         partial.take_header(input);
+        // Reject an unknown kind at once, without waiting for the rest of the header.
         if let Some(&kind) = partial.header.first() {
             PacketKind::try_from(kind)?;
         }
@@ -176,6 +177,7 @@ impl PacketDecoder {
             return Ok(None);
         }
         let (kind, body_len) = parse_header(partial.header, body_len_max)?;
+
         // If only the header arrived before, a complete body need not be copied.
         if partial.body.is_empty()
             && let Some((body, rest)) = input.split_at_checked(body_len)
@@ -185,6 +187,7 @@ impl PacketDecoder {
             let body = Cow::Borrowed(body);
             return Ok(Some(Packet { kind, body }));
         }
+
         partial.take_body(input, body_len);
         if partial.body.len() < body_len {
             return Ok(None);

@@ -113,7 +113,7 @@ impl ProxyDecoder {
     /// Length of the whole header, if it is known already.
     fn whole_len(&self) -> Option<usize> {
         if self.is_line() {
-            return self.bytes.ends_with(b"\r\n").then_some(self.bytes.len());
+            return if self.bytes.ends_with(b"\r\n") { Some(self.bytes.len()) } else { None };
         }
         Some(HEAD_LEN + usize::from(self.said_len()?))
     }
@@ -130,10 +130,12 @@ impl ProxyDecoder {
         if self.bytes.get(..begun) != signature.get(..begun) {
             return Err(ProxyError::NoHeader);
         }
+
         if self.is_line() {
             let is_too_long = self.bytes.len() >= line::LEN_MAX && self.whole_len().is_none();
             return if is_too_long { Err(ProxyError::Line) } else { Ok(()) };
         }
+
         let Some(len) = self.said_len() else { return Ok(()) };
         let too_long = HEAD_LEN + usize::from(len) > PROXY_HEADER_LEN_MAX;
         let (head, family) = self.kind();

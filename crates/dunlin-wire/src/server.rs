@@ -161,6 +161,7 @@ impl ServerProtocol {
             (PacketKind::Data, _) => ProtocolError::DataBeforeAck { state },
             (PacketKind::Kick, _) => ProtocolError::KickFromClient,
         };
+
         self.state = ServerState::Closed;
         Err(error)
     }

@@ -53,6 +53,7 @@ fn fold(bytes: &[u8]) -> Result<String, TextError> {
         };
         let (valid, invalid) = rest.split_at(valid_len);
         text.push_str(str::from_utf8(valid).unwrap_or_default());
+
         let (character, tail) =
             split_surrogates(invalid).ok_or(TextError::Invalid { at: bytes.len() - invalid.len() })?;
         text.push(character);
@@ -115,7 +116,7 @@ pub fn repair_json(json: &[u8]) -> Option<Vec<u8>> {
 
     let mut repaired = text.into_owned().into_bytes();
     let is_replaced = replace_unpaired_escapes(&mut repaired);
-    (is_folded || is_replaced).then_some(repaired)
+    if is_folded || is_replaced { Some(repaired) } else { None }
 }
 
 /// Replaces the escapes of unpaired surrogates by `\uFFFD`, which has the same length. In valid JSON a
@@ -160,11 +161,13 @@ pub fn escape_non_bmp(json: &[u8]) -> Cow<'_, [u8]> {
     if !has_four_byte_lead(json) {
         return Cow::Borrowed(json);
     }
+
     let mut escaped = Vec::with_capacity(json.len() + json.len() / 4 + 16);
     let mut rest = json;
     while let Some(at) = rest.iter().position(|&byte| byte >= 0xF0) {
         let (before, lead) = rest.split_at(at);
         escaped.extend_from_slice(before);
+
         let (sequence, tail) = lead.split_at(lead.len().min(4));
         match str::from_utf8(sequence).ok().and_then(|text| text.chars().next()) {
             Some(character) => {

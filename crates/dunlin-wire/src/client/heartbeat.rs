@@ -41,7 +41,7 @@ impl Heartbeat {
     pub(super) fn silent_ms(&self, now: Millis) -> Option<u64> {
         let silent_ms = now.since(self.last_life);
         let is_dead = silent_ms > self.interval_ms?.saturating_mul(2);
-        is_dead.then_some(silent_ms)
+        if is_dead { Some(silent_ms) } else { None }
     }
 
     /// Whether a heartbeat is due. If so, the caller has to send it.

@@ -57,7 +57,10 @@ impl InFlight {
 
     /// Removes and returns a request whose deadline has passed.
     pub(super) fn pop_due(&mut self, now: Millis) -> Option<u64> {
-        let (_, id) = *self.by_deadline.first().filter(|(deadline, _)| *deadline <= now)?;
+        let &(deadline, id) = self.by_deadline.first()?;
+        if deadline > now {
+            return None;
+        }
         self.remove(id);
         Some(id)
     }

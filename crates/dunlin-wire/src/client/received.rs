@@ -14,6 +14,7 @@ use crate::time::Millis;
 impl ClientProtocol {
     pub(super) fn handle_packet(&mut self, now: Millis, packet: Packet<'_>) -> Result<(), ClientError> {
         self.heartbeat.handle_life(now);
+
         match (packet.kind, self.state) {
             (PacketKind::Handshake, ClientState::Handshaking) => {
                 let response = HandshakeResponse::parse(&packet.body)
@@ -39,6 +40,7 @@ impl ClientProtocol {
             self.events.push_back(ClientEvent::Kicked { reason: parse_kick(body) });
             return self.end_session();
         };
+
         if resume && self.has_session() {
             self.is_rechecked = parse_kick(body).code() == Some(KickReason::RECHECK);
             self.events.push_back(ClientEvent::SentAway { within_ms });
@@ -47,6 +49,7 @@ impl ClientProtocol {
             }
             return;
         }
+
         // A server repeats this only by mistake.
         if !self.is_sent_away {
             self.events.push_back(ClientEvent::SentAway { within_ms });
@@ -73,12 +76,14 @@ impl ClientProtocol {
             }
             return Ok(());
         }
+
         let returned = match &mut self.resumption {
             Some(resumption) => {
                 resumption.handle_answer(&mut response).map_err(|source| ClientError::Resume { source })?
             }
             None => None,
         };
+
         // The previous connection's dictionary may come from a different server version.
         let codes = response.sys.as_ref().and_then(|sys| sys.dict.as_ref().or(sys.route_to_code.as_ref()));
         self.dictionary = codes.map(RouteDictionary::from_peer).unwrap_or_default();
@@ -86,8 +91,10 @@ impl ClientProtocol {
         if let Some(sys) = &response.sys {
             self.heartbeat.start(now, sys.heartbeat);
         }
+
         self.state = ClientState::Working;
         self.unsent.tail().extend_from_slice(&ACK_PACKET);
+
         match (returned, &mut self.resumption) {
             (Some(returned), Some(resumption)) if returned.continues() => {
                 resumption.replay(self.unsent.tail(), |id| self.in_flight.is_awaited(id, now));
@@ -107,6 +114,7 @@ impl ClientProtocol {
     fn handle_message(&mut self, body: Cow<'_, [u8]>) -> Result<(), ClientError> {
         let message = decode_message(&body).map_err(|source| ClientError::Message { source })?;
         let Message { head, is_compressed, payload } = message;
+
         match head {
             MessageHead::Response { id, is_error } => {
                 // The request timed out or was canceled.
@@ -151,6 +159,7 @@ impl ClientProtocol {
             return inflate(compressed, self.config.inflated_len_max)
                 .map_err(|source| ClientError::Inflate { source });
         }
+
         Ok(match body {
             Cow::Borrowed(body) => body.get(head_len..).unwrap_or_default().to_vec(),
             Cow::Owned(mut body) => {

@@ -57,12 +57,12 @@ impl Resumption {
 
     /// The address of the session's gate, if it has a direct one.
     pub(super) fn url(&self) -> Option<&str> {
-        self.url.as_deref().filter(|_| self.has_session())
+        if self.has_session() { self.url.as_deref() } else { None }
     }
 
     /// The ID of the session's gate, if it is part of a cluster.
     pub(super) fn gate(&self) -> Option<&str> {
-        self.gate.as_deref().filter(|_| self.has_session())
+        if self.has_session() { self.gate.as_deref() } else { None }
     }
 
     /// Whether there is a session to resume.
@@ -92,7 +92,7 @@ impl Resumption {
             }
             None => self.request.connection += 1,
         }
-        self.request.received = self.has_session().then_some(self.received.count());
+        self.request.received = if self.has_session() { Some(self.received.count()) } else { None };
         self.request.put_into(sys);
         self.acks = AckDecoder::default();
         self.gate_packets = GateDecoder::default();
@@ -120,13 +120,16 @@ impl Resumption {
         let is_return = self.has_session();
         self.is_granted = answer.is_some() && response.is_ok();
         let answer = answer.unwrap_or_default();
+
         self.ack_ms = answer.ack_ms;
         self.url = answer.url;
         self.gate = answer.gate;
+
         let unsupported = || Returned::without_session(ResumeOutcome::New, ResumeReason::Unsupported);
-        let returned = is_return.then(|| answer.returned.unwrap_or_else(unsupported));
-        match returned.filter(Returned::continues) {
-            Some(Returned { received, sent, .. }) => {
+        let returned = if is_return { Some(answer.returned.unwrap_or_else(unsupported)) } else { None };
+        match returned {
+            Some(returned) if returned.continues() => {
+                let Returned { received, sent, .. } = returned;
                 self.sent.replay_after(Some(received))?;
                 self.sent.resume_after(Some(received));
                 self.waiting = self.sent.kept().cloned().chain(self.waiting.drain(..)).collect();
@@ -134,13 +137,14 @@ impl Resumption {
                 self.sent = SentPackets::from_state(empty).unwrap_or_default();
                 self.received = ReceivedPackets::from_count(sent);
             }
-            None => {
+            _ => {
                 self.sent = SentPackets::default();
                 self.received = ReceivedPackets::default();
                 self.waiting = VecDeque::new();
             }
         }
-        self.request.token = Some(answer.token).filter(|token| !token.is_empty());
+
+        self.request.token = if answer.token.is_empty() { None } else { Some(answer.token) };
         Ok(returned)
     }
 

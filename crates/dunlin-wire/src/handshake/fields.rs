@@ -31,7 +31,10 @@ pub(super) fn into_object(value: Value, field: &'static str) -> Result<Fields, H
 
 /// Removes a field, unless it is `null`.
 pub(super) fn take(fields: &mut Fields, name: &str) -> Option<Value> {
-    fields.remove(name).filter(|value| !value.is_null())
+    match fields.remove(name)? {
+        Value::Null => None,
+        value => Some(value),
+    }
 }
 
 /// Removes a string. A number is converted, because some clients send build numbers as numbers.

@@ -92,8 +92,8 @@ impl HandshakeRequest {
         let other = Fields::new();
         let mut object = ObjectWriter::new(&other);
         object.put_object("sys", Some(self.sys.to_object()));
-        let user = Some(&self.user).filter(|user| !user.is_null());
-        object.put("user", user.cloned());
+        let user = if self.user.is_null() { None } else { Some(self.user.clone()) };
+        object.put("user", user);
         object.write(out, &mut copy);
     }
 }

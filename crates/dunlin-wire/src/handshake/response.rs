@@ -120,6 +120,7 @@ impl HandshakeResponse {
         let mut object = ObjectWriter::new(&other);
         object.put("code", Some(self.code));
         object.put("message", self.message.as_deref());
+
         let mut sys = self.sys.as_ref().map(ServerSys::to_object);
         if let Some(sys) = &mut sys {
             for (name, json) in &encoded.0 {
@@ -127,6 +128,7 @@ impl HandshakeResponse {
             }
         }
         object.put_object("sys", sys);
+
         object.put("user", self.user.clone());
         object.write(out, put);
     }
@@ -180,6 +182,7 @@ impl ServerSys {
         let mut object = ObjectWriter::new(&self.other);
         object.put("heartbeat", self.heartbeat.map(|seconds| seconds.max(1)));
         object.put("servertime", self.servertime);
+
         object.put("dict", self.dict.as_ref().map(codes_value));
         object.put("routeToCode", self.route_to_code.as_ref().map(codes_value));
         let routes = self.code_to_route.as_ref().map(|routes| {
@@ -189,6 +192,7 @@ impl ServerSys {
         object.put("codeToRoute", routes);
         object.put("dictVersion", self.dict_version.clone());
         object.put("useDict", self.use_dict);
+
         object.put("protos", self.protos.clone());
         object.put("useProto", self.use_proto);
         object.put("serializer", self.serializer.as_deref());
@@ -228,10 +232,11 @@ impl From<&ServerSys> for EncodedSys {
     reason = "the cast saturates, and the range was checked"
 )]
 fn whole_number(value: &Value) -> Option<u64> {
-    value.as_u64().or_else(|| {
-        let float = value.as_f64()?;
-        (0.0..=9e15).contains(&float).then_some(float as u64)
-    })
+    if let Some(number) = value.as_u64() {
+        return Some(number);
+    }
+    let float = value.as_f64()?;
+    if (0.0..=9e15).contains(&float) { Some(float as u64) } else { None }
 }
 
 fn length(value: Value) -> Result<usize, Value> {

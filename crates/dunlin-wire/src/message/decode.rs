@@ -24,6 +24,7 @@ pub fn decode_message(body: &[u8]) -> Result<Message<'_>, MessageError> {
     if rest.is_empty() {
         return Err(MessageError::TooShort { message_len: 1 });
     }
+
     let has_code = flag & FLAG_ROUTE_CODE != 0;
     let (head, payload) = match (flag >> KIND_SHIFT) & KIND_MASK {
         KIND_REQUEST => {

@@ -109,6 +109,7 @@ impl<'a> EncodedHead<'a> {
             MessageHead::Response { id, .. } => (KIND_RESPONSE, Some(*id), None),
             MessageHead::Push { route } => (KIND_PUSH, None, Some(route)),
         };
+
         let mut flag = kind << KIND_SHIFT;
         if is_compressed {
             flag |= FLAG_COMPRESSED;
@@ -116,6 +117,7 @@ impl<'a> EncodedHead<'a> {
         if matches!(head, MessageHead::Response { is_error: true, .. }) {
             flag |= FLAG_ERROR;
         }
+
         let route = match route {
             None => None,
             Some(Route::Name(name)) => {

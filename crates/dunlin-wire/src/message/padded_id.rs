@@ -29,7 +29,8 @@ impl PaddedId {
         let fields = id.checked_sub(MARK)?;
         let value = u32::try_from(fields & u64::from(u32::MAX)).ok()?;
         let len = usize::try_from(fields >> LEN_SHIFT).ok()?;
-        (len > id_len(value.into()) && len <= ID_LEN_MAX).then_some(Self { value, len })
+        let is_padded = len > id_len(value.into()) && len <= ID_LEN_MAX;
+        if is_padded { Some(Self { value, len }) } else { None }
     }
 
     fn pack(self) -> u64 {

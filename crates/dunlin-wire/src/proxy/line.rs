@@ -22,16 +22,24 @@ pub(super) fn parse(line: &[u8]) -> Option<ProxyHeader> {
         // The proxy may add addresses, which the specification says to ignore.
         return Some(ProxyHeader::Own);
     }
+
     let is_of_family = |ip: &IpAddr| match family {
         "TCP4" => ip.is_ipv4(),
         "TCP6" => ip.is_ipv6(),
         _ => false,
     };
-    let mut ip = || fields.next()?.parse::<IpAddr>().ok().filter(is_of_family);
+    let mut ip = || fields.next()?.parse::<IpAddr>().ok();
     let client = ip()?;
-    let _server = ip()?;
+    let server = ip()?;
+    if !is_of_family(&client) || !is_of_family(&server) {
+        return None;
+    }
+
     let mut port = || fields.next()?.parse::<u16>().ok();
     let client_port = port()?;
     let _server_port = port()?;
-    fields.next().is_none().then_some(ProxyHeader::Client(SocketAddr::new(client, client_port)))
+    if fields.next().is_some() {
+        return None;
+    }
+    Some(ProxyHeader::Client(SocketAddr::new(client, client_port)))
 }

@@ -99,12 +99,14 @@ impl AckDecoder {
                 *place = byte;
             }
             self.partial_len += 1;
+
             let partial = self.partial.get(..usize::from(self.partial_len)).unwrap_or_default();
             let Some((header, body)) = partial.split_first_chunk() else { continue };
             let body_len = body_len(*header);
             if body_len == 0 || body_len > COUNT_LEN_MAX {
                 return Err(AckError::BodyLen { body_len });
             }
+
             if body.len() == body_len {
                 let (count, rest) =
                     split_id(body).map_err(|source| AckError::NotANumber { source: Some(source) })?;

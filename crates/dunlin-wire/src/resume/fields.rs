@@ -163,7 +163,10 @@ words! {
 /// including this one. Returns `None` if they are missing or invalid.
 #[must_use]
 pub fn client_of(sys: &ClientSys) -> Option<(u64, u64)> {
-    let client = sys.other.get(CLIENT)?.as_str().filter(|digits| digits.len() == 16)?;
+    let client = sys.other.get(CLIENT)?.as_str()?;
+    if client.len() != 16 {
+        return None;
+    }
     let connection = sys.other.get(CONNECTION)?.as_u64()?;
     Some((u64::from_str_radix(client, 16).ok()?, connection))
 }
@@ -236,6 +239,7 @@ impl ResumeAnswer {
         let Some(Value::Object(fields)) = sys.other.remove(RESUME) else { return None };
         let word = |name: &str| fields.get(name).and_then(Value::as_str);
         let number = |name: &str| fields.get(name).and_then(Value::as_u64).unwrap_or_default();
+
         let outcome = word("outcome").and_then(ResumeOutcome::parse);
         let returned = outcome.map(|outcome| Returned {
             outcome,
@@ -245,6 +249,7 @@ impl ResumeAnswer {
             lost: number("lost"),
             replayed: number("replayed"),
         });
+
         let token = word("token").unwrap_or_default().to_owned();
         let url = word("url").map(str::to_owned);
         let kick = kick_of(&fields);
@@ -258,6 +263,7 @@ impl ResumeAnswer {
     pub fn put_into(&self, sys: &mut ServerSys) {
         let mut fields = Map::new();
         let mut put = |name: &str, value: Value| drop(fields.insert(name.to_owned(), value));
+
         if !self.token.is_empty() {
             put("ack_ms", Value::from(self.ack_ms));
             if let Some(gate) = &self.gate {
@@ -272,6 +278,7 @@ impl ResumeAnswer {
         if let Some(kick) = &self.kick {
             put(KICK, kick.to_json());
         }
+
         if let Some(returned) = &self.returned {
             put("outcome", Value::from(returned.outcome.as_str()));
             if let Some(reason) = returned.reason {
@@ -284,6 +291,7 @@ impl ResumeAnswer {
                 put("sent", Value::from(returned.sent));
             }
         }
+
         sys.other.insert(RESUME.to_owned(), Value::Object(fields));
     }
 }

@@ -93,9 +93,13 @@ impl<P: AsRef<[u8]>> SentPackets<P> {
         let mut last = acked;
         let is_next = |kept: &Kept<P>| std::mem::replace(&mut last, kept.number) < kept.number;
         let is_valid = kept.iter().all(is_next) && last <= sent && missing <= sent;
+        if !is_valid {
+            return None;
+        }
+
         let kept_len = kept.iter().map(|kept| cost(&kept.packet)).sum();
-        let kept = (!kept.is_empty()).then(|| Box::new(kept.into()));
-        is_valid.then_some(Self { kept, kept_len, sent, acked, missing })
+        let kept = if kept.is_empty() { None } else { Some(Box::new(kept.into())) };
+        Some(Self { kept, kept_len, sent, acked, missing })
     }
 
     /// Exports the state for another process.

@@ -19,6 +19,7 @@ pub(super) fn apply(old: Option<&State>, parts: &[u8]) -> Result<State, PushErro
         if !seen.insert(name) {
             return Err(PushError::Duplicate);
         }
+
         decoder.names.clear();
         let Op { skip: 0, is_last: true, code } = decoder.op()? else {
             return Err(PushError::Mismatch);
@@ -33,6 +34,7 @@ pub(super) fn apply(old: Option<&State>, parts: &[u8]) -> Result<State, PushErro
         };
         Arc::make_mut(&mut state.parts).insert(name.into(), part);
     }
+
     state.size = decoder.size;
     Ok(state)
 }
@@ -94,10 +96,12 @@ impl Decoder<'_> {
         self.depth += 1;
         let mut new = Vec::with_capacity(old.len());
         let mut has_inserted = false;
+
         loop {
             let Op { skip, is_last, code } = self.op()?;
             let skipped = usize::try_from(skip).ok().and_then(|skip| old.split_off(..skip));
             new.extend_from_slice(skipped.ok_or(PushError::Mismatch)?);
+
             if code == op::INSERT {
                 new.push(C::read(self)?);
                 has_inserted = true;
@@ -112,6 +116,7 @@ impl Decoder<'_> {
                 break;
             }
         }
+
         new.extend_from_slice(old);
         if has_inserted {
             C::check(&new)?;
@@ -174,6 +179,7 @@ impl Decoder<'_> {
             key::INTEGER => number.to_string().into(),
             _ => return Err(PushError::InvalidKey),
         };
+
         self.grow(key.len())?;
         Ok(key)
     }

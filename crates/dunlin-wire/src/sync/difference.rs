@@ -102,13 +102,17 @@ impl<'a> Walk<'a> {
                 (at.old + old.len(), at.new + new.len())
             }
         };
+
         self.position(old_end, new_end)
     }
 
     /// The less common cases of [`change`](Self::change).
     #[inline(never)]
     fn replace(&mut self, ops: &mut Ops, old: &[u8], new: &'a [u8]) {
-        let small = |value| layout::int(value).filter(|int| is_small(*int));
+        let small = |value| match layout::int(value) {
+            Some(int) if is_small(int) => Some(int),
+            _ => None,
+        };
         if let [kind @ (tag::F32 | tag::F64), bytes @ ..] = new {
             self.output.op(ops, if *kind == tag::F32 { op::SET_F32 } else { op::SET_F64 });
             self.output.bytes.extend_from_slice(bytes);
@@ -146,6 +150,7 @@ impl<'a> Walk<'a> {
                 at = self.edit_in_place(&mut ops, at, (old_end, new_end));
             }
             let Some(equal_end) = equal_end_within(at, old_end, new_end) else { break };
+
             let mut start = at.new;
             let key_end = loop {
                 let (key_end, entry_end) = layout::entry_ends(new, start);
@@ -155,12 +160,14 @@ impl<'a> Walk<'a> {
                 start = entry_end;
                 ops.skip += 1;
             };
+
             at = if key_end <= equal_end {
                 self.change(&mut ops, at.pass(key_end))
             } else {
                 self.remove_or_insert(&mut ops, at.pass(start), (old_end, new_end), kind)
             };
         }
+
         self.output.end(&ops);
         at.pass(new_end)
     }
@@ -213,11 +220,13 @@ impl<'a> Walk<'a> {
                 count = count.saturating_sub(1);
                 continue;
             }
+
             let (old, new) = self.children(at, (old_end, new_end));
             if count == 0 {
                 (step, count) = lists::align(old, new);
             }
             count -= 1;
+
             at = match step {
                 Step::Change => self.change(&mut ops, at),
                 Step::Remove => {
@@ -231,6 +240,7 @@ impl<'a> Walk<'a> {
                 }
             };
         }
+
         self.output.end(&ops);
         at.pass(new_end)
     }
@@ -247,5 +257,5 @@ impl<'a> Walk<'a> {
 fn equal_end_within(at: Position, old_end: usize, new_end: usize) -> Option<usize> {
     let shifted_old_end = at.new + old_end.checked_sub(at.old)?;
     let equal_end = at.equal_end.min(new_end).min(shifted_old_end);
-    (at.new <= new_end && equal_end < new_end.max(shifted_old_end)).then_some(equal_end)
+    if at.new <= new_end && equal_end < new_end.max(shifted_old_end) { Some(equal_end) } else { None }
 }

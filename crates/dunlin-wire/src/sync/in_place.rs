@@ -61,6 +61,7 @@ fn edit_in_windows(
 ) -> usize {
     let len = old.len().min(new.len());
     let (Some(old), Some(new)) = (old.get(..len), new.get(..len)) else { return 0 };
+
     let mut start = 0;
     let mut skip = ops.skip;
     while let Some((old, new)) = old.get(start..).zip(new.get(start..))
@@ -76,6 +77,7 @@ fn edit_in_windows(
         }
         start += usize::from(entry.len);
     }
+
     ops.skip = skip;
     start
 }
@@ -99,6 +101,7 @@ fn edit_entry(
     let output_len = output.bytes.len();
     edited.skip = skip;
     output.op(&mut edited, op::EDIT);
+
     let is_edited = Entry { old, new, fields, len }.edit(output.bytes).is_some();
     if is_edited {
         *ops = edited;
@@ -128,7 +131,8 @@ struct Entry<'a> {
 impl<'a> Entry<'a> {
     #[inline(always)]
     fn of(old: &'a [u8], new: &'a [u8]) -> Option<Self> {
-        let (old, new): (&Window, &Window) = (old.first_chunk()?, new.first_chunk()?);
+        let old: &Window = old.first_chunk()?;
+        let new: &Window = new.first_chunk()?;
         let key_len = match *new {
             [tag::TEXT, len @ ..0x80, ..] => 2 + usize::from(len),
             [SHORT_INT, ..] => HEADER_LEN,
@@ -162,7 +166,8 @@ impl<'a> Entry<'a> {
             let old = *after(self.old, offset).first_chunk()?;
             let new = *after(self.new, offset).first_chunk()?;
             if old != new {
-                return Some(offset + equal_bytes(old, new)).filter(|offset| *offset < usize::from(self.len));
+                let difference = offset + equal_bytes(old, new);
+                return if difference < usize::from(self.len) { Some(difference) } else { None };
             }
             offset += old.len();
         }

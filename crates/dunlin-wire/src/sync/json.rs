@@ -67,7 +67,13 @@ pub fn reread_json<T>(
 }
 
 fn parse_if_keyed(json: &[u8], error: Error) -> Result<Node, Error> {
-    error.is_data().then(|| parse_json(json).ok()).flatten().filter(has_json_key).ok_or(error)
+    if error.is_data()
+        && let Ok(node) = parse_json(json)
+        && has_json_key(&node)
+    {
+        return Ok(node);
+    }
+    Err(error)
 }
 
 fn has_json_key(node: &Node) -> bool {

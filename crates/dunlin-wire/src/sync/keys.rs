@@ -24,6 +24,7 @@ pub(super) fn normalize(buffer: &mut Buffer<'_>, start: usize) -> Result<u64, Fa
         }
         _ => {}
     }
+
     let text = text_of(value).ok_or(SerializeError::InvalidKey)?;
     buffer.len = start;
     let key = integer_of(text.as_bytes()).map_or(Key::Name(text.as_bytes()), Key::Integer);
@@ -37,7 +38,8 @@ pub(super) fn normalize(buffer: &mut Buffer<'_>, start: usize) -> Result<u64, Fa
 /// The JSON of a key that is not a text. `null` is rejected, because `None` would have the same name as
 /// `Some("null")`.
 fn text_of(value: &[u8]) -> Option<String> {
-    serde_json::to_string(&Layout(value)).ok().filter(|text| text != "null")
+    let text = serde_json::to_string(&Layout(value)).ok()?;
+    if text == "null" { None } else { Some(text) }
 }
 
 /// The integer key that has exactly this decimal text.
@@ -54,7 +56,7 @@ fn integer_of(text: &[u8]) -> Option<u64> {
     for word in words {
         integer = integer * 100_000_000 + eight_digits(*word)?;
     }
-    (integer < SMALL_INT_END).then_some(integer)
+    if integer < SMALL_INT_END { Some(integer) } else { None }
 }
 
 /// Parses eight decimal digits at once. Session IDs are common keys, and have fifteen or more.
@@ -84,10 +86,17 @@ pub(super) fn rank_if_final(bytes: &[u8]) -> Option<u64> {
     match *bytes {
         // A name that starts with a letter.
         [tag::TEXT, 8..0x80, b'A'..=u8::MAX, ..] => Some(rank_of_name(start)),
-        [tag::TEXT, 8..0x80, ..] => (start & HIGH_HALVES != DIGITS).then(|| rank_of_name(start)),
+        [tag::TEXT, 8..0x80, ..] => {
+            if start & HIGH_HALVES != DIGITS {
+                Some(rank_of_name(start))
+            } else {
+                None
+            }
+        }
         [tag::TEXT, len @ 1..8, ..] => {
             let used = !(u64::MAX >> (8 * len));
-            ((start ^ DIGITS) & HIGH_HALVES & used != 0).then(|| rank_of_name(start & used))
+            let has_non_digit = (start ^ DIGITS) & HIGH_HALVES & used != 0;
+            if has_non_digit { Some(rank_of_name(start & used)) } else { None }
         }
         [SHORT_INT, a, b, c, d @ ..0x80, ..] => {
             Some(rank(Key::Integer(u32::from_le_bytes([a, b, c, d]).into())))

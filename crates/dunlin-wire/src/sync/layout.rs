@@ -141,7 +141,7 @@ pub(super) fn values(mut content: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let value = first(content);
         content = after(content, value.len());
-        (!value.is_empty()).then_some(value)
+        if value.is_empty() { None } else { Some(value) }
     })
 }
 
@@ -193,6 +193,7 @@ fn long_common_len(a: &[u8], b: &[u8]) -> usize {
         }
         len += BLOCK;
     }
+
     let a = after(a, len);
     let b = after(b, len);
     if let (Some(a), Some(b)) = (a.first_chunk::<BLOCK>(), b.first_chunk::<BLOCK>()) {
@@ -203,6 +204,7 @@ fn long_common_len(a: &[u8], b: &[u8]) -> usize {
         let word = |bytes: &[u8]| after(bytes, start).first_chunk().copied().unwrap_or_default();
         return len + start + equal_bytes(word(a), word(b));
     }
+
     let words = 8 * a.as_chunks::<8>().0.iter().zip(b.as_chunks::<8>().0).take_while(|(a, b)| a == b).count();
     len + words + after(a, words).iter().zip(after(b, words)).take_while(|(a, b)| a == b).count()
 }

@@ -27,6 +27,7 @@ pub(super) fn align(old: &[u8], new: &[u8]) -> (Step, usize) {
         (_, []) => return (Step::Remove, 1),
         _ => {}
     }
+
     let mut old_rest = old;
     let mut new_rest = new;
     let mut pair_count = 0;
@@ -35,6 +36,7 @@ pub(super) fn align(old: &[u8], new: &[u8]) -> (Step, usize) {
         pair_count += usize::from(has_pair);
         old_rest = after(old_rest, value_len(old_rest));
         new_rest = after(new_rest, value_len(new_rest));
+
         let runs = [
             (Step::Remove, equal_run(old_rest, new, SHIFTED_LEN_MIN)),
             (Step::Insert, equal_run(old, new_rest, SHIFTED_LEN_MIN)),
@@ -47,6 +49,7 @@ pub(super) fn align(old: &[u8], new: &[u8]) -> (Step, usize) {
             _ => {}
         }
     }
+
     (Step::Change, pair_count)
 }
 

@@ -72,7 +72,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn uint(&mut self) -> Result<u64, PushError> {
-        Some(self.wide_uint()?).filter(|uint| *uint < UINT_END).ok_or(PushError::IntegerRange)
+        let uint = self.wide_uint()?;
+        if uint < UINT_END { Ok(uint) } else { Err(PushError::IntegerRange) }
     }
 
     pub(super) fn text(&mut self) -> Result<&'a str, PushError> {

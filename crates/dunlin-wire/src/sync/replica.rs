@@ -123,6 +123,7 @@ impl Replica {
             }
             _ => return Ok(Outcome::Ignored),
         };
+
         let state = apply(base, parts)?;
         let outcome = if self.state() == Some(&state) { Outcome::Unchanged } else { Outcome::Changed };
         self.applied = Some(Applied { stream, time, state });
@@ -133,7 +134,9 @@ impl Replica {
     /// Returns the call that is due, and marks it as sent. Its response can be ignored: `$sync` is retried
     /// until a snapshot arrives.
     pub fn poll_call(&mut self, now: Millis) -> Option<Call> {
-        self.deadline().filter(|deadline| *deadline <= now)?;
+        if self.deadline()? > now {
+            return None;
+        }
         let room = self.room.clone();
         if let Phase::Waiting { retry_ms, .. } = self.phase {
             self.phase =

@@ -317,9 +317,11 @@ impl Partial {
                 self.begin_frame(&header, limits)?;
                 continue;
             };
+
             if frame.missing_len > 0 && input.is_empty() {
                 return Ok(None);
             }
+
             let bytes = self.take_payload(frame, input);
             let event = if frame.opcode.is_control() {
                 self.end_control(frame.opcode, bytes)?
@@ -341,6 +343,7 @@ impl Partial {
             let _ = take(input, header.len);
             return Ok(Some(header));
         }
+
         while let [byte] = *take(input, 1) {
             if let Some(slot) = self.header.get_mut(usize::from(self.header_len)) {
                 *slot = byte;
@@ -367,11 +370,13 @@ impl Partial {
             (Opcode::Close, _) => {}
             (Opcode::Ping | Opcode::Pong, _) => self.count_control_frame(limits)?,
         }
+
         if let Some(message) = &mut self.message
             && !header.opcode.is_control()
         {
             message.add_fragment(header.payload_len, limits)?;
         }
+
         self.frame = Some(Frame {
             opcode: header.opcode,
             is_fin: header.is_fin,
@@ -396,7 +401,7 @@ impl Partial {
         let bytes = take(input, len);
         frame.mask = frame.mask.map(|key| apply_mask(bytes, key));
         frame.missing_len -= bytes.len() as u64;
-        self.frame = (frame.missing_len > 0).then_some(frame);
+        self.frame = if frame.missing_len > 0 { Some(frame) } else { None };
         bytes
     }
 
@@ -438,7 +443,7 @@ impl Partial {
             self.control_frames = 0;
         }
         let is_reported = is_end || !bytes.is_empty();
-        Ok(is_reported.then_some(WsEvent::Data { kind, bytes, is_end }))
+        Ok(if is_reported { Some(WsEvent::Data { kind, bytes, is_end }) } else { None })
     }
 }
 

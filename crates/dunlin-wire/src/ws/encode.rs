@@ -46,6 +46,7 @@ pub fn frame_header(opcode: Opcode, is_fin: bool, payload_len: usize, mask: Opti
     let mut header = FrameHeader { bytes: [0; FRAME_HEADER_LEN_MAX], len: 0 };
     let first = (u8::from(is_fin) << 7) | opcode as u8;
     let mask_bit = u8::from(mask.is_some()) << 7;
+
     match (u8::try_from(payload_len), u16::try_from(payload_len)) {
         (Ok(len), _) if len < 126 => header.push([first, mask_bit | len]),
         (_, Ok(len)) => {
@@ -57,6 +58,7 @@ pub fn frame_header(opcode: Opcode, is_fin: bool, payload_len: usize, mask: Opti
             header.push((payload_len as u64).to_be_bytes());
         }
     }
+
     if let Some(key) = mask {
         header.push(key);
     }

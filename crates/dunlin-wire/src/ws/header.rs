@@ -72,6 +72,7 @@ pub(super) struct Header {
 pub(super) fn parse_header(bytes: &[u8], role: Role) -> Result<Option<Header>, WsError> {
     let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
     let (opcode, is_fin) = parse_first(first)?;
+
     let Some((&second, rest)) = rest.split_first() else { return Ok(None) };
     let is_masked = second & 0x80 != 0;
     match role {
@@ -79,10 +80,12 @@ pub(super) fn parse_header(bytes: &[u8], role: Role) -> Result<Option<Header>, W
         Role::Client if is_masked => return Err(WsError::Masked),
         Role::Server | Role::Client => {}
     }
+
     let short_len = second & 0x7f;
     if opcode.is_control() && usize::from(short_len) > CONTROL_LEN_MAX {
         return Err(WsError::ControlTooLong);
     }
+
     let Some((payload_len, rest)) = parse_len(short_len, rest)? else { return Ok(None) };
     let (mask, rest) = if is_masked {
         let Some((key, rest)) = rest.split_first_chunk() else { return Ok(None) };
@@ -120,6 +123,7 @@ fn parse_len(short_len: u8, rest: &[u8]) -> Result<Option<(u64, &[u8])>, WsError
         }
         len => (u64::from(len), 0, rest),
     };
+
     if payload_len < shortest {
         return Err(WsError::LengthNotShortest { payload_len });
     }

@@ -158,5 +158,5 @@ fn split_authority(authority: &str) -> Option<(&str, Option<u16>)> {
         }
         _ => return None,
     };
-    is_name.then_some((name, port))
+    if is_name { Some((name, port)) } else { None }
 }

@@ -124,6 +124,7 @@ pub fn encode_request(request: &UpgradeRequest<'_>, out: &mut Vec<u8>) -> Result
     if !is_path {
         return Err(UpgradeRequestError::Path { path: path.to_owned() });
     }
+
     let ours = [("Host", host), ("Sec-WebSocket-Key", key)];
     let origin = origin.map(|origin| ("Origin", origin));
     for (name, value) in ours.iter().chain(origin.iter()).chain(headers) {
@@ -136,6 +137,7 @@ pub fn encode_request(request: &UpgradeRequest<'_>, out: &mut Vec<u8>) -> Result
             return Err(UpgradeRequestError::HeaderName { name: (*name).to_owned() });
         }
     }
+
     let mut head = format!(
         "GET {path} HTTP/1.1\r\nHost: {host}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
          Sec-WebSocket-Key: {key}\r\nSec-WebSocket-Version: 13\r\n"

@@ -146,6 +146,7 @@ pub fn parse_request(bytes: &[u8]) -> Result<Option<(RequestHead<'_>, usize)>, H
         httparse::Status::Partial if bytes.len() < HEAD_LEN_MAX => return Ok(None),
         _ => return Err(HttpError::HeadTooLong),
     };
+
     let mut head = RequestHead {
         method: request.method.unwrap_or_default(),
         path: request.path.unwrap_or_default(),
@@ -158,6 +159,7 @@ pub fn parse_request(bytes: &[u8]) -> Result<Option<(RequestHead<'_>, usize)>, H
         user_agent: None,
         has_body: false,
     };
+
     let mut names_websocket = false;
     let mut names_upgrade = false;
     for header in &*request.headers {
@@ -176,6 +178,7 @@ pub fn parse_request(bytes: &[u8]) -> Result<Option<(RequestHead<'_>, usize)>, H
             None => {}
         }
     }
+
     head.is_upgrade = names_websocket && names_upgrade;
     Ok(Some((head, len)))
 }
@@ -190,6 +193,7 @@ pub fn header_values(head: &[u8], names: &[String]) -> BTreeMap<String, String> 
     if request.parse(head).is_err() {
         return values;
     }
+
     for header in &*request.headers {
         let Some(name) = names.iter().find(|name| name.eq_ignore_ascii_case(header.name)) else { continue };
         let value = String::from_utf8_lossy(header.value);
@@ -263,12 +267,14 @@ impl RequestHead<'_> {
         if !self.is_http_1_1 {
             return Err(UpgradeError::HttpTooOld);
         }
+
         if !self.is_upgrade {
             return Err(UpgradeError::NotAnUpgrade);
         }
         if self.host.is_none_or(str::is_empty) {
             return Err(UpgradeError::HostMissing);
         }
+
         if self.websocket_version != Some("13") {
             return Err(UpgradeError::VersionUnsupported);
         }

@@ -60,6 +60,7 @@ pub fn parse_response(bytes: &[u8]) -> Result<Option<(ResponseHead<'_>, usize)>,
         httparse::Status::Partial if bytes.len() < HEAD_LEN_MAX => return Ok(None),
         _ => return Err(HttpError::HeadTooLong),
     };
+
     let mut names_websocket = false;
     let mut names_upgrade = false;
     let mut head = ResponseHead {
@@ -69,6 +70,7 @@ pub fn parse_response(bytes: &[u8]) -> Result<Option<(ResponseHead<'_>, usize)>,
         websocket_accept: None,
         has_choice: false,
     };
+
     for header in &*response.headers {
         let is = |name: &str| header.name.eq_ignore_ascii_case(name);
         if is("upgrade") {
@@ -83,6 +85,7 @@ pub fn parse_response(bytes: &[u8]) -> Result<Option<(ResponseHead<'_>, usize)>,
             head.has_choice |= !header.value.trim_ascii().is_empty();
         }
     }
+
     head.is_upgrade = names_websocket && names_upgrade;
     Ok(Some((head, len)))
 }
