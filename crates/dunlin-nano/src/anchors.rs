@@ -125,7 +125,8 @@ impl Anchors {
 
     /// Records a visit. Returns whether it is the session's first to that node.
     pub(crate) fn handle_visit(&mut self, session: GoSessionId, node: NodeId) -> bool {
-        self.player(session).is_ok_and(|player| player.visited.insert(node))
+        let Ok(player) = self.player(session) else { return false };
+        player.visited.insert(node)
     }
 
     /// Forgets the visits to a node that stops cleanly, because it knows which of them have left state there.

@@ -130,8 +130,10 @@ impl Backends {
         if session == self.node_session {
             return Err(Status::failed_precondition("the session has no client"));
         }
-        let backend = self.called_by(session).filter(|_| !self.ended.lock().contains(session.into()));
-        let backend = backend.ok_or_else(|| Status::not_found("the session has ended"))?;
+        let backend = match self.called_by(session) {
+            Some(backend) if !self.ended.lock().contains(session.into()) => backend,
+            _ => return Err(Status::not_found("the session has ended")),
+        };
 
         let call = Call { session: session.get(), route: notify.route, body: notify.data, ..Call::default() };
         let host = self.node.host.clone();
@@ -267,6 +269,7 @@ async fn run_connection(backends: &Backends, backend: &Backend) -> bool {
             return false;
         }
     };
+
     let sender = peer.connect(node);
     let mut calls = Calls::new(sender.clone().batches());
     tracing::info!(node = record.name, "connected to a nano node");
@@ -276,6 +279,7 @@ async fn run_connection(backends: &Backends, backend: &Backend) -> bool {
         () = drained(peer) => EndReason::NoMoreFrames,
         () = sender.overflowed() => EndReason::CallTimedOut,
     };
+
     peer.disconnect();
     tracing::warn!(node = record.name, %reason, "the connection to a nano node ended");
     true

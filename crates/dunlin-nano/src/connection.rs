@@ -89,6 +89,7 @@ impl Connection {
         let origin = origin.build().map_err(ConnectError::Address)?;
         let dialed = timeout(HELLO_TIMEOUT, connector.dial(addr)).await;
         let io = dialed.map_err(|_| ConnectError::TimedOut)?.map_err(ConnectError::Dial)?;
+
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
             .initial_stream_window_size(WINDOW_LEN)
@@ -96,12 +97,14 @@ impl Connection {
             .handshake(TokioIo::new(io))
             .await
             .map_err(ConnectError::Handshake)?;
+
         let closed = CancellationToken::new();
         let close = CancellationToken::new();
         let set_closed = closed.clone().drop_guard();
         // Ignore the cause, since in-flight calls report it.
         let driving = close.clone().run_until_cancelled_owned(connection).map(move |_| drop(set_closed));
         tasks.spawn(driving);
+
         let connection = Self { sender: Sender(sender), origin, closed, _close: close.drop_guard() };
         match connection.probe(HELLO_TIMEOUT).await {
             Ok(()) => Ok(connection),
@@ -147,6 +150,7 @@ impl Connection {
             let status = Status::out_of_range("the message is too long for a Go node");
             return Err(CallError::Refused(Box::new(status)));
         }
+
         let mut member = self.member();
         let limit = CALL_TIMEOUT;
         match call {

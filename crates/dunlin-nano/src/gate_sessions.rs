@@ -153,15 +153,18 @@ impl GateSessions {
                 if let Some(session) = self.sessions.get_mut(&go_session) {
                     session.requests.remove(&id);
                 }
-                calls.extend(answer.outcome.map(|outcome| convert::response(go_session, go_id, outcome)));
+                if let Some(outcome) = answer.outcome {
+                    calls.push(convert::response(go_session, go_id, outcome));
+                }
             }
             Some(Said::Push(push)) => {
                 let numbers = push.sessions.iter().filter_map(|id| self.gate_ids.get(&SessionId::of(*id)));
                 calls.extend(numbers.map(|number| convert::push(*number, &push)));
             }
             Some(Said::Close(close)) => {
-                let number = self.gate_ids.get(&SessionId::of(close.session)).copied();
-                calls.extend(number.map(UnaryCall::close_session));
+                if let Some(&number) = self.gate_ids.get(&SessionId::of(close.session)) {
+                    calls.push(UnaryCall::close_session(number));
+                }
             }
             // nano has no shared session attributes, and its nodes have their own health check.
             _ => {}

@@ -155,7 +155,9 @@ impl Gates {
             _ => self.by_addr.lock().values().find(|gate| has_session(gate)).cloned(),
         };
 
-        if let Some(gate) = gate.filter(has_session) {
+        if let Some(gate) = gate
+            && has_session(&gate)
+        {
             let is_known_to_siblings = gate.anchors.lock().has_called(session);
             gate.handle_closed(session);
             if is_known_to_siblings {
@@ -179,7 +181,7 @@ impl Gates {
                 let distance = |gate: &Arc<Gate>| Some((gate.distance(connection.opened_at)?, gate.clone()));
                 let (distance, gate) =
                     by_addr.values().filter_map(distance).min_by_key(|(distance, _)| *distance)?;
-                (distance <= POOL_SPAN).then_some(gate)
+                if distance <= POOL_SPAN { Some(gate) } else { None }
             }
         }
     }
@@ -205,7 +207,9 @@ impl Gates {
         addr: &str,
     ) -> Result<Arc<Gate>, Status> {
         let gate = self.gate_at(addr)?;
-        if let Some(connection) = connection.filter(|connection| connection.handle_gate(addr)) {
+        if let Some(connection) = connection
+            && connection.handle_gate(addr)
+        {
             gate.handle_opened(connection.opened_at);
         }
         Ok(gate)
@@ -213,15 +217,19 @@ impl Gates {
 
     fn gate_at(self: &Arc<Self>, addr: &str) -> Result<Arc<Gate>, Status> {
         let mut by_addr = self.by_addr.lock();
-        if let Some(gate) = by_addr.get(addr).filter(|gate| !gate.stop.is_cancelled()) {
+        if let Some(gate) = by_addr.get(addr)
+            && !gate.stop.is_cancelled()
+        {
             return Ok(gate.clone());
         }
+
         if addr.is_empty() {
             return Err(Status::invalid_argument("the call has no gate address"));
         }
         if by_addr.len() >= NODES_MAX || self.node.stop.is_cancelled() {
             return Err(Status::resource_exhausted("too many gates"));
         }
+
         // Read under the lock of `by_addr`: otherwise a concurrent `handle_nodes` could miss the new gate.
         let record = self.nodes.lock().get(addr).and_then(|ids| ids.last().copied());
         let id = NodeId(fastrand::u64(1..));
@@ -237,6 +245,7 @@ impl Gates {
             sender: sender.clone(),
             stop: self.node.stop.child_token(),
         });
+
         by_addr.insert(addr.to_owned(), gate.clone());
         tracing::info!(gate = addr, "a nano gate started calling this node's services");
         self.node.tasks.spawn(run(self.clone(), gate.clone(), sender.batches()));

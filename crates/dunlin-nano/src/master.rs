@@ -119,8 +119,10 @@ impl Service {
 }
 
 fn checked(info: Option<MemberInfo>) -> Result<MemberInfo, Status> {
-    let info = info.filter(|info| !info.service_addr.is_empty());
-    info.ok_or_else(|| Status::invalid_argument("the request has no node address"))
+    match info {
+        Some(info) if !info.service_addr.is_empty() => Ok(info),
+        _ => Err(Status::invalid_argument("the request has no node address")),
+    }
 }
 
 impl Master {
@@ -145,6 +147,7 @@ impl Master {
         let table = nodes.borrow().clone();
         // Called once.
         self.registry.set(RegistryAccess { registry, nodes }).ok();
+
         let is_mine =
             |node: &&NodeRecord| convert::is_nano(node) && convert::master_of(node) == Some(self.node.addr());
         let mine: Vec<MemberInfo> = table.iter().filter(is_mine).filter_map(convert::member_info).collect();
@@ -161,8 +164,10 @@ impl Master {
 
     fn registry(&self) -> Result<&RegistryAccess, Status> {
         let is_over = self.is_leaving.load(Ordering::Acquire) || self.node.stop.is_cancelled();
-        let registry = self.registry.get().filter(|_| !is_over);
-        registry.ok_or_else(|| Status::unavailable("the node is starting or stopping"))
+        match self.registry.get() {
+            Some(registry) if !is_over => Ok(registry),
+            _ => Err(Status::unavailable("the node is starting or stopping")),
+        }
     }
 
     fn visible(&self, registry: &RegistryAccess) -> Members {
@@ -200,18 +205,23 @@ impl Master {
         if self.members.lock().handle_alive(now(), addr) {
             return Ok(());
         }
+
         let registry = self.registry()?;
         let mut records = self.records.lock().await;
+        // Another call may have taken the node over while this one waited for the lock.
         if self.members.lock().handle_alive(now(), addr) {
             return Ok(());
         }
+
         let known = records_at(&registry.nodes.borrow(), addr).next().map(|node| node.id);
         let id = NodeId(known.unwrap_or_else(|| fastrand::u64(1..)));
         let announced = self.announce(registry, id, info).await?;
+
         // Until the table has this record, it shows the previous master, to which this one would yield.
         let is_own = |node: &NodeRecord| convert::master_of(node) == Some(self.node.addr());
         let mut nodes = registry.nodes.clone();
         timeout(ANNOUNCE_TIMEOUT, nodes.wait_for(|nodes| nodes.get(id).is_some_and(is_own))).await.ok();
+
         self.members.lock().handle_adopted(now(), addr, id, &self.visible(registry));
         tracing::info!(node = info.label, addr, "took over a nano node that had registered before");
         self.keep(&mut records, addr, id, announced);
@@ -232,6 +242,7 @@ impl Master {
         if addr == Some(self.node.addr()) || registry.nodes.borrow().iter().any(is_dunlin) {
             return Err(Status::already_exists("the address belongs to a dunlin node"));
         }
+
         let record = convert::record(id, info, self.node.addr());
         let ttl = self.node.config.nano_heartbeat * INTERVALS_MAX;
         let announcing = Announced::announce(registry.registry.clone(), record, ttl);
@@ -339,6 +350,7 @@ async fn run_connections(master: &Master, member: &Member) {
     let addr = &*member.addr;
     let mut backoff = redial_backoff();
     let mut refused_since: Option<Instant> = None;
+
     loop {
         let Some(expires_at) = master.members.lock().expires_at(addr, member.id) else { return };
         let has_other_master =
@@ -349,6 +361,7 @@ async fn run_connections(master: &Master, member: &Member) {
         if expires_at <= now() {
             return tracing::warn!(addr, "removed a nano node that stopped responding");
         }
+
         match Connection::open(&node.connector, &node.tasks, addr).await {
             Ok(connection) => {
                 refused_since = None;
@@ -367,6 +380,7 @@ async fn run_connections(master: &Master, member: &Member) {
                 tracing::debug!(addr, error = chain(&error), "cannot connect to a nano node");
             }
         }
+
         sleep(backoff.pause(fastrand::f64())).await;
     }
 }
@@ -380,6 +394,7 @@ async fn run_connection(master: &Master, member: &Member, connection: &Connectio
     let mut nodes = registry.nodes.clone();
     let mut probes = interval(master.node.config.nano_heartbeat / PROBES);
     probes.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         // Enabled before the members are compared, so that no change is missed.
         let changed = master.changed.notified();
@@ -388,8 +403,11 @@ async fn run_connection(master: &Master, member: &Member, connection: &Connectio
         if member.has_other_master(&nodes.borrow_and_update(), master.node.addr()) {
             return true;
         }
-        let expires_at = master.members.lock().expires_at(addr, id).filter(|expires_at| *expires_at > now());
-        let Some(expires_at) = expires_at else { return true };
+        let Some(expires_at) = master.members.lock().expires_at(addr, id) else { return true };
+        if expires_at <= now() {
+            return true;
+        }
+
         let change = master.members.lock().next_change(addr, id, &master.visible(registry));
         if let Some(change) = change {
             let notified = connection.notify(change.clone()).await;
@@ -401,6 +419,7 @@ async fn run_connection(master: &Master, member: &Member, connection: &Connectio
             master.members.lock().handle_alive(now(), addr);
             continue;
         }
+
         tokio::select! {
             () = connection.closed() => return true,
             () = &mut changed => {}

@@ -26,7 +26,8 @@ pub(crate) fn visible_members(table: &NodeTable, me: &NodeRecord, is_leaving: bo
     let others = table.iter().filter(serves).filter(|node| node.id != me.id);
     let accepts_calls = |node: &NodeRecord| matches!(node.state(), NodeState::Joining | NodeState::Up);
     let is_visible = !is_leaving && table.get(me.id).is_none_or(accepts_calls);
-    let nodes = others.chain(is_visible.then_some(me));
+    let visible_self = if is_visible { Some(me) } else { None };
+    let nodes = others.chain(visible_self);
     // A restarted node has two records until the first lease expires. They share an address, so the expiry
     // changes nothing here.
     nodes.filter_map(convert::member_info).map(|info| (info.service_addr.clone(), info)).collect()
@@ -157,8 +158,11 @@ impl MemberTable {
         change: &MemberChange,
         is_received: bool,
     ) {
-        let registration = self.by_addr.get_mut(addr).filter(|registration| registration.id == id);
-        let Some(registration) = registration else { return };
+        let Some(registration) = self.by_addr.get_mut(addr) else { return };
+        if registration.id != id {
+            return;
+        }
+
         let other = change.addr().to_owned();
         match (change, is_received) {
             (MemberChange::Added(info), true) => {
@@ -174,7 +178,8 @@ impl MemberTable {
     }
 
     fn registration(&self, addr: &str, id: NodeId) -> Option<&Registration> {
-        self.by_addr.get(addr).filter(|registration| registration.id == id)
+        let registration = self.by_addr.get(addr)?;
+        if registration.id == id { Some(registration) } else { None }
     }
 }
 

@@ -179,6 +179,7 @@ pub(crate) async fn run(membership: Arc<Membership>, master: String) {
             sleep(pause).await;
         }
     };
+
     stop.run_until_cancelled(running).await;
 }
 
@@ -204,6 +205,7 @@ async fn run_connection(
         *membership.master.lock() = Some(master.to_owned());
         tracing::info!(master, members = membership.members.lock().len(), "registered with the Go master");
     }
+
     let mut heartbeats = interval(membership.node.config.nano_heartbeat);
     heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut has_heartbeats = true;

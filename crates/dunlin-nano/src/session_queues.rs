@@ -49,7 +49,10 @@ impl SessionQueues {
 
     /// Completes a session's in-flight call.
     pub(crate) fn handle_done(&mut self, session: GoSessionId) {
-        let Some(queue) = self.by_session.get_mut(&session).filter(|queue| queue.is_running) else { return };
+        let Some(queue) = self.by_session.get_mut(&session) else { return };
+        if !queue.is_running {
+            return;
+        }
         queue.is_running = false;
         self.running -= 1;
         if queue.calls.is_empty() {

@@ -217,7 +217,8 @@ impl Watcher {
         loop {
             let connection = Connection::open_unless_refused(node, &self.addr).await?;
             match self.ping(&connection).await {
-                Ok(id) => return (id == self.id).then_some(connection),
+                Ok(id) if id == self.id => return Some(connection),
+                Ok(_) => return None,
                 // A node that was built without the bridge must not delay claims.
                 Err(CallError::Refused(status)) if status.code() == Code::Unimplemented => return None,
                 Err(_) => {}
