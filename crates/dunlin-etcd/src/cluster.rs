@@ -104,6 +104,7 @@ impl Cluster {
         let mut last = RegistryError::NoLeader;
         let mut logins = 0;
         let begin = self.current.load(Ordering::Relaxed);
+
         for turn in begin.. {
             let place = turn % self.members.len();
             let Some(member) = self.members.get(place) else { break };
@@ -135,6 +136,7 @@ impl Cluster {
                     }
                 }
             }
+
             // Back off after a full round of failures.
             let is_around = (turn + 1 - begin).is_multiple_of(self.members.len());
             let pause = if is_around { PAUSE } else { Duration::ZERO };
@@ -167,6 +169,7 @@ impl Cluster {
                 });
             }
         };
+
         let client = member.client().with_metadata(metadata(options.needs_leader, &login));
         let status = match timeout_at(until.request, request(client)).await {
             Ok(Ok(answer)) => {
@@ -176,6 +179,7 @@ impl Cluster {
             Ok(Err(status)) => Some(status),
             Err(_) => None,
         };
+
         let outcome = outcome_at(member, status.as_ref(), options.summary);
         if matches!(outcome, Outcome::Unauthenticated(_)) {
             self.discard(&login);
@@ -200,7 +204,10 @@ impl Cluster {
     /// Returns the current login, or a new one if a member has rejected the last.
     async fn login(&self, member: &Member) -> Result<Login, Status> {
         let known = self.login.lock().clone();
-        let Some(user) = self.user.clone().filter(|_| known == Login::None) else { return Ok(known) };
+        let user = match &self.user {
+            Some(user) if known == Login::None => user.clone(),
+            _ => return Ok(known),
+        };
         // etcd hashes the password slowly, and keeps hashing after the caller has given up. If each request
         // and each retry logged in, a busy member would fall further and further behind. So a member gets one
         // login at a time, and a second one only if the first stalls.
@@ -223,6 +230,7 @@ impl Cluster {
         let current = Arc::clone(&self.login);
         let (client, runtime) = member.connection().clone();
         let (mut sender, result) = oneshot::channel();
+
         let logging_in = async move {
             // Another login may have succeeded while this one waited for the permit.
             let mut login = current.lock().clone();
@@ -232,6 +240,7 @@ impl Cluster {
             }
             Ok(login)
         };
+
         // The caller's runtime may be blocked, and lease renewals need the permit too.
         runtime.spawn(async move {
             let _permit = tokio::select! {
@@ -241,6 +250,7 @@ impl Cluster {
             };
             sender.send(timeout(LOGIN_TIMEOUT, logging_in).await).ok();
         });
+
         let ended = result.await.ok().and_then(Result::ok);
         ended.unwrap_or_else(|| Err(Status::unavailable("the login timed out")))
     }
@@ -248,7 +258,7 @@ impl Cluster {
     /// Lists the unavailable members, each with its cause.
     pub(crate) fn failures(&self) -> Option<String> {
         let failures: Vec<String> = self.members.iter().filter_map(Member::failure).collect();
-        (!failures.is_empty()).then(|| failures.join("; "))
+        if failures.is_empty() { None } else { Some(failures.join("; ")) }
     }
 
     /// Whether requests use a token from a previous login.

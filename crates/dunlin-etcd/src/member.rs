@@ -46,7 +46,7 @@ impl Member {
     /// Creates a member that connects to `endpoint` on the first request.
     pub(crate) fn new(endpoint: &Endpoint, tls: Option<&Connector>) -> Self {
         let uri = endpoint.uri();
-        let tls = tls.filter(|_| uri.scheme_str() == Some("https")).cloned();
+        let tls = if uri.scheme_str() == Some("https") { tls.cloned() } else { None };
         let host = uri.host().unwrap_or_default();
         let port = uri.port_u16();
         let addr = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));

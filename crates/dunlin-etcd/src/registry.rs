@@ -259,10 +259,12 @@ impl EtcdRegistry {
         let Ok(id) = i64::try_from(lease) else {
             return Err(RegistryError::Refused { reason: "etcd has no such id for a lease".into() });
         };
+
         let request = LeaseGrantRequest { ttl: ttl_s(ttl_ms), id };
         let options = self.commanding(RequestSummary { lease, ..RequestSummary::default() });
         let grant = |mut member: Etcd| async move { member.lease_grant(request).await };
         let done = self.cluster.ask(options, grant).await?;
+
         if done.ttl > request.ttl {
             self.extended_lease.call_once(|| {
                 tracing::warn!(
@@ -337,6 +339,7 @@ impl EtcdRegistry {
                     }
                 }
             };
+
             if let Some(read) = self.cluster.ask(self.reading(!is_stale), read).await? {
                 let revision = revision(read.header);
                 return Ok((self.names.range_answer(read)?, revision));

@@ -28,7 +28,7 @@ pub(crate) struct KeyMapping {
 impl KeyMapping {
     /// Creates a mapping, or returns `None` if the prefix is empty.
     pub(crate) fn under(prefix: Bytes) -> Option<Self> {
-        (!prefix.is_empty()).then_some(Self { prefix })
+        if prefix.is_empty() { None } else { Some(Self { prefix }) }
     }
 
     fn key(&self, key: &[u8]) -> Bytes {
@@ -101,12 +101,14 @@ impl KeyMapping {
         let (Ok(relation), Some(compared)) = (Relation::try_from(compare.relation), &compare.compared) else {
             return never(key);
         };
+
         let result = match relation {
             Relation::Equal => CompareResult::Equal,
             Relation::NotEqual => CompareResult::NotEqual,
             Relation::Greater => CompareResult::Greater,
             Relation::Less => CompareResult::Less,
         };
+
         let (target, union) = match compared {
             Compared::Version(given) => (CompareTarget::Version, TargetUnion::Version(signed(*given))),
             Compared::CreateRevision(given) => {

@@ -92,6 +92,7 @@ impl EtcdSource {
             message = self.stream.messages.message() => message,
             _ = self.stream.unhealthy.changed() => return Ok(Received::Lost),
         };
+
         let status = match message {
             Ok(Some(response)) if !response.canceled => {
                 return self.position.take(self.registry.names(), response).map(Received::Events);
@@ -103,6 +104,7 @@ impl EtcdSource {
             Ok(None) => return Ok(Received::Lost),
             Err(status) => status,
         };
+
         match outcome(&status, RequestSummary::default()) {
             Outcome::Refused(error) => Err(error),
             // An expired token is detected when the watch starts again.
@@ -182,6 +184,7 @@ async fn begin(
             }
         }
     };
+
     let had_token = registry.cluster().has_token();
     let begun = match registry.cluster().ask_with_place(registry.reading(true), begin).await {
         // Before etcd 3.5.5 this can mean that the token has expired.
@@ -191,6 +194,7 @@ async fn begin(
         }
         begun => begun,
     };
+
     let ((messages, first), place) = begun?;
     let stream =
         MemberStream { messages, unhealthy: registry.cluster().monitor(place, registry.empty_read()) };
@@ -204,7 +208,10 @@ async fn begin(
 /// Returns the error if a member ended a watch because its start revision was compacted. Events are available
 /// for revisions after `compacted`.
 fn compacted(response: &WatchResponse) -> Option<Compacted> {
-    let compacted = unsigned(response.compact_revision).checked_sub(1).filter(|_| response.canceled)?;
+    if !response.canceled {
+        return None;
+    }
+    let compacted = unsigned(response.compact_revision).checked_sub(1)?;
     Some(Compacted { compacted })
 }
 

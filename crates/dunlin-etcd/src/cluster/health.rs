@@ -38,6 +38,7 @@ impl Cluster {
             }
             return;
         }
+
         // Racing the members finds one that works. The next one in the list may be the frozen leader that
         // made this one slow.
         let mut reads = Vec::new();
@@ -46,7 +47,7 @@ impl Cluster {
                 if index != place {
                     sleep(HEALTH_HEDGE_DELAY).await;
                 }
-                self.is_healthy(member, read.clone()).await.then_some(index).ok_or(())
+                if self.is_healthy(member, read.clone()).await { Ok(index) } else { Err(()) }
             }));
         }
         match timeout(HEALTH_TIMEOUT, select_ok(reads)).await {
@@ -55,6 +56,7 @@ impl Cluster {
             // The watches end with an error unless a member recovers while they reconnect.
             Ok(Err(())) | Err(_) => {}
         }
+
         watched.failed(None);
         watched.watches.send_replace(());
     }
