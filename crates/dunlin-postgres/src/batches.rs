@@ -87,8 +87,10 @@ impl Lane {
                 len += next.item.body.as_bytes().len();
                 batch.push(next);
             }
+
             batch.sort_by(|one, other| one.channel.cmp(&other.channel));
             let mut locked = self.send(batch, 0).await;
+
             while let Some(last) = locked.last() {
                 let of_channel =
                     locked.split_off(locked.partition_point(|append| append.channel < last.channel));
@@ -124,6 +126,7 @@ impl Lane {
             if part.is_empty() {
                 continue;
             }
+
             let results = match self.query(&part, wait_ms).await {
                 Ok(rows) => rows.iter().map(appended).collect(),
                 // Bisect to find the item that the database rejects.
@@ -133,6 +136,7 @@ impl Lane {
                 }
                 Err(failure) => vec![Err(failure); part.len()],
             };
+
             for (append, result) in part.into_iter().zip(results) {
                 match result.transpose() {
                     // The caller may have gone.

@@ -63,9 +63,10 @@ impl Dialer {
         {
             source = UrlSource::Text(read_text(path)?);
         }
+
         let target = Arc::new(Target::read(&source)?);
         let Settings { servers, is_shuffled, .. } = &target.settings;
-        let preferred = fastrand::choice(servers).filter(|_| *is_shuffled).cloned();
+        let preferred = if *is_shuffled { fastrand::choice(servers).cloned() } else { None };
         let (unread, skipped) = Default::default();
         Ok(Self { source, target, preferred, connect_time: CONNECT_TIME, unread, skipped })
     }
@@ -106,14 +107,21 @@ impl Dialer {
         self.read_again().await;
         let target = self.target.clone();
         let mut failures = Vec::new();
+
         let mut servers: Vec<&Server> = target.settings.servers.iter().collect();
         let is_preferred = |server: &Server, preferred: &Server| {
             (&server.host, server.port) == (&preferred.host, preferred.port)
         };
         servers.sort_by_key(|server| !self.preferred.as_ref().is_some_and(|last| is_preferred(server, last)));
+
         for server in &servers {
-            let mut addresses =
-                target.look_up(server).await.map_err(|failure| failures.push(failure)).unwrap_or_default();
+            let mut addresses = match target.look_up(server).await {
+                Ok(addresses) => addresses,
+                Err(failure) => {
+                    failures.push(failure);
+                    continue;
+                }
+            };
             addresses.sort_by_key(|address| self.preferred.as_ref() != Some(address));
             let time = match (servers.len(), addresses.len()) {
                 (1, 1) => self.connect_time,
@@ -129,12 +137,14 @@ impl Dialer {
                 }
             }
         }
+
         Err(failures.into_iter().min_by_key(Failure::is_retryable).unwrap_or(Failure::Ended))
     }
 
     fn prefer(&mut self, address: Server, dialed: &Dialed, failures: &[Failure]) {
         // Names such as `localhost` often resolve to an address where nothing is listening.
-        if let Some(failure) = failures.first().filter(|_| self.target.settings.servers.len() > 1)
+        if self.target.settings.servers.len() > 1
+            && let Some(failure) = failures.first()
             && self.skipped.admit().is_some()
         {
             tracing::warn!(
@@ -169,9 +179,14 @@ impl Target {
         if settings.tls.take_authority_of_prisma()? && settings.login.get_ssl_mode() == SslMode::Prefer {
             settings.login.ssl_mode(SslMode::Require);
         }
-        let file = settings.password_file.as_ref().filter(|_| settings.login.get_password().is_none());
-        let passwords = file.filter(|path| path.is_file()).and_then(|path| read_text(path).ok());
-        Ok(Self { tls: Tls::new(&settings.tls)?, passwords: passwords.unwrap_or_default(), settings })
+
+        let passwords = match &settings.password_file {
+            Some(path) if settings.login.get_password().is_none() && path.is_file() => {
+                read_text(path).unwrap_or_default()
+            }
+            _ => String::new(),
+        };
+        Ok(Self { tls: Tls::new(&settings.tls)?, passwords, settings })
     }
 
     fn place(&self, server: &Server) -> Arc<str> {
@@ -219,6 +234,7 @@ impl Target {
             let mut connecting = pin!(login.connect(tls));
             poll_fn(|cx| block_in_place(|| connecting.as_mut().poll(cx))).await
         });
+
         match timeout(time, &mut attempt).await {
             Ok(Ok(Ok((client, connection)))) => Ok(Dialed {
                 client,

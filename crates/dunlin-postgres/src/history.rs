@@ -60,14 +60,11 @@ impl HistoryStore for Postgres {
                 if let Some(rows) = self.read(READ_BEFORE, channel, number, count_max).await? {
                     return Ok(rows.last_page(number, count_max.min(PAGE_COUNT_MAX)));
                 }
+
                 // If an uncommitted transaction created the channel, item 0's timestamp is unknown until it
                 // ends.
-                if !self
-                    .pool
-                    .query_one(CALL_TIME, CREATE, &[(&channel, Type::TEXT)])
-                    .await?
-                    .try_get::<_, bool>(0)?
-                {
+                let created = self.pool.query_one(CALL_TIME, CREATE, &[(&channel, Type::TEXT)]).await?;
+                if !created.try_get::<_, bool>(0)? {
                     pause(retry).await;
                     retry += 1;
                 }
@@ -91,7 +88,7 @@ impl HistoryStore for Postgres {
                 let count = missing.min(PAGE_COUNT_MAX);
                 page = self.read_before(channel, position.number + count as u64 + 1, count).await?;
             }
-            Ok((page.before == position).then_some(page.items))
+            Ok(if page.before == position { Some(page.items) } else { None })
         })
     }
 
@@ -117,7 +114,8 @@ impl HistoryStore for Postgres {
 
             let (row, blocked) = result?;
             let names: Option<Vec<String>> = row.try_get(3)?;
-            let (numbers, times): (Option<Vec<i64>>, Option<Vec<i64>>) = (row.try_get(4)?, row.try_get(5)?);
+            let numbers: Option<Vec<i64>> = row.try_get(4)?;
+            let times: Option<Vec<i64>> = row.try_get(5)?;
             self.activity.record(Check::Poll, row.try_get(2)?);
             *self.cursor.lock() = Cursor {
                 mark: row.try_get(0)?,
@@ -191,6 +189,7 @@ impl HistoryStore for Postgres {
                 Erase::User(uid) => ("user", uid.clone()),
                 other => return Err(format!("this version of the store cannot erase {other:?}").into()),
             };
+
             let target = target.as_bytes();
             let parameters: &Parameters<'_> = &[
                 (&channel, Type::TEXT),
@@ -204,8 +203,10 @@ impl HistoryStore for Postgres {
                 }
                 row => row?,
             };
+
             let mut erased = Erased::default();
-            (erased.count, erased.has_more) = (row.try_get::<_, i64>(0)?.try_into()?, row.try_get(1)?);
+            erased.count = row.try_get::<_, i64>(0)?.try_into()?;
+            erased.has_more = row.try_get(1)?;
             erased.newest = Some(position(row.try_get(2)?, row.try_get(3)?));
             Ok(erased)
         })
@@ -226,8 +227,9 @@ impl HistoryStore for Postgres {
             let parameters: &Parameters<'_> = &[(&known, Type::TEXT_ARRAY), (&ORDERS_MAX, Type::INT8)];
             let row = self.pool.query_one(CALL_TIME, TAKE_ORDERS, parameters).await?;
             let Some(numbers) = row.try_get::<_, Option<Vec<i64>>>(0)? else { return Ok(Vec::new()) };
-            let (kinds, channels, targets): (Vec<String>, Vec<String>, Vec<String>) =
-                (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?);
+            let kinds: Vec<String> = row.try_get(1)?;
+            let channels: Vec<String> = row.try_get(2)?;
+            let targets: Vec<String> = row.try_get(3)?;
             let orders = kinds.iter().zip(channels).zip(targets);
             let orders = orders.map(|((kind, channel), target)| order(kind, channel, target));
             Ok(numbers.into_iter().map(i64::unsigned_abs).zip(orders).collect())

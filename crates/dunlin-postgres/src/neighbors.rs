@@ -77,11 +77,13 @@ async fn look(
 ) -> Result<BTreeMap<i64, Neighbor>, Failure> {
     let mut found = BTreeMap::new();
     for row in pool.query(CALL_TIME, REFRESH, &[(&id, Type::INT8), (&name, Type::TEXT)]).await? {
-        let (id, other, seen): (i64, String, SystemTime) =
-            (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+        let id: i64 = row.try_get(0)?;
+        let other: String = row.try_get(1)?;
+        let seen: SystemTime = row.try_get(2)?;
         let mut neighbor = known.remove(&id).unwrap_or(Neighbor { first_seen: seen, is_logged: false });
         // The row of a stopped server remains for a while, but only a running one changes it.
-        if seen != neighbor.first_seen && !std::mem::replace(&mut neighbor.is_logged, true) {
+        if seen != neighbor.first_seen && !neighbor.is_logged {
+            neighbor.is_logged = true;
             tracing::warn!(
                 other,
                 "another server uses this database and is not in a cluster with this one, so their clients \

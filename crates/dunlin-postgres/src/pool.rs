@@ -185,6 +185,7 @@ impl Pool {
             while !self.has_callers() {
                 self.demand.notified().await;
             }
+
             match dialer.dial().await {
                 Ok(dialed) => {
                     self.queue.lock().follow(&dialed.place);
@@ -194,7 +195,9 @@ impl Pool {
                     drop(slot);
                     if slots.available_permits() == connections_max {
                         let callers = std::mem::take(&mut self.queue.lock().callers);
-                        callers.into_iter().for_each(|caller| drop(caller.send(Err(failure.clone()))));
+                        for caller in callers {
+                            caller.send(Err(failure.clone())).ok();
+                        }
                     }
                     sleep(CONNECT_PAUSE).await;
                 }
@@ -248,7 +251,8 @@ impl Lease<'_> {
         // An error arrives before its transaction ends. PgBouncer 1.18 releases the server connection at that
         // point, even in the middle of a long next statement, which then never gets a response.
         let is_ready = result.is_ok() || (!is_suspect && client.check_connection().await.is_ok());
-        if let Some(connection) = self.connection.take().filter(|_| is_ready) {
+        let connection = self.connection.take();
+        if is_ready && let Some(connection) = connection {
             self.pool.release(connection);
         }
         result

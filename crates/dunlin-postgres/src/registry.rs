@@ -113,6 +113,7 @@ impl Log {
             (&commands, Type::BYTEA_ARRAY),
             (&empty_mark, Type::TEXT),
         ];
+
         let row = if self.activity.has_channels.load(Ordering::Relaxed) {
             let row = self.pool.query_one(CALL_TIME, EXCHANGE_AND_PROBE, parameters).await?;
             *self.empty_mark.lock() = row.try_get(3)?;
@@ -121,8 +122,10 @@ impl Log {
         } else {
             self.pool.query_one(CALL_TIME, EXCHANGE, &parameters[..5]).await?
         };
+
         let Some(last) = row.try_get::<_, Option<i64>>(0)? else { return Ok(None) };
-        let (tags, commands): (Vec<i64>, Vec<Vec<u8>>) = (row.try_get(1)?, row.try_get(2)?);
+        let tags: Vec<i64> = row.try_get(1)?;
+        let commands: Vec<Vec<u8>> = row.try_get(2)?;
         let entry = |(tag, command): (i64, Vec<u8>)| Entry::new(tag.cast_unsigned(), command.into());
         Ok(Some(Page::new(tags.into_iter().zip(commands).map(entry).collect(), last.cast_unsigned())))
     }
@@ -132,7 +135,10 @@ impl Log {
             JOIN dunlin.registry_image USING (cluster, number, tag) WHERE cluster = $1";
         let rows = self.pool.query(SAVE_TIME, statement, &[(&self.cluster, Type::TEXT)]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
-        let (number, tag, image): (i64, i64, Vec<u8>) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+
+        let number: i64 = row.try_get(0)?;
+        let tag: i64 = row.try_get(1)?;
+        let image: Vec<u8> = row.try_get(2)?;
         Ok(Some((Position::new(number.cast_unsigned(), tag.cast_unsigned()), image.into())))
     }
 

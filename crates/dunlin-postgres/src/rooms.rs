@@ -166,7 +166,7 @@ impl AsRef<[u8]> for ValueRow {
 /// Returns a row's first column without copying it.
 fn value_of(row: Row) -> Result<Option<Bytes>, Failure> {
     let has_value = column::<Option<&[u8]>>(&row, 0)?.is_some();
-    Ok(has_value.then(|| Bytes::from_owner(ValueRow(row))))
+    Ok(if has_value { Some(Bytes::from_owner(ValueRow(row))) } else { None })
 }
 
 impl RoomStore for Postgres {
@@ -236,7 +236,8 @@ impl RoomStore for Postgres {
             (&bigint(count_max), Type::INT8),
         ];
         let row = self.pool.query_one(CALL_TIME, CLAIM, parameters).await?;
-        let (services, keys): (Vec<String>, Vec<&[u8]>) = (column(&row, 0)?, column(&row, 1)?);
+        let services: Vec<String> = column(&row, 0)?;
+        let keys: Vec<&[u8]> = column(&row, 1)?;
         let keys = keys.into_iter().map(|key| String::from_utf8_lossy(key).into_owned());
         Ok(services.into_iter().zip(keys).collect())
     }
@@ -258,6 +259,7 @@ impl RoomStore for Postgres {
         if column(&row, 0)? {
             return Ok(Duration::ZERO);
         }
+
         let wait_ms = column::<Option<i64>>(&row, 1)?.unwrap_or(i64::MAX).saturating_sub(unix_ms(due));
         // The next cleanup wakes the database anyway, so the pause ends with it.
         let since_cleanup = Duration::from_secs(self.created_at.elapsed().as_secs() % FORGET_EVERY.as_secs());
@@ -333,6 +335,7 @@ impl RoomStore for Postgres {
             (&holder.name, Type::TEXT),
             (&RoomHolder::TIME.as_secs_f64(), Type::FLOAT8),
         ];
+
         // Each retry means that another server's statement finished during this one.
         loop {
             let row = self.pool.query_one(CALL_TIME, HOLD, parameters).await?;

@@ -40,6 +40,7 @@ impl Rows {
             number: from.number - count,
             time_us: from.time_us.saturating_sub(count),
         };
+
         // Items are collected newest first, and `edge` is the position before those collected so far.
         let mut edge = self.end;
         let mut items = Vec::new();
@@ -52,12 +53,14 @@ impl Rows {
             if edge.number <= item.position.number {
                 edge = item.position;
             }
+
             if items.len() == count_max {
                 break;
             }
             edge = before;
             items.push(item);
         }
+
         items.reverse();
         StoredPage::new(edge, items)
     }
@@ -74,7 +77,8 @@ fn before(row: &Row) -> Result<Position, Failure> {
 fn published(row: &Row) -> Result<Published, Failure> {
     let bytes: &[u8] = row.try_get(5)?;
     // A manually edited row must not stall its channel.
-    let json = row.try_get::<_, bool>(3)?.then(|| serde_json::from_slice(bytes).ok()).flatten();
+    let is_json: bool = row.try_get(3)?;
+    let json = if is_json { serde_json::from_slice(bytes).ok() } else { None };
     let body = json.map_or_else(|| Body::Bytes(Bytes::copy_from_slice(bytes)), Body::Json);
     let mut item = Item::new(row.try_get::<_, &str>(4)?, body);
     item.from = row.try_get::<_, Option<&[u8]>>(6)?.map(|uid| String::from_utf8_lossy(uid).into_owned());

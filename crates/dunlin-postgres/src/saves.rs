@@ -95,12 +95,14 @@ async fn keep_saving(pool: Arc<Pool>, mut queue: mpsc::Receiver<Queued>) {
         if batch.is_empty() {
             continue;
         }
+
         // All nodes insert new rows in the same order, so they cannot deadlock.
         batch.sort_by(|Queued { save: one, .. }, Queued { save: other, .. }| {
             (&one.service, &one.key).cmp(&(&other.service, &other.key))
         });
         let saves: Vec<&Save> = batch.iter().map(|queued| &queued.save).collect();
         let results = send(&pool, &saves, IfLocked::Skip, CALL_TIME).await.unwrap_or_default();
+
         for (queued, result) in batch.drain(..).zip(results) {
             if let Some(is_saved) = result {
                 // The caller may have gone.
@@ -124,6 +126,7 @@ async fn send(
     let values: Vec<Option<&[u8]>> = saves.iter().map(|save| save.value.as_deref()).collect();
     let wake_times: Vec<Option<i64>> = saves.iter().map(|save| save.wake_ms).collect();
     let waits = if_locked == IfLocked::Wait;
+
     let parameters: &Parameters<'_> = &[
         (&services, Type::TEXT_ARRAY),
         (&keys, Type::BYTEA_ARRAY),

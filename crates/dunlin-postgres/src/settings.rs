@@ -83,24 +83,31 @@ impl Settings {
                 return Err(UrlError::Unsupported(name));
             }
         }
+
         let servers = servers(values)?;
         let mut login = login(values)?;
         let (mode, tls) = tls(values)?;
         login.ssl_mode(mode);
-        let seconds: Option<i32> = number(values, "connect_timeout")?;
-        let limit = values.take("connection_limit").and_then(|limit| limit.parse().ok());
+
+        let address_time = match number::<i32>(values, "connect_timeout")? {
+            Some(seconds @ 1..) => Some(Duration::from_secs(seconds.unsigned_abs().into())),
+            _ => None,
+        };
+        let connections_max = match values.take("connection_limit").map(|limit| limit.parse()) {
+            Some(Ok(limit @ 1..)) => Some(limit),
+            _ => None,
+        };
         let in_home = || environment("HOME").map(|home| PathBuf::from(home).join(".pgpass"));
         let settings = Self {
             servers,
             login,
             tls,
             password_file: values.take("passfile").map(PathBuf::from).or_else(in_home),
-            address_time: seconds
-                .filter(|seconds| *seconds > 0)
-                .map(|s| Duration::from_secs(s.unsigned_abs().into())),
+            address_time,
             is_shuffled: values.take("load_balance_hosts").is_some_and(|order| order == "random"),
-            connections_max: limit.filter(|limit| *limit > 0),
+            connections_max,
         };
+
         // A typo must not disable a check.
         let is_about_tls = |(name, value): (&str, &[u8])| {
             name.to_ascii_lowercase().starts_with("ssl")
@@ -145,6 +152,7 @@ fn servers(values: &mut Values) -> Result<Vec<Server>, UrlError> {
     let hosts = list("host");
     let addresses = list("hostaddr");
     let ports = list("port");
+
     let count = hosts.len().max(addresses.len());
     if count == 0 {
         return Err(UrlError::Form);
@@ -153,6 +161,7 @@ fn servers(values: &mut Values) -> Result<Vec<Server>, UrlError> {
     if !fits(&hosts) || !fits(&addresses) || !(fits(&ports) || ports.len() == 1) {
         return Err(UrlError::Part("host, hostaddr and port are lists of different lengths".into()));
     }
+
     let server = |index: usize| {
         let at = |list: &[String]| list.get(index).or(list.first()).filter(|text| !text.is_empty()).cloned();
         let address =
@@ -171,6 +180,7 @@ fn login(values: &mut Values) -> Result<Config, UrlError> {
     });
     let mut login: Config =
         pairs.collect::<String>().parse().map_err(|error| UrlError::Part(Box::new(error)))?;
+
     if let Some(password) = values.take_bytes("password") {
         login.password(password);
     }
@@ -180,6 +190,7 @@ fn login(values: &mut Values) -> Result<Config, UrlError> {
     if login.get_application_name().is_none() {
         login.application_name("dunlin");
     }
+
     login.target_session_attrs(match values.take("target_session_attrs").as_deref() {
         // Nodes need to write, so they can't use a standby.
         None | Some("read-write" | "primary" | "prefer-standby") => TargetSessionAttrs::ReadWrite,
@@ -187,6 +198,7 @@ fn login(values: &mut Values) -> Result<Config, UrlError> {
         Some("any") => TargetSessionAttrs::Any,
         Some(_) => return Err(UrlError::Value("target_session_attrs")),
     });
+
     if let Some(methods) = values.take("require_auth") {
         let has = |method| methods.split(',').any(|listed| listed == method);
         if !has("scram-sha-256") && (!methods.starts_with('!') || has("!scram-sha-256")) {
@@ -210,8 +222,12 @@ fn tls(values: &mut Values) -> Result<(SslMode, TlsSettings), UrlError> {
     for harmless in ["sslcompression", "sslkeylogfile", "sslsni"] {
         values.take(harmless);
     }
+
     let mode = mode(values)?;
-    let is_system = tls.authorities.take_if(|path| path.as_os_str() == "system").is_some();
+    let is_system = tls.authorities.as_ref().is_some_and(|path| path.as_os_str() == "system");
+    if is_system {
+        tls.authorities = None;
+    }
     let has_file = tls.authorities.is_some();
     let (mode, check) = match mode.as_deref() {
         Some("disable") => (SslMode::Disable, Check::Nothing),
@@ -244,7 +260,8 @@ fn mode(values: &mut Values) -> Result<Option<String>, UrlError> {
         "false" | "0" => "disable".to_owned(),
         _ => ssl,
     });
-    let mode = mode.or(ssl).or_else(|| old.filter(|old| old == "1").map(|_| "require".to_owned()));
+    let old = if old.as_deref() == Some("1") { Some("require".to_owned()) } else { None };
+    let mode = mode.or(ssl).or(old);
     match values.take("sslaccept").as_deref() {
         Some("strict") if mode.as_deref() != Some("disable") => Ok(Some("verify-full".to_owned())),
         None | Some("strict" | "accept_invalid_certs") => Ok(mode),

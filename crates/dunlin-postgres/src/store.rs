@@ -77,10 +77,12 @@ impl Postgres {
         let by_url = dialer.settings().connections_max.unwrap_or(usize::MAX).min(CONNECTIONS_MAX);
         let connections_max =
             config.connections_max.map_or(by_url, |max| max.get().min(Semaphore::MAX_PERMITS));
+
         let runtime =
             Builder::new_multi_thread().worker_threads(1).thread_name("dunlin-postgres").enable_all().build();
         let runtime = runtime.map_err(UrlError::Thread)?;
         let pool = Pool::start(dialer.copy(CONNECT_TIME), connections_max, runtime.handle().clone());
+
         Ok(Self {
             batches: Batches::start(&pool),
             saves: Saves::start(&pool, connections_max),
@@ -134,6 +136,7 @@ impl Postgres {
                 keep_preparing(&pool, migrate).await;
             }
         });
+
         let result = timeout(START_TIME, first).await.ok().and_then(Result::ok);
         match result.unwrap_or_else(|| Err(PostgresError(self.pool.timeout(START_TIME)))) {
             Err(error) if error.is_retryable() => {

@@ -77,12 +77,14 @@ impl Values {
             }
             _ => values.read_pairs(text)?,
         }
+
         // Most other values can appear in errors, including the server's.
         let has_password =
             |value: &[u8]| value.windows(9).any(|part| part.eq_ignore_ascii_case(b"password="));
         if values.0.iter().any(|(name, value)| name != "password" && has_password(value)) {
             return Err(UrlError::Syntax("`password=` follows a wrong separator or an empty value"));
         }
+
         let has_host = values.0.contains_key("host") || values.0.contains_key("hostaddr");
         // Other drivers spell `sslmode` as `ssl`.
         let names_mode = values.0.contains_key("ssl");
@@ -169,6 +171,7 @@ impl Values {
             if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_') {
                 return Err(UrlError::Form);
             }
+
             let is_quoted = rest.starts_with('\'');
             let mut characters = rest.strip_prefix('\'').unwrap_or(rest).chars();
             let mut value = String::new();
@@ -181,6 +184,7 @@ impl Values {
                     _ => break,
                 }
             }
+
             self.set(name, value.into_bytes());
             text = characters.as_str().trim_start();
             if text.is_empty() {

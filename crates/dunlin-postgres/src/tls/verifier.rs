@@ -131,6 +131,7 @@ impl ServerCertVerifier for Verifier {
             return verify_tls12_signature(message, certificate, signature, &self.algorithms);
         };
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+
         // In TLS 1.2 a scheme does not name the curve, so it has several algorithms.
         let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme);
         let mut algorithms = of_scheme.flat_map(|(_, algorithms)| *algorithms);
