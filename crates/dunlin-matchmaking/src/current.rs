@@ -77,6 +77,7 @@ impl CurrentMatch {
         let call = LineupCall::<()>(Step::Check { due: Vec::new(), player: Some(user.clone()), queue: None });
         let room = rooms.room(key.as_str());
         let response = in_time(room.call::<LineupState>(route, &call)).await;
+
         match response {
             Ok(LineupState(progress)) => Ok(Some(MatchInfo {
                 service: service_of(route).to_owned(),

@@ -87,7 +87,7 @@ impl<T> Lineup<T> {
                 room.reserve(&due, SEAT_TIME)?;
                 let call = LineupCall::<()>(Step::Check { due, player: None, queue: None });
                 room.set_timer(TIMER, GATHER_TIME, &route, &call)?;
-                self.tracked_at = is_exclusive.then_some(route);
+                self.tracked_at = if is_exclusive { Some(route) } else { None };
                 Progress::Gathering
             }
             Step::Check { .. } if self.teams.is_empty() => return Err(Error::not_found("no such match")),
@@ -163,6 +163,7 @@ impl<T> Lineup<T> {
         player: Player<T>,
     ) -> Result<()> {
         self.check_leaver(leaver)?;
+
         let mut is_free = self.team_of(&player.user).is_none();
         if is_free && let Some(route) = &self.tracked_at {
             is_free = CurrentMatch::claim(rooms, route, room.key(), &player.user).await?;
@@ -170,6 +171,7 @@ impl<T> Lineup<T> {
         if !is_free {
             return Err(conflict("the user is already in a match", "in_match"));
         }
+
         if let Some(place) = self.teams.iter_mut().flatten().find(|other| other.user == leaver) {
             *place = player;
         }
@@ -225,7 +227,7 @@ async fn report_start(queue: RoomRef, route: String, start: LineupStart) {
         && reason(&error) != Some("no_room")
     {
         let is_mistake = is_unknown_route(&error) || error.code() == Error::BAD_REQUEST;
-        let remedy = is_mistake.then_some("use the queue's route that calls `Queue::handle`");
+        let remedy = if is_mistake { Some("use the queue's route that calls `Queue::handle`") } else { None };
         tracing::warn!(route, key = start.key, %error, remedy, "cannot report the start of a match");
     }
 }

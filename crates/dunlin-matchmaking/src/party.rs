@@ -101,7 +101,9 @@ impl PartyRoom {
     /// Ends the search with this party ID, unless it has ended already.
     #[request]
     async fn stop(&mut self, Msg(id): Msg<String>) -> Result<()> {
-        self.status.search.take_if(|search| search.party.id == id);
+        if self.status.search.as_ref().is_some_and(|search| search.party.id == id) {
+            self.status.search = None;
+        }
         Ok(())
     }
 

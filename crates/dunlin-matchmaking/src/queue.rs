@@ -127,9 +127,9 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         lookup: Option<Lookup>,
     ) -> Result<()> {
         // For a known user, the queue may have opened or canceled a match since the lookup.
-        let lookup = lookup.filter(|_| self.entries.status(&user).is_none());
+        let is_new = self.entries.status(&user).is_none();
         self.add(room, &user, data, party)?;
-        if let Some(lookup) = lookup {
+        if is_new && let Some(lookup) = lookup {
             self.entries.handle_lookup(room.age(), &user, lookup);
         }
         Ok(())
@@ -242,12 +242,14 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     ) -> Result<()> {
         self.route = Some(opening.route.to_owned());
         self.entries.handle_members(room.age(), &users(room.members().iter()));
+
         // Check first, so that the players of a canceled match can be rematched in this tick. Errors wait
         // until the end, so that one unreachable room doesn't stall the whole queue.
         let mut checked = self.check_matches(rooms, opening.route).await;
         if opening.is_exclusive {
             checked = checked.and(self.look_up_users(room, rooms, opening.route).await);
         }
+
         let members = self.remove_finished(room);
         // Detached sessions keep their place, but get no match that they might be unable to enter.
         let connected = users(members.iter().filter(|member| !member.is_detached()));
@@ -443,11 +445,13 @@ fn form_matches<T: Clone>(
         let players =
             |team: &Vec<&Ticket<T>>| team.iter().flat_map(|ticket| ticket.players.clone()).collect();
         let teams: Vec<Vec<Player<T>>> = teams.iter().map(players).collect();
+
         let users: BTreeSet<&String> = teams.iter().flatten().map(|player| &player.user).collect();
         if users.is_empty() || users.len() < teams.iter().flatten().count() {
             let cause = "a queue's rule returned a match with no tickets or a duplicate ticket";
             return Err(mistake(cause.to_owned()));
         }
+
         tickets.retain(|ticket| !ticket.players.iter().any(|player| users.contains(&player.user)));
         matches.push(teams);
     }

@@ -31,11 +31,13 @@ pub fn fill_by_rating<T>(
     for ratings in ratings_by_len.values_mut() {
         ratings.sort_unstable();
     }
+
     let mut packer = Packer::new(count, size);
     rated.iter().find_map(|&(own, anchor)| {
         let range = range(anchor);
         let low = own.saturating_sub(range);
         let high = own.saturating_add(range);
+
         // Whether a match exists depends only on the ticket count per size, so count before scanning.
         let counts = ratings_by_len.iter().map(|(len, ratings)| {
             let below = ratings.partition_point(|rating| *rating < low);
@@ -43,6 +45,7 @@ pub fn fill_by_rating<T>(
         });
         let mut supply = packer.supply(counts);
         packer.require(&mut supply, anchor.players.len())?;
+
         let in_range = rated.iter().filter(|(rating, _)| (low..=high).contains(rating));
         fill_around(anchor, in_range.map(|(_, ticket)| *ticket), count, size)
     })
@@ -64,6 +67,7 @@ pub fn fill_around<'a, T>(
     for other in &others {
         *counts.entry(other.players.len()).or_default() += 1;
     }
+
     let mut packer = Packer::new(count, size);
     let mut supply: Vec<Supply> = packer.supply(counts);
     let mut plan = packer.require(&mut supply, anchor.players.len())?;
@@ -74,6 +78,7 @@ pub fn fill_around<'a, T>(
             chosen.push(other);
         }
     }
+
     let mut take = |len: usize| {
         let index = chosen.iter().position(|ticket| ticket.players.len() == len)?;
         Some(chosen.remove(index))

@@ -244,7 +244,9 @@ impl Search {
         })?;
 
         // A room that doesn't match its own filter would never be reused: each player would get a new one.
-        if let Some(info) = new_room.info.as_ref().filter(|info| !fits(info, wish)) {
+        if let Some(info) = &new_room.info
+            && !fits(info, wish)
+        {
             return Err(mistake(format!(
                 "`{open_route}` opened a room whose info {info} does not match the wish (filter): call \
                  `room.set_info` there with each field of the wish"

@@ -93,7 +93,7 @@ impl Vacancies {
     /// The room where these users still have a reservation for this filter.
     fn earlier_room(&self, now: Duration, users: &[String], wish: &Value) -> Option<String> {
         let grant = self.grants.get(users.first()?)?;
-        (grant.wish == *wish && now < grant.until).then(|| grant.key.clone())
+        if grant.wish == *wish && now < grant.until { Some(grant.key.clone()) } else { None }
     }
 
     pub(super) fn needs_list(&self, now: Duration) -> bool {
@@ -139,7 +139,10 @@ impl Vacancies {
             self.grants.remove(user);
         }
 
-        let Some(room) = self.rooms.get_mut(key).filter(|room| !room.has_failed) else { return };
+        let Some(room) = self.rooms.get_mut(key) else { return };
+        if room.has_failed {
+            return;
+        }
         match code {
             Error::CONFLICT => room.free = count(users.len()).saturating_sub(1),
             Error::NOT_FOUND => room.free = 0,

@@ -79,9 +79,10 @@ impl<T> Entry<T> {
 impl<T: Clone> Entries<T> {
     /// `party` includes the number of players that it still lacks.
     pub(super) fn add(&mut self, now: Duration, user: &str, data: T, party: Option<(Party, u16)>) {
-        let earlier = self.by_user.remove(user).filter(|entry| !entry.has_finished());
-        let (entered_at, stage, room) =
-            earlier.map_or((now, Stage::Waiting, None), |entry| (entry.entered_at, entry.stage, entry.room));
+        let (entered_at, stage, room) = match self.by_user.remove(user) {
+            Some(entry) if !entry.has_finished() => (entry.entered_at, entry.stage, entry.room),
+            _ => (now, Stage::Waiting, None),
+        };
         let (party, party_missing) = party.map_or((None, 0), |(party, missing)| (Some(party), missing));
         let is_free = false;
         let entry = Entry { data, party, party_missing, entered_at, seen_at: now, stage, room, is_free };
@@ -90,7 +91,10 @@ impl<T: Clone> Entries<T> {
 
     /// Ends a user's search, and returns the key of the match that it had found.
     pub(super) fn decline(&mut self, user: &str) -> Option<String> {
-        let entry = self.by_user.get_mut(user).filter(|entry| !entry.has_finished())?;
+        let entry = self.by_user.get_mut(user)?;
+        if entry.has_finished() {
+            return None;
+        }
         entry.stage = Stage::Missed;
         entry.room.take()
     }
@@ -153,8 +157,10 @@ impl<T: Clone> Entries<T> {
             *count = count.saturating_sub(1);
         }
         for entry in self.by_user.values_mut() {
-            let party = entry.party.as_ref().filter(|_| entry.stage == Stage::Waiting);
-            entry.party_missing = party.and_then(|party| missing.get(party)).copied().unwrap_or(0);
+            entry.party_missing = match &entry.party {
+                Some(party) if entry.stage == Stage::Waiting => missing.get(party).copied().unwrap_or(0),
+                _ => 0,
+            };
         }
     }
 
@@ -200,9 +206,9 @@ impl<T: Clone> Entries<T> {
     /// Each unstarted match, with the users who must have entered it by now. After its deadline, that is
     /// everyone. Before, it is those who have declined or left the queue.
     pub(super) fn checks(&self) -> Vec<(String, Vec<String>)> {
-        let has_left = |user: &String, key: &String| {
-            let entry = self.by_user.get(user).filter(|entry| entry.room.as_ref() == Some(key));
-            entry.is_none_or(|entry| entry.seen_at + RETURN_TIME <= self.now)
+        let has_left = |user: &String, key: &String| match self.by_user.get(user) {
+            Some(entry) if entry.room.as_ref() == Some(key) => entry.seen_at + RETURN_TIME <= self.now,
+            _ => true,
         };
         let mut checks = Vec::new();
         for (key, Match { users, due_at, .. }) in &self.matches {
@@ -219,12 +225,14 @@ impl<T: Clone> Entries<T> {
         let mut tickets = Vec::new();
         let mut parties = BTreeMap::new();
         let new = || Ticket { players: Vec::new(), waited: Duration::ZERO };
+
         for (user, entry) in &self.by_user {
             let is_taken = lined_up.contains(user) || (is_exclusive && !entry.is_free);
             let is_available = connected.contains(user) && !self.delays.contains_key(user);
             if entry.stage != Stage::Waiting || is_taken || !is_available {
                 continue;
             }
+
             let mut ticket = entry.party.as_ref().and_then(|party| parties.remove(party)).unwrap_or_else(new);
             ticket.players.push(Player { user: user.clone(), data: entry.data.clone() });
             ticket.waited = ticket.waited.max(self.now.saturating_sub(entry.entered_at));
@@ -235,6 +243,7 @@ impl<T: Clone> Entries<T> {
                 _ => tickets.push(ticket),
             }
         }
+
         tickets.sort_by_key(|ticket| std::cmp::Reverse(ticket.waited));
         tickets
     }
@@ -305,9 +314,13 @@ impl<T: Clone> Entries<T> {
 
     /// Moves the user from `Found` to `stage`, but only if their current search found this match.
     fn settle(&mut self, user: &str, key: &str, stage: Stage) {
-        if let Some(entry) = self.by_user.get_mut(user).filter(|entry| entry.room.as_deref() == Some(key)) {
+        if let Some(entry) = self.by_user.get_mut(user)
+            && entry.room.as_deref() == Some(key)
+        {
             entry.stage = stage;
-            entry.room.take_if(|_| stage != Stage::Started);
+            if stage != Stage::Started {
+                entry.room = None;
+            }
         }
     }
 }

@@ -62,18 +62,21 @@ impl Packer {
         if free == 0 {
             return Some(Vec::new());
         }
+
         let arguments = (free, len_max, supply.to_vec());
         if self.dead_ends.contains(&arguments) {
             return None;
         }
+
         let free_in_team = (free - 1) % self.team_size + 1;
         // Teams are interchangeable, so a new team can always start with the largest required party.
         let largest = supply.iter().rfind(|kind| kind.required > 0).map(|kind| kind.len);
-        let first = largest.filter(|_| free_in_team == self.team_size);
+        let first = if free_in_team == self.team_size { largest } else { None };
         for (index, &Supply { len, available, required }) in supply.iter().enumerate().rev() {
             if available == 0 || len > free_in_team.min(len_max) || first.is_some_and(|first| first != len) {
                 continue;
             }
+
             let mut rest = supply.to_vec();
             let taken = Supply { len, available: available - 1, required: required.saturating_sub(1) };
             *rest.get_mut(index)? = taken;
@@ -87,6 +90,7 @@ impl Packer {
                 return Some(plan);
             }
         }
+
         self.dead_ends.insert(arguments);
         None
     }
