@@ -379,6 +379,7 @@ impl ClientBuilder {
     fn connector(&self) -> Result<Connector, ConnectError> {
         let address = Address::parse(&self.url)?;
         let tls = if address.is_tls { Some(self.tls.build()?) } else { None };
+
         let mut protocol = self.protocol.clone();
         // The connector's timeout covers all steps, so the protocol's must not fire first.
         protocol.handshake_timeout_ms = u64::MAX;
@@ -392,6 +393,7 @@ impl ClientBuilder {
         if let Some(version) = &self.api_version {
             put_version(&mut protocol.sys, version);
         }
+
         let is_resumable = self.is_resumable && self.reconnect.is_some();
         Ok(Connector {
             gathers: self.gathers && is_resumable && address.is_websocket,
@@ -400,7 +402,7 @@ impl ClientBuilder {
             dialer: self.dialer.clone(),
             headers: self.headers.clone(),
             origin: self.origin.clone(),
-            identity: (!self.has_own_protocol).then(Identity::new),
+            identity: if self.has_own_protocol { None } else { Some(Identity::new()) },
             is_resumable,
             is_next_user: false,
             protocol,
@@ -418,10 +420,12 @@ impl ClientBuilder {
             push_queue: self.push_queue,
             body_len_out_max: self.protocol.body_len_out_max,
         };
+
         let may_renew = self.may_renew();
         let shared = self.shared;
         shared.set_user(connector.user.clone());
         Driver::announce(&shared, &connection, 1);
+
         let queues = CommandQueues { commands, checks };
         let reconnect = self.reconnect;
         let own_commands = command_sender.downgrade();
@@ -433,6 +437,7 @@ impl ClientBuilder {
             shared: Arc::clone(&shared),
             timed_out_at: None,
         };
+
         let client = Client::new(command_sender, check_sender, Arc::clone(&shared), settings);
         if may_renew {
             let queue = PushQueue { len: PUSH_QUEUE_DEFAULT, has_backpressure: false };

@@ -425,7 +425,10 @@ impl Subscription {
     }
 
     fn end_error(&self, end: StayEnd) -> SubscriptionError {
-        self.error().filter(|_| end == StayEnd::Refused).unwrap_or(SubscriptionError::Ended(end))
+        match self.error() {
+            Some(error) if end == StayEnd::Refused => error,
+            _ => SubscriptionError::Ended(end),
+        }
     }
 }
 

@@ -465,8 +465,10 @@ pub(crate) fn decode_answer<Res: DeserializeOwned>(route: &str, answer: &[u8]) -
     dunlin_wire::sync::from_json(answer).or_else(|source| {
         // dunlin sends `()` as an empty object.
         let is_unit = size_of::<Res>() == 0 && answer == b"{}";
-        let unit = is_unit.then(|| serde_json::from_slice(b"null").ok()).flatten();
-        unit.ok_or_else(|| RequestError::Deserialize { route: route.to_owned(), source })
+        if is_unit && let Ok(unit) = serde_json::from_slice(b"null") {
+            return Ok(unit);
+        }
+        Err(RequestError::Deserialize { route: route.to_owned(), source })
     })
 }
 

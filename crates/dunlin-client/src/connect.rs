@@ -188,10 +188,12 @@ impl Connector {
             origin: self.origin.as_deref(),
             headers: &headers,
         };
+
         let mut bytes = Vec::new();
         encode_request(&request, &mut bytes).map_err(ConnectError::UpgradeRequest)?;
         io.write_all(&bytes).await.map_err(ConnectError::Lost)?;
         io.flush().await.map_err(ConnectError::Lost)?;
+
         bytes.clear();
         loop {
             // Bounded: the parser returns an error for a head longer than HEAD_LEN_MAX.

@@ -132,6 +132,7 @@ impl Connection {
             link.transmit(&mut session.protocol);
             let event =
                 link.next(Interest { input: true, flush: false }).await.map_err(ConnectError::Lost)?;
+
             let now = millis_since(session.epoch);
             remove_cancelled(&mut session.pending, &mut session.protocol);
             let fed = match event {
@@ -139,6 +140,7 @@ impl Connection {
                 LinkEvent::Ended => return Err(ConnectError::Lost(io::ErrorKind::UnexpectedEof.into())),
                 LinkEvent::Received => link.feed(&mut session.protocol, now),
             };
+
             // Prefer an event that preceded the error or Close frame, since it is more informative.
             let answer = loop {
                 match session.protocol.poll_event() {
@@ -158,6 +160,7 @@ impl Connection {
                     None => break None,
                 }
             };
+
             if let Some((resumed, handshake)) = answer
                 && let Some(session) = kept.take()
             {
@@ -249,11 +252,13 @@ impl Connection {
         self.has_successor = has_successor;
         self.pace = shared.places.pace();
         let mut found = None;
+
         let reason = loop {
             self.process(shared);
             if let Some(reason) = self.end.take() {
                 break reason;
             }
+
             let interest = self.interest();
             let deadline = self.next_deadline();
             let check_deadline = self.next_check_deadline().into_iter().chain(self.quiet_at()).min();
@@ -331,8 +336,8 @@ impl Connection {
         // After a failed check, the caller needs a connection right away. After a move, the other server is
         // waiting for the client.
         let is_moving = self.leaving.is_some() || found.is_some();
-        let urgent =
-            (self.next_check_deadline().is_some() || is_moving || has_user_changed).then(Instant::now);
+        let is_urgent = self.next_check_deadline().is_some() || is_moving || has_user_changed;
+        let urgent = if is_urgent { Some(Instant::now()) } else { None };
         let reconnect_at = self.sent_away.map(|away| away.reconnect_at).or(urgent);
         let is_kept =
             self.has_successor && reason.is_retryable() && self.sent_away.is_none() && !has_user_changed;
@@ -375,6 +380,7 @@ impl Connection {
             if let Some(reason) = self.end.take() {
                 break reason;
             }
+
             let interest = self.interest();
             let deadline = self.next_deadline();
             let closed = async {
@@ -398,6 +404,7 @@ impl Connection {
                 () = abandoned => self.end_with(CloseReason::ByUs),
             }
         };
+
         self.handle_all_events(&shared);
         self.close(&reason).await;
     }
@@ -439,6 +446,7 @@ impl Connection {
                 () = more => break,
             }
         }
+
         self.follow_heartbeat(shared);
     }
 

@@ -32,6 +32,7 @@ async fn first_to_connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
         if let Some(address) = untried.next() {
             attempts.spawn(TcpStream::connect(address));
         }
+
         let has_more = untried.len() > 0;
         tokio::select! {
             ended = attempts.join_next() => match ended {

@@ -106,17 +106,24 @@ impl Driver {
                 let finding = pin!(Gatherer { connector, shared, commands }.find());
                 connection.run(&mut self.queues, shared, self.reconnect.is_some(), finding).await
             };
+
             let continues = self.is_retryable(&reason) || self.take_own_kick(&reason);
-            let Some(policy) = self.reconnect.filter(|_| continues) else { return reason };
+            let Some(policy) = self.reconnect else { return reason };
+            if !continues {
+                return reason;
+            }
             if policy.is_success(began.elapsed()) {
                 attempt = 0;
             }
             tracing::debug!(%reason, "connection lost");
+
             if let Some(connection) = unfinished {
                 let user = self.shared.users.epoch();
                 tokio::spawn(connection.finish(Arc::clone(&self.shared), number, user));
             }
-            let moving_until = (is_moving && kept.is_some()).then(|| Instant::now() + MOVE_TIME);
+
+            let moving_until =
+                if is_moving && kept.is_some() { Some(Instant::now() + MOVE_TIME) } else { None };
             self.connector.is_next_user = matches!(reason, CloseReason::UserChanged);
             let loss = Loss { reason, reconnect_at, moving_until, found };
             let next = if next_login.is_quiet && kept.is_some() {
@@ -128,10 +135,12 @@ impl Driver {
             if let Some(session) = kept {
                 session.abandon();
             }
+
             connection = match next {
                 Ok(connection) => connection,
                 Err(reason) => return reason,
             };
+
             number += u64::from(connection.resumed().is_none());
             Self::announce(&self.shared, &connection, number);
             connection.continue_login(next_login, &self.shared);
@@ -187,7 +196,8 @@ impl Driver {
         self.shared.has_kept_session.store(true, Ordering::Relaxed);
         self.connector.user = self.shared.user();
         let lost = State::Reconnecting { reason: loss.reason.clone(), attempt: 1, delay: Duration::ZERO };
-        let hint = self.shared.gathering.search.lock().take_hint().filter(|_| self.connector.gathers);
+        let hint = self.shared.gathering.search.lock().take_hint();
+        let hint = if self.connector.gathers { hint } else { None };
 
         // Even a new token looks stale within the second of the recheck, so one such rejection is expected.
         for delay in [None, Some(STALE_TOKEN_DELAY)] {
@@ -234,12 +244,17 @@ impl Driver {
         self.shared.has_kept_session.store(kept.is_some(), Ordering::Relaxed);
         let mut last_error: Option<ConnectError> = None;
         let mut paces = 2_u32;
+
         loop {
             let is_moving = moving_until.is_some_and(|until| Instant::now() < until);
             let random = fastrand::f64();
             let pace = self.shared.places.pace();
-            let quick = is_moving.then(|| MOVE_DELAY_MAX.mul_f64(random));
-            let Some(delay) = quick.or_else(|| policy.paced(pace).delay(*attempt, random)) else {
+            let delay = if is_moving {
+                Some(MOVE_DELAY_MAX.mul_f64(random))
+            } else {
+                policy.paced(pace).delay(*attempt, random)
+            };
+            let Some(delay) = delay else {
                 return Err(match last_error {
                     Some(error) => CloseReason::from_connect(error, *attempt),
                     None => lost,
@@ -249,16 +264,19 @@ impl Driver {
             let delay =
                 delay + kept.as_mut().map_or(Duration::ZERO, |session| take(&mut session.retry_after));
             let delay = reconnect_at.take().map_or(delay, |at| at.saturating_duration_since(Instant::now()));
+
             let found = found.take();
             let counts = found.is_none() && (!is_moving || last_error.is_none());
             *attempt = attempt.saturating_add(u32::from(counts));
             // An attempt can reach the dead gate again. Each timeout adds a pace, for slow networks.
             let time_max = pace.map(|pace| pace.saturating_mul(paces));
+
             self.connector.user = self.shared.user();
             let state = State::Reconnecting { reason: lost.clone(), attempt: (*attempt).max(1), delay };
             if found.is_none() {
                 self.shared.state.send_replace(state.clone());
             }
+
             let connector = &self.connector;
             let shared = &*self.shared;
             let CommandQueues { commands, checks } = &mut self.queues;
@@ -272,10 +290,11 @@ impl Driver {
                     Some(_) = checks.recv(), if !is_sent_away => {}
                 }
                 let hint = shared.gathering.search.lock().take_hint();
-                let hint = hint.filter(|_| connector.gathers && kept.is_some());
+                let hint = if connector.gathers && kept.is_some() { hint } else { None };
                 connector.connect(kept, hint, time_max).await
             });
-            let commands = (!keeps_commands).then_some(commands);
+
+            let commands = if keeps_commands { None } else { Some(commands) };
             let outcome = refuse_commands_during(connecting, commands, &self.shared).await;
             let is_stale = self.handle_stale_token(kept);
             match outcome {
@@ -289,7 +308,10 @@ impl Driver {
                     }
                     last_error = Some(error);
                 }
-                Some(Err(error)) => (lost, last_error) = (self.handle_refusal(error, *attempt, kept)?, None),
+                Some(Err(error)) => {
+                    lost = self.handle_refusal(error, *attempt, kept)?;
+                    last_error = None;
+                }
             }
         }
     }

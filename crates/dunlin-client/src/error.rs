@@ -346,7 +346,10 @@ impl ServerError {
             Some(Value::String(message)) => message,
             _ => String::new(),
         };
-        let details = take(["details", "metadata"]).filter(|details| !details.is_null());
+        let details = match take(["details", "metadata"]) {
+            Some(Value::Null) => None,
+            details => details,
+        };
         Self { code, code_word, message, details, body }
     }
 }

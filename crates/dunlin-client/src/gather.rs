@@ -84,13 +84,14 @@ impl Gatherer<'_> {
         loop {
             let may_search = self.connector.gathers && gathering.search.lock().is_due();
             // Boxed to keep the task small for clients without an invitation.
-            let round = may_search.then(|| Box::pin(self.run_round()));
+            let round = if may_search { Some(Box::pin(self.run_round())) } else { None };
             let found = async move {
                 match round {
                     Some(round) => round.await,
                     None => pending().await,
                 }
             };
+
             tokio::select! {
                 biased;
                 () = gathering.changed.notified() => {}
@@ -108,12 +109,14 @@ impl Gatherer<'_> {
         let gathering = &self.shared.gathering;
         let (start, invited) = gathering.search.lock().plan_round(Instant::now(), fastrand::f64())?;
         sleep_until(start).await;
+
         let preparing = async {
             self.ask(&invited).await?;
             self.connector.obtain_headers().await.ok()
         };
         let headers = self.unless_vetoed(preparing).await?;
         let mut link = self.probe_until_hit(&invited, &headers).await?;
+
         let confirming = async {
             // Fetch the handshake data first, so the permission is still fresh at the switch.
             let source = self.shared.user();
@@ -157,15 +160,20 @@ impl Gatherer<'_> {
         };
         self.commands.upgrade()?.send(Command::Request(request)).await.ok()?;
         let payload = response.await.ok()?.ok()?;
-        serde_json::from_slice::<MayMove>(&payload).ok()?.may_move.then_some(())
+        let MayMove { may_move, .. } = serde_json::from_slice(&payload).ok()?;
+        if may_move { Some(()) } else { None }
     }
 
     async fn probe_until_hit(self, invited: &Invited, headers: &[(&str, String)]) -> Option<Link> {
         let invitation = &invited.invitation;
         let own = &self.connector.address;
         let direct = invitation.url.as_deref().and_then(|url| Address::parse(url).ok());
-        let mut address = direct.as_ref().filter(|direct| direct.has_scheme_of(own)).unwrap_or(own);
+        let mut address = match &direct {
+            Some(direct) if direct.has_scheme_of(own) => direct,
+            _ => own,
+        };
         let mut next_hint = invitation.hint.clone();
+
         loop {
             let hinted = address.with_hint(&next_hint);
             let probing = Box::pin(async {
@@ -184,6 +192,7 @@ impl Gatherer<'_> {
                 }
                 None => None,
             };
+
             if !self.shared.gathering.search.lock().handle_miss(Instant::now(), reached, invitation.tries) {
                 return None;
             }

@@ -96,7 +96,7 @@ impl Link {
         front.copy_from_slice(received);
         Self {
             io,
-            websocket: is_websocket.then(WebSocket::default),
+            websocket: if is_websocket { Some(WebSocket::default()) } else { None },
             input,
             input_len: received.len(),
             read_len_max,
@@ -189,6 +189,7 @@ impl Link {
             handle(self.input.split_at(input_len).0)?;
             return Ok(None);
         };
+
         let mut input = self.input.split_at_mut(input_len).0;
         while let Some(event) = websocket.decoder.decode(&mut input, Role::Client, &LIMITS)? {
             match event {

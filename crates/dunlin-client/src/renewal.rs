@@ -99,8 +99,10 @@ impl Renewal {
                 push = self.expiries.recv() => {
                     let Some(push) = push else { return };
                     let can_renew = self.shared.user().is_obtained() || self.shared.users.renews_by_reconnect();
-                    let left = parse_expiry(&push.payload).filter(|_| can_renew).map(Duration::from_millis);
-                    plan = left.and_then(|left| Plan::new(deadline_after(left), plan));
+                    plan = match parse_expiry(&push.payload).map(Duration::from_millis) {
+                        Some(left) if can_renew => Plan::new(deadline_after(left), plan),
+                        _ => None,
+                    };
                 }
                 () = passed(plan.map(|plan| plan.attempt_at)) => {
                     let Some(Plan { expires_at, .. }) = plan.take() else { continue };
@@ -153,9 +155,11 @@ impl Plan {
         let mut attempt_at = now + (left / 2).max(left.saturating_sub(RENEW_AHEAD)).max(RENEW_PAUSE_MIN);
 
         // Each resume repeats the expiry, which must not postpone the attempt.
-        if let Some(pending) = pending.filter(|pending| expires_at < pending.expires_at + EXPIRY_SKEW) {
+        if let Some(pending) = pending
+            && expires_at < pending.expires_at + EXPIRY_SKEW
+        {
             attempt_at = attempt_at.min(pending.attempt_at);
         }
-        (attempt_at < expires_at).then_some(Self { attempt_at, expires_at })
+        if attempt_at < expires_at { Some(Self { attempt_at, expires_at }) } else { None }
     }
 }

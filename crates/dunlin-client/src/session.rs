@@ -90,7 +90,8 @@ impl Session {
     /// Takes the address of the session's gate. Returns `None` if it is unset or its scheme differs from the
     /// client's.
     pub(crate) fn take_gate(&mut self, own: &Address) -> Option<Address> {
-        self.gate.take().filter(|gate| gate.has_scheme_of(own))
+        let gate = self.gate.take()?;
+        if gate.has_scheme_of(own) { Some(gate) } else { None }
     }
 
     /// Prepares the next connection. It continues the session in `kept` if the server may still have it, and
@@ -105,6 +106,7 @@ impl Session {
         if let Some(over) = kept.take_if(|session| !session.protocol.has_session()) {
             over.abandon();
         }
+
         if let Some(session) = kept {
             session.protocol.set_user(config.user);
             if let Some((client, connection)) = identity {
@@ -113,6 +115,7 @@ impl Session {
             let now = millis_since(session.epoch);
             return session.protocol.reconnect(now).map_err(ConnectError::Handshake);
         }
+
         if let Some((client, connection)) = identity
             && config.body_len_out_max >= IDENTIFIED_LEN_MIN
         {

@@ -212,6 +212,7 @@ impl Visit {
             // The first call starts on the stack of `stay`'s caller, which may hold a lock that `report`
             // needs.
             yield_now().await;
+
             match outcome {
                 Err(error) if self.place.is_lost_by(&error) => {
                     report(&route, Err(error));
@@ -225,6 +226,7 @@ impl Visit {
                     if is_reported {
                         report(&route, Err(error));
                     }
+
                     tokio::select! {
                         biased;
                         () = self.place.due() => {}
@@ -245,12 +247,11 @@ impl Visit {
     /// retried.
     pub(crate) async fn leave(mut self, route: &str, payload: Bytes, is_needed: impl Fn() -> bool) {
         let mut failures = Failures::new();
-        while let Some(client) = self.connected().await.filter(|_| !is_needed()) {
-            if !client
-                .request_raw(route, payload.clone())
-                .await
-                .is_err_and(|error| is_repeated(&error, false))
-            {
+        while let Some(client) = self.connected().await
+            && !is_needed()
+        {
+            let outcome = client.request_raw(route, payload.clone()).await;
+            if !outcome.is_err_and(|error| is_repeated(&error, false)) {
                 return;
             }
             drop(client);
@@ -268,7 +269,7 @@ impl Visit {
         let payload = self.place.inbox().map_or_else(|| payload.clone(), Inbox::request);
         let outcome = client.enter(route, payload, Arc::clone(&self.place)).await;
         let is_closed = matches!(outcome, Err(RequestError::Closed { .. }));
-        (!is_closed && !self.place.has_ended_before_answer()).then_some(outcome)
+        if is_closed || self.place.has_ended_before_answer() { None } else { Some(outcome) }
     }
 
     /// Waits until the client is connected; `None` when it is closed.
@@ -360,7 +361,8 @@ pub(crate) fn is_too_early(error: &ServerError) -> bool {
 pub(crate) fn finished_details(error: &ServerError) -> Option<&Value> {
     // The details of a protobuf error are all strings.
     let is_true = |value: &Value| value.as_bool() == Some(true) || value.as_str() == Some("true");
-    error.details.as_ref().filter(|details| is_absent(error) && details.get("finished").is_some_and(is_true))
+    let details = error.details.as_ref()?;
+    if is_absent(error) && details.get("finished").is_some_and(is_true) { Some(details) } else { None }
 }
 
 /// Whether the call has found no running room.

@@ -182,6 +182,7 @@ impl Client {
         let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
         place.set_synced();
         let mut synced = Synced::follow(self.downgrade(), self.shared(), Arc::clone(&place), room);
+
         let reported = Arc::clone(&synced.mirror);
         let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
             let decoded = entered(route, outcome.as_ref());
@@ -191,6 +192,7 @@ impl Client {
                 reported.handle_error(route, error, is_refused);
             }
         };
+
         let stay = self.visit(place, route, payload, Box::new(report));
         synced.stay = Some(stay);
         synced
@@ -227,7 +229,10 @@ impl<T: DeserializeOwned> Synced<T> {
             _ = self.changes.changed() => {}
             end = self.mirror.place.ended() => {
                 if !self.changes.has_changed().unwrap_or(false) {
-                    return Err(self.error().filter(|_| end == StayEnd::Refused).unwrap_or(SyncError::Ended(end)));
+                    return Err(match self.error() {
+                        Some(error) if end == StayEnd::Refused => error,
+                        _ => SyncError::Ended(end),
+                    });
                 }
             }
         }
@@ -285,6 +290,7 @@ impl<T> Synced<T> {
         let states = StateWatch::new(shared.state.subscribe());
         let changes = mirror.subscribe();
         let follower = Follower::spawn(client.clone(), states.clone(), Arc::clone(&mirror));
+
         Self {
             stay: None,
             client,
@@ -419,7 +425,10 @@ impl<T> Synced<T> {
     #[must_use]
     pub fn error(&self) -> Option<SyncError> {
         let error = self.changes.borrow().error.clone();
-        error.or_else(|| (self.end().is_none() && self.is_tick_failing()).then_some(SyncError::TickFailed))
+        if error.is_none() && self.end().is_none() && self.is_tick_failing() {
+            return Some(SyncError::TickFailed);
+        }
+        error
     }
 
     /// Why the synchronization has ended; `None` while it continues.

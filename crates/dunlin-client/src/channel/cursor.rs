@@ -62,7 +62,9 @@ impl Cursor {
             if self.newest.is_some() && recovered != Some(true) {
                 self.queue.push_back(SubscriptionEvent::Reset);
             }
-            self.queue.extend(is_cut.then_some(SubscriptionEvent::Cut));
+            if is_cut {
+                self.queue.push_back(SubscriptionEvent::Cut);
+            }
             self.advance(position, items);
         }
         if has_more && self.takes_more() { Next::Subscribe } else { Next::Continue }
@@ -71,11 +73,15 @@ impl Cursor {
     /// Handles a push that carries an item or just the channel's position. Between a loss notice and the next
     /// response, the caller must ignore pushes, because the channel may have restarted.
     pub(super) fn handle_push(&mut self, position: ChannelPosition, item: Option<ChannelItem>) -> Next {
-        let Some(newest) = self.newest.filter(|_| !self.is_behind) else { return Next::Continue };
-        if newest.covers(position) {
+        let Some(newest) = self.newest else { return Next::Continue };
+        if self.is_behind || newest.covers(position) {
             return Next::Continue;
         }
-        let Some(item) = item.filter(|_| position.follows(newest)) else { return Next::Subscribe };
+
+        let Some(item) = item else { return Next::Subscribe };
+        if !position.follows(newest) {
+            return Next::Subscribe;
+        }
         if self.takes_more() {
             self.advance(position, [item]);
         }

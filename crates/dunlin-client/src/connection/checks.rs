@@ -20,13 +20,18 @@ impl Connection {
 
     /// When the gate will have been silent for a whole pace, if the client can probe it then.
     pub(super) fn quiet_at(&self) -> Option<Instant> {
-        let pace = self.pace.filter(|_| self.can_probe() && self.full_queue.is_none())?;
+        let pace = self.pace?;
+        if !self.can_probe() || self.full_queue.is_some() {
+            return None;
+        }
         Some(self.received_at + pace)
     }
 
     pub(super) fn probe_if_quiet(&mut self, shared: &ClientShared) {
         self.pace = shared.places.pace();
-        if let Some(pace) = self.pace.filter(|_| self.quiet_at().is_some_and(|at| at <= Instant::now())) {
+        if let Some(pace) = self.pace
+            && self.quiet_at().is_some_and(|at| at <= Instant::now())
+        {
             self.begin_probe(pace);
         }
     }

@@ -38,9 +38,11 @@ impl Connection {
             if self.full_queue.is_some() {
                 return;
             }
+
             let Some(event) = self.protocol.poll_event() else { break };
             self.handle_event(event, shared);
         }
+
         if let Some(reason) = self.input_end.take() {
             self.end_with(reason);
         }

@@ -109,7 +109,9 @@ impl Connection {
         }
 
         let PendingRequest { reply, timeout, place, route, payload, .. } = login;
-        if let Some(place) = place.as_ref().filter(|place| place.was_entered()) {
+        if let Some(place) = &place
+            && place.was_entered()
+        {
             // This is the previous user's stay. The two logins would replace each other forever.
             place.finish(StayEnd::Replaced);
             return;

@@ -55,6 +55,7 @@ impl Connection {
                 others.push(command);
             }
         }
+
         for command in others {
             self.handle_command(command, shared);
         }
@@ -87,6 +88,7 @@ impl Connection {
         if let Some(reason) = self.refusal() {
             return drop(reply.send(Err(RequestError::Closed { reason })));
         }
+
         let left = deadline.saturating_duration_since(Instant::now());
         let left_ms = u64::try_from(left.as_micros().div_ceil(1000)).unwrap_or(u64::MAX);
         let now = self.now();
@@ -98,6 +100,7 @@ impl Connection {
             remove_cancelled(&mut self.pending, &mut self.protocol);
             sent = self.protocol.request(now, &route, &payload, left_ms);
         }
+
         match sent {
             Ok(id) => {
                 let sent_at = Instant::now();

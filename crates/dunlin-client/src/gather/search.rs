@@ -61,10 +61,13 @@ impl Search {
 
     /// The session has left a room, or all rooms of the service. Returns whether that ends the invitation.
     pub(crate) fn handle_left(&mut self, service: &str, room: Option<&str>) -> bool {
-        let ended = self.invited.take_if(|invited| {
-            invited.invitation.service == service && room.is_none_or(|room| invited.invitation.room == room)
-        });
-        ended.is_some()
+        let Some(invited) = &self.invited else { return false };
+        let invitation = &invited.invitation;
+        let has_ended = invitation.service == service && room.is_none_or(|room| invitation.room == room);
+        if has_ended {
+            self.invited = None;
+        }
+        has_ended
     }
 
     pub(crate) fn handle_connected(&mut self, now: Instant, gate: Option<&str>, is_same_session: bool) {
@@ -134,7 +137,8 @@ impl Search {
     /// The hint for a reconnect attempt. Only the first has one, because the hinted gate may be gone.
     pub(crate) fn take_hint(&mut self) -> Option<String> {
         let is_due = take(&mut self.is_hint_due);
-        self.invited.as_ref().filter(|_| is_due).map(|invited| invited.hint.clone())
+        let invited = self.invited.as_ref()?;
+        if is_due { Some(invited.hint.clone()) } else { None }
     }
 
     /// Whether the client has an invitation to a gate other than its own.

@@ -167,7 +167,7 @@ impl Places {
 
     fn insert(&self, route: &str, payload: &[u8], inbox: Option<Arc<Inbox>>) -> Arc<Place> {
         let mut registered = self.0.lock();
-        let end = registered.is_closed.then_some(StayEnd::ClientClosed);
+        let end = if registered.is_closed { Some(StayEnd::ClientClosed) } else { None };
         let state = watch::Sender::new(PlaceState { end, ..PlaceState::default() });
         registered.last_id += 1;
         let place = Arc::new(Place { id: registered.last_id, state, resumed: Notify::new(), inbox });
@@ -182,6 +182,7 @@ impl Places {
         if route == "$session.gap" {
             return self.handle_gap(payload);
         }
+
         let Some(kind) = route.strip_prefix("$room.") else { return };
         let Ok(event) = serde_json::from_slice::<RoomEvent>(payload) else { return };
         let end = match (kind, event.reason.as_deref()) {
@@ -193,11 +194,17 @@ impl Places {
             ("opened", _) => return self.handle_opened(&event),
             _ => return,
         };
+
         let mut places = self.open_places();
         places.retain(|place| place.state.borrow().service == event.service);
         let has_key = |place: &Arc<Place>| place.state.borrow().has_key(&event.room);
         // A channel outlasts its rooms, and `$room.left` may follow the `unsubscribe` of an earlier handle.
-        places.extract_if(.., |place| place.inbox.is_some()).filter(has_key).for_each(|place| place.repeat());
+        for channel in places.extract_if(.., |place| place.inbox.is_some()) {
+            if has_key(&channel) {
+                channel.repeat();
+            }
+        }
+
         // The server may derive the key from the payload in its own way, and a redundant call is safer than a
         // missed one.
         if end.is_some() {
@@ -205,10 +212,11 @@ impl Places {
         } else if places.iter().any(has_key) {
             places.retain(has_key);
         }
+
         for place in places {
             place.state.send_modify(|state| match end {
                 // An event that precedes the first response belongs to a previous visit.
-                Some(_) => state.end = end.filter(|_| state.answer.is_some()),
+                Some(_) => state.end = if state.answer.is_some() { end } else { None },
                 None => {
                     state.absences += u64::from(state.has_key(&event.room));
                     state.handle_gap();
@@ -243,7 +251,10 @@ impl Places {
     }
 
     fn handle_opened(&self, event: &RoomEvent) {
-        let pace = event.pace_ms.filter(|ms| *ms > 0).map(|ms| Duration::from_millis(ms.into()));
+        let pace = match event.pace_ms {
+            Some(ms @ 1..) => Some(Duration::from_millis(ms.into())),
+            _ => None,
+        };
         for place in self.open_places() {
             place.state.send_modify(|state| {
                 // All rooms of a service have the same pace, so the key doesn't matter.
@@ -403,7 +414,8 @@ impl Place {
 
     /// Whether the two places join different rooms of the same service.
     pub(crate) fn is_other_room_than(&self, other: &Self) -> bool {
-        let (this, other) = (self.state.borrow().clone(), other.state.borrow());
+        let this = self.state.borrow().clone();
+        let other = other.state.borrow();
         let is_same = match &this.key {
             Some(key) if this.names_key(key) => other.names_key(key),
             Some(key) if this.integers.contains(key) => this.integers == other.integers,
@@ -430,7 +442,8 @@ impl Place {
     /// Starts a call, which covers all previous events. Returns `false` if the stay has ended.
     pub(super) fn begin_call(&self) -> bool {
         self.state.send_modify(|state| {
-            (state.is_due, state.is_answered) = (false, false);
+            state.is_due = false;
+            state.is_answered = false;
             if std::mem::replace(&mut state.caller, Caller::CurrentUser) == Caller::PreviousUser {
                 state.end = state.end.or(Some(StayEnd::LoggedOut));
             }
@@ -440,7 +453,9 @@ impl Place {
 
     /// The call has succeeded.
     pub(crate) fn handle_answer(&self, answer: &Bytes) {
-        if let Some(inbox) = self.inbox().filter(|_| self.end().is_none()) {
+        if let Some(inbox) = self.inbox()
+            && self.end().is_none()
+        {
             inbox.handle_answer(answer, self);
         }
         // A channel's response contains no key and may be large.
@@ -509,7 +524,7 @@ impl PlaceState {
     }
 
     fn entry(&self) -> Option<u64> {
-        (self.is_answered && !self.is_due && self.end.is_none()).then_some(self.entries)
+        if self.is_answered && !self.is_due && self.end.is_none() { Some(self.entries) } else { None }
     }
 
     fn has_key(&self, key: &str) -> bool {

@@ -32,7 +32,8 @@ impl TimeOfDay {
         // readings.
         let before = std::time::Instant::now();
         let now = Instant::now().into_std();
-        (before..=std::time::Instant::now()).contains(&now).then(SystemTime::now)
+        let is_running = (before..=std::time::Instant::now()).contains(&now);
+        if is_running { Some(SystemTime::now()) } else { None }
     }
 }
 
@@ -75,7 +76,10 @@ impl RoomClock {
         let day = self.time_of_day.read();
         let awake = at.saturating_duration_since(last.at);
         let passed = day.zip(last.day).and_then(|(now, before)| now.duration_since(before).ok());
-        let with_sleep = passed.filter(|passed| passed.saturating_sub(awake) >= SLEEP_MIN);
+        let with_sleep = match passed {
+            Some(passed) if passed.saturating_sub(awake) >= SLEEP_MIN => Some(passed),
+            _ => None,
+        };
         self.last = Some(Reading { at, day, room: last.room.saturating_add(with_sleep.unwrap_or(awake)) });
         with_sleep.is_some()
     }

@@ -58,6 +58,7 @@ impl Follower {
                 () = mirror.rescheduled.notified() => {}
                 () = passed(mirror.deadline()) => {}
             }
+
             while let Some(call) = mirror.poll_call() {
                 self.send(call).await;
             }
@@ -98,6 +99,7 @@ impl Follower {
         // doesn't join a room with synchronized parts.
         let may_have_left =
             error.server().is_some_and(|error| is_too_early(error) && (!has_parts || error.code == 409));
+
         if may_have_left && self.entered_again_at.is_none_or(|at| at.elapsed() >= SYNC_ENTER_PAUSE) {
             self.entered_again_at = Some(Instant::now());
             self.mirror.place.repeat();

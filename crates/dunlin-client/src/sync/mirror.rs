@@ -122,6 +122,7 @@ impl Mirrors {
             recent.insert(0, Arc::clone(&place));
             recent.truncate(RECENT_ROOMS_MAX);
         }
+
         let time_of_day = self.time_of_day.lock().clone();
         let state = MirrorState {
             replica: Replica::new(&place.service(), room),
@@ -149,6 +150,7 @@ impl Mirrors {
             epoch: Instant::now(),
             state: watch::Sender::new(state),
         });
+
         let mut mirrors = self.all.lock();
         let mirrors = mirrors.get_or_insert_default();
         mirrors.retain(|mirror| mirror.strong_count() > 0);
@@ -215,7 +217,11 @@ impl Mirrors {
     pub(crate) fn handle_finished(&self, place: &Arc<Place>, key: Option<&str>) {
         for mirror in self.open_mirrors().iter().filter(|mirror| Arc::ptr_eq(&mirror.place, place)) {
             // A finished room sends its final state as a snapshot.
-            mirror.update(|state| state.last_push = state.last_push.filter(|last| last.is_snapshot));
+            mirror.update(|state| {
+                if state.last_push.is_some_and(|last| !last.is_snapshot) {
+                    state.last_push = None;
+                }
+            });
             mirror.state.send_if_modified(|state| match state.last_state.take() {
                 Some((room, push)) if key.is_none_or(|key| key == room.as_str()) => {
                     state.replica.start();
@@ -240,6 +246,7 @@ impl Mirrors {
         if !has_entered {
             return;
         }
+
         let mirrors = self.open_mirrors();
         let index = mirrors.iter().position(|mirror| Arc::ptr_eq(mirror, entered));
         for earlier in mirrors.iter().take(index.unwrap_or(0)) {
@@ -341,7 +348,9 @@ impl Mirror {
     pub(super) fn poll_call(&self) -> Option<Call> {
         let mut call = None;
         self.update(|state| {
-            if let Some((_, wait)) = state.confirmation().filter(|(due, _)| *due <= Instant::now()) {
+            if let Some((due, wait)) = state.confirmation()
+                && due <= Instant::now()
+            {
                 state.confirmation = Some((Instant::now() + wait, CONFIRM_WAIT_MAX.min(wait * 2)));
                 let route = format!("{}.{SYNC_METHOD}", self.place.service());
                 call = Some(Call::Sync { route, body: SyncBody { room: self.room.clone() } });
@@ -358,7 +367,7 @@ impl Mirror {
     }
 
     fn deadline_of(&self, state: &MirrorState) -> Option<Instant> {
-        let of_replica = state.replica.deadline().filter(|_| state.may_call());
+        let of_replica = if state.may_call() { state.replica.deadline() } else { None };
         let of_replica = of_replica.map(|at| self.epoch + Duration::from_millis(at.0));
         of_replica.into_iter().chain(state.confirmation().map(|(due, _)| due)).min()
     }
@@ -394,6 +403,7 @@ impl Mirror {
                 // An entry's first snapshot can arrive after a gap has started the next call.
                 state.replica.start();
             }
+
             let deadline = self.deadline_of(state);
             let is_changed = self.apply(state, push);
             if self.deadline_of(state) != deadline {
@@ -428,7 +438,9 @@ impl Mirror {
             }
             // The value lacks this push, if it is the room's.
             (Ok(_), Ok((head, _))) if head.time > state.pushed_at => {
-                state.last_push = state.last_push.filter(|last| last.stream != head.stream);
+                if state.last_push.is_some_and(|last| last.stream == head.stream) {
+                    state.last_push = None;
+                }
             }
             (Ok(_), _) => {}
         }
@@ -469,7 +481,7 @@ impl MirrorState {
 
     /// A replica that isn't live requests a snapshot anyway, as does the next join.
     fn confirmation(&self) -> Option<(Instant, Duration)> {
-        self.confirmation.filter(|_| self.entry.is_some() && self.replica.is_live())
+        if self.entry.is_some() && self.replica.is_live() { self.confirmation } else { None }
     }
 
     /// While the client enters, the replica acknowledges pushes but asks for no snapshot.
