@@ -71,7 +71,9 @@ impl Applying {
         self.applied = self.applied.max(index);
         self.handed_out = self.handed_out.max(self.applied);
         let mut payload_len = 0;
-        while let Some(batch) = self.batches.front().filter(|batch| batch.last_index <= index) {
+        while let Some(batch) = self.batches.front()
+            && batch.last_index <= index
+        {
             self.len -= batch.len;
             payload_len += batch.payload_len;
             self.batches.pop_front();

@@ -32,6 +32,7 @@ pub(crate) fn check(raft: &Raft, msg_type: MessageType, message: &Message) -> Re
         return inconsistent("message without a term");
     }
     message.entries.iter().try_for_each(|entry| entry.entry_type().map(drop))?;
+
     let commit = message.commit;
     let last_index = raft.log.last_index();
     match msg_type {

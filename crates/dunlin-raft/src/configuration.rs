@@ -68,6 +68,7 @@ impl Configuration {
                 return Err(ChangeError::Inconsistent { reason: "a member has no ID or is listed twice" });
             }
         }
+
         let ConfState { voters, learners, voters_outgoing, learners_next, auto_leave } = &state;
         let overlap = |left: &[u64], right: &[u64]| left.iter().any(|id| has(right, *id));
         let reason = if voters.is_empty() && !(learners.is_empty() && voters_outgoing.is_empty()) {
@@ -205,6 +206,7 @@ impl Changed {
                 ConfChangeType::UpdateNode => {}
             }
         }
+
         if self.configuration.state.voters.is_empty() { Err(ChangeError::NoVoters) } else { Ok(()) }
     }
 

@@ -54,6 +54,7 @@ impl Raft {
             self.become_candidate();
             (MessageType::Vote, MessageType::VoteResp, self.term)
         };
+
         let EntryId { term: log_term, index } = self.log.last_id();
         let context = Bytes::from_static(if campaign == Campaign::Transfer { TRANSFER } else { b"" });
         if self.configuration.is_voter(self.id()) {

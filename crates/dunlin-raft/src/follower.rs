@@ -37,6 +37,7 @@ impl Raft {
             self.send(Message { index: self.log.committed(), ..response });
             return Ok(());
         }
+
         if !self.log.contains(previous) {
             // Let the leader skip to the last position where the logs can match, instead of backing up one
             // entry at a time.
@@ -46,6 +47,7 @@ impl Raft {
             self.send(Message { index: previous.index, reject: true, reject_hint, log_term, ..response });
             return Ok(());
         }
+
         let last_index = previous.index + append.entries.len() as u64;
         self.log.merge(append.entries).map_err(|index| StepError::CommittedConflict { index })?;
         // Past the appended entries, this log may still diverge from the leader's.

@@ -69,6 +69,7 @@ impl Raft {
         let leads = *role == Role::Leader;
         let has_sound_progress = || self.members.iter().all(|(_, progress)| progress.matched < progress.next);
         let is_applied_in_order = applying.applied() <= applying.handed_out();
+
         let invariants = [
             (
                 is_applied_in_order && applying.handed_out() <= log.committed(),

@@ -112,7 +112,7 @@ impl Log {
     /// Term of the entry at an index; `None` if it was compacted or does not exist yet.
     pub(crate) fn term(&self, index: LogIndex) -> Option<Term> {
         if index <= self.before.index {
-            return (index == self.before.index).then_some(self.before.term);
+            return if index == self.before.index { Some(self.before.term) } else { None };
         }
         self.entries.get(self.offset(index)).map(|entry| entry.term)
     }
@@ -124,8 +124,11 @@ impl Log {
     /// Returns the index of the last entry that adds a founding member, if the log still starts with those
     /// entries.
     pub(crate) fn last_founder(&self) -> Option<u64> {
+        if self.before.index != 0 {
+            return None;
+        }
         let founders = self.entries.iter().take_while(|entry| is_founder(entry));
-        founders.last().map(|entry| entry.index).filter(|_| self.before.index == 0)
+        founders.last().map(|entry| entry.index)
     }
 
     /// Returns the entries from `first` to `last`, up to `len_max` encoded bytes but always at least one

@@ -193,7 +193,9 @@ impl InFlight {
 
     /// Removes the appends that are fully acknowledged.
     pub(crate) fn acknowledge(&mut self, index: LogIndex) {
-        while let Some((_, len)) = self.appends.front().filter(|(last_index, _)| *last_index <= index) {
+        while let Some(&(last_index, len)) = self.appends.front()
+            && last_index <= index
+        {
             self.len -= len;
             self.appends.pop_front();
         }

@@ -70,6 +70,7 @@ impl Raft {
         if !self.members.contains(self.id()) || self.transferee != MemberId::NONE {
             return Err(StepError::ProposalDropped);
         }
+
         for (index, entry) in (self.log.last_index() + 1..).zip(&mut entries) {
             if let Some(change) = change_in(entry)? {
                 let is_pending = self.change_index > self.applying.applied();
@@ -82,6 +83,7 @@ impl Raft {
                 }
             }
         }
+
         if !self.append_own(entries) {
             return Err(StepError::ProposalDropped);
         }

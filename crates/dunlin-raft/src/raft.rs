@@ -106,7 +106,7 @@ impl Raft {
             change_index: 0,
             uncommitted_len: 0,
             reads: Reads::default(),
-            snapshots: Snapshots::new((before.index > 0).then_some(snapshot)),
+            snapshots: Snapshots::new(if before.index > 0 { Some(snapshot) } else { None }),
             outbox: Outbox::default(),
             handed_out: HandedOut::default(),
             election_elapsed: 0,

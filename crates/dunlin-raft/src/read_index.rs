@@ -138,7 +138,10 @@ impl Raft {
     pub(crate) fn confirm_reads(&mut self, from: MemberId, context: &Bytes) {
         let number = <[u8; 8]>::try_from(&**context).map(u64::from_le_bytes);
         // Ignore contexts that this leader never sent.
-        let Some(number) = number.ok().filter(|number| *number <= self.reads.latest) else { return };
+        let Ok(number) = number else { return };
+        if number > self.reads.latest {
+            return;
+        }
         let returned = self.reads.returned.entry(from).or_default();
         *returned = number.max(*returned);
         let me = self.id();

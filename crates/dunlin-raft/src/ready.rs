@@ -119,6 +119,7 @@ impl Raft {
             read_states: std::mem::take(&mut self.outbox.read_states),
             wants_snapshot: self.wants_snapshot(),
         };
+
         // The request alone makes no batch, or polling would never end. The next heartbeat's batch has it.
         if ready == (Ready { number, wants_snapshot: ready.wants_snapshot, ..Ready::default() }) {
             return None;
@@ -135,21 +136,23 @@ impl Raft {
         if !has_data && self.outbox.after_write.is_empty() && self.outbox.own.is_empty() {
             return None;
         }
+
         let snapshot = self.snapshots.take_unwritten();
         let entries = self.log.take_unwritten();
         self.handed_out.writes.push_back(UnfinishedWrite {
             number,
             term: self.term,
-            last: self.log.has_unwritten().then(|| self.log.last_id()),
+            last: if self.log.has_unwritten() { Some(self.log.last_id()) } else { None },
             snapshot_index: snapshot.as_ref().map(|snapshot| snapshot.metadata.index),
             own: std::mem::take(&mut self.outbox.own),
         });
+
         let is_new_vote = (hard_state.term, hard_state.vote) != (previous.term, previous.vote);
         Some(Write {
             must_sync: is_new_vote || !entries.is_empty() || snapshot.is_some(),
             snapshot,
             entries,
-            hard_state: (hard_state != previous).then_some(hard_state),
+            hard_state: if hard_state != previous { Some(hard_state) } else { None },
             messages: std::mem::take(&mut self.outbox.after_write),
         })
     }
@@ -175,6 +178,7 @@ impl Raft {
                 debug_assert!(stepped.is_ok(), "responses are always taken");
             }
         }
+
         // In later terms, the entries may have been overwritten and then replaced again by ones at the same
         // positions.
         if write.term == self.term

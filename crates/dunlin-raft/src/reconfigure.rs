@@ -36,6 +36,7 @@ impl Raft {
             }
             return;
         }
+
         if self.commit() {
             // A smaller quorum may have committed more entries.
             self.broadcast_append();
@@ -45,6 +46,7 @@ impl Raft {
                 raft.send_append(to, false);
             });
         }
+
         if self.transferee != MemberId::NONE && !self.configuration.is_voter(self.transferee) {
             self.transferee = MemberId::NONE;
         }

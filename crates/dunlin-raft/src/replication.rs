@@ -40,17 +40,20 @@ impl Raft {
     /// Sends a member the next entries, or a snapshot if they were compacted. Returns whether anything was
     /// sent.
     pub(crate) fn send_append(&mut self, to: MemberId, even_if_empty: bool) -> bool {
-        let Some(progress) = self.members.get(to).filter(|progress| !progress.is_paused()) else {
+        let Some(progress) = self.members.get(to) else { return false };
+        if progress.is_paused() {
             return false;
-        };
+        }
+
         let next = progress.next;
         let has_room = progress.has_room();
         let Some(log_term) = self.log.term(next - 1) else { return self.send_snapshot(to) };
         let entries = if has_room {
-            let last_founder = self.log.last_founder().filter(|_| self.config.sends_founders_together);
-            match last_founder.filter(|last| next < *last) {
-                Some(last) => self.log.read(next, last, u64::MAX),
-                None => self.log.read(next, self.log.last_index(), self.config.append_len_max),
+            match self.log.last_founder() {
+                Some(last) if self.config.sends_founders_together && next < last => {
+                    self.log.read(next, last, u64::MAX)
+                }
+                _ => self.log.read(next, self.log.last_index(), self.config.append_len_max),
             }
         } else {
             Vec::new()
@@ -58,6 +61,7 @@ impl Raft {
         if entries.is_empty() && !even_if_empty {
             return false;
         }
+
         let commit = self.log.committed();
         if let Some(progress) = self.members.get_mut(to) {
             progress.handle_sent(entries.len() as u64, payload_len(&entries), commit);
@@ -88,6 +92,7 @@ impl Raft {
         let from = MemberId(response.from);
         let Some(progress) = self.members.get_mut(from) else { return };
         progress.is_active = true;
+
         if response.reject {
             let EntryId { index: hint, .. } = if response.log_term > 0 {
                 self.log.last_match(response.reject_hint, response.log_term)
@@ -102,11 +107,13 @@ impl Raft {
             }
             return;
         }
+
         let is_news = progress.acknowledge(response.index);
         let ends_probe = progress.state == ProgressState::Probe && progress.matched == response.index;
         if !is_news && !ends_probe {
             return;
         }
+
         match progress.state {
             ProgressState::Probe => progress.replicate(),
             ProgressState::Replicate => progress.in_flight.acknowledge(response.index),

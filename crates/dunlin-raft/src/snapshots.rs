@@ -42,7 +42,7 @@ impl Snapshots {
         let state = &snapshot.metadata.conf_state;
         let lists = [&state.voters, &state.learners, &state.voters_outgoing];
         let is_listed = |id: MemberId| lists.iter().any(|list| list.contains(&id.0));
-        configuration.members().all(is_listed).then_some(snapshot)
+        if configuration.members().all(is_listed) { Some(snapshot) } else { None }
     }
 
     pub(crate) const fn is_restoring(&self) -> bool {
@@ -59,7 +59,10 @@ impl Snapshots {
 
     /// Hands out the snapshot that has to be written, once.
     pub(crate) fn take_unwritten(&mut self) -> Option<Snapshot> {
-        let restoring = self.restoring.as_mut().filter(|restoring| !restoring.is_handed_out)?;
+        let restoring = self.restoring.as_mut()?;
+        if restoring.is_handed_out {
+            return None;
+        }
         restoring.is_handed_out = true;
         Some(restoring.snapshot.clone())
     }
@@ -103,11 +106,12 @@ impl Raft {
     }
 
     pub(crate) fn send_snapshot(&mut self, to: MemberId) -> bool {
+        let Some(progress) = self.members.get_mut(to) else { return false };
         // An unresponsive member wouldn't receive the snapshot, and must not keep the leader from trying
         // alternatives.
-        let Some(progress) = self.members.get_mut(to).filter(|progress| progress.is_active) else {
+        if !progress.is_active {
             return false;
-        };
+        }
         let Some(snapshot) = self.snapshots.offered_for(&self.configuration).cloned() else {
             self.snapshots.is_wanted = true;
             return false;

@@ -35,6 +35,7 @@ impl Raft {
         if message.term != 0 && !self.enter_term(msg_type, &message) {
             return Ok(());
         }
+
         let from = MemberId(message.from);
         match msg_type {
             MessageType::Vote | MessageType::PreVote => self.handle_vote_request(&message),
@@ -72,6 +73,7 @@ impl Raft {
         if message.term == self.term {
             return true;
         }
+
         match msg_type {
             MessageType::Vote | MessageType::PreVote if self.has_lease(message) => return false,
             // A pre-vote's term hasn't started yet.
