@@ -100,6 +100,7 @@ impl Counter<'_> {
         if wire_type != WireType::LengthDelimited {
             return Ok(());
         }
+
         // `skip_field` has checked the length, so the rest of the field is its content.
         decode_varint(&mut field)?;
         match part {
