@@ -23,7 +23,10 @@ impl Gather {
             return Some(Cow::Borrowed(whole));
         }
         self.buffer(input, len);
-        (self.buffered.len() == len).then(|| Cow::Owned(std::mem::take(&mut self.buffered)))
+        if self.buffered.len() < len {
+            return None;
+        }
+        Some(Cow::Owned(std::mem::take(&mut self.buffered)))
     }
 
     /// Consumes an eight-byte big-endian integer.

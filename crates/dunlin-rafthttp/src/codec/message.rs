@@ -99,8 +99,10 @@ impl MessageDecoder {
 
     fn check(&self, message_len: u64) -> Result<usize, MessageStreamError> {
         let message_len_max = self.limits.message_len_max;
-        let short = usize::try_from(message_len).ok().filter(|len| *len <= message_len_max);
-        short.ok_or(MessageStreamError::MessageTooLong { message_len, message_len_max })
+        match usize::try_from(message_len) {
+            Ok(len) if len <= message_len_max => Ok(len),
+            _ => Err(MessageStreamError::MessageTooLong { message_len, message_len_max }),
+        }
     }
 }
 

@@ -45,7 +45,7 @@ impl Pieces {
         if let Some(first) = self.done.pop_front() {
             return Some(first);
         }
-        (!self.last.is_empty()).then(|| self.last.split().freeze())
+        if self.last.is_empty() { None } else { Some(self.last.split().freeze()) }
     }
 }
 

@@ -111,7 +111,7 @@ impl SnapshotDecoder {
                 SnapshotStep::Body { body_len } => {
                     let bytes = std::mem::take(input);
                     self.step = SnapshotStep::Body { body_len: body_len.saturating_add(bytes.len() as u64) };
-                    return Ok((!bytes.is_empty()).then_some(SnapshotEvent::Body(bytes)));
+                    return Ok(if bytes.is_empty() { None } else { Some(SnapshotEvent::Body(bytes)) });
                 }
             }
         }
@@ -137,9 +137,10 @@ impl SnapshotDecoder {
 
     fn begin_message(&self, message_len: u64) -> Result<SnapshotStep, SnapshotError> {
         let message_len_max = self.message_len_max;
-        let short = usize::try_from(message_len).ok().filter(|len| *len <= message_len_max);
-        let message_len = short.ok_or(SnapshotError::MessageTooLong { message_len, message_len_max })?;
-        Ok(SnapshotStep::Message { message_len })
+        match usize::try_from(message_len) {
+            Ok(message_len) if message_len <= message_len_max => Ok(SnapshotStep::Message { message_len }),
+            _ => Err(SnapshotError::MessageTooLong { message_len, message_len_max }),
+        }
     }
 
     fn end_message(&self, bytes: &[u8]) -> Result<Message, SnapshotError> {

@@ -48,7 +48,7 @@ impl Announced {
         }
         let takes_turns = before == urls;
         *before = std::mem::replace(last, urls.to_owned());
-        (takes_turns && !before.is_empty()).then_some(before)
+        if takes_turns && !before.is_empty() { Some(before) } else { None }
     }
 }
 

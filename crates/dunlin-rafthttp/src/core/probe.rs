@@ -100,6 +100,7 @@ impl Prober {
     /// Handles the result of a probe, or the cause of its failure.
     pub(crate) fn handle_result(&mut self, now: Instant, result: Result<Probed, &str>) {
         self.next_probe_at = now + PROBE_INTERVAL;
+
         match result {
             Ok(probed) => {
                 // Use the first sample as is. Smoothing from zero would initially underestimate the round
@@ -143,8 +144,12 @@ impl Prober {
         self.next_report_at =
             now + if is_healthy { PROBE_LOOK_INTERVAL_HEALTHY } else { PROBE_LOOK_INTERVAL_UNHEALTHY };
         // The skew is stale once the peer stops responding.
-        let drift =
-            self.drift.filter(|drift| is_healthy && drift.saturating_sub(self.drift_error) > CLOCK_DRIFT_MAX);
+        let drift = match self.drift {
+            Some(drift) if is_healthy && drift.saturating_sub(self.drift_error) > CLOCK_DRIFT_MAX => {
+                Some(drift)
+            }
+            _ => None,
+        };
         Some(ProbeStatus { round_trip: self.round_trip, health: self.health.clone(), drift })
     }
 

@@ -149,10 +149,12 @@ pub(super) fn min_cluster_version(headers: &HeaderMap) -> Result<ServerVersion, 
 
 fn read(headers: &HeaderMap, name: &HeaderName) -> Result<ServerVersion, VersionError> {
     // An empty header counts as missing, as in etcd.
-    let Some(value) = headers.get(name).filter(|value| !value.is_empty()) else {
-        return Ok(ServerVersion::UNANNOUNCED);
-    };
-    value.to_str().map_err(|source| VersionError::Text { source })?.parse()
+    match headers.get(name) {
+        Some(value) if !value.is_empty() => {
+            value.to_str().map_err(|source| VersionError::Text { source })?.parse()
+        }
+        _ => Ok(ServerVersion::UNANNOUNCED),
+    }
 }
 
 /// The identity of this node against which peers are checked.

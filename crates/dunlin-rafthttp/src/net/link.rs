@@ -122,7 +122,7 @@ impl Link {
             stop: node.stop.child_token(),
             tasks: TaskTracker::new(),
             posts: Notify::new(),
-            traffic: Traffic::new((role == Role::Peer).then_some((node.config.id, id))),
+            traffic: Traffic::new(if role == Role::Peer { Some((node.config.id, id)) } else { None }),
             was_active: AtomicBool::new(false),
             role,
             peer: Mutex::new(Peer::new(node.config.peer)),

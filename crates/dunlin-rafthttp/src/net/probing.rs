@@ -48,6 +48,7 @@ pub(crate) async fn run(link: Arc<Link>, client: Transport) {
             }
         }
     };
+
     stop.run_until_cancelled(probing).await;
 }
 

@@ -75,7 +75,11 @@ impl SnapshotUpload {
         Self {
             head: Some(head),
             database,
-            length: (database_len != Snapshot::UNKNOWN_LEN).then(|| SnapshotBody::new(database_len)),
+            length: if database_len == Snapshot::UNKNOWN_LEN {
+                None
+            } else {
+                Some(SnapshotBody::new(database_len))
+            },
             buffer: vec![0; piece_len],
             throttle,
             chunk: None,
@@ -87,7 +91,7 @@ impl SnapshotUpload {
     fn pause(&self, len: usize) -> Option<Pin<Box<Sleep>>> {
         let now = Instant::now();
         let wait = self.throttle.as_ref()?.lock().handle_piece(now.into_std(), len as u64);
-        (!wait.is_zero()).then(|| Box::pin(sleep_until(now + wait)))
+        if wait.is_zero() { None } else { Some(Box::pin(sleep_until(now + wait))) }
     }
 }
 

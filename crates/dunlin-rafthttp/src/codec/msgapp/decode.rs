@@ -134,8 +134,10 @@ impl MsgAppDecoder {
 
     fn begin_batch(&mut self, entries: u64) -> Result<MsgAppStep, MsgAppError> {
         let entries_max = self.limits.entries_max;
-        let few = usize::try_from(entries).ok().filter(|entries| *entries <= entries_max);
-        let missing = few.ok_or(MsgAppError::TooManyEntries { entries, entries_max })?;
+        let missing = match usize::try_from(entries) {
+            Ok(count) if count <= entries_max => count,
+            _ => return Err(MsgAppError::TooManyEntries { entries, entries_max }),
+        };
         let index = self.place.index;
         let place_after = self.place.plus(entries).ok_or(MsgAppError::IndexOverflow { index, entries })?;
         // Grow the list as entries arrive, so that each one costs the sender at least eight bytes.
@@ -146,10 +148,13 @@ impl MsgAppDecoder {
     fn begin_entry(&mut self, entry_len: u64) -> Result<MsgAppStep, MsgAppError> {
         let entries_len_max = self.limits.message_len_max;
         let entries_len = entry_len.saturating_add(self.batch.entries_len as u64);
-        let short = usize::try_from(entries_len).ok().filter(|len| *len <= entries_len_max);
-        let short = short.ok_or(MsgAppError::EntriesTooLong { entries_len, entries_len_max })?;
-        let entry_len = short - self.batch.entries_len;
-        self.batch.entries_len = short;
+        let total_len = match usize::try_from(entries_len) {
+            Ok(len) if len <= entries_len_max => len,
+            _ => return Err(MsgAppError::EntriesTooLong { entries_len, entries_len_max }),
+        };
+
+        let entry_len = total_len - self.batch.entries_len;
+        self.batch.entries_len = total_len;
         Ok(MsgAppStep::Entry { entry_len })
     }
 
@@ -172,9 +177,10 @@ impl MsgAppDecoder {
 
     fn begin_message(&self, message_len: u64) -> Result<MsgAppStep, MsgAppError> {
         let message_len_max = self.limits.message_len_max;
-        let short = usize::try_from(message_len).ok().filter(|len| *len <= message_len_max);
-        let message_len = short.ok_or(MsgAppError::MessageTooLong { message_len, message_len_max })?;
-        Ok(MsgAppStep::Message { message_len })
+        match usize::try_from(message_len) {
+            Ok(message_len) if message_len <= message_len_max => Ok(MsgAppStep::Message { message_len }),
+            _ => Err(MsgAppError::MessageTooLong { message_len, message_len_max }),
+        }
     }
 
     fn end_message(&mut self, bytes: &[u8]) -> Result<StreamEvent, MsgAppError> {

@@ -77,7 +77,7 @@ impl MsgAppEncoder {
     fn place_after_short(&self, message: &Message) -> Option<Place> {
         let short = self.place.message(self.ends, message.commit);
         let is_lossless = is_equal_but_for_entries(message, &short);
-        is_lossless.then(|| self.place.plus(message.entries.len() as u64)).flatten()
+        if is_lossless { self.place.plus(message.entries.len() as u64) } else { None }
     }
 
     fn encode_short(&self, message: &Message, out: &mut impl Output) -> Result<(), EncodeError> {
@@ -130,6 +130,7 @@ fn is_equal_but_for_entries(message: &Message, bare: &Message) -> bool {
         reject_hint,
         context,
     } = message;
+
     (*msg_type, *to, *from) == (bare.msg_type, bare.to, bare.from)
         && (*term, *log_term, *index, *commit) == (bare.term, bare.log_term, bare.index, bare.commit)
         && (*reject, *reject_hint, context) == (bare.reject, bare.reject_hint, &bare.context)

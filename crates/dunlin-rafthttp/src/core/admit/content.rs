@@ -119,5 +119,5 @@ fn check_snapshot(view: &LocalView<'_>, message: &Message) -> Result<Option<Igno
     }
     configuration::check(&metadata.conf_state).map_err(|source| Refusal::Configuration { source })?;
     let is_for_us = configuration::has_member(&metadata.conf_state, view.me);
-    Ok((!is_for_us).then_some(Ignored::SnapshotWithoutUs))
+    Ok(if is_for_us { None } else { Some(Ignored::SnapshotWithoutUs) })
 }

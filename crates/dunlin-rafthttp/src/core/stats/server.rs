@@ -101,7 +101,10 @@ impl ServerStats {
         let sent = self.sent.rates.rates(now);
         // etcd also omits a zero rate. Only the byte rate can be zero.
         let requests = |rates: Option<Rates>| rates.map(|rates| rates.requests);
-        let bytes = |rates: Option<Rates>| rates.map(|rates| rates.bytes).filter(|rate| *rate > 0.0);
+        let bytes = |rates: Option<Rates>| match rates {
+            Some(rates) if rates.bytes > 0.0 => Some(rates.bytes),
+            _ => None,
+        };
 
         ServerStatsReport {
             name: self.name.clone(),
