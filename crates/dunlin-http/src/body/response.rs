@@ -125,7 +125,9 @@ impl ActiveBody {
         if !lease.conn.is_http1() {
             // Dropping both bodies resets the stream. The connection can be reused.
             drop(incoming);
-            if let Some(upload) = upload.filter(|upload| !upload.has_ended()) {
+            if let Some(upload) = upload
+                && !upload.has_ended()
+            {
                 upload.stop();
             }
         }
@@ -143,8 +145,10 @@ impl ActiveBody {
 
     fn failed(&self, error: hyper::Error) -> (Error, Result<(), CloseCause>) {
         let conn = &self.lease.conn;
-        let known = conn.cause().filter(|cause| *cause != CloseCause::Timeout).map(Error::from_close);
-        let error = known.unwrap_or_else(|| Error::from_hyper(error));
+        let error = match conn.cause() {
+            Some(CloseCause::Timeout) | None => Error::from_hyper(error),
+            Some(cause) => Error::from_close(cause),
+        };
         let cause = if error.is_timeout() { CloseCause::Timeout } else { CloseCause::Exchange };
         (error.with_target(&conn.info.key).with_sent_bytes(true), Err(cause))
     }
@@ -227,10 +231,9 @@ impl Drop for ResponseBody {
 
         let left = body.incoming.size_hint().exact();
         let is_short = body.is_at_end || left.is_none_or(|left| left <= body.drain_len_max);
-        let runtime = tokio::runtime::Handle::try_current().ok();
-        match runtime.filter(|_| is_short && !body.drain_timeout.is_zero()) {
-            Some(runtime) => drop(runtime.spawn(drain(body))),
-            None => body.give_back(Err(CloseCause::Cancelled)),
+        match tokio::runtime::Handle::try_current() {
+            Ok(runtime) if is_short && !body.drain_timeout.is_zero() => drop(runtime.spawn(drain(body))),
+            _ => body.give_back(Err(CloseCause::Cancelled)),
         }
     }
 }
@@ -285,7 +288,7 @@ fn give_back(lease: Lease, reuse: Result<(), CloseCause>, trace: Option<&dyn Tra
         trace.wrote_request(Err(&Stopped));
     }
     let result = lease.release(reuse);
-    if let Some(trace) = trace.filter(|_| is_http1) {
+    if is_http1 && let Some(trace) = trace {
         trace.put_idle_conn(result);
     }
 }
@@ -299,7 +302,9 @@ fn poll_end(
     cx: &mut Context<'_>,
 ) -> Poll<Result<(), CloseCause>> {
     if !lease.conn.is_http1() {
-        if let Some(upload) = upload.filter(|upload| !upload.has_ended()) {
+        if let Some(upload) = upload
+            && !upload.has_ended()
+        {
             upload.stop();
         }
         return Poll::Ready(Ok(()));

@@ -60,6 +60,7 @@ impl LenientHead {
                 }
                 _ => Some(0),
             };
+
             let Some(skipped) = skipped else { break };
             let Some(byte) = rest.get_mut(skipped) else { break };
             (self.at, *byte) = self.step(*byte);

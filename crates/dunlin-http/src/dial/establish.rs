@@ -132,7 +132,8 @@ impl Dialer {
         let result = within(limit, TimeoutKind::TlsHandshake, ErrorKind::Tls, handshake).await;
         if let Some(trace) = &cx.trace {
             match &result {
-                Ok(made) => trace.tls_handshake_done(Ok(made.is_http2.then_some(b"h2".as_slice()))),
+                Ok(made) if made.is_http2 => trace.tls_handshake_done(Ok(Some(b"h2".as_slice()))),
+                Ok(_) => trace.tls_handshake_done(Ok(None)),
                 Err(error) => trace.tls_handshake_done(Err(error)),
             }
         }

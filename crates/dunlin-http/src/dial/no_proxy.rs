@@ -64,7 +64,11 @@ impl Entry {
         } else {
             Hosts::Domain(host.to_owned())
         };
-        Some(Self { hosts, port: port.filter(|port| !port.is_empty()).map(str::to_owned) })
+        let port = match port {
+            Some("") | None => None,
+            Some(port) => Some(port.to_owned()),
+        };
+        Some(Self { hosts, port })
     }
 }
 

@@ -164,8 +164,10 @@ fn parse(url: &str) -> Result<Route, ProxyError> {
 
     // With a slash in the password, the user name is parsed as the host.
     let is_cut = uri.path_and_query().is_some_and(|rest| rest.as_str().contains('@'));
-    let authority = uri.authority().filter(|authority| !is_cut && !authority.host().is_empty());
-    let authority = authority.ok_or(ProxyError::Malformed)?;
+    let authority = uri.authority().ok_or(ProxyError::Malformed)?;
+    if is_cut || authority.host().is_empty() {
+        return Err(ProxyError::Malformed);
+    }
 
     // `Uri` accepts any text as a port, and then reports that there is none.
     let host_and_port = authority.as_str().rsplit('@').next().unwrap_or_default();

@@ -175,8 +175,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     /// Removes a connection from all lists from which requests are served.
     pub(super) fn unlist(&mut self, id: ConnId) {
         self.mark_busy(id);
-        let Some(conn) = self.conns.get(id).filter(|conn| conn.streams_max.is_some()) else { return };
-        if let Some(state) = self.hosts.get_mut(conn.host) {
+        if let Some(conn) = self.conns.get(id)
+            && conn.streams_max.is_some()
+            && let Some(state) = self.hosts.get_mut(conn.host)
+        {
             state.shared.retain(|each| *each != id);
         }
     }

@@ -218,7 +218,11 @@ impl Conn {
             return Some(CloseCause::MaxLifetime);
         }
         let idle_until = self.idle_since.and_then(|since| since.checked_add(idle_timeout?));
-        (is_over(self.server_closes_at) || is_over(idle_until)).then_some(CloseCause::IdleTimeout)
+        if is_over(self.server_closes_at) || is_over(idle_until) {
+            Some(CloseCause::IdleTimeout)
+        } else {
+            None
+        }
     }
 }
 
@@ -263,7 +267,9 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     /// advertised the timeout ends.
     pub(crate) fn set_server_closes_at(&mut self, id: ConnId, server_closes_at: Instant) {
         // An idle connection's entry in `retire_at` is keyed by the old time.
-        if let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.idle_since.is_none()) {
+        if let Some(conn) = self.conns.get_mut(id)
+            && conn.idle_since.is_none()
+        {
             conn.server_closes_at = Some(server_closes_at);
         }
     }

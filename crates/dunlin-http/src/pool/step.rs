@@ -76,7 +76,9 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         self.count(id, |stats| stats.opened += 1);
 
         // The request that caused the dial may have left, or received another connection.
-        if let Some(waiter) = waiter.filter(|waiter| self.waiters.contains_key(waiter)) {
+        if let Some(waiter) = waiter
+            && self.waiters.contains_key(&waiter)
+        {
             self.deliver(id, waiter, Reuse::default(), actions);
             if is_shared {
                 self.serve_waiters(id, actions);
@@ -121,9 +123,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
         }
         conn.exchanges -= 1;
 
-        let aged = conn.retire_at.filter(|at| *at <= now).map(|_| CloseCause::MaxLifetime);
-        let verdict = match (reuse, conn.retired.or(aged)) {
+        let is_aged = conn.retire_at.is_some_and(|at| at <= now);
+        let verdict = match (reuse, conn.retired) {
             (Err(cause), _) | (Ok(()), Some(cause)) => Err(cause),
+            (Ok(()), None) if is_aged => Err(CloseCause::MaxLifetime),
             (Ok(()), None) => self.keep(now, id, actions),
         };
         if let Err(cause) = verdict {
@@ -132,7 +135,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     pub(super) fn retire(&mut self, id: ConnId, cause: CloseCause, actions: &mut Actions) {
-        let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.phase == Phase::Open) else { return };
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        if conn.phase != Phase::Open {
+            return;
+        }
         conn.retired.get_or_insert(cause);
         let host = conn.host;
         let is_free = conn.exchanges == 0;
@@ -160,7 +166,10 @@ impl<K: Hash + Eq + Clone> Pool<K> {
     }
 
     pub(super) fn streams_changed(&mut self, id: ConnId, streams_max: usize, actions: &mut Actions) {
-        let Some(conn) = self.conns.get_mut(id).filter(|conn| conn.phase == Phase::Open) else { return };
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        if conn.phase != Phase::Open {
+            return;
+        }
         conn.streams_max = Some(streams_max);
         if conn.retired.is_none() {
             self.serve_waiters(id, actions);

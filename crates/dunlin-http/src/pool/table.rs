@@ -47,11 +47,13 @@ impl Conns {
     }
 
     pub(super) fn get(&self, id: ConnId) -> Option<&Conn> {
-        self.slots.get(id.slot).filter(|(number, _)| *number == id.number).map(|(_, conn)| conn)
+        let (number, conn) = self.slots.get(id.slot)?;
+        if *number == id.number { Some(conn) } else { None }
     }
 
     pub(super) fn get_mut(&mut self, id: ConnId) -> Option<&mut Conn> {
-        self.slots.get_mut(id.slot).filter(|(number, _)| *number == id.number).map(|(_, conn)| conn)
+        let (number, conn) = self.slots.get_mut(id.slot)?;
+        if *number == id.number { Some(conn) } else { None }
     }
 
     pub(super) fn remove(&mut self, id: ConnId) {
@@ -99,12 +101,12 @@ impl<T> ById<T> {
 
     pub(crate) fn get(&self, id: ConnId) -> Option<&T> {
         let (number, value) = self.0.get(id.slot)?.as_ref()?;
-        (*number == id.number).then_some(value)
+        if *number == id.number { Some(value) } else { None }
     }
 
     pub(crate) fn get_mut(&mut self, id: ConnId) -> Option<&mut T> {
         let (number, value) = self.0.get_mut(id.slot)?.as_mut()?;
-        (*number == id.number).then_some(value)
+        if *number == id.number { Some(value) } else { None }
     }
 
     pub(crate) fn remove(&mut self, id: ConnId) -> Option<T> {

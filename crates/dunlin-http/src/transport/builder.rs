@@ -181,7 +181,8 @@ impl Builder {
     /// it is lower.
     #[must_use]
     pub fn pool_size(mut self, size: usize) -> Self {
-        let own_idle_max = self.settings.pool.max_idle.filter(|_| self.settings.pool.is_max_idle_fixed);
+        let own_idle_max =
+            if self.settings.pool.is_max_idle_fixed { self.settings.pool.max_idle } else { None };
         self.settings.pool.max_idle = own_idle_max.map(|max| max.max(size));
         self.max_conns_per_host(size).max_idle_conns_per_host(MaxIdlePerHost::Unlimited)
     }
@@ -316,7 +317,7 @@ impl Builder {
         // hyper allocates room for this many fields before it parses a response.
         let max = max.min(limits::MAX_RESPONSE_HEADERS_MAX);
         self.settings.max_response_headers =
-            NonZeroUsize::new(max).filter(|max| max.get() != limits::MAX_RESPONSE_HEADERS);
+            if max == limits::MAX_RESPONSE_HEADERS { None } else { NonZeroUsize::new(max) };
         self
     }
 

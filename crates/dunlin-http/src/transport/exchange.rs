@@ -31,10 +31,17 @@ pub(crate) async fn exchange(
     let conn = lease.conn.clone();
     let plan = Plan::new(settings, prepared, &lease);
 
-    let upload = plan.tracks_upload.then(|| Arc::new(Progress::new(plan.continue_timeout.is_some())));
+    let upload = if plan.tracks_upload {
+        Some(Arc::new(Progress::new(plan.continue_timeout.is_some())))
+    } else {
+        None
+    };
     let body = prepared.upload(upload.as_ref());
-    let handler =
-        plan.handles_informational.then(|| InformationalHandler::new(prepared, upload.as_ref(), &conn));
+    let handler = if plan.handles_informational {
+        Some(InformationalHandler::new(prepared, upload.as_ref(), &conn))
+    } else {
+        None
+    };
     let mark = begin(settings, prepared, &conn, upload.as_ref(), &plan);
 
     let mut wait = HeaderWait {
@@ -116,7 +123,7 @@ impl Plan {
         let is_retryable = (lease.history.is_reused || !is_http1) && prepared.body.can_be_sent_again();
 
         let continue_timeout =
-            settings.expect_continue_timeout.filter(|_| prepared.expects_continue && is_http1);
+            if prepared.expects_continue && is_http1 { settings.expect_continue_timeout } else { None };
         let handles_informational = prepared.trace.is_some() || continue_timeout.is_some();
         let watches_meter = handles_informational || settings.response_header_timeout.is_some();
         let tracks_upload = !prepared.body.is_empty() && (watches_meter || !is_http1);
@@ -140,9 +147,12 @@ fn begin(
     let is_http1 = conn.is_http1();
     let head_max = settings.max_response_header_bytes.saturating_add(read_buf_len_max(settings)) as u64;
     // The limit stops endless 1xx responses. A trace sees each of them, and can cancel the request itself.
-    let head_max = (is_http1 && prepared.trace.is_none()).then_some(head_max);
+    let head_max = if is_http1 && prepared.trace.is_none() { Some(head_max) } else { None };
     let waits_for_flush = is_http1 && plan.watches_meter;
-    let traced = prepared.trace.as_ref().filter(|_| is_http1).map(|trace| Traced::new(trace, upload));
+    let traced = match &prepared.trace {
+        Some(trace) if is_http1 => Some(Traced::new(trace, upload)),
+        _ => None,
+    };
     let mark = conn.meter.begin(head_max, waits_for_flush, traced);
 
     if plan.continue_timeout.is_some()
@@ -214,7 +224,7 @@ fn handle_header(
 ) -> AfterHeader {
     let is_http1 = lease.conn.is_http1();
     let method = prepared.method();
-    if let Some(trace) = prepared.trace.as_ref().filter(|_| !is_http1) {
+    if !is_http1 && let Some(trace) = &prepared.trace {
         trace.got_first_response_byte();
     }
 
@@ -233,7 +243,8 @@ fn handle_header(
     }
 
     // If the connection stays open, the server still expects the body that was waiting for a 100 response.
-    if let Some(upload) = upload.filter(|upload| upload.is_paused())
+    if let Some(upload) = upload
+        && upload.is_paused()
         && !closes_connection(response.version(), response.headers())
     {
         upload.allow();

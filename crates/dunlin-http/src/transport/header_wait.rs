@@ -84,7 +84,8 @@ impl HeaderWait<'_> {
         let is_head_sent = self.meter.has_sent_since(self.mark) && !self.meter.is_write_blocked();
         if is_head_sent
             && let Some(timer) = &mut self.continue_timer
-            && let Some(upload) = self.upload.filter(|upload| upload.is_paused())
+            && let Some(upload) = self.upload
+            && upload.is_paused()
             && timer.poll(cx).is_ready()
         {
             upload.allow();

@@ -174,7 +174,7 @@ impl TransportInner {
 
         tracing::debug!(target: "dunlin_http::pool", conn = id.number(), key = %conn.info.key, "opened");
         let warmed = state.dials.remove(&id).and_then(|dial| dial.warmed);
-        let streams_max = (!conn.is_http1()).then_some(HTTP2_STREAMS_BEFORE_SETTINGS);
+        let streams_max = if conn.is_http1() { None } else { Some(HTTP2_STREAMS_BEFORE_SETTINGS) };
         state.conns.insert(id, Entry { conn, sender: Some(sender) });
 
         let opened = Opened { streams_max, retire_at: retire_at.map(Instant::into_std) };

@@ -79,7 +79,7 @@ impl<'a> PreparedRequest<'a> {
             key = key.with_http1_only();
         }
         let has_detour = proxy.is_some() || connect.is_some();
-        let detour = has_detour.then(|| Box::new(Detour { proxy, connect }));
+        let detour = if has_detour { Some(Box::new(Detour { proxy, connect })) } else { None };
 
         let closes = announce_close(&mut head.headers, settings);
         let body = Source::new(body.0);
@@ -87,7 +87,7 @@ impl<'a> PreparedRequest<'a> {
         let extensions = &mut head.extensions;
         let trace = extensions.remove::<RequestTrace>().map(|trace| trace.0);
         let cancel = extensions.remove::<CancelOn>().map(|cancel| cancel.0);
-        let values = (!extensions.is_empty()).then(|| Arc::new(extensions.clone()));
+        let values = if extensions.is_empty() { None } else { Some(Arc::new(extensions.clone())) };
 
         Ok(Self {
             expects_continue: !body.is_empty() && has_value(&head.headers, &EXPECT, "100-continue"),
@@ -192,7 +192,7 @@ impl<'a> PreparedRequest<'a> {
 
     fn uri(&self, is_http1: bool) -> Uri {
         let connect = self.detour.as_ref().and_then(|detour| detour.connect.as_ref());
-        if let Some(authority) = connect.filter(|_| is_http1) {
+        if is_http1 && let Some(authority) = connect {
             return Uri::from(authority.clone());
         }
 
@@ -242,7 +242,7 @@ fn route_through_proxy(head: &mut Parts, key: ConnKey, route: &Route) -> ConnKey
 fn announce_close(headers: &mut HeaderMap, settings: &Settings) -> Option<CloseCause> {
     let is_announced = has_value(headers, &CONNECTION, "close");
     if settings.pool.keeps_alive {
-        return is_announced.then_some(CloseCause::Exchange);
+        return if is_announced { Some(CloseCause::Exchange) } else { None };
     }
 
     if !is_announced {

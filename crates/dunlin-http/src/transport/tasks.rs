@@ -104,6 +104,7 @@ async fn run_sweep(
             () = sleep_until(next) => {}
             () = earlier.notified() => {}
         }
+
         let Some(shared) = shared.upgrade() else { return };
         match shared.tick() {
             Some(at) => next = at,
