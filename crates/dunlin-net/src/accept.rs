@@ -61,6 +61,7 @@ pub async fn accept_connections<L, F>(
 {
     let permits = Arc::new(Semaphore::new(connections_max));
     let log_limit: LogLimit = LogLimit::default();
+
     let accepting = async {
         // The semaphore is never closed.
         while let Ok(permit) = permits.clone().acquire_owned().await {
@@ -82,6 +83,7 @@ pub async fn accept_connections<L, F>(
             }
         }
     };
+
     tokio::select! {
         () = accepting => {}
         () = shutdown => {}

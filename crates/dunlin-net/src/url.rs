@@ -11,15 +11,20 @@ const MASK: &str = "***";
 /// ```
 #[must_use]
 pub fn masked_url(url: &str) -> String {
-    let is_scheme = |(name, _): &(&str, &str)| !name.contains([':', '/', '?', '@']);
-    let scheme_len = url.split_once("://").filter(is_scheme).map_or(0, |(name, _)| name.len() + "://".len());
+    let scheme_len = match url.split_once("://") {
+        Some((name, _)) if !name.contains([':', '/', '?', '@']) => name.len() + "://".len(),
+        _ => 0,
+    };
     let (scheme, rest) = url.split_at(scheme_len);
     let has_scheme = !scheme.is_empty();
     let (login, rest) = match login_len(rest).map(|len| rest.split_at(len)) {
         Some((login, rest)) if has_scheme || login.contains(':') => (MASK, rest),
         _ => ("", rest),
     };
-    let rest = rest.split_once('#').filter(|_| has_scheme).map_or(rest, |(before, _)| before);
+    let rest = match rest.split_once('#') {
+        Some((before, _)) if has_scheme => before,
+        _ => rest,
+    };
     match rest.split_once('?') {
         Some((path, query)) => format!("{scheme}{login}{path}?{}", masked_query(query)),
         None => format!("{scheme}{login}{rest}"),
@@ -46,7 +51,8 @@ fn login_len(rest: &str) -> Option<usize> {
     }
     // A password with a slash ends the authority early, where it looks like a malformed port.
     let (_, port) = authority.rsplit_once(':')?;
-    rest.rfind('@').filter(|_| !port.ends_with(']') && port.parse::<u32>().is_err())
+    let is_port = port.ends_with(']') || port.parse::<u32>().is_ok();
+    if is_port { None } else { rest.rfind('@') }
 }
 
 #[cfg(test)]
