@@ -90,7 +90,8 @@ impl Checker {
         store: &Machine,
         command: Option<(&Command, &Outcome)>,
     ) -> Result<(), Wrong> {
-        let (index, revision) = (store.applied(), store.revision());
+        let index = store.applied();
+        let revision = store.revision();
         let outcome = command.map_or(0, |(_, outcome)| outcome_checksum(outcome));
         let applied = Applied { revision, outcome };
         let known = *self.applied.entry(index).or_insert(applied);
@@ -98,6 +99,7 @@ impl Checker {
             let text = format!("entry {index} gave member {id} {applied:?}, and gave another one {known:?}");
             return wrong("equal answers", text);
         }
+
         if index <= self.applied_max {
             return Ok(());
         }
@@ -105,6 +107,7 @@ impl Checker {
         if let Some(store) = store.registry() {
             self.see_events(store);
         }
+
         let Some((command, outcome)) = command else { return Ok(()) };
         if matches!(outcome, Err(StoreError::ClientForgotten { .. } | StoreError::SequenceGap { .. })) {
             // The command was not applied.
@@ -115,6 +118,7 @@ impl Checker {
             // A retry without an effect.
             return Ok(());
         }
+
         if command.client != 0 {
             let place = if self.done_last.0 == now { self.done_last.1 + 1 } else { 0 };
             self.done_last = (now, place);
@@ -138,7 +142,8 @@ impl Checker {
     }
 
     fn see_lock(&mut self, event: &Event) {
-        let (key, revision) = (&event.entry.key, event.revision());
+        let key = &event.entry.key;
+        let revision = event.revision();
         if event.kind == EventKind::Put {
             self.lock.entry(event.entry.create_revision).or_insert_with(|| (key.clone(), u64::MAX));
         } else if let Some((_, deleted)) =
@@ -163,6 +168,7 @@ impl Checker {
 
     fn see_lease(&mut self, now: Time, command: &Command, outcome: &Outcome) -> Result<(), Wrong> {
         let Ok(Answered { answer: Some(Answer::Lease(lease)), .. }) = outcome else { return Ok(()) };
+
         match &command.operation {
             Some(Operation::LeaseGrant(LeaseGrant { ttl_ms, .. })) => {
                 self.leases.insert(*lease, (now, *ttl_ms));

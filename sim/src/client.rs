@@ -193,8 +193,11 @@ impl Client {
     }
 
     fn begin_with(&mut self, want: Want, members: &[Member], environment: &mut Environment) {
-        let (called, request, asked) = (environment.now, 0, (0, 0));
+        let called = environment.now;
+        let request = 0;
+        let asked = (0, 0);
         let mut doing = Doing { want, called, tries: 0, request, asked, is_beginning: false };
+
         if self.number == 0 {
             self.number = environment.next_request();
             self.sequence = 0;
@@ -207,9 +210,14 @@ impl Client {
 
     /// Whether the response registers the client. Then its actual operation begins.
     fn has_begun(&mut self, reply: &Reply, members: &[Member], environment: &mut Environment) -> bool {
-        let Some(doing) = self.doing.as_mut().filter(|doing| doing.is_beginning) else { return false };
+        let Some(doing) = &mut self.doing else { return false };
+        if !doing.is_beginning {
+            return false;
+        }
         if matches!(reply, Reply::Done(Ok(_))) {
-            (doing.is_beginning, doing.tries, self.sequence) = (false, 0, 1);
+            doing.is_beginning = false;
+            doing.tries = 0;
+            self.sequence = 1;
         } else {
             self.number = environment.next_request();
         }
@@ -250,11 +258,14 @@ impl Client {
         if doing.tries == 1 || environment.is_calm || environment.happens(environment.plan.move_on) {
             self.member = environment.rng.u64(1..=environment.plan.members);
         }
+
         let asks = members.iter().find(|member| member.id == self.member);
         let life = asks.map_or(0, |member| member.life);
         doing.request = environment.next_request();
         doing.asked = (self.member, life);
-        let (request, place) = (doing.request, self.place);
+        let request = doing.request;
+        let place = self.place;
+
         let ask = match &doing.want {
             Want::Key(key, Input::Get) => Ask::Read(KeyRange::key(name_of(*key))),
             Want::Queue => Ask::Read(lock::queue()),
@@ -271,6 +282,7 @@ impl Client {
                 request,
             }),
         };
+
         environment.note(20, [u64::try_from(place).unwrap_or(0), request, self.member], || {
             format!("client {place} asks member {} as {request}: {ask:?}", self.member)
         });
@@ -310,6 +322,7 @@ impl Client {
         environment.note(21, [u64::try_from(self.place).unwrap_or(0), doing.request, 0], || {
             format!("client {} receives the response to {}: {reply:?}", self.place, doing.request)
         });
+
         match (&doing.want, &reply) {
             (Want::Queue, Reply::Got(queue, revision)) => {
                 self.in_queue.see_queue(self.place, queue, *revision, environment);
@@ -329,6 +342,7 @@ impl Client {
             (Want::Lease(operation), Reply::Done(outcome)) => self.see_lease(operation, outcome),
             _ => {}
         }
+
         if let Reply::Done(outcome) = reply {
             if is_forgotten(&outcome, &environment.plan) {
                 // An earlier attempt may have been applied.
@@ -340,6 +354,7 @@ impl Client {
                 environment.fail("numbers are known", format!("client {}: {error}", self.place));
             }
         }
+
         self.is_served |= environment.is_calm;
         self.rest(environment);
     }
@@ -414,6 +429,7 @@ fn operation_of(want: &Want) -> Operation {
         Want::Queue => return Operation::Delete(lock::queue()),
         Want::Key(key, input) => (name_of(*key), *input),
     };
+
     let put = |value| Put { key: key.clone(), value: value_of(value), lease: 0 };
     match input {
         Input::Put(value) => Operation::Put(put(value)),

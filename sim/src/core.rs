@@ -148,7 +148,8 @@ impl RaftCore for SimCore {
 
     fn poll(&mut self) -> Option<Ready> {
         self.transfers = [0, self.transfers[0]];
-        let (answered, handover) = (take(&mut self.answered), self.take_handover());
+        let answered = take(&mut self.answered);
+        let handover = self.take_handover();
         let todo = self.core.poll();
         let is_core_idle = answered.is_empty() && handover.is_none();
         let mut todo = if is_core_idle { todo? } else { todo.unwrap_or_default() };

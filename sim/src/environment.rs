@@ -252,7 +252,8 @@ impl Environment {
     pub(crate) fn separate(&mut self, lonely: &BTreeSet<u64>, is_one_way: bool) {
         self.cut_until = self.now + self.rng.u64(1..=self.plan.partitions.len_max);
         self.schedule_at(self.cut_until, Event::Fault(Fault::Heal));
-        let (members, is_out) = (self.plan.members, self.rng.bool());
+        let members = self.plan.members;
+        let is_out = self.rng.bool();
         self.cut.clear();
         for (from, to) in (1..=members).flat_map(|from| (1..=members).map(move |to| (from, to))) {
             let crosses = lonely.contains(&from) != lonely.contains(&to);
@@ -278,7 +279,8 @@ impl Environment {
     /// Sends a message.
     pub(crate) fn send(&mut self, envelope: Envelope) {
         self.messages += 1;
-        let (from, to) = (envelope.from, envelope.message.to);
+        let from = envelope.from;
+        let to = envelope.message.to;
         if self.cut.contains(&(from, to)) || self.happens(self.plan.drop) {
             self.lose(&envelope);
             return;
@@ -293,7 +295,9 @@ impl Environment {
 
     /// Drops a message, and may report that to its sender.
     pub(crate) fn lose(&mut self, envelope: &Envelope) {
-        let (place, life, to) = (envelope.place, envelope.life, envelope.message.to);
+        let place = envelope.place;
+        let life = envelope.life;
+        let to = envelope.message.to;
         if envelope.database.is_some() {
             self.tell_sender(envelope, false);
         } else if self.happens(self.plan.report_lost) {
@@ -304,7 +308,9 @@ impl Environment {
 
     /// Reports the result of a snapshot to its sender.
     pub(crate) fn tell_sender(&mut self, envelope: &Envelope, has_arrived: bool) {
-        let (place, life, to) = (envelope.place, envelope.life, envelope.message.to);
+        let place = envelope.place;
+        let life = envelope.life;
+        let to = envelope.message.to;
         let is_busy = self.happens(self.plan.busy);
         if is_busy && self.has(Bug::SnapshotReportLost) {
             return;

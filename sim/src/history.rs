@@ -118,6 +118,7 @@ pub(crate) fn check(calls: &[Call]) -> Result<(), Wrong> {
             metadata: None,
         });
     }
+
     for (key, history) in keys {
         explain(&history).map_err(|why| {
             let text = format!("{why} the {} calls on key {key}", history.len());

@@ -56,7 +56,11 @@ fn main() -> ExitCode {
 #[expect(clippy::print_stdout, reason = "it is the output of this program")]
 fn run_seeds(seeds: std::ops::Range<u64>, bug: Option<Bug>) -> bool {
     let begin = Instant::now();
-    let (mut count, mut steps, mut messages, mut committed, mut calls) = (0_u64, 0, 0, 0, 0);
+    let mut count = 0_u64;
+    let mut steps = 0;
+    let mut messages = 0;
+    let mut committed = 0;
+    let mut calls = 0;
     for seed in seeds {
         let report = run(seed, bug, Keep::Nothing);
         if report.wrong.is_some() {
@@ -69,6 +73,7 @@ fn run_seeds(seeds: std::ops::Range<u64>, bug: Option<Bug>) -> bool {
         committed += report.committed;
         calls += report.calls;
     }
+
     let took = begin.elapsed().as_secs_f64();
     println!(
         "{count} seeds in {took:.1} s, no error: {:.1} seeds/s, {:.0} steps/s; {steps} steps, {messages} messages, {committed} \

@@ -255,6 +255,7 @@ impl Member {
                     self.refuse(VoterRefusal::InUse { id: self.id }, environment);
                     return;
                 }
+
                 running.keep(&mut self.directory);
                 let tick =
                     usize::try_from(self.id - 1).ok().and_then(|place| environment.plan.ticks.get(place));
@@ -300,6 +301,7 @@ impl Member {
                 running.driver.handle_transfer(to);
             }
         }
+
         self.wake(environment);
     }
 
@@ -351,16 +353,19 @@ impl Member {
             self.send(early, environment);
             self.take(step, environment);
         }
+
         if let Some(running) = &self.running {
             let found = environment.checker.see_member(self.place, running.driver.core().raft());
             environment.check(found);
         }
         if let Some(running) = &mut self.running
             && running.driver.is_gathering()
-            && !std::mem::replace(&mut running.is_gathering, true)
+            && !running.is_gathering
         {
+            running.is_gathering = true;
             environment.schedule(1, Event::Member(self.place, self.life, MemberEvent::Gathered));
         }
+
         self.begin_write(environment);
         self.begin_apply(environment);
     }
@@ -370,16 +375,19 @@ impl Member {
         let look = running.driver.status();
         running.view = (look.term, look.last_index);
         environment.note(4, [self.id, look.term, look.committed], || {
-            let (entries, hard_state) = (step.persist.entries.len(), step.persist.hard_state);
+            let entries = step.persist.entries.len();
+            let hard_state = step.persist.hard_state;
             let applied = (step.committed.first().map(|e| e.index), step.committed.last().map(|e| e.index));
             format!(
                 "{} step {}: {look:?} writes {entries} {hard_state:?} applies {applied:?}",
                 self.id, step.number
             )
         });
+
         if step.look.is_some() {
             running.clock.forget();
         }
+
         running.given = see_given(self.id, running.given, &step, environment);
         let is_elected = step.look.as_ref().is_some_and(leads);
         if is_elected && environment.happens(environment.plan.cut_after_election) {
@@ -389,10 +397,12 @@ impl Member {
             let delay = environment.draw(&(0..=*environment.plan.write.end()));
             environment.schedule(delay, Event::Member(self.place, self.life, MemberEvent::Crash));
         }
+
         running.check_handover(&step.messages, environment);
         let snapshot = step.persist.snapshot.clone();
         self.send(step.messages, environment);
         self.send_snapshots(step.snapshots, environment);
+
         let Some(running) = &mut self.running else { return };
         for request in step.reads {
             running.answer_read(request, environment);
@@ -401,6 +411,7 @@ impl Member {
         if environment.has(Bug::SentBeforeWritten) {
             self.send(std::mem::take(&mut after), environment);
         }
+
         let Some(running) = &mut self.running else { return };
         if step.number > 0 {
             running.unwritten.push_back((step.number, after, snapshot));
@@ -446,11 +457,15 @@ impl Running {
 
     fn check_contact(&mut self, id: u64, environment: &mut Environment) {
         let look = self.driver.status();
-        let leadership = leads(&look).then(|| Leadership {
-            term: look.term,
-            configuration: self.driver.conf_state(),
-            transfers: self.driver.core().transfer_count(),
-        });
+        let leadership = if leads(&look) {
+            Some(Leadership {
+                term: look.term,
+                configuration: self.driver.conf_state(),
+                transfers: self.driver.core().transfer_count(),
+            })
+        } else {
+            None
+        };
         if !self.contact.tick(id, leadership, environment.plan.election_ticks as u64) {
             let text = format!("member {id} still leads in term {}", look.term);
             environment.fail("a leader without a quorum steps down", text);
@@ -463,7 +478,8 @@ impl Running {
         if self.driver.core().has_several_transfers() {
             return;
         }
-        let (look, transferee) = (self.driver.status(), self.driver.core().raft().status().transferee);
+        let look = self.driver.status();
+        let transferee = self.driver.core().raft().status().transferee;
         for request in messages.iter().filter(|message| message.is(MessageType::TimeoutNow)) {
             let progress = self.driver.progress();
             let matched = progress.iter().find(|it| it.id == request.to).map_or(0, |it| it.matched);

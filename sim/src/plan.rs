@@ -170,6 +170,7 @@ impl Plan {
             cut_after_election: share(rng, 0.1),
             shares_steps: rng.bool(),
         };
+
         match rng.u8(0..8) {
             _ if plan.first_members == 1 && rng.bool() => plan.keep_lone_voter(),
             0 => plan.compact_early(),
@@ -193,12 +194,22 @@ impl Plan {
     /// Entries are sent one by one, and the leader compacts its log at once. So members often need snapshots, also while they still apply
     /// entries. Snapshots and their results are lost, and no other leader sends them again.
     fn compact_early(&mut self) {
-        (self.snapshot_entries, self.snapshot_tail, self.image) = (3, 0, 1..=1);
-        (self.append_len_max, self.appends_in_flight_max) = (1, 1);
-        (self.committed_len_max, self.apply) = (1, 0..=60);
-        (self.drop, self.busy) = (0.05, 0.5);
-        [self.crashes, self.transfers, self.pauses] = [Spells::default(); 3];
-        [self.crash_after_write, self.crash_in_write, self.crash_after_election] = [0.0; 3];
+        self.snapshot_entries = 3;
+        self.snapshot_tail = 0;
+        self.image = 1..=1;
+        self.append_len_max = 1;
+        self.appends_in_flight_max = 1;
+        self.committed_len_max = 1;
+        self.apply = 0..=60;
+        self.drop = 0.05;
+        self.busy = 0.5;
+
+        self.crashes = Spells::default();
+        self.transfers = Spells::default();
+        self.pauses = Spells::default();
+        self.crash_after_write = 0.0;
+        self.crash_in_write = 0.0;
+        self.crash_after_election = 0.0;
         self.changes.pause = 15;
     }
 
@@ -208,7 +219,9 @@ impl Plan {
         self.partitions.pause = 0;
         self.transfers = Spells { pause: 60, len_max: 1 };
         self.crashes.len_max = 5;
-        (self.crash_after_election, self.crash_in_write, self.write) = (0.3, 0.1, 0..=40);
+        self.crash_after_election = 0.3;
+        self.crash_in_write = 0.1;
+        self.write = 0..=40;
         self.straggle = 0.2;
     }
 
@@ -218,36 +231,66 @@ impl Plan {
         self.election_ticks = 5;
         self.partitions = Spells { pause: 0, len_max: 400 };
         self.cut_after_election = 0.8;
-        (self.append_len_max, self.appends_in_flight_max) = (1, 1);
-        (self.think, self.reads) = (0..=2, 0.2);
+        self.append_len_max = 1;
+        self.appends_in_flight_max = 1;
+        self.think = 0..=2;
+        self.reads = 0.2;
     }
 
     /// Members return after long outages, and the leader has compacted the entries that they lack. They still apply their own entries, changes of members among
     /// them, when they receive its snapshot.
     fn return_late(&mut self) {
         self.crashes = Spells { pause: 250, len_max: 400 };
-        [self.crash_after_write, self.crash_in_write, self.crash_after_election] = [0.0; 3];
-        (self.partitions.pause, self.cut_after_election) = (0, 0.0);
-        (self.snapshot_entries, self.snapshot_tail, self.image) = (10, 0, 1..=1);
+        self.crash_after_write = 0.0;
+        self.crash_in_write = 0.0;
+        self.crash_after_election = 0.0;
+        self.partitions.pause = 0;
+        self.cut_after_election = 0.0;
+        self.snapshot_entries = 10;
+        self.snapshot_tail = 0;
+        self.image = 1..=1;
         // Members without room for a snapshot have the longest logs.
         self.small_disks = 0.3;
-        (self.latency, self.apply, self.committed_len_max) = (1..=3, 0..=60, 4 << 20);
-        (self.think, self.changes.pause) = (0..=2, 15);
+        self.latency = 1..=3;
+        self.apply = 0..=60;
+        self.committed_len_max = 4 << 20;
+        self.think = 0..=2;
+        self.changes.pause = 15;
     }
 
     /// A healthy group with the default timing, and a few clients that write steadily.
     pub(crate) fn remove_faults(&mut self) {
         self.calm_down();
-        [self.partitions, self.pauses, self.crashes, self.fills] = [Spells::default(); 4];
-        [self.operator_errors, self.transfers, self.changes, self.client_pauses] = [Spells::default(); 4];
-        (self.first_members, self.small_disks) = (self.members, 0.0);
+        self.partitions = Spells::default();
+        self.pauses = Spells::default();
+        self.crashes = Spells::default();
+        self.fills = Spells::default();
+        self.operator_errors = Spells::default();
+        self.transfers = Spells::default();
+        self.changes = Spells::default();
+        self.client_pauses = Spells::default();
+
+        self.first_members = self.members;
+        self.small_disks = 0.0;
         self.ticks.fill(TICK);
-        (self.election_ticks, self.steps_max, self.appends_in_flight_max) = (10, 256, 256);
-        (self.append_len_max, self.committed_len_max) = (1 << 20, 4 << 20);
-        (self.snapshot_entries, self.snapshot_tail, self.compare_every) = (30, 20, 16);
-        (self.clients, self.lease_clients, self.lock_clients, self.clients_max) = (3, 1, 0, 16_384);
-        (self.think, self.reads) = (0..=60, 0.1);
-        (self.request_timeout, self.tries_max, self.move_on) = (50, 8, 1.0);
+        self.election_ticks = 10;
+        self.steps_max = 256;
+        self.appends_in_flight_max = 256;
+        self.append_len_max = 1 << 20;
+        self.committed_len_max = 4 << 20;
+        self.snapshot_entries = 30;
+        self.snapshot_tail = 20;
+        self.compare_every = 16;
+
+        self.clients = 3;
+        self.lease_clients = 1;
+        self.lock_clients = 0;
+        self.clients_max = 16_384;
+        self.think = 0..=60;
+        self.reads = 0.1;
+        self.request_timeout = 50;
+        self.tries_max = 8;
+        self.move_on = 1.0;
     }
 
     /// The parameters after the end of the faults: a network and disks that work.

@@ -103,7 +103,8 @@ fn operation(done: &Done, all: &[Done]) -> Option<Operation<Register>> {
             reads.filter_map(|read| read.returned).min()?.max(done.called)
         }
     };
-    let (client_id, call_time) = (Some(done.client), done.called);
+    let client_id = Some(done.client);
+    let call_time = done.called;
     Some(Operation { client_id, call_time, return_time, op: done.call, metadata: None })
 }
 
@@ -112,7 +113,8 @@ fn parse(line: &str) -> Result<(u64, Done)> {
     let [key, client, called, returned, what, value] = words.as_slice() else {
         bail!("it has not six words")
     };
-    let (value, returned) = (given(value)?, given(returned)?);
+    let value = given(value)?;
+    let returned = given(returned)?;
     let call = match (*what, value) {
         ("put", Some(value)) => Call::Put(value),
         ("got", value) if returned.is_some() => Call::Got(value),

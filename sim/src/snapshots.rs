@@ -61,6 +61,7 @@ pub(crate) fn without_clients(mut database: Bytes) -> Bytes {
     const REGISTRY_CLIENT: u8 = (4 << 3) | 2;
     const LIBRARY_CLIENT: u8 = (9 << 3) | 2;
     const END: u8 = (7 << 3) | 2;
+
     let mut out = BytesMut::new();
     let mut records = 0_u64;
     while database.remaining() > 4 {

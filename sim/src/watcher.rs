@@ -33,17 +33,20 @@ impl Watcher {
     pub(crate) fn look(&mut self, members: &[Member], environment: &mut Environment) {
         let delay = environment.rng.u64(1..=40);
         environment.schedule(delay, Event::Watcher(self.place));
+
         if environment.rng.u8(0..10) == 0 {
             self.member = environment.rng.u64(1..=environment.plan.members);
             self.life = 0;
         }
         let Some(member) = members.iter().find(|member| member.id == self.member) else { return };
-        let Some(store) =
-            member.store().and_then(Machine::registry).filter(|_| member.paused_until <= environment.now)
-        else {
-            self.life = 0;
-            return;
+        let store = match member.store().and_then(Machine::registry) {
+            Some(store) if member.paused_until <= environment.now => store,
+            _ => {
+                self.life = 0;
+                return;
+            }
         };
+
         if self.life != member.life {
             // A new watch continues at the end of the last one.
             self.life = member.life;
@@ -55,6 +58,7 @@ impl Watcher {
                 self.next = self.next.min(store.revision() + 1);
             }
         }
+
         match store.events_since(self.next, &self.range, EVENTS_MAX) {
             Ok((events, next)) => {
                 self.check(&events, next, environment);
@@ -76,6 +80,7 @@ impl Watcher {
         environment.note(30, [self.member, self.next, next], || {
             format!("watcher {} sees {} events from {} to {next}", self.place, events.len(), self.next)
         });
+
         let mut seen = self.seen;
         for of_revision in events.chunk_by(|one, other| one.revision() == other.revision()) {
             let Some(revision) = of_revision.first().map(dunlin_registry::store::Event::revision) else {
@@ -97,9 +102,11 @@ impl Watcher {
             }
             seen = revision + 1;
         }
+
         // There are no earlier events.
-        let missed = environment.checker.event_from(seen, &self.range).filter(|missed| *missed < next);
-        if let Some(missed) = missed {
+        if let Some(missed) = environment.checker.event_from(seen, &self.range)
+            && missed < next
+        {
             let text = format!("watcher {} goes on from {next} and has not seen {missed}", self.place);
             environment.fail("watches see every event once", text);
         }

@@ -106,6 +106,7 @@ pub fn run_hang(seed: u64, hang: Option<Hang>, bug: Option<Bug>, keep: Keep) -> 
     if let Some(hang) = hang {
         hang.schedule(&mut environment);
     }
+
     let mut world = World::new(environment);
     // A panic of a core ends its member, and is always an error.
     let ran = catch_unwind(AssertUnwindSafe(|| world.work()));
@@ -114,6 +115,7 @@ pub fn run_hang(seed: u64, hang: Option<Hang>, bug: Option<Bug>, keep: Keep) -> 
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         world.environment.fail("no panic", text.unwrap_or_default());
     }
+
     let wrong = world.environment.wrong.take();
     Report {
         seed,
@@ -131,20 +133,23 @@ impl World {
     fn new(mut environment: Environment) -> Self {
         if environment.plan.subject == Subject::Library {
             let plan = &mut environment.plan;
-            (plan.lease_clients, plan.lock_clients, plan.watchers) = (0, 0, 0);
+            plan.lease_clients = 0;
+            plan.lock_clients = 0;
+            plan.watchers = 0;
         }
+
         let plan = environment.plan.clone();
         environment.note(0, [plan.members, plan.length, 0], || format!("{plan:?}"));
         let mut members: Vec<Member> = (1..=plan.members)
             .map(|id| Member::new(id, config_of(id, &plan), Directory::default()))
             .collect();
-        members
-            .iter_mut()
-            .for_each(|member| member.directory.room.is_small = environment.happens(plan.small_disks));
-        members
-            .iter_mut()
-            .filter(|member| !member.config.is_joining)
-            .for_each(|member| member.start(&mut environment));
+        for member in &mut members {
+            member.directory.room.is_small = environment.happens(plan.small_disks);
+        }
+        for member in members.iter_mut().filter(|member| !member.config.is_joining) {
+            member.start(&mut environment);
+        }
+
         let of = [
             (About::Keys, plan.clients),
             (About::Leases, plan.lease_clients),
@@ -156,11 +161,13 @@ impl World {
             let delay = environment.rng.u64(0..=100);
             environment.schedule(delay, Event::Client(client, ClientEvent::Wake));
         }
+
         for watcher in 0..plan.watchers {
             environment.schedule(50, Event::Watcher(watcher));
         }
         let range = |place: usize| if place == 0 { KeyRange::all() } else { KeyRange::prefix("key/1") };
         let watchers = (0..plan.watchers).map(|place| Watcher::new(place, range(place))).collect();
+
         for (spells, fault) in [
             (plan.partitions, Fault::Cut),
             (plan.pauses, Fault::Pause),
@@ -177,6 +184,7 @@ impl World {
             let delay = environment.rng.u64(1..=plan.length / 2);
             environment.schedule(delay, Event::Fault(Fault::Restart(id)));
         }
+
         environment.schedule(plan.length, Event::Calm);
         Self {
             environment,
@@ -218,6 +226,7 @@ impl World {
                     environment.schedule_at(due_at, Event::Member(id, life, event));
                     return;
                 }
+
                 let is_tick = matches!(event, MemberEvent::Tick);
                 member.handle(event, environment);
                 if is_tick && environment.now % HEARTBEAT_PAUSE < TICK {

@@ -94,11 +94,12 @@ impl Writer {
                     if let Some(marked) = self.mark_ahead()? {
                         return Ok(Some(marked));
                     }
-                    return Ok((!was_full).then_some(Written::Full));
+                    return Ok(if was_full { None } else { Some(Written::Full) });
                 }
                 done => done?,
             }
         }
+
         self.is_full = false;
         self.left_over = batch.left_over();
         if let Some(Written::Marked(snapshot)) = &promise {
@@ -109,17 +110,21 @@ impl Writer {
 
     /// Writes the record of a snapshot that waits behind a batch without room, since it allows the log to be truncated.
     fn mark_ahead(&mut self) -> Result<Option<Written>, LogError> {
-        let place = self.jobs.iter().position(|job| matches!(job, WriteJob::Mark(_)));
-        let restores =
-            |job: &WriteJob| matches!(job, WriteJob::Step { persist, .. } if persist.snapshot.is_some());
-        let Some(place) = place.filter(|place| !self.jobs.iter().take(*place).any(restores)) else {
+        let Some(place) = self.jobs.iter().position(|job| matches!(job, WriteJob::Mark(_))) else {
             return Ok(None);
         };
+        let restores =
+            |job: &WriteJob| matches!(job, WriteJob::Step { persist, .. } if persist.snapshot.is_some());
+        if self.jobs.iter().take(place).any(restores) {
+            return Ok(None);
+        }
+
         let Some(WriteJob::Mark(snapshot)) = self.jobs.get(place) else { return Ok(None) };
         let snapshot = snapshot.clone();
         if !self.log.has_entry(snapshot.index, snapshot.term) {
             return Ok(None);
         }
+
         match self.log.append(Batch { snapshot: Some(&snapshot), ..Batch::default() }) {
             Err(error) if error.is_retryable() => return Ok(None),
             done => done?,

@@ -42,6 +42,7 @@ impl Place {
         if self.held_until > 0 && self.is_lost {
             *self = Self::default();
         }
+
         let lease = self.lease;
         let is_renewed = (environment.now - self.renewed_at) * UNIT_MS < self.ttl_ms / 3;
         Next::Execute(match self {

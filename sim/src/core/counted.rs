@@ -17,10 +17,12 @@ impl SimCore {
         if !state.voters_outgoing.is_empty() {
             return 0;
         }
+
         let counts = |member: &&Progress| bug == Bug::LearnersCounted || state.voters.contains(&member.id);
         let mut matched: Vec<u64> =
             self.core.progress().iter().filter(counts).map(|member| member.matched).collect();
         matched.sort_unstable();
+
         let half = matched.len() / 2;
         let majority = matched.len().saturating_sub(1) / 2;
         // All members at this position and before have the entry.

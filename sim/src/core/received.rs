@@ -22,6 +22,7 @@ impl SimCore {
         let look = self.core.look();
         let own_term = self.core.term_of(look.last_index).unwrap_or(0);
         let is_request = message.is(MessageType::Vote) || message.is(MessageType::PreVote);
+
         match bug {
             Bug::SeveralVotes if message.is(MessageType::Vote) => {
                 let is_up_to_date = (message.log_term, message.index) >= (own_term, look.last_index);

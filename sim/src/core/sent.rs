@@ -20,6 +20,7 @@ impl SimCore {
             Some(Bug::OwnEntriesCountedEarly) => (role == Role::Leader, &[]),
             _ => return,
         };
+
         if is_counted {
             self.core.handle_persisted(todo.number);
         }
@@ -34,12 +35,13 @@ impl SimCore {
         if !self.has(Bug::HandoverToLaggard) {
             return None;
         }
-        let (look, to) = (self.core.look(), self.transferee);
+        let look = self.core.look();
+        let to = self.transferee;
         let is_new = self.transfers[1] > 0 && to != 0;
         let lags = |id| self.core.progress().iter().any(|it| it.id == id && it.matched < look.last_index);
         let msg_type = MessageType::TimeoutNow.into();
         let request = Message { msg_type, from: look.leader, to, term: look.term, ..Message::default() };
-        (is_new && lags(to)).then_some(request)
+        if is_new && lags(to) { Some(request) } else { None }
     }
 
     /// Changes a message to the one that a core with the bug would send.

@@ -54,6 +54,7 @@ impl StateMachine for Cells {
                 "the index grows, and the time never goes back"
             );
         }
+
         let written = match write {
             Write::Put { key, value } => Written::Put { was_there: self.put(key, value) },
             Write::Delete { key } => {
@@ -123,10 +124,12 @@ pub(super) fn apply(
         Effect::Change(change) => return Ok(AppliedEntry::Change(change)),
         Effect::Command(outcome) => outcome,
     };
+
     let envelope = Envelope::decode(entry.data.clone()).expect("it was decoded a moment ago");
     let Envelope { client, sequence, request, .. } = envelope;
     // The member only asks whether a client sent the command, or the group did.
-    let operation = (client != 0 || envelope.command.is_some()).then(|| Operation::Txn(Txn::default()));
+    let has_operation = client != 0 || envelope.command.is_some();
+    let operation = if has_operation { Some(Operation::Txn(Txn::default())) } else { None };
     let outcome = match outcome {
         Outcome::Output((written, revision)) => Ok(Answered { revision, answer: Some(answer_of(&written)) }),
         Outcome::NoOutput => Ok(Answered::default()),

@@ -96,11 +96,14 @@ impl Member {
         if environment.has(Bug::DirectoryNotChecked) {
             return Ok(false);
         }
+
         let (config, voter) = self.config.of_cluster();
         check_configuration(&config, &voter)?;
-        let Some(identity) = self.directory.identity.as_ref().filter(|_| self.directory.has_log()) else {
+        let Some(identity) = &self.directory.identity else { return Ok(false) };
+        if !self.directory.has_log() {
             return Ok(false);
-        };
+        }
+
         let record =
             NodeRecord { urls: member_of(self.config.id, self.config.address).urls, ..NodeRecord::default() };
         let settings = settings_of(&config, &voter, &record);
@@ -111,6 +114,7 @@ impl Member {
             // The file may be older than the log.
             verdict = settings.check(&Known::from_log(&found));
         }
+
         match verdict {
             Verdict::Same => Ok(false),
             Verdict::Moved => Ok(true),
@@ -125,7 +129,7 @@ impl Member {
 
     /// Its record with its present address, if that has changed.
     pub(super) fn moved(&self) -> Option<store::Member> {
-        self.has_moved.then(|| member_of(self.config.id, self.config.address))
+        if self.has_moved { Some(member_of(self.config.id, self.config.address)) } else { None }
     }
 
     /// The start is refused.
@@ -152,12 +156,14 @@ impl Member {
     /// Responds to a voter with an empty directory.
     pub(crate) fn status(&self) -> Option<Report> {
         if self.waiting.is_some() {
-            let (id, members) = (self.id, self.config.members());
+            let id = self.id;
+            let members = self.config.members();
             return Some(Report { id, members, cluster: 1, is_waiting: true, ..Report::default() });
         }
+
         let running = self.running.as_ref()?;
-        let (look, Claim { group, mut directories }) =
-            (running.driver.status(), running.store.roster().known_identities());
+        let look = running.driver.status();
+        let Claim { group, mut directories } = running.store.roster().known_identities();
         for found in &running.unconfirmed {
             match directories.iter_mut().find(|directory| directory.member == found.member) {
                 Some(directory) if directory.token == 0 => directory.token = found.token,
@@ -165,6 +171,7 @@ impl Member {
                 None => directories.push(*found),
             }
         }
+
         Some(Report {
             id: self.id,
             leader: look.leader,
@@ -206,12 +213,14 @@ impl Member {
         let Some(waiting) = &mut self.waiting else { return };
         waiting.answers.extend(answers);
         if environment.has(Bug::ClaimNotChecked) {
-            waiting.answers.values_mut().for_each(|status| {
+            for status in waiting.answers.values_mut() {
                 status.directories.clear();
                 status.received_from.clear();
-            });
+            }
         }
-        let (voters, is_joining) = (self.config.members(), self.config.is_joining);
+
+        let voters = self.config.members();
+        let is_joining = self.config.is_joining;
         let me = Newcomer { id: self.config.id, voters: &voters, is_joining, compares_urls: true };
         let has_waited = environment.now >= waiting.since + ANSWER_TIME;
         match decide(me, &waiting.answers, has_waited) {
@@ -219,8 +228,8 @@ impl Member {
             Decision::Join(joined) => self.begin(Origin::Joined, joined.group, environment),
             Decision::Refuse(refusal) => self.refuse(refusal.into(), environment),
             decision => {
-                if decision == Decision::AskToJoin && !std::mem::replace(&mut waiting.has_asked_to_join, true)
-                {
+                if decision == Decision::AskToJoin && !waiting.has_asked_to_join {
+                    waiting.has_asked_to_join = true;
                     environment.schedule(0, Event::Fault(Fault::Join(self.id)));
                 }
                 environment.schedule(ASK_PAUSE, Event::AskVoters(self.place, self.life));
@@ -268,12 +277,18 @@ impl Running {
             self.driver.handle_forgotten(request);
             self.recording.claim = None;
         }
+
         let Some(known) = self.store.roster().member(id) else { return };
-        let moved = self.recording.moved.clone().filter(|moved| moved.urls != known.urls);
+        let moved = match &self.recording.moved {
+            Some(moved) if moved.urls != known.urls => Some(moved.clone()),
+            _ => None,
+        };
         let gaps = self.store.roster().identity_gaps();
         match self.recording.recorder.next(&self.store.roster().known_identities(), gaps) {
             Next::Nothing => {
-                if let Some(moved) = moved.filter(|_| environment.now >= self.recording.asked_at + timeout) {
+                if let Some(moved) = moved
+                    && environment.now >= self.recording.asked_at + timeout
+                {
                     self.recording.asked_at = environment.now;
                     self.tell_address(&moved, environment);
                 }
@@ -284,8 +299,8 @@ impl Running {
                 let data: Bytes = claim.to_entry(request);
                 let proposal = Proposal { entry_type: EntryType::Normal, data, is_repeatable: true };
                 if self.driver.handle_proposal(request, proposal).is_ok() {
-                    (self.recording.claim, self.recording.asked_at) =
-                        (Some((request, gaps)), environment.now);
+                    self.recording.claim = Some((request, gaps));
+                    self.recording.asked_at = environment.now;
                 }
             }
         }

@@ -35,7 +35,8 @@ impl Contact {
     pub(super) fn tick(&mut self, me: u64, leadership: Option<Leadership>, election_ticks: u64) -> bool {
         self.now += 1;
         if self.leadership != leadership {
-            (self.leadership, self.since) = (leadership, self.now);
+            self.leadership = leadership;
+            self.since = self.now;
         }
         let Some(Leadership { configuration, .. }) = &self.leadership else { return true };
         let time_max = 2 * election_ticks + 1;

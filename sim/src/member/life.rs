@@ -29,7 +29,8 @@ impl Member {
     /// Starts the member with its configuration and its directory.
     pub(crate) fn start(&mut self, environment: &mut Environment) {
         self.life += 1;
-        (self.waiting, self.refused) = (None, None);
+        self.waiting = None;
+        self.refused = None;
         match self.check_directory(environment) {
             Err(refusal) => self.refuse(refusal, environment),
             Ok(has_moved) if self.directory.has_log() => {
@@ -48,6 +49,7 @@ impl Member {
         // Removes the files of incomplete snapshots.
         self.directory.room.has_remains = false;
         self.directory.room.limit(&self.directory.disk);
+
         match self.recover(environment) {
             Err(Unstartable::Full) => {
                 environment.note(17, [self.id, 0, 0], || format!("{} has no room to start", self.id));
@@ -55,7 +57,8 @@ impl Member {
             }
             Ok(mut running) => {
                 running.set_time(self.id, environment);
-                let (applied, last_index) = (running.store.applied(), running.view.1);
+                let applied = running.store.applied();
+                let last_index = running.view.1;
                 environment.note(7, [self.id, applied, last_index], || {
                     format!("{} starts: applied {applied}, last {last_index}", self.id)
                 });
@@ -67,6 +70,7 @@ impl Member {
                     );
                     environment.fail("every entry once", text);
                 }
+
                 self.directory.snapshots.remove_after(applied);
                 self.running = Some(running);
                 let first_tick = environment.rng.u64(1..=crate::plan::TICK);
@@ -90,17 +94,21 @@ impl Member {
         let (mut log, found) = Log::open(disk, identity, config)?;
         let mut recovered =
             Recovered { hard_state: found.hard_state, snapshot: found.snapshot, entries: found.entries };
+
         if recovered.is_empty() && own.origin == Origin::NewGroup {
             recovered = self.config.new_group(&own);
             let hard_state = Some(recovered.hard_state);
             log.append(Batch { entries: &recovered.entries, hard_state, ..Batch::default() })?;
         }
+
         let snapshot = recovered.snapshot.clone();
         let store = self.load(snapshot.index, environment)?;
         let last_index = recovered.entries.last().map_or(snapshot.index, |entry| entry.index);
         let found = FoundLog { committed: recovered.hard_state.commit, last_index };
         let unconfirmed = unconfirmed(&recovered);
-        let (term, plan) = (recovered.hard_state.term, &environment.plan);
+        let term = recovered.hard_state.term;
+        let plan = &environment.plan;
+
         let config = CoreConfig {
             election_ticks: plan.election_ticks,
             // More than the default: elections collide less often, and errors without a leader have more time to appear.
@@ -112,12 +120,14 @@ impl Member {
         };
         let core =
             MemberCore::new(config, recovered).map_err(|error| Unstartable::Broken(format!("{error:?}")))?;
+
         let known = store.roster().members().map(|member| MemberId(member.id)).collect();
         let begin = || (1..=environment.plan.members).map(MemberId).collect();
         let known = if store.roster().members().next().is_none() { begin() } else { known };
         let core = SimCore::new(core, environment.bug);
         let early = core.early();
         let driver = Driver::new(core, &snapshot, environment.rng.u64(..));
+
         Ok(Running {
             driver,
             imaged: store.applied(),
@@ -180,6 +190,7 @@ impl Member {
         environment.note(8, [self.id, u64::from(is_process), 0], || {
             format!("{} crashes, its process alone: {is_process}", self.id)
         });
+
         if running.writer.is_writing() {
             // A write in progress is done in part.
             self.directory.disk.fail_all_after(environment.rng.u64(0..=4));

@@ -21,6 +21,7 @@ impl Member {
         };
         running.connections.insert(envelope.from, envelope.place);
         running.received_from.insert(envelope.from);
+
         let me = MemberId(self.id);
         // Each request contains the sender's address, so an unknown member becomes known soon.
         let joining = (1..=environment.plan.members).map(MemberId).collect();
@@ -36,6 +37,7 @@ impl Member {
             last_index: running.view.1,
         };
         let admission = admit(&view, &mut envelope.message);
+
         if let Some(database) = envelope.database.clone() {
             // The transport writes the database before it delivers the message.
             let is_written = self.directory.room.fits_received();
@@ -47,6 +49,7 @@ impl Member {
                 return;
             }
         }
+
         match admission {
             Ok(Admission::Deliver) => {
                 if let Some(running) = &mut self.running {
@@ -103,8 +106,12 @@ impl Member {
         for message in messages {
             environment.note(5, [self.id, message.to, message.index], || {
                 let kind = message.msg_type().map_or_else(|_| "?".to_owned(), |kind| format!("{kind:?}"));
-                let (to, term, index, commit) = (message.to, message.term, message.index, message.commit);
-                let (entries, reject) = (message.entries.len(), message.reject);
+                let to = message.to;
+                let term = message.term;
+                let index = message.index;
+                let commit = message.commit;
+                let entries = message.entries.len();
+                let reject = message.reject;
                 format!("{} -> {to} {kind} term {term} index {index} commit {commit} entries {entries} reject {reject}", self.id)
             });
             environment.send(self.envelope(message, None));
@@ -133,7 +140,8 @@ impl Member {
 impl Running {
     /// The task handles a message.
     fn hear(&mut self, me: u64, message: Message, environment: &mut Environment) {
-        let (from, voters) = (message.from, self.driver.conf_state().voters);
+        let from = message.from;
+        let voters = self.driver.conf_state().voters;
         self.contact.receive(from);
         let check = |change: &ConfChangeV2| check_change(self.store.roster(), &voters, change);
         if let Err(error) = self.driver.handle_message(message, check) {

@@ -49,6 +49,7 @@ impl Member {
             }
             Ask::Read(range) => (Some(range), running.driver.handle_read(request).is_ok()),
         };
+
         if taken {
             running.waiting.insert(request, Waiter { client, range });
         } else {
@@ -77,6 +78,7 @@ impl Running {
             _ if steps.iter().all(|(_, id)| is_known(*id)) => joint_change(steps),
             _ => return,
         };
+
         let checked = check_change(self.store.roster(), &self.driver.conf_state().voters, &change);
         let taken = checked.is_ok() && self.driver.handle_change(request, (&change, proposal)).is_ok();
         if taken {

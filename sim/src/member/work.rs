@@ -19,7 +19,8 @@ const FULL_PAUSE: Time = 20;
 impl Member {
     /// Begins the next write of the log.
     pub(super) fn begin_write(&mut self, environment: &mut Environment) {
-        let (id, life) = (self.place, self.life);
+        let id = self.place;
+        let life = self.life;
         let Some(running) = &mut self.running else { return };
         let Some(must_sync) = running.writer.begin() else { return };
         let write = environment.plan.write.clone();
@@ -36,7 +37,8 @@ impl Member {
     }
 
     pub(super) fn end_write(&mut self, environment: &mut Environment) {
-        let (id, life) = (self.place, self.life);
+        let id = self.place;
+        let life = self.life;
         let Some(running) = &mut self.running else { return };
         match running.writer.end() {
             Ok(Some(Written::Persisted(_) | Written::Marked(_)))
@@ -68,8 +70,11 @@ impl Member {
                 while running.unwritten.front().is_some_and(|(waiting, ..)| *waiting <= number) {
                     let Some((_, after, snapshot)) = running.unwritten.pop_front() else { break };
                     messages.extend(after);
-                    running.applies.extend(snapshot.map(Apply::Install));
+                    if let Some(snapshot) = snapshot {
+                        running.applies.push_back(Apply::Install(snapshot));
+                    }
                 }
+
                 self.send(messages, environment);
                 // The worst moment: others know about this write, and nothing was written after it.
                 self.is_doomed |= environment.happens(environment.plan.crash_after_write);
@@ -96,7 +101,8 @@ impl Member {
     }
 
     pub(super) fn end_apply(&mut self, environment: &mut Environment) {
-        let (id, life) = (self.place, self.life);
+        let id = self.place;
+        let life = self.life;
         let Some(running) = &mut self.running else { return };
         running.is_applying = false;
         let Some(job) = running.applies.pop_front() else { return };
@@ -118,6 +124,7 @@ impl Member {
                 Applied::Installed(snapshot)
             }
         };
+
         let Some(running) = &mut self.running else { return };
         running.tell_applied(id, life, applied, environment);
         if running.store.applied().saturating_sub(running.imaged) >= environment.plan.snapshot_entries {
@@ -189,6 +196,7 @@ impl Member {
         if environment.has(Bug::SnapshotOfOtherIndex) {
             index = running.driver.applied();
         }
+
         if self.directory.room.fits_own() {
             self.directory.snapshots.insert(index, database);
         } else {
@@ -196,6 +204,7 @@ impl Member {
             index = 0;
             self.leave_remains(false, environment);
         }
+
         let Some(running) = &mut self.running else { return };
         if environment.has(Bug::SnapshotRemovedEarly) {
             self.directory.snapshots.keep_newest();
@@ -204,6 +213,7 @@ impl Member {
         environment.note(10, [self.id, index, u64::from(snapshot.is_some())], || {
             format!("{} has written its snapshot of {index}: {snapshot:?}", self.id)
         });
+
         running.is_imaging = snapshot.is_some();
         if let Some(snapshot) = snapshot {
             running.writer.push(WriteJob::Mark(snapshot));
@@ -241,8 +251,10 @@ impl Running {
                 environment.fail("every entry once", text);
                 return changes;
             }
+
             self.apply_entry(id, entry, &mut changes, environment);
-            let (index, revision) = (self.store.applied(), self.store.revision());
+            let index = self.store.applied();
+            let revision = self.store.revision();
             environment
                 .note(11, [id, index, revision], || format!("{id} applied {index}, revision {revision}"));
             if revision < before.1 {
@@ -270,12 +282,14 @@ impl Running {
                 return;
             }
         };
+
         let command = match &applied {
             AppliedEntry::Command(command, outcome) => Some((command, outcome)),
             AppliedEntry::Nothing | AppliedEntry::Change(_) => None,
         };
         let found = environment.checker.see_applied(id, environment.now, &self.store, command);
         environment.check(found);
+
         match applied {
             AppliedEntry::Nothing => {}
             AppliedEntry::Change(change) => changes.push(change),

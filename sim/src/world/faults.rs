@@ -34,7 +34,9 @@ impl World {
         match fault {
             Fault::Restart(id) => {
                 let member = self.members.iter_mut().find(|member| member.place == id && member.is_down());
-                member.into_iter().for_each(|member| member.start(&mut self.environment));
+                if let Some(member) = member {
+                    member.start(&mut self.environment);
+                }
             }
             Fault::Join(id) => self.join(id),
             _ if self.environment.is_calm => {}
@@ -55,8 +57,9 @@ impl World {
                 }
             }
             Fault::Free(place) => {
-                let member = self.members.iter_mut().find(|member| member.place == place);
-                member.into_iter().for_each(|member| member.fill(None, &mut self.environment));
+                if let Some(member) = self.members.iter_mut().find(|member| member.place == place) {
+                    member.fill(None, &mut self.environment);
+                }
             }
             Fault::Hang(hang) => self.begin_hang(hang),
             Fault::CheckHang(hang, elections) => self.check_hang(hang, elections),
@@ -80,7 +83,9 @@ impl World {
     fn strike(&mut self, place: usize, fault: Fault) {
         let environment = &mut self.environment;
         let Some(member) = self.members.get_mut(place) else { return };
-        let (id, place) = (member.id, member.place);
+        let id = member.id;
+        let place = member.place;
+
         let spells = match fault {
             Fault::Pause => {
                 let lasts = environment.rng.u64(1..=environment.plan.pauses.len_max);
@@ -109,6 +114,7 @@ impl World {
                 self.environment.plan.changes
             }
         };
+
         schedule_next(spells, fault, &mut self.environment);
     }
 
@@ -133,7 +139,9 @@ impl World {
         } else {
             vec![(ConfChangeType::AddLearnerNode, id)]
         };
-        let any = environment.rng.bool().then(|| environment.rng.usize(0..self.members.len()));
+
+        let any =
+            if environment.rng.bool() { Some(environment.rng.usize(0..self.members.len())) } else { None };
         let members = self.members.iter().enumerate();
         let is_asked =
             |(place, member): &(usize, &Member)| any.map_or_else(|| member.leads(), |any| *place == any);

@@ -31,6 +31,7 @@ impl World {
         let applied: u64 = self.members.iter().filter_map(Member::store).map(Machine::applied).sum();
         let gets_on = applied > std::mem::replace(&mut self.applied_at_check, applied);
         self.checks_without_progress = if gets_on { 0 } else { self.checks_without_progress + 1 };
+
         // Leases expire some checks after the last entry.
         let may_wait = self.postponed < AGAIN_MAX && self.checks_without_progress < STILL_MAX;
         let has_small_disks = self.members.iter().any(|member| member.directory.room.is_small);
@@ -41,21 +42,25 @@ impl World {
             self.environment.schedule(5 * TICK, Event::FinalCheck);
             return;
         }
+
         let environment = &mut self.environment;
         if !is_served {
             environment.fail("progress", "no command is done after the faults");
         } else if has_small_disks {
             // The group must work without another snapshot, but a member that is behind may need one.
             self.members.iter_mut().for_each(|member| member.directory.room.is_small = false);
-            (self.postponed, self.checks_without_progress) = (0, 0);
+            self.postponed = 0;
+            self.checks_without_progress = 0;
             environment.schedule(5 * TICK, Event::FinalCheck);
             return;
         }
+
         self.is_over = true;
         let leaders = self.members.iter().filter(|member| member.leads()).count();
         if leaders != 1 {
             environment.fail("progress", format!("{leaders} members lead"));
         }
+
         let stores: Vec<_> = self.members.iter().filter_map(Member::store).collect();
         let looks: Vec<_> = stores.iter().map(|store| (store.applied(), store.checksum())).collect();
         if looks.iter().any(|look| Some(look) != looks.first()) {
@@ -70,14 +75,15 @@ impl World {
         if leases > 0 {
             environment.fail("leases end", format!("{leases} abandoned leases still exist"));
         }
+
         self.clients.iter_mut().for_each(Client::close);
         // An operation without a response that no member has applied was not done.
         let checked = |(call, number): &(Call, (u64, u64))| {
-            let done_at = call.returned.is_none().then(|| self.environment.checker.done_at(*number));
-            match done_at {
-                None => Some(*call),
-                Some(done_at) => Some(Call { done_at: Some(done_at?), ..*call }),
+            if call.returned.is_some() {
+                return Some(*call);
             }
+            let done_at = self.environment.checker.done_at(*number)?;
+            Some(Call { done_at: Some(done_at), ..*call })
         };
         let checked: Vec<Call> =
             self.clients.iter().flat_map(|client| &client.calls).filter_map(checked).collect();

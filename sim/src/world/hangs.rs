@@ -48,7 +48,7 @@ impl Hang {
         let mut rng = Rng::with_seed(!seed);
         let disks = rng.choice([Disks::Leader, Disks::Follower, Disks::All])?;
         let hang = Self { is_only_fault: seed % 32 == 31, ..Self::new(disks, rng.u64(500..=30_000)) };
-        (seed % 32 >= 24).then_some(hang)
+        if seed % 32 >= 24 { Some(hang) } else { None }
     }
 
     /// Adds the hang to a run that hasn't started yet.
@@ -92,10 +92,12 @@ impl World {
         if environment.now > since + RESUMES_WITHIN {
             environment.fail("writes resume", format!("no command was applied since {since}: {hang:?}"));
         }
+
         if environment.now + TICK < environment.plan.length {
             environment.schedule(TICK, Event::Fault(Fault::CheckHang(hang, elections_before)));
             return;
         }
+
         let expected = match hang.disks {
             Disks::Leader if hang.len >= RESUMES_WITHIN => 1..=1,
             Disks::Leader if hang.len > TOLERATED => 0..=1,

@@ -50,15 +50,20 @@ impl World {
         if self.correction.is_some() || self.environment.plan.first_members == 1 {
             return;
         }
+
         let place = self.environment.rng.usize(0..self.members.len());
         let kind = self.environment.rng.u8(0..6);
         let next = self.environment.rng.u64(FIRST_OTHER..2 * FIRST_OTHER);
-        let (members, is_known) = (self.members.len(), self.is_known(place));
+        let members = self.members.len();
+        let is_known = self.is_known(place);
         let has_log =
             |place| self.members.get(place).is_some_and(|member: &Member| member.directory.has_log());
         let have_logs = has_log(place) && has_log((place + 1) % members);
+
         let Some(member) = self.members.get_mut(place) else { return };
-        let (place, life, config) = (member.place, member.life, member.config.clone());
+        let place = member.place;
+        let life = member.life;
+        let config = member.config.clone();
         let what = match kind {
             0 | 1 if !is_known => return,
             // Voters that were started with empty directories keep them.
@@ -94,9 +99,11 @@ impl World {
                 Undo::Config(config)
             }
         };
+
         self.environment.note(42, [place, u64::from(kind), 0], || {
             format!("an error of an operator with {place}: {}", what.text())
         });
+
         let started = if matches!(what, Undo::Copy) { next } else { place };
         let delay = self.environment.rng.u64(1..=20);
         self.environment.schedule(delay, Event::Fault(Fault::Restart(started)));
@@ -159,6 +166,7 @@ impl World {
         let has_moved = self.members.iter().any(|member| member.place == place && has_moved(member));
         self.environment
             .note(43, [place, u64::from(runs), 0], || format!("the error with {place} is corrected"));
+
         let mut started = vec![place];
         match what {
             Undo::Exchange(other) => {
@@ -189,6 +197,7 @@ impl World {
             }
             Undo::Config(config) => self.with(place, |member, _| member.config = config),
         }
+
         for place in started {
             self.with(place, |member, environment| {
                 member.crash(environment);
@@ -207,7 +216,9 @@ impl World {
     pub(super) fn ask_voters(&mut self, place: u64, life: u64) {
         let asks = |member: &&Member| member.place == place && member.life == life;
         let Some(asking) = self.members.iter().find(asks) else { return };
-        let (id, asked) = (asking.id, asking.asked());
+        let id = asking.id;
+        let asked = asking.asked();
+
         let has_lost = |correction: &Correction| {
             correction.place == place && matches!(correction.what, Undo::Directory(_))
         };
@@ -217,6 +228,7 @@ impl World {
             self.correct();
             return;
         }
+
         let environment = &mut self.environment;
         let mut answers = Vec::new();
         for other in self.members.iter().filter(|other| other.place != place && asked.contains(&other.id)) {

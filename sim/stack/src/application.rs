@@ -198,7 +198,8 @@ impl Surroundings {
 
 /// The application of the node with this index.
 pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, plain }: &Surroundings) -> App {
-    let (role, store) = (plan.nodes[node], &store.of(node));
+    let role = plan.nodes[node];
+    let store = &store.of(node);
     let auth = tokens::auth();
     let validate = move |session: Session, handshake: HandshakeRequest| {
         let auth = auth.clone();
@@ -210,9 +211,10 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, pl
             if is_guest { Ok(Admitted::new()) } else { auth.admit(&session, &handshake).await }
         }
     };
+
     let mut app = App::new().balance(plan.is_balanced).validate(validate).configure(|gate| {
         // Every in-process node counts as a gate, so with this a backend would be offered sessions.
-        gate.resume = role.is_gate.then(|| Resume::default().grace(GRACE));
+        gate.resume = if role.is_gate { Some(Resume::default().grace(GRACE)) } else { None };
         gate.drain_window = plan.drain_window;
         if plan.trouble.is_some() {
             // A witness opens a room each second.
@@ -224,6 +226,7 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, pl
         LoginRule::NewestWins => app.logins(Logins::newest_wins()),
         LoginRule::Strict => app.logins(Logins::newest_wins().strict()),
     };
+
     if role.is_backend {
         app = rooms::add_to(staging::add_to(app), plan)
             .service(feed::Feed)
@@ -238,6 +241,7 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, pl
     if role.is_backend && plan.has_bouts {
         app = bout::add_to(app);
     }
+
     if plan.trouble.is_some() {
         app = if role.is_backend { probed::add_to(app, load) } else { app }.layer(MeterLayer::new(role.name));
     }
@@ -250,6 +254,7 @@ pub(crate) fn app(plan: &Plan, node: usize, Surroundings { store, load, bans, pl
     if role.is_gate && plan.has_kiosk {
         app = Sse::new("/events").add_to(app);
     }
+
     if role.is_gate && role.is_backend {
         app = app.route("Account.show", |session: Session| async move {
             let subject =

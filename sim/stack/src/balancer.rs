@@ -88,6 +88,7 @@ impl Uplink {
         if Instant::now() < state.online_at {
             return Err(io::ErrorKind::NetworkUnreachable.into());
         }
+
         let mut gate = self
             .balancer
             .next()
@@ -96,6 +97,7 @@ impl Uplink {
         let (near, mut far) = duplex(64 * 1024);
         let (lose, lost) = oneshot::channel();
         state.connections.push(lose);
+
         let user = self.user;
         tokio::spawn(async move {
             let loss: Loss = tokio::select! {
@@ -134,13 +136,16 @@ async fn forward(
     client: &mut DuplexStream,
     gate: impl AsyncRead + AsyncWrite,
 ) -> io::Result<()> {
-    let ((mut from_client, mut to_client), (mut from_gate, mut to_gate)) = (split(client), split(gate));
+    let (mut from_client, mut to_client) = split(client);
+    let (mut from_gate, mut to_gate) = split(gate);
     let up = async {
         copy(&mut from_client, &mut to_gate).await?;
         to_gate.shutdown().await
     };
+
     let down = async {
-        let (mut scanner, mut bytes) = (Scanner::default(), Vec::with_capacity(8 * 1024));
+        let mut scanner = Scanner::default();
+        let mut bytes = Vec::with_capacity(8 * 1024);
         while from_gate.read_buf(&mut bytes).await? > 0 {
             for owner in scanner.scan(&bytes) {
                 trace::observe(match user {

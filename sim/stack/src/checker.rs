@@ -129,6 +129,7 @@ impl Checker {
             .iter()
             .enumerate()
             .flat_map(|(user, habits)| habits.rooms.iter().map(move |room| (user, *room)));
+
         Self {
             scenario: plan.scenario,
             has_logins: plan.logins != LoginRule::Any,
@@ -443,6 +444,7 @@ impl Checker {
     ) -> Result<(), String> {
         self.totals.pushes += 1;
         ensure!(snapshot.is_intact, "a value of {room:?} has changed when it was stored or moved");
+
         if let Cause::Call(call) = snapshot.cause {
             self.handle_effect(call, snapshot)?;
             let is_own = self.calls.get(&call).is_some_and(|call| call.user == user && call.is_by_member);
@@ -456,10 +458,13 @@ impl Checker {
         if snapshot.cause == Cause::Entered && self.phase == Phase::Return && room.kind.is_stored {
             self.rooms.entry(room).or_default().check_reopened(room, snapshot)?;
         }
-        let (has_faults, is_after_faults) = (self.scenario == Scenario::Faults, now > self.recovery_at);
+
+        let has_faults = self.scenario == Scenario::Faults;
+        let is_after_faults = now > self.recovery_at;
         if !room.kind.is_room && self.is_of_earlier_feed(user, snapshot) {
             return Ok(());
         }
+
         let view = self.view(user, room)?;
         view.has_recovered |= snapshot.cause == Cause::Timer && is_after_faults;
         if snapshot.cause == Cause::Entered {
@@ -484,6 +489,7 @@ impl Checker {
                 snapshot.count
             );
         }
+
         view.latest = Some(snapshot.clone());
         Ok(())
     }
@@ -509,8 +515,12 @@ impl Checker {
     fn handle_answer(&mut self, id: u64, answer: Result<&Receipt, &String>) -> Result<(), String> {
         let call = self.calls.get_mut(&id).ok_or_else(|| format!("call {id} was never made"))?;
         call.is_pending = false;
-        let (user, room, known) = (call.user, call.room, call.known.take());
-        let (is_by_member, is_after_faults) = (call.is_by_member, call.at >= self.recovery_at);
+        let user = call.user;
+        let room = call.room;
+        let known = call.known.take();
+        let is_by_member = call.is_by_member;
+        let is_after_faults = call.at >= self.recovery_at;
+
         let Receipt { snapshot, uid: caller } = match answer {
             Ok(receipt) => receipt,
             Err(error) => {
@@ -519,6 +529,7 @@ impl Checker {
                 return Ok(());
             }
         };
+
         self.totals.answers += 1;
         self.handle_effect(id, snapshot)?;
         // With `to`, a session can call a room of which it is no member.
@@ -527,6 +538,7 @@ impl Checker {
             let has_seat = snapshot.players.contains(&uid(user));
             ensure!(has_seat || !self.has_logins, "is a member of {room:?} without a seat");
         }
+
         self.rooms.entry(room).or_default().handle_answer(room, self.scenario, known, snapshot)?;
         let view = self.view(user, room)?;
         if is_after_faults && is_by_member {

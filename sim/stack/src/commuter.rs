@@ -51,9 +51,11 @@ pub(crate) async fn run(
         record(event);
     });
     let calling = async {
-        let (mut number, mut action) = (1, Action::LogIn);
+        let mut number = 1;
+        let mut action = Action::LogIn;
         while *phase.borrow() == Phase::Faults {
-            let (handled, loss_after) = (notices.load(Ordering::Relaxed), ms(&mut rng, 0..10));
+            let handled = notices.load(Ordering::Relaxed);
+            let loss_after = ms(&mut rng, 0..10);
             let loss = async {
                 if number % 8 == 0 {
                     sleep(loss_after).await;

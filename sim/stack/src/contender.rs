@@ -38,6 +38,7 @@ pub(crate) async fn run(
     phase.wait_for(|phase| *phase != Phase::Away).await.ok();
     let is_over = |phase: &Phase| !matches!(phase, Phase::Arrival | Phase::Faults | Phase::Recovery);
     let current = phase.clone();
+
     while !is_over(&current.borrow()) {
         if let Ok(client) = connect(user, &balancer).await {
             let playing = async { while play(user, is_exclusive, &client, &mut rng, &current).await {} };
@@ -79,7 +80,9 @@ async fn play(
 
     report(InQueue::Entering);
     let queue = client.sync::<View>("Ranked.wait", "duel").starts_over();
-    let (mut queue, mut room, mut has_come) = (if is_exclusive { queue.tied() } else { queue }, None, false);
+    let mut queue = if is_exclusive { queue.tied() } else { queue };
+    let mut room = None;
+    let mut has_come = false;
     while queue.end().is_none() {
         let Ok(View { status }) = queue.changed().await else {
             sleep(Duration::from_millis(100)).await;
@@ -90,7 +93,10 @@ async fn play(
         report(InQueue::Status(status));
         let has_faults = *phase.borrow() == Phase::Faults;
         let stays_away = has_faults && rng.u8(..8) == 0;
-        if let Some(key) = room.clone().filter(|_| is_found && !stays_away) {
+        if is_found
+            && !stays_away
+            && let Some(key) = room.clone()
+        {
             if is_exclusive && has_faults && rng.u8(..4) == 0 {
                 report(InQueue::Declining(key));
                 return true;

@@ -35,6 +35,6 @@ fn call_rooms(world: &mut World<'_>, caller: usize, time_max: Duration) -> Resul
         }
     })));
     world.run_until(time_max, |_| {
-        calls.is_finished().then_some(()).ok_or("a saved room does not serve".into())
+        if calls.is_finished() { Ok(()) } else { Err("a saved room does not serve".into()) }
     })
 }

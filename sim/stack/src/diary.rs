@@ -34,7 +34,8 @@ pub(crate) async fn run(client: &Client, uid: &str) -> Option<()> {
     // The application sends a passing event, and then erases the items.
     let left: usize = client.request("Desk.burn", &uid).await.ok()?;
     report(AtKiosk::DiaryErased { left });
-    let (mut erased, mut is_passed) = (0, false);
+    let mut erased = 0;
+    let mut is_passed = false;
     while erased < PAGES {
         match timeout(STEP_TIME, diary.next_event()).await.ok()?.ok()? {
             SubscriptionEvent::Passing(_) => is_passed = true,

@@ -44,19 +44,22 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
     phase.wait_for(|phase| *phase != Phase::Away).await.ok();
     let is_over = |phase: &Phase| !matches!(phase, Phase::Arrival | Phase::Faults | Phase::Recovery);
     let mut count = 0_u32;
+
     while !is_over(&phase.borrow()) {
         let (one, other) = tokio::join!(connect(FIGHTERS[0], &balancer), connect(FIGHTERS[1], &balancer));
-        let (one, other) = (one.ok(), other.ok());
+        let one = one.ok();
+        let other = other.ok();
         if let (Some(one), Some(other)) = (&one, &other) {
             // Only at the start, because the run has to wait for its end.
             let is_first = count == 0 && *phase.borrow() != Phase::Recovery;
-            let long_round = (is_first && rng.bool()).then(|| ms(&mut rng, LONG_ROUND_MS));
+            let long_round = if is_first && rng.bool() { Some(ms(&mut rng, LONG_ROUND_MS)) } else { None };
             let unattended = async {
                 if let Some(length) = long_round {
                     start(other, &Begin { key: "bout-0".to_owned(), length, fails_once: false }).await;
                 }
                 pending::<()>().await;
             };
+
             let playing = async {
                 while !is_closed(one) && !is_closed(other) {
                     // A `begin` that has failed may still open its room, so no key is used twice.
@@ -72,6 +75,7 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
                 () = playing => {}
             }
         }
+
         for client in [one, other].into_iter().flatten() {
             client.close().await;
         }
@@ -91,7 +95,8 @@ async fn start(client: &Client, begin: &Begin) -> bool {
 }
 
 async fn hold_bout(key: &str, clients: [&Client; 2], rng: &mut Rng) {
-    let (is_abandoned, length) = (rng.u8(..4) == 0, ms(rng, 3_000..10_000));
+    let is_abandoned = rng.u8(..4) == 0;
+    let length = ms(rng, 3_000..10_000);
     let begin = Begin { key: key.to_owned(), length, fails_once: rng.u8(..5) == 0 };
     if !start(clients[0], &begin).await {
         return;
@@ -104,7 +109,8 @@ async fn hold_bout(key: &str, clients: [&Client; 2], rng: &mut Rng) {
         };
         fight(FIGHTERS[index], clients[index], &begin, leaves, length.mul_f64(rng.f64()))
     };
-    let (one, other) = (fighter(0), fighter(1));
+    let one = fighter(0);
+    let other = fighter(1);
     tokio::join!(one, other);
 }
 
@@ -122,12 +128,14 @@ async fn fight(user: usize, client: &Client, begin: &Begin, leaves: Leaves, scor
         }
         pending::<()>().await;
     };
+
     let abandoning = async {
         match leaves {
             Leaves::After(time) => sleep(time).await,
             Leaves::AtTheEnd | Leaves::WhenInterrupted => pending::<()>().await,
         }
     };
+
     tokio::select! {
         biased;
         () = follow(key, &mut bout, leaves) => {}
@@ -150,7 +158,9 @@ async fn follow(key: &str, bout: &mut Synced<View>, leaves: Leaves) {
             latest = None;
             continue;
         }
-        let undone = bout.take_undone().filter(|_| !Bug::UndoneNotReported.is_planted());
+
+        let undone = bout.take_undone();
+        let undone = if Bug::UndoneNotReported.is_planted() { None } else { undone };
         if let Some((before, received_at)) = latest.replace((progress, trace::now()))
             && before.opening != progress.opening
         {

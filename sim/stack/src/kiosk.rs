@@ -47,16 +47,20 @@ async fn serve(client: &Client, rng: &mut Rng) {
     let mut subscriber: Option<(String, Option<u64>)> = None;
     // The last user whose removal from their diary has succeeded.
     let mut banned: Option<String> = None;
+
     for number in 0..=u64::MAX {
         let letter = |to: &str, owner| Letter { to: to.to_owned(), text: secret(owner, number) };
-        let next = (subscriber.is_none() || rng.bool()).then(|| format!("guest{number}"));
+        let next = if subscriber.is_none() || rng.bool() { Some(format!("guest{number}")) } else { None };
         if call(client, "Desk.change", &next).await {
             // An earlier session, whose connection may still be open, has not logged out.
-            if let Some((uid, _)) = subscriber.take().filter(|(_, of)| *of == session(client)) {
+            if let Some((uid, of)) = subscriber.take()
+                && of == session(client)
+            {
                 call(client, "Desk.post", &letter(&uid, LOGGED_OUT)).await;
                 let has_history = call(client, "$channel:inbox.history", &json!({ "key": uid })).await;
                 trace::observe(Observation::Kiosk(AtKiosk::LoggedOut { has_history }));
             }
+
             if let Some(uid) = next
                 && call(client, "$channel:inbox.subscribe", &json!({ "key": uid })).await
             {
@@ -70,7 +74,10 @@ async fn serve(client: &Client, rng: &mut Rng) {
                 }
             }
         }
-        if let Some(uid) = banned.as_deref().filter(|_| subscriber.is_none()) {
+
+        if subscriber.is_none()
+            && let Some(uid) = &banned
+        {
             return_after_ban(client, uid).await;
         }
         sleep(ms(rng, 0..3_000)).await;

@@ -55,9 +55,13 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    match execute(&Arguments::parse()).inspect_err(|error| eprintln!("error: {error}")) {
+    match execute(&Arguments::parse()) {
         Ok(true) => ExitCode::SUCCESS,
-        Ok(false) | Err(_) => ExitCode::FAILURE,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("error: {error}");
+            ExitCode::FAILURE
+        }
     }
 }
 
@@ -90,10 +94,14 @@ fn replay(program: &Path, job: Job) -> io::Result<bool> {
 
 fn run_catalogue(program: &Path, from: u64) -> io::Result<bool> {
     println!("| bug | seed | report |\n|---|---|---|");
-    let (bugs, mut found) = (Bug::value_variants(), 0);
+    let bugs = Bug::value_variants();
+    let mut found = 0;
     for bug in bugs {
-        match bug.find(program, from)?.inspect(|_| found += 1) {
-            Some((seed, error)) => println!("| {bug} | {seed} | {error:.120} |"),
+        match bug.find(program, from)? {
+            Some((seed, error)) => {
+                found += 1;
+                println!("| {bug} | {seed} | {error:.120} |");
+            }
             None => println!("| {bug} | | NOT FOUND |"),
         }
     }
@@ -102,9 +110,12 @@ fn run_catalogue(program: &Path, from: u64) -> io::Result<bool> {
 }
 
 fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
-    let (begin, next, errors) = (Instant::now(), AtomicU64::new(0), AtomicU64::new(0));
+    let begin = Instant::now();
+    let next = AtomicU64::new(0);
+    let errors = AtomicU64::new(0);
     let work = || {
-        let (mut count, mut totals) = (0_u64, Totals::default());
+        let mut count = 0_u64;
+        let mut totals = Totals::default();
         while errors.load(Ordering::Relaxed) < arguments.errors {
             let index = next.fetch_add(1, Ordering::Relaxed);
             if index >= arguments.seeds {
@@ -116,8 +127,13 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
             {
                 continue;
             }
+
             count += 1;
-            let error = match run_in_worker(program, job).inspect(|report| totals += report.totals) {
+            let result = run_in_worker(program, job);
+            if let Ok(report) = &result {
+                totals += report.totals;
+            }
+            let error = match result {
                 Ok(Report { error: None, .. }) => continue,
                 Ok(Report { error: Some(error), trace, .. }) => format!("{error}\n  {}", save(seed, &trace)),
                 Err(error) => error.to_string(),
@@ -127,13 +143,16 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
         }
         (count, totals)
     };
-    let (mut count, mut totals) = (0, Totals::default());
+
+    let mut count = 0;
+    let mut totals = Totals::default();
     for done in on_threads(arguments, &work) {
         count += done.0;
         totals += done.1;
     }
-    let (errors, Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. }) =
-        (errors.into_inner(), totals);
+
+    let errors = errors.into_inner();
+    let Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. } = totals;
     let Totals { appends, sent_items, logouts, probes, visits, events, .. } = totals;
     println!(
         "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
@@ -149,10 +168,18 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
 fn run_grid(program: &Path, texts: &[String], arguments: &Arguments) -> bool {
     let mut names = CellJob::names();
     names.retain(|name| texts.is_empty() || texts.iter().any(|text| name.contains(text)));
-    let (begin, next) = (Instant::now(), AtomicUsize::new(0));
+    let begin = Instant::now();
+    let next = AtomicUsize::new(0);
+
     let fails = |name: &&String| {
         let result = CellJob { name: (*name).clone(), sabotage: arguments.sabotage }.run(program);
-        let Ok(violations) = result.inspect_err(|error| println!("{name}: {error}")) else { return true };
+        let violations = match result {
+            Ok(violations) => violations,
+            Err(error) => {
+                println!("{name}: {error}");
+                return true;
+            }
+        };
         for violation in &violations {
             print!(
                 "{name}: {}\n{}",
@@ -162,6 +189,7 @@ fn run_grid(program: &Path, texts: &[String], arguments: &Arguments) -> bool {
         }
         !violations.is_empty()
     };
+
     let work = || iter::from_fn(|| names.get(next.fetch_add(1, Ordering::Relaxed))).filter(fails).count();
     let failed: usize = on_threads(arguments, &work).into_iter().sum();
     println!("{} cells in {:.1} s, {failed} with an error", names.len(), begin.elapsed().as_secs_f64());

@@ -64,13 +64,19 @@ impl SimulatedNode {
 
     /// The node, if it serves and was not asked to stop.
     pub(crate) fn serving(&self) -> Option<&Node> {
-        let process = self.process.as_ref().filter(|process| !*process.is_stop_asked.borrow())?;
+        let process = self.process.as_ref()?;
+        if *process.is_stop_asked.borrow() {
+            return None;
+        }
         process.node.get().map(Arc::as_ref)
     }
 
     /// Its machine, unless it is suspended.
     pub(crate) fn running(&mut self, now: Duration) -> Option<&mut Machine> {
-        self.process.as_mut().filter(|_| self.paused_until <= now).map(|process| &mut process.machine)
+        if self.paused_until > now {
+            return None;
+        }
+        self.process.as_mut().map(|process| &mut process.machine)
     }
 
     /// Reads what `/readyz` reads. A suspended node fails, because it wouldn't respond.
@@ -87,14 +93,16 @@ impl SimulatedNode {
     }
 
     pub(crate) fn start(&mut self, now: Duration, app: impl FnOnce() -> App, balancer: &Balancer) {
-        let (machine, node) = (Machine::new(now), Arc::<OnceLock<Arc<Node>>>::default());
+        let machine = Machine::new(now);
+        let node = Arc::<OnceLock<Arc<Node>>>::default();
         let app = {
             let _machine = machine.handle().enter();
             // An in-process node has no delay unless one is set.
             app().configure(|gate| gate.stop_delay = Some(STOP_DELAY))
         };
         let (is_stop_asked, mut asked) = watch::channel(false);
-        let (started, balancer) = (node.clone(), self.role.is_gate.then(|| balancer.clone()));
+        let started = node.clone();
+        let balancer = if self.role.is_gate { Some(balancer.clone()) } else { None };
         let name = self.role.name;
         let main = machine.handle().spawn(async move {
             let node = match app.local().await {
@@ -128,7 +136,8 @@ impl SimulatedNode {
     }
 
     pub(crate) fn kill(&mut self, now: Duration, downtime: Duration) {
-        (self.start_at, self.paused_until) = (now + downtime, now);
+        self.start_at = now + downtime;
+        self.paused_until = now;
         if let Some(Process { machine, node, .. }) = self.process.take() {
             // The task `main` has the last reference, so the node is dropped within its runtime.
             drop(node);

@@ -158,6 +158,7 @@ impl Scene {
                 }
             }
         }
+
         sleep(PAUSE).await;
         Ok(())
     }

@@ -142,7 +142,7 @@ impl Chat {
         Self {
             history: if scenario == Scenario::Deployment { Self::ALL } else { pick(rng, [0, 3, Self::ALL]) },
             visitors: (1..user_count).filter(|_| rng.u8(..3) == 0).collect(),
-            ban: rng.bool().then(|| (rng.usize(1..user_count), rng.u32(..16))),
+            ban: if rng.bool() { Some((rng.usize(1..user_count), rng.u32(..16))) } else { None },
             is_stored: rng.u8(..3) == 0,
         }
     }
@@ -208,6 +208,7 @@ impl Plan {
         let logins =
             pick(rng, [LoginRule::Any, LoginRule::NewestWins, LoginRule::NewestWins, LoginRule::Strict]);
         let users = users(rng, has_equal_nodes);
+
         let mut plan = Self {
             scenario,
             logins,
@@ -230,6 +231,7 @@ impl Plan {
             plain_seed: rng.get_seed().rotate_left(16),
             users,
         };
+
         if scenario == Scenario::Faults {
             match rng.u8(..8) {
                 0 => plan.ban_during_absence(rng),
@@ -240,6 +242,7 @@ impl Plan {
         if scenario == Scenario::Deployment && has_equal_nodes && rng.bool() {
             plan.replace_nodes(rng);
         }
+
         plan.has_log = scenario != Scenario::Restore && rng.u8(..3) == 0;
         plan.is_balanced = rng.u8(..3) == 0;
         plan.has_queue = plan.trouble.is_none() && rng.u8(..3) == 0;
@@ -262,8 +265,12 @@ impl Plan {
 
     /// A run with a trouble has no plain clients, whose failing calls would raise alarms of their own.
     pub(crate) fn plain_setup(&self) -> Option<Setup> {
+        if self.trouble.is_some() {
+            return None;
+        }
+
         let is_deployment = self.scenario == Scenario::Deployment;
-        self.trouble.is_none().then(|| Setup {
+        Some(Setup {
             seed: self.plain_seed,
             clients_per_role: 1,
             // A deployment's shutdowns must be clean, and only those of a run with feeds may cause a gap.
@@ -287,7 +294,8 @@ impl Plan {
 
     /// Adds the cases that decide which nodes count as alive.
     fn vary_liveness(&mut self, rng: &mut Rng) {
-        let (count, seconds) = (self.nodes.len(), Duration::from_secs);
+        let count = self.nodes.len();
+        let seconds = Duration::from_secs;
         self.timing = match rng.u8(..6) {
             0 => Timing { lease_ttl: seconds(12), ..self.timing },
             1 => Timing {
@@ -298,20 +306,24 @@ impl Plan {
             },
             _ => self.timing,
         };
+
         self.has_staging = self.scenario != Scenario::Restore && !self.has_log && rng.u8(..8) == 0;
         let is_lenient = self.logins != LoginRule::Strict && !self.has_strict_rooms();
         if self.scenario == Scenario::Faults && self.timing == Timing::default() && is_lenient {
-            self.death = (rng.u8(..3) == 0).then(|| count - rng.usize(1..=2));
+            self.death = if rng.u8(..3) == 0 { Some(count - rng.usize(1..=2)) } else { None };
         }
+
         if self.scenario != Scenario::Deployment || self.nodes.iter().any(|role| role.generation > 0) {
             return;
         }
         for _ in 0..rng.u8(..6) {
-            let (node, time) = (rng.usize(..count), self.timing.comeback * rng.u32(..70) / 100);
+            let node = rng.usize(..count);
+            let time = self.timing.comeback * rng.u32(..70) / 100;
             let other = (node + rng.usize(1..count)) % count;
             let fault = pick(rng, [Fault::Break(node, other, time), Fault::Reset(node, other, time)]);
             self.faults.insert(rng.usize(..=self.faults.len()), (ms(rng, 300..1_500), fault));
         }
+
         if rng.u8(..3) == 0 {
             // Only a log stops its leases during an outage, and strict rooms and logins pause in one.
             let outage = if self.has_log && is_lenient { ms(rng, 0..8_000) } else { Duration::ZERO };
@@ -342,7 +354,8 @@ impl Plan {
 
     /// Lets the ban meet a backend that is away until others have opened its rooms. By chance that is rare.
     fn ban_during_absence(&mut self, rng: &mut Rng) {
-        let (backend, time) = (self.nodes.len() - rng.usize(1..=2), ms(rng, 9_000..14_000));
+        let backend = self.nodes.len() - rng.usize(1..=2);
+        let time = ms(rng, 9_000..14_000);
         let fault = pick(rng, [Fault::Pause(backend, time), Fault::Isolate(backend, time)]);
         self.faults[0] = (ms(rng, 0..500), fault);
         self.chat.ban = Some((rng.usize(1..self.users.len()), rng.u32(..20)));
@@ -350,9 +363,12 @@ impl Plan {
 
     /// Replaces the faults by one that lasts long enough for the cluster to adapt to it.
     fn have_trouble(&mut self, rng: &mut Rng) {
-        let (count, time) = (self.nodes.len(), ms(rng, 28_000..36_000));
-        let (node, backend) = (rng.usize(..count), count - rng.usize(1..=2));
+        let count = self.nodes.len();
+        let time = ms(rng, 28_000..36_000);
+        let node = rng.usize(..count);
+        let backend = count - rng.usize(1..=2);
         let delay = |rng: &mut Rng, values| Duration::from_millis(pick(rng, values));
+
         let trouble = match rng.u8(..8) {
             0 => Fault::OneWay(node, (node + rng.usize(1..count)) % count, time),
             1 => Fault::WrongAddress(backend, time),
@@ -364,12 +380,14 @@ impl Plan {
         };
         self.faults = vec![(ms(rng, 3_000..6_000), trouble)];
         self.trouble = Some(trouble);
+
         // A slow store, and long or failing calls of users, would be further troubles with alarms of their own.
         self.store_latency = self.store_latency.min(Duration::from_millis(50));
         self.chat.ban = None;
         self.has_kiosk = false;
         for habits in &mut self.users {
-            (habits.has_slow_calls, habits.loss_interval) = (false, None);
+            habits.has_slow_calls = false;
+            habits.loss_interval = None;
         }
     }
 
@@ -401,6 +419,7 @@ fn fault(rng: &mut Rng, node_count: usize) -> Fault {
     // Up to just past the silence of a link, its time to come back, the lease, and the opening of a room elsewhere.
     let time = pick(rng, [100..1_500, 1_500..3_500, 3_500..6_000, 6_000..14_000]);
     let time = ms(rng, time);
+
     match rng.u8(..19) {
         0..3 => Fault::Stop(node, ms(rng, 0..2_000)),
         3..5 => Fault::Kill(node, ms(rng, 0..7_000)),

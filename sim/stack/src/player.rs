@@ -122,7 +122,8 @@ impl Player {
     }
 
     async fn connect(&self) -> Option<(Device, Pushes)> {
-        let (user, uplink) = (self.user, Uplink::new(Some(self.user), self.balancer.clone()));
+        let user = self.user;
+        let uplink = Uplink::new(Some(self.user), self.balancer.clone());
         let dialed = uplink.clone();
         let mut builder = Client::builder(if user % 2 == 0 { "ws://balancer/" } else { "tcp://balancer:1" })
             .dial_with(move || ready(dialed.dial()))
@@ -131,8 +132,14 @@ impl Player {
             .request_timeout(Duration::from_secs(30))
             .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
         let pushes = builder.subscribe_all();
-        let client =
-            builder.connect().await.inspect_err(|error| trace::note(format!("user {user}: {error}"))).ok()?;
+        let client = match builder.connect().await {
+            Ok(client) => client,
+            Err(error) => {
+                trace::note(format!("user {user}: {error}"));
+                return None;
+            }
+        };
+
         let mut device = Device {
             client,
             uplink,
@@ -148,7 +155,9 @@ impl Player {
     /// Returns when the client has closed, or the user has given it up.
     async fn play(&mut self, mut device: Device, mut pushes: Pushes) {
         let mut states = device.client.watch_state();
-        let (mut call_at, mut loss_at) = (self.next_call(), self.next_loss());
+        let mut call_at = self.next_call();
+        let mut loss_at = self.next_loss();
+
         loop {
             tokio::select! {
                 biased;
@@ -186,7 +195,8 @@ impl Player {
 
     /// Enters the rooms of the user in which the device does not stay.
     fn enter(&self, device: &mut Device) {
-        let (user, may_lack_backends) = (self.user, self.plan.scenario != Scenario::Deployment);
+        let user = self.user;
+        let may_lack_backends = self.plan.scenario != Scenario::Deployment;
         let failed = |room: RoomId| {
             let unserved = device.unserved.clone();
             move |error: &RequestError| {
@@ -199,14 +209,18 @@ impl Player {
                 }
             }
         };
+
         // A refusal of `$sync` is only in the handle.
         for (room, seat) in &device.stays {
-            seat.refusal().inspect(|error| failed(*room)(error));
+            if let Some(error) = seat.refusal() {
+                failed(*room)(&error);
+            }
         }
         for room in device.unserved.lock().drain(..) {
             device.stays.remove(&room);
         }
         device.stays.retain(|_, seat| !seat.is_closed());
+
         for &room in &self.habits().rooms {
             device.stays.entry(room).or_insert_with(|| {
                 let join = Join { key: room.key.to_string(), seats: self.plan.seats(room) };
@@ -223,10 +237,12 @@ impl Player {
         if let Ok(Mail { mail }) = push.json() {
             return report(self.user, Seen::Mail(mail));
         }
+
         // An invitation names its room too, but is no notice of a loss.
         if &*push.route == "$session.invited" {
             return;
         }
+
         let Ok(Notice { service, room, reason }) = push.json() else { return };
         let reason = reason.unwrap_or_else(|| "lost".to_owned());
         if &*push.route == "$session.gap" {
@@ -275,10 +291,14 @@ impl Player {
             return self.compare(device);
         }
         let rooms: Vec<RoomId> = device.stays.keys().copied().filter(|room| room.kind.is_room).collect();
-        let Some(room) = self.rng.choice(rooms).filter(|_| device.calls.len() < CALLS_MAX) else { return };
+        let Some(room) = self.rng.choice(rooms) else { return };
+        if device.calls.len() >= CALLS_MAX {
+            return;
+        }
         let is_slow = has_faults && self.habits().has_slow_calls && self.rng.u8(..8) == 0;
         let delay = if is_slow { ms(&mut self.rng, 100..2_000) } else { Duration::ZERO };
-        let (user, client) = (self.user, device.client.clone());
+        let user = self.user;
+        let client = device.client.clone();
         if is_slow && self.rng.bool() {
             device
                 .calls
@@ -311,7 +331,9 @@ impl Player {
     fn compare(&self, device: &mut Device) {
         for (&room, seat) in &device.stays {
             let Seat::Room(synced, _) = seat else { continue };
-            let (user, client, synced) = (self.user, device.client.clone(), synced.clone());
+            let user = self.user;
+            let client = device.client.clone();
+            let synced = synced.clone();
             device.calls.spawn(async move {
                 if let Some(compared) = compare(&client, room, &synced).await {
                     report(user, compared);
@@ -335,12 +357,15 @@ impl Player {
             (false, true) => GRACE + ms(&mut self.rng, 0..4_000) - Duration::from_secs(2),
             (false, false) => ms(&mut self.rng, 0..1_000),
         };
+
         let loss = Loss { stall: ms(&mut self.rng, 0..500), offline, is_half_open: self.rng.bool() };
         trace::note(format!("FAULT user {}: {loss:?}", self.user));
         device.uplink.lose(loss);
+
         if is_long && !is_given_up && self.plan.chat.visitors.contains(&self.user) {
             // The outage ends with the other faults: until then no server learns that a visitor has unsubscribed.
-            let (uplink, mut phase) = (device.uplink.clone(), self.phase.clone());
+            let uplink = device.uplink.clone();
+            let mut phase = self.phase.clone();
             tokio::spawn(async move {
                 phase.wait_for(|phase| *phase != Phase::Faults).await.ok();
                 uplink.restore();

@@ -54,10 +54,15 @@ impl Source {
     /// Reads one response. The token of each request is new, so streams also end when it expires.
     async fn read(&mut self, uplink: &Uplink) -> io::Result<()> {
         let mut stream = BufReader::new(uplink.dial()?);
-        let (token, id) = (tokens::issue(READER), self.last_id.map(|id| id.to_string()).unwrap_or_default());
+        let token = tokens::issue(READER);
+        let id = self.last_id.map(|id| id.to_string()).unwrap_or_default();
         let target = format!("/events?channel={CHANNEL}&envelope=true&token={token}");
         stream.write_all(format!("GET {target} HTTP/1.1\r\nlast-event-id: {id}\r\n\r\n").as_bytes()).await?;
-        let (mut line, mut id, mut event, mut data) = (String::new(), None, String::new(), String::new());
+
+        let mut line = String::new();
+        let mut id = None;
+        let mut event = String::new();
+        let mut data = String::new();
         while stream.read_line(&mut line).await? > 0 && line.pop() == Some('\n') {
             match line.split_once(' ') {
                 Some(("HTTP/1.1", status)) if !status.starts_with("200") => {
@@ -68,8 +73,11 @@ impl Source {
                 Some(("event:", text)) => text.clone_into(&mut event),
                 Some(("data:", text)) => text.clone_into(&mut data),
                 None if line.is_empty() => {
-                    let (event, data) = (std::mem::take(&mut event), std::mem::take(&mut data));
-                    id.take().into_iter().for_each(|id| self.dispatch(id, &event, &data));
+                    let event = std::mem::take(&mut event);
+                    let data = std::mem::take(&mut data);
+                    if let Some(id) = id.take() {
+                        self.dispatch(id, &event, &data);
+                    }
                 }
                 _ => {}
             }

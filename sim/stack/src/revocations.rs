@@ -153,6 +153,7 @@ impl Scene {
                         self.cluster.kill(name);
                     }
                 }
+
                 sleep(10 * PAUSE).await;
                 self.start("four").await?;
             }

@@ -278,10 +278,12 @@ impl Scene {
         if self.sabotage == Some(Sabotage::RoomsNotChecked) {
             app = app.configure(|gate| gate.checks_rooms = false);
         }
+
         // For a node that never joins, `start` would wait longer than a turn, while no player moves.
         if let Ok(Err(error)) = timeout(PATIENCE, self.cluster.start(name, app)).await {
             return Err(format!("{name} cannot start: {error:?}"));
         }
+
         let deadline = Instant::now() + PATIENCE;
         while !self.is_ready(name) && Instant::now() < deadline {
             self.check_balancer()?;
@@ -308,6 +310,7 @@ impl Scene {
         sleep(Duration::from_secs(1)).await;
         self.moves += 1;
         self.players.clear();
+
         for key in DUELS {
             let gate = self.serving[fastrand::usize(..self.serving.len())];
             let result = if self.cell.duels == Duels::Closed {
@@ -319,6 +322,7 @@ impl Scene {
                 self.players.push(player);
                 result.map_err(|error| format!("{error:?}"))
             };
+
             if let Some(key) = self.forfeits.0.lock().first() {
                 return Err(format!("the player of duel {key} forfeited, although it kept moving"));
             }
@@ -326,6 +330,7 @@ impl Scene {
                 return Err(format!("move {} of duel {key} returned {result:?}", self.moves));
             }
         }
+
         // Duels without members close.
         sleep(Duration::from_secs(2)).await;
         self.check_balancer()

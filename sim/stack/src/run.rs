@@ -128,14 +128,16 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
         world.outside.handle().spawn(reader::run(world.balancer.clone(), phase.subscribe()));
     }
     for user in contender::CONTENDERS.filter(|_| plan.has_queue) {
-        let (balancer, phase) = (world.balancer.clone(), phase.subscribe());
+        let balancer = world.balancer.clone();
+        let phase = phase.subscribe();
         world.outside.handle().spawn(contender::run(user, plan.is_exclusive, balancer, rng.fork(), phase));
     }
     if plan.has_bouts {
         world.outside.handle().spawn(fighter::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
     }
     if plan.has_kiosk {
-        let (has_logins, balancer) = (plan.logins != LoginRule::Any, world.balancer.clone());
+        let has_logins = plan.logins != LoginRule::Any;
+        let balancer = world.balancer.clone();
         world.outside.handle().spawn(commuter::run(has_logins, balancer, rng.fork(), phase.subscribe()));
     }
     if plan.trouble.is_some() {
@@ -196,11 +198,13 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
         trace::with(|trace| trace.checker().handle_phase(world.now, next));
         phase.send_replace(next);
     };
+
     world.run_until(PATIENCE, is_calm)?;
     world.run_until(PATIENCE, all_see_each_other)?;
     begin(Phase::Arrival, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_entered))?;
     world.run_until(PATIENCE, |_| check(Checker::all_have_subscribed))?;
+
     begin(Phase::Faults, world);
     apply_faults(world, plan)?;
     if let Some(trouble) = plan.trouble {
@@ -212,17 +216,20 @@ fn play(world: &mut World<'_>, plan: &Plan, phase: &watch::Sender<Phase>) -> Res
     if plan.is_balanced && plan.scenario == Scenario::Deployment && world.serving().count() > 1 {
         world.run_for(BALANCE_TIME)?;
     }
+
     begin(Phase::Recovery, world);
     world.run_until(PATIENCE, |_| check(Checker::all_have_recovered))?;
     world.run_until(PATIENCE, |_| check(Checker::all_have_played))?;
     begin(Phase::Silence, world);
     world.run_until(PATIENCE, |_| check(Checker::all_agree))?;
+
     begin(Phase::Comparison, world);
     world.run_until(SYNC_PATIENCE, |_| check(Checker::all_are_synchronized))?;
     world.run_until(PATIENCE, |_| check(Checker::all_are_current))?;
     check_plain_clients(world)?;
     world.run_until(PATIENCE, check_sessions)?;
     check(Checker::all_harm_is_shown)?;
+
     begin(Phase::Away, world);
     world.run_until(PATIENCE, |world| world.serving().try_for_each(|(name, node)| is_empty(name, node)))?;
     await_end_of_rooms(world, plan)?;
@@ -242,10 +249,12 @@ fn apply_faults(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
         };
         tokio::spawn(staging::run(world.network.clone(), copy));
     }
+
     if let Some(victim) = plan.death {
         death::check(world, plan, victim)?;
         world.run_until(PATIENCE, is_calm)?;
     }
+
     for (delay, fault) in &plan.faults {
         world.run_for(*delay)?;
         world.apply(*fault);
@@ -258,6 +267,7 @@ fn apply_faults(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
             world.run_until(PATIENCE, is_calm)?;
         }
     }
+
     if plan.scenario == Scenario::Restore {
         world.run_for(Duration::from_secs(2))?;
         restore(world, &backup)?;
@@ -299,6 +309,7 @@ fn await_end_of_rooms(world: &mut World<'_>, plan: &Plan) -> Result<(), String> 
     let lobby = backend.serving().ok_or("a node does not serve")?.rooms();
     let mut open: BTreeSet<RoomId> = plan.users.iter().flat_map(|habits| habits.rooms.clone()).collect();
     open.retain(|room| room.kind.is_room);
+
     let (is_open, left) = watch::channel(open.clone());
     let machine = backend.running(world.now).ok_or("a node does not run")?;
     machine.handle().spawn(async move {
@@ -310,6 +321,7 @@ fn await_end_of_rooms(world: &mut World<'_>, plan: &Plan) -> Result<(), String> 
             is_open.send_modify(|open| open.retain(|other| *other != room));
         }
     });
+
     world.run_until(PATIENCE, |_| match left.borrow().first() {
         Some(room) => Err(format!("leak: {room:?} is open after all clients have left")),
         None => Ok(()),
@@ -327,6 +339,7 @@ fn check_sessions(world: &World<'_>) -> Result<(), String> {
         .and(grid::check_grants(&events))
         .and(grid::check_pushes(&events))
         .map_err(|error| format!("commuter: {error}"))?;
+
     let on_gates = world.serving().flat_map(|(_, node)| node.sessions().find("", None, usize::MAX));
     let mut uids: BTreeSet<_> = on_gates.filter_map(|session| Some(session.uid()?.to_string())).collect();
     // A stale copy may still have one of the commuter's previous users.
@@ -334,6 +347,7 @@ fn check_sessions(world: &World<'_>) -> Result<(), String> {
         grid::Event::Switching(call) => Some(turnstile::uid(*call)),
         _ => None,
     }));
+
     let mut sessions = BTreeMap::<_, Vec<_>>::new();
     for (name, node) in world.serving() {
         for copy in uids.iter().flat_map(|uid| node.sessions().of_uid(uid)) {
@@ -346,7 +360,7 @@ fn check_sessions(world: &World<'_>) -> Result<(), String> {
 }
 
 fn is_calm(world: &World<'_>) -> Result<(), String> {
-    world.is_calm().then_some(()).ok_or_else(|| "a node does not serve".to_owned())
+    if world.is_calm() { Ok(()) } else { Err("a node does not serve".to_owned()) }
 }
 
 /// A gate learns of a cluster's first backend only with its next read of the registry, and has no node for

@@ -34,23 +34,34 @@ impl Seat {
     ) -> Self {
         let route = format!("{}.join", room.kind.service);
         if !room.kind.is_room {
-            let entered = move |answer: Result<IgnoredAny, _>| drop(answer.inspect_err(&failed));
+            let entered = move |answer: Result<IgnoredAny, _>| {
+                if let Err(error) = answer {
+                    failed(&error);
+                }
+            };
             return Self::Feed { _stay: client.stay(&route, join, entered) };
         }
+
         let entered = move |answer: Result<IgnoredAny, &RequestError>| {
             if let Err(error) = answer {
                 failed(error);
             }
         };
-        let key = room.kind.is_many.then_some(&*join.key);
+        let key = if room.kind.is_many { Some(&*join.key) } else { None };
         Self::Room(Arc::new(client.sync_with(&route, join, key, entered).starts_over()), Progress::default())
     }
 
     /// Returns an observation if the handle now shows another room, or an earlier state of the same one.
     pub(crate) fn setback(&mut self, room: RoomId) -> Option<Seen> {
         let Self::Room(synced, progress) = self else { return None };
-        let board = synced.get().ok().filter(|_| synced.is_live())?.get("board")?.clone();
-        let (life, count) = (board["life"].clone(), board["count"].as_u64()?);
+        let value = synced.get().ok()?;
+        if !synced.is_live() {
+            return None;
+        }
+
+        let board = value.get("board")?.clone();
+        let life = board["life"].clone();
+        let count = board["count"].as_u64()?;
         progress.has_reported_start |= synced.take_started_over();
         progress.has_reported_undo |= synced.take_undone().is_some();
 

@@ -121,7 +121,8 @@ impl Store {
 
     pub(crate) fn delay_next_save(&self, delay: Duration) {
         let mut state = self.state.lock();
-        (state.next_save_delay, state.next_append_delay) = (delay, delay);
+        state.next_save_delay = delay;
+        state.next_append_delay = delay;
     }
 
     async fn execute<T: Send + 'static>(
@@ -129,7 +130,9 @@ impl Store {
         delay: Duration,
         statement: impl FnOnce(&mut State) -> Result<T, RoomStoreError> + Send + 'static,
     ) -> Result<T, RoomStoreError> {
-        let (state, node, delay) = (self.state.clone(), self.node, delay + self.statement_time());
+        let state = self.state.clone();
+        let node = self.node;
+        let delay = delay + self.statement_time();
         let executing = self.machine.spawn(async move {
             sleep(delay).await;
             while state.lock().is_hung(node) {
@@ -143,7 +146,8 @@ impl Store {
 
     async fn write(&self, service: &str, key: &str, row: Row) -> Result<(), RoomStoreError> {
         let checked = RoomId::parse(service, key);
-        let (room, delay) = (name(service, key), std::mem::take(&mut self.state.lock().next_save_delay));
+        let room = name(service, key);
+        let delay = std::mem::take(&mut self.state.lock().next_save_delay);
         let save = move |State { rows, .. }: &mut State| {
             if rows.get(&room).is_some_and(|stored| stored.id > row.id) {
                 return Err(RoomStoreError::Superseded);
@@ -154,6 +158,7 @@ impl Store {
             if room.0 == BOUT {
                 bout::report_save(&room.1, row.id.token, row.value.as_deref());
             }
+
             let value = row.value.clone();
             let earlier = rows.insert(room, row).and_then(|row| row.value);
             let Some(room) = checked else { return Ok(()) };
@@ -232,6 +237,7 @@ impl RoomStore for Store {
                 rows.iter_mut().filter(|(room, row)| services.contains(&room.0) && is_due(row)).collect();
             found.sort_by_key(|(_, row)| row.wake_at);
             found.truncate(if Bug::RoomNotWoken.is_planted() { 0 } else { count_max });
+
             let mut claimed = Vec::new();
             for (room, row) in found {
                 row.wake_at = Some(retry_at);
@@ -282,12 +288,18 @@ impl RoomStore for Store {
         token: RoomToken,
         holder: &RoomHolder,
     ) -> Result<Hold, RoomStoreError> {
-        let (room, id) = (name(service, key), holder.id);
+        let room = name(service, key);
+        let id = holder.id;
         let hold = move |State { holds, holders, .. }: &mut State| {
-            let (now, held) = (Instant::now(), holds.entry(room).or_insert((id, token)));
-            if let Some(until) = holders.get(&held.0).filter(|until| held.0 != id && **until > now) {
+            let now = Instant::now();
+            let held = holds.entry(room).or_insert((id, token));
+            if held.0 != id
+                && let Some(until) = holders.get(&held.0)
+                && *until > now
+            {
                 return Ok(Hold::Refused { name: held.0.to_string(), time_left: *until - now });
             }
+
             *held = (id, if held.0 == id { held.1.max(token) } else { token });
             holders.insert(id, now + RoomHolder::TIME);
             Ok(Hold::Granted)
@@ -302,7 +314,8 @@ impl RoomStore for Store {
         token: RoomToken,
         holder: &RoomHolder,
     ) -> Result<(), RoomStoreError> {
-        let (room, id) = (name(service, key), holder.id);
+        let room = name(service, key);
+        let id = holder.id;
         let release = move |State { holds, .. }: &mut State| {
             holds.retain(|other, held| *other != room || held.0 != id || held.1 > token);
             Ok(())

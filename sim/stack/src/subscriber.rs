@@ -60,15 +60,18 @@ fn report(user: usize, seen: InChannel) {
 
 impl Subscriber {
     pub(crate) fn new(user: usize, plan: &Arc<Plan>, rng: Rng, phase: watch::Receiver<Phase>) -> Self {
-        let ban = plan.chat.ban.filter(|_| user == 0);
+        let ban = if user == 0 { plan.chat.ban } else { None };
         Self { user, plan: plan.clone(), rng, phase, is_interested: true, position: None, lines: 0, ban }
     }
 
     /// Uses a device until the future is dropped.
     pub(crate) async fn run(&mut self, client: Client) {
-        let (mut handles, mut act_at) = (None, Instant::now());
+        let mut handles = None;
+        let mut act_at = Instant::now();
         // A call returns whether it was the ban, and has succeeded.
-        let (mut calls, mut phase) = (JoinSet::new(), self.phase.clone());
+        let mut calls = JoinSet::new();
+        let mut phase = self.phase.clone();
+
         loop {
             tokio::select! {
                 biased;
@@ -77,10 +80,14 @@ impl Subscriber {
                     calls.shutdown().await;
                 }
                 Some(shown) = async { Some(Handles::next(handles.as_mut()?).await) } => self.handle(shown, &mut handles),
-                Some(is_banned) = calls.join_next() => self.ban = self.ban.filter(|_| !is_banned.is_ok_and(|is| is)),
+                Some(is_banned) = calls.join_next() => {
+                    if matches!(is_banned, Ok(true)) {
+                        self.ban = None;
+                    }
+                }
                 () = sleep_until(act_at) => {
                     self.keep_subscription(&client, &mut handles);
-                    if let Some(handles) = handles.as_ref().filter(|_| self.is_after_faults()) {
+                    if let Some(handles) = &handles && self.is_after_faults() {
                         report(self.user, handles.status());
                     }
                     if calls.len() < CALLS_MAX {
@@ -125,6 +132,7 @@ impl Subscriber {
                 }
             }
         };
+
         // Only a visitor tries again.
         self.is_interested &= !matches!(seen, InChannel::Excluded);
         report(self.user, seen);
@@ -151,27 +159,37 @@ impl Subscriber {
     }
 
     fn call(&mut self, client: &Client, calls: &mut JoinSet<bool>) {
-        let (user, client, phase) = (self.user, client.clone(), self.phase());
+        let user = self.user;
+        let client = client.clone();
+        let phase = self.phase();
         if matches!(phase, Phase::Arrival | Phase::Away | Phase::Return) {
             return;
         }
         if let Some((_, actions)) = &mut self.ban {
             *actions = if phase == Phase::Faults { actions.saturating_sub(1) } else { 0 };
         }
+
         if let Some((banned, 0)) = self.ban {
             calls.spawn(async move {
                 let answer = client.request::<_, usize>("Chat.ban", &tokens::uid(banned)).await;
-                answer.inspect(|_| report(banned, InChannel::Banned)).is_ok()
+                if answer.is_ok() {
+                    report(banned, InChannel::Banned);
+                }
+                answer.is_ok()
             });
         } else if phase == Phase::Comparison {
             calls.spawn(async move {
-                client.request("Chat.position", &()).await.map(|at| report(user, InChannel::Newest(at))).ok();
+                if let Ok(position) = client.request("Chat.position", &()).await {
+                    report(user, InChannel::Newest(position));
+                }
                 false
             });
         } else if phase != Phase::Silence && self.rng.bool() {
             self.lines += 1;
-            let (line, is_repeated) = ((user as u64 + 1) * 10_000 + self.lines, self.rng.u8(..8) == 0);
-            let (way, is_stored) = (self.rng.u8(..4), self.plan.chat.is_stored);
+            let line = (user as u64 + 1) * 10_000 + self.lines;
+            let is_repeated = self.rng.u8(..8) == 0;
+            let way = self.rng.u8(..4);
+            let is_stored = self.plan.chat.is_stored;
             calls.spawn(async move {
                 match way {
                     0 => send(user, &client, line).await,

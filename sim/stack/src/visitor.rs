@@ -35,6 +35,7 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
     else {
         return trace::note("parlor: a guest cannot connect".to_owned());
     };
+
     let visits = async {
         for number in 0..=u64::MAX {
             let visit = timeout(PATIENCE, visit(number, (&player, &mut seated), &spectator, &mut rng)).await;
@@ -48,6 +49,7 @@ pub(crate) async fn run(balancer: Balancer, mut rng: Rng, mut phase: watch::Rece
         _ = phase.wait_for(|phase| !matches!(phase, Phase::Faults | Phase::Recovery)) => {}
         () = visits => {}
     }
+
     player.close().await;
     spectator.close().await;
 }
@@ -74,13 +76,16 @@ async fn visit(
     let own: Synced<View> = player.sync("Parlor.sit", &Sit { key: KEY.to_owned(), visit }).tied();
     seated.recv().await.ok_or("the client has closed")?;
     own.get().map_err(|_| "an event has preceded the first state")?;
+
     let mut seen: Synced<View> = spectator.sync("Parlor.watch", KEY).tied();
     wait_for(&mut seen, Some(visit)).await?;
+
     for _ in 0..3 {
         // It fails if a pause has used up the turn.
         player.request::<_, ()>("Parlor.play", &()).await.ok();
         sleep(TURN.mul_f64(rng.f64() * 0.9)).await;
     }
+
     if rng.bool() {
         let end = own.ended().await;
         if end != StayEnd::Removed || !own.get().is_ok_and(|view| view.parlor.is_out) {

@@ -55,17 +55,22 @@ pub(crate) fn spawn_all(world: &World<'_>, plan: &Plan, phase: &watch::Sender<Ph
         Some(Fault::SlowHandler { .. } | Fault::Burst(_)) => sessions.push(vec![Probe::Mill]),
         _ => {}
     }
+
     let gates: Vec<_> = plan.nodes.iter().enumerate().filter(|(_, role)| role.is_gate).collect();
     let gate_count = u32::try_from(gates.len()).expect("a run has few nodes");
     for ((gate, role), probes) in
         gates.iter().flat_map(|gate| sessions.iter().map(|probes| (*gate, probes.clone())))
     {
-        let (balancer, name, mut phase) = (world.balancer.clone(), role.name, phase.subscribe());
-        let (store, load) = (world.surroundings.store.clone(), world.surroundings.load.clone());
+        let balancer = world.balancer.clone();
+        let name = role.name;
+        let mut phase = phase.subscribe();
+        let store = world.surroundings.store.clone();
+        let load = world.surroundings.load.clone();
         let dial = move || {
             let stream = balancer.gate(name).and_then(|gate| gate.connect_stream().ok());
             ready(stream.ok_or_else(|| io::Error::from(io::ErrorKind::ConnectionRefused)))
         };
+
         world.outside.handle().spawn(async move {
             phase.wait_for(|phase| *phase == Phase::Faults).await.ok();
             let builder = Client::builder("ws://gate/")
@@ -76,6 +81,7 @@ pub(crate) fn spawn_all(world: &World<'_>, plan: &Plan, phase: &watch::Sender<Ph
                 .without_resume();
             let client = builder.connect().await.expect("the gate serves before its trouble");
             let witness = Witness { gate, gate_count, client, store, load };
+
             tokio::select! {
                 biased;
                 _ = phase.wait_for(|phase| *phase != Phase::Faults) => {}
@@ -110,7 +116,8 @@ impl Witness {
     /// Calls without waiting for the responses: slowly, and in a burst at three times the capacity of the
     /// room.
     async fn call_mill(&self) {
-        let (mut calls, mut ticks) = (FuturesUnordered::new(), interval(MILL_TIME * self.gate_count / 3));
+        let mut calls = FuturesUnordered::new();
+        let mut ticks = interval(MILL_TIME * self.gate_count / 3);
         let mut number = 0;
         loop {
             tokio::select! {
@@ -144,6 +151,7 @@ impl Witness {
     async fn attempt(&self, probe: Probe, number: u64) -> Result<(), Failure> {
         let mark = format!("mark-{}-{number}.", self.gate);
         let visit = |key| Visit { key, mark: mark.clone() };
+
         match probe {
             Probe::Echo => self.call("Echo.ping", &()).await,
             Probe::Login => self.call("Desk.change", &mark).await,
@@ -170,7 +178,9 @@ impl Witness {
     async fn probe_channel(&self, subscription: &mut Subscription, number: u64) {
         let item = Item::of(&Line(number)).expect("a line is JSON");
         let written = Histories::new(&self.store).append(&self.notes(number % KEYS), &item).await;
-        let (position, began) = (written.expect("only nodes lose the store").position, Instant::now());
+        let position = written.expect("only nodes lose the store").position;
+        let began = Instant::now();
+
         let mut was_live = true;
         let outcome = loop {
             was_live &= subscription.is_live();

@@ -56,12 +56,14 @@ pub(crate) struct World<'a> {
 
 impl<'a> World<'a> {
     pub(crate) fn new(plan: &'a Plan, rng: Rng) -> Self {
-        let (network, outside) = (MemoryNetwork::new(), Machine::new(Duration::ZERO));
+        let network = MemoryNetwork::new();
+        let outside = Machine::new(Duration::ZERO);
         let nodes = plan.nodes.iter().map(|role| SimulatedNode::new(*role, network.addr_of(role.name)));
         let (registry, store) = {
             let _outside = outside.handle().enter();
             (MemoryRegistry::new(), Store::new(plan.store_latency))
         };
+
         Self {
             plan,
             rng,
@@ -126,13 +128,17 @@ impl<'a> World<'a> {
         let has_input = self.outside.is_woken() || running.any(|machine| machine.is_woken());
         self.now += if has_input { STEP } else { LAG_MAX };
         system::set_time(self.now);
-        let (now, rng, latency_ms) = (self.now, &mut self.rng, self.plan.latency_ms);
+
+        let now = self.now;
+        let rng = &mut self.rng;
+        let latency_ms = self.plan.latency_ms;
         let mut step = |name, machine: &mut Machine| {
             if machine.lag(now) >= LAG_MAX || (machine.is_woken() && rng.u32(..latency_ms) == 0) {
                 trace::enter(now, name);
                 machine.step(now);
             }
         };
+
         step("clients", &mut self.outside);
         for node in &mut self.nodes {
             let name = node.role.name;
@@ -141,11 +147,13 @@ impl<'a> World<'a> {
             }
             node.reap(now);
         }
+
         trace::enter(now, "world");
         self.start_nodes();
         if self.outages.iter().any(|(end, _)| *end <= now) {
             self.update_network();
         }
+
         if self.plan.trouble.is_some() && self.now.as_secs() != before.as_secs() {
             self.nodes.iter_mut().for_each(monitoring::scrape);
         }
@@ -162,6 +170,7 @@ impl<'a> World<'a> {
             if self.outages.iter().any(|(_, outage)| matches!(outage, Outage::Address(of) if *of == index)) {
                 config.advertise = Some("wrong.memory:1".to_owned());
             }
+
             let app = || {
                 let config = if self.plan.has_log {
                     config.registry(LogRegistry::new(self.log.of(index)))
@@ -190,13 +199,15 @@ impl<'a> World<'a> {
 
     pub(crate) fn apply(&mut self, fault: Fault) {
         self.announce(fault);
-        let (now, store) = (self.now, &self.surroundings.store);
+        let now = self.now;
+        let store = &self.surroundings.store;
         let others = |node| (0..self.plan.nodes.len()).filter(move |other| *other != node);
         let both_ways = |one, other| [Outage::OneWay(one, other), Outage::OneWay(other, one)];
         let obstruct = |node, obstacle| {
             store.obstruct(node, obstacle, fault.time());
             Vec::new()
         };
+
         let mut time = fault.time();
         let outages = match fault {
             Fault::Stop(node, downtime) if Bug::StopCrashes.is_planted() => {
@@ -248,6 +259,7 @@ impl<'a> World<'a> {
             }
             Fault::LateSave(_) => return store.delay_next_save(time),
         };
+
         self.calm_at = self.calm_at.max(now + time);
         self.outages.extend(outages.into_iter().map(|outage| (now + time, outage)));
         self.update_network();
@@ -286,6 +298,7 @@ impl<'a> World<'a> {
                 _ => {}
             }
         }
+
         self.outages.retain(|(end, _)| *end > self.now);
         let cut_off = |(_, outage): &(_, Outage)| match outage {
             Outage::Registry(node) | Outage::RegistryConnection(node) => Some((*node, Barrier::Lost)),

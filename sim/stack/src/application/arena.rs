@@ -69,7 +69,9 @@ impl Ranked {
         if !Bug::DeclineIgnored.is_planted() {
             self.0.handle_left(&room, &rooms, &session, why).await;
         }
-        if let Some(user) = session.uid().filter(|_| why == Left::Released) {
+        if why == Left::Released
+            && let Some(user) = session.uid()
+        {
             report(&user, InQueue::Released);
         }
     }

@@ -107,7 +107,8 @@ impl Bout {
 
     /// Responds with the latest step once the store has it.
     fn confirm(&self, room: &Room) -> Deferred<u64> {
-        let (saving, step) = (room.save(), self.progress.step);
+        let saving = room.save();
+        let step = self.progress.step;
         Deferred::new(async move {
             let is_saved = Bug::ConfirmedBeforeSave.is_planted() || saving.await;
             if is_saved { Ok(step) } else { Err(Error::unavailable("cannot save the bout")) }
@@ -163,7 +164,8 @@ impl Bout {
 
     #[every("500ms")]
     async fn tick(&mut self, room: Room) {
-        let (now, members) = (trace::now(), room.members());
+        let now = trace::now();
+        let members = room.members();
         self.progress.changed_at = now;
         for (id, seat) in &mut self.seats {
             if members.iter().any(|member| member.id() == *id && !member.is_closed()) {

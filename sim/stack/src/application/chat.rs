@@ -88,10 +88,12 @@ pub(super) fn add_to(app: App, plan: &Plan, store: &Store, bans: &Bans) -> App {
             Some(_) => Ok(Grant::new().may_send(true)),
         })
     });
+
     let mut rules = rules.history(plan.chat.history, Duration::from_secs(3_600)).presence().linger(LINGER);
     if plan.chat.is_stored && !Bug::ItemsNotStored.is_planted() {
         rules = rules.stored();
     }
+
     let chat = Chat { bans: bans.clone(), database: Histories::new(store) };
     app.channels("chat", rules).history_store(Histories::new(store)).service(chat).on_channel_event(
         |_, event| {

@@ -43,7 +43,8 @@ impl Desk {
     /// Fills the diary of a user, and returns the position before that.
     #[request]
     async fn write(&self, channels: Channels, Msg(uid): Msg<String>) -> Result<Position> {
-        let (name, page) = (format!("diary:{uid}"), Letter { to: uid.clone(), text: "x".repeat(60_000) });
+        let name = format!("diary:{uid}");
+        let page = Letter { to: uid.clone(), text: "x".repeat(60_000) };
         let start = channels.position(&name).await?;
         for _ in 0..PAGES {
             channels.publish_item(&name, Item::of(&page)?.author(&uid)).await?;

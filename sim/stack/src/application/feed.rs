@@ -28,10 +28,12 @@ impl Feed {
             players: Vec::new(),
             is_intact: true,
         };
+
         if let Some(earlier) = session.get::<dunlin::Timer>() {
             earlier.stop();
         }
         session.push(&snapshot)?;
+
         snapshot.cause = Cause::Timer;
         let receiver = session.clone();
         let timer = session.timers().every(PERIOD, move || {

@@ -43,7 +43,8 @@ impl Parlor {
 
     #[request(enter = key)]
     async fn sit(&mut self, room: Room, session: Session, Msg(sit): Msg<Sit>) -> Result<()> {
-        (self.seated, self.is_out) = (Some(sit.visit), false);
+        self.seated = Some(sit.visit);
+        self.is_out = false;
         Ok(room.push_after_sync(&session, &Seated)?)
     }
 
@@ -73,7 +74,8 @@ impl Parlor {
 
     #[left]
     async fn leave(&mut self, room: Room) {
-        (self.seated, self.is_out) = (None, false);
+        self.seated = None;
+        self.is_out = false;
         room.cancel_timer("turn");
     }
 }

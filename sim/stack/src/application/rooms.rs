@@ -98,7 +98,8 @@ impl Game {
     /// Counts a call, and broadcasts the new state.
     fn add(&mut self, service: &str, room: &Room, call: u64) -> Result<Snapshot> {
         self.count += 1;
-        let (snapshot, is_unlucky) = (self.snapshot(service, room, Cause::Call(call)), self.count == UNLUCKY);
+        let snapshot = self.snapshot(service, room, Cause::Call(call));
+        let is_unlucky = self.count == UNLUCKY;
         if !(is_unlucky && Bug::BroadcastSkipped.is_planted()) {
             room.broadcast(&snapshot)?;
         }
@@ -153,7 +154,8 @@ macro_rules! game {
 
             #[$($add)*]
             async fn peek(&mut self, Uid(uid): Uid, Msg(_peek): Msg<Peek>) -> Result<Value> {
-                let (game, user) = (&self.0, user_of(&uid));
+                let game = &self.0;
+                let user = user_of(&uid);
                 Ok(json!({ "board": game.board(), "hand": game.hand(user), "plans": game.plans(&game.squad(user)) }))
             }
 
@@ -192,7 +194,7 @@ macro_rules! game {
                 if add.ends {
                     room.end();
                 }
-                let uid = uid_of(&session).filter(|_| room.contains(&session));
+                let uid = if room.contains(&session) { uid_of(&session) } else { None };
                 Ok(Receipt { snapshot, uid })
             }
 

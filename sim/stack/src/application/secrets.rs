@@ -37,7 +37,8 @@ pub(crate) struct Scanner {
 impl Scanner {
     /// Returns the owners whose first secret is in these bytes.
     pub(crate) fn scan(&mut self, bytes: &[u8]) -> Vec<char> {
-        let (mark, mut owners) = (MARK.as_bytes(), Vec::new());
+        let mark = MARK.as_bytes();
+        let mut owners = Vec::new();
         for &byte in bytes {
             if self.matched == mark.len() && self.found.insert(byte.into()) {
                 owners.push(byte.into());

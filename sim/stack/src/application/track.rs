@@ -43,7 +43,8 @@ impl Track {
         self.places.retain(|id, _| members.iter().any(|member| member.id() == *id));
         for input in self.inputs.take(&room) {
             let (count, last) = self.places.entry(input.member).or_default();
-            (*count, *last) = (*count + 1, input.value);
+            *count += 1;
+            *last = input.value;
         }
     }
 

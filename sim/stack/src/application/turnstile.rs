@@ -47,6 +47,7 @@ async fn run(
         let user = uid.as_ref().and_then(|uid| uid.strip_prefix(COMMUTER)?.parse().ok());
         record(Event::Ran { session: session.id(), call, user });
     }
+
     match (action, uid) {
         (Action::LogIn, _) => {
             secrets::log_out(&session);

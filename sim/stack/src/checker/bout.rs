@@ -164,12 +164,14 @@ impl BoutHistory {
         totals: &mut MatchTotals,
     ) -> Result<(), String> {
         let Reopening { before, received_at, step, undone } = reopening;
-        let (old, new) = (self.history(Some(before.step)), self.history(Some(step)));
+        let old = self.history(Some(before.step));
+        let new = self.history(Some(step));
         let shared = old.iter().zip(&new).take_while(|(old, new)| old.number == new.number).count();
         let is_opening_undone = old[shared..].iter().any(|step| matches!(step.change, Change::Opened { .. }));
         if is_opening_undone || has(&new, Change::Ended) {
             return Ok(());
         }
+
         let loads: Vec<Change> =
             new[shared..].iter().filter(|step| step.is_load).map(|step| step.change).collect();
         let saved_at = match loads.as_slice() {
@@ -186,6 +188,7 @@ impl BoutHistory {
             [Change::Opened { packed_at, .. }] => *packed_at,
             _ => return Ok(()),
         };
+
         // The last push is not older than its change. One without parts may follow before the next tick.
         let least = before.changed_at.saturating_sub(saved_at + PATCH_ERROR);
         // A request's receipt can be later still, because flow control holds back only patches.
@@ -197,6 +200,7 @@ impl BoutHistory {
         let requests = self.steps.values().map(|(_, step)| step).filter(is_lost_request);
         let latest = requests.map(|step| step.at).fold(received_at + TICK, Duration::max);
         let most = (latest + PATCH_ERROR).saturating_sub(saved_at);
+
         ensure!(
             (least..=most).contains(&undone.unwrap_or_default()),
             "a crash reports {undone:?} as undone, but it has undone {least:?} to {most:?}"
@@ -251,7 +255,8 @@ fn check_change(
     change: Change,
     totals: &mut MatchTotals,
 ) -> Result<(), String> {
-    let (seats, has_ended) = (seats(history), has(history, Change::Ended));
+    let seats = seats(history);
+    let has_ended = has(history, Change::Ended);
     match change {
         Change::Decided => {
             let due = history.iter().find_map(|step| match step.change {

@@ -106,7 +106,8 @@ impl ChannelHistory {
     pub(super) fn handle_new_session(&mut self, now: Duration, user: usize) {
         let member = &mut self.members[user];
         if member.subscriptions > 0 {
-            (member.abandoned_at, member.changed_at) = (Some(now), now);
+            member.abandoned_at = Some(now);
+            member.changed_at = now;
         }
         if member.membership == Membership::Live {
             member.membership = Membership::Entering;
@@ -116,7 +117,8 @@ impl ChannelHistory {
     /// Checks an event of presence on the channel's node.
     pub(super) fn handle_event(&mut self, user: usize, is_listed: bool) -> Result<(), String> {
         let may_be_late = self.has_outage && self.chat.visitors.contains(&user);
-        let (stays, member) = (self.stays(user) && !may_be_late, &mut self.members[user]);
+        let stays = self.stays(user) && !may_be_late;
+        let member = &mut self.members[user];
         let was_listed = std::mem::replace(&mut member.is_listed, is_listed);
         ensure!(
             !self.is_deployment || was_listed != is_listed,
@@ -134,12 +136,13 @@ impl ChannelHistory {
         user: usize,
         seen: &InChannel,
     ) -> Result<(), String> {
-        let (may_be_banned, member) = (self.may_be_banned(user), &mut self.members[user]);
+        let may_be_banned = self.may_be_banned(user);
+        let member = &mut self.members[user];
         match seen {
             InChannel::Subscribing => {
                 member.set(now, Membership::Entering);
-                (member.subscriptions, member.is_unwelcome) =
-                    (member.subscriptions + 1, member.forbidden.is_some());
+                member.subscriptions += 1;
+                member.is_unwelcome = member.forbidden.is_some();
             }
             InChannel::Subscribed(position) => {
                 ensure!(!member.is_unwelcome, "has subscribed without permission");
@@ -154,7 +157,8 @@ impl ChannelHistory {
             InChannel::Failed(error) => return Err(format!("the subscription has ended: {error}")),
             InChannel::Banned => drop(member.forbidden.get_or_insert_default()),
             InChannel::Reset => {
-                (member.last, member.lines) = (None, BTreeSet::new());
+                member.last = None;
+                member.lines = BTreeSet::new();
                 self.check_reset()?;
             }
             InChannel::Item { position, line, from } => {
@@ -179,7 +183,8 @@ impl ChannelHistory {
             }
             InChannel::Status { is_live, position, present } => {
                 member.set(now, if *is_live { Membership::Live } else { Membership::Entering });
-                (member.position, member.present) = (*position, present.clone());
+                member.position = *position;
+                member.present = present.clone();
                 self.check_presence(user, |other| self.is_presence_due(now, calm_at, user, other))?;
             }
         }
@@ -290,10 +295,11 @@ impl ChannelHistory {
 
     /// Whether the presence of one user has to be right about another one by now.
     fn is_presence_due(&self, now: Duration, calm_at: Duration, user: usize, other: usize) -> bool {
-        let (member, other) = (&self.members[user], &self.members[other]);
+        let member = &self.members[user];
+        let other = &self.members[other];
         // With `App::logins` a later session ends the earlier one.
-        let abandoned_at =
-            other.abandoned_at.filter(|_| other.membership == Membership::Out && !self.has_logins);
+        let is_abandoned = other.membership == Membership::Out && !self.has_logins;
+        let abandoned_at = if is_abandoned { other.abandoned_at } else { None };
         let expires_at = abandoned_at.map(|at| at.max(calm_at).saturating_add(HALF_OPEN + GRACE));
         let leaves_at =
             if other.membership == Membership::Out { other.blocked_until } else { Duration::ZERO };
@@ -330,6 +336,7 @@ impl ChannelHistory {
             !self.has_reader || read == Some(newest),
             "the reader is at {read:?} of a channel at {newest}"
         );
+
         for (user, member) in self.members.iter().enumerate() {
             let is_out = member.membership == Membership::Out;
             ensure!(
@@ -348,6 +355,7 @@ impl ChannelHistory {
                 self.check_presence(user, |_| true).map_err(|error| format!("user {user} {error}"))?;
             }
         }
+
         for (line, position) in &self.answers {
             let received = self.items.get(&(position.number, position.time_us));
             ensure!(

@@ -95,7 +95,10 @@ impl QueueHistory {
                 self.declined.entry(key.clone()).or_default();
             }
             InQueue::Released => {
-                if let Some(key) = self.declining.remove(&user).filter(|_| self.is_deployment) {
+                let declined = self.declining.remove(&user);
+                if self.is_deployment
+                    && let Some(key) = declined
+                {
                     totals.declines += 1;
                     self.declined.insert(key, true);
                 }

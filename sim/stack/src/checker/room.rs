@@ -64,6 +64,7 @@ impl RoomHistory {
             let has_lost =
                 is_kept && !is_other_room && !(now.life == before.life && now.count > before.count);
             ensure!(!has_lost, "{room:?} has lost answered calls: {before:?}, then {now:?}");
+
             // Tokens grow after a restore, too, since stores compare them.
             let is_fenced = room.kind.is_strict || (room.kind.is_saved && scenario != Scenario::Faults);
             ensure!(
@@ -71,6 +72,7 @@ impl RoomHistory {
                 "an earlier {room:?} answers: {before:?}, then {now:?}"
             );
         }
+
         // A room that is not stored has no way to learn of the tokens before a restore.
         let is_restored =
             scenario == Scenario::Restore && self.known.as_ref().is_some_and(|known| known.life != now.life);
@@ -84,7 +86,8 @@ impl RoomHistory {
 
     /// Checks that a stored room is as its last members have left it.
     pub(super) fn check_reopened(&self, room: RoomId, snapshot: &Snapshot) -> Result<(), String> {
-        let (left, found) = (self.at_the_end.as_ref().map(Known::of), Known::of(snapshot));
+        let left = self.at_the_end.as_ref().map(Known::of);
+        let found = Known::of(snapshot);
         let is_same = left.as_ref().is_some_and(|left| found.has_all_of(left));
         ensure!(is_same, "{room:?} was left as {left:?}, and opens as {found:?}");
         Ok(())

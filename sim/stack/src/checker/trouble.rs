@@ -69,7 +69,9 @@ impl TroubleHistory {
                 totals.probes += u64::from(duty.is_some());
                 if probed.outcome.is_err() || probed.time > self.time_max(probed.probe) {
                     ensure!(probed.outcome != Err(Failure::LiveWithoutItems), "{probed:?}");
-                    duty.map_or(Ok(()), |duty| Err(format!("{probed:?} {duty}")))?;
+                    if let Some(duty) = duty {
+                        return Err(format!("{probed:?} {duty}"));
+                    }
                     self.harmed.push((now, probed.clone()));
                 }
             }
@@ -96,20 +98,20 @@ impl TroubleHistory {
             return Some("after the trouble");
         }
         let spared_after = self.spared_after(probed.probe, probed.gate)?;
-        (spared_after.is_zero() || probe_began >= began + spared_after)
-            .then_some("does not use the broken part")
+        let is_spared = spared_after.is_zero() || probe_began >= began + spared_after;
+        if is_spared { Some("does not use the broken part") } else { None }
     }
 
     /// Time of the trouble after which a probe at a gate does not use the broken part; `None` for never.
     fn spared_after(&self, probe: Probe, gate: usize) -> Option<Duration> {
         let is_stored = matches!(probe, Probe::StoredRoom | Probe::StoredChannel);
         match self.trouble {
-            Fault::OneWay(from, to, _) => (gate != from && gate != to).then_some(ADAPTATION),
+            Fault::OneWay(from, to, _) if gate == from || gate == to => None,
+            Fault::OneWay(..) => Some(ADAPTATION),
+            Fault::WrongAddress(node, _) if gate == node => None,
             // Each gate handles this call itself.
-            Fault::WrongAddress(node, _) if self.has_equal_nodes && probe == Probe::Echo => {
-                (gate != node).then_some(Duration::ZERO)
-            }
-            Fault::WrongAddress(node, _) => (gate != node).then_some(ADAPTATION),
+            Fault::WrongAddress(..) if self.has_equal_nodes && probe == Probe::Echo => Some(Duration::ZERO),
+            Fault::WrongAddress(..) => Some(ADAPTATION),
             Fault::StoreSlow { delay, .. } if is_stored && delay <= STORE_DELAY_MAX => None,
             Fault::StoreAway(..) | Fault::StoreSlow { .. } if is_stored => Some(ADAPTATION),
             // Checks overlap, so a sidebar needs little more than a few of them.

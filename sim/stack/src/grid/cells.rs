@@ -109,7 +109,8 @@ impl Cell {
 
 fn nodes(is_equal: bool, steps: &[Step]) -> Vec<&'static str> {
     let gates = if is_equal || steps.contains(&Move(GATES[2])) { 3 } else { 2 };
-    (!is_equal).then_some(BACKEND).into_iter().chain(GATES.into_iter().take(gates)).collect()
+    let backend = if is_equal { None } else { Some(BACKEND) };
+    backend.into_iter().chain(GATES.into_iter().take(gates)).collect()
 }
 
 /// For example, `equal/return/one-to-three/1500ms`.

@@ -36,7 +36,8 @@ pub(super) struct Uplink {
 impl Uplink {
     fn dial(&mut self) -> io::Result<DuplexStream> {
         let mut gate = self.gate.connect_stream().map_err(io::Error::other)?;
-        let ((near, mut far), is_deaf) = (duplex(64 * 1024), self.is_deaf);
+        let (near, mut far) = duplex(64 * 1024);
+        let is_deaf = self.is_deaf;
         self.connections.spawn(async move {
             if is_deaf {
                 copy(&mut far, &mut gate).await.map(drop)
@@ -110,6 +111,7 @@ impl GridClient {
         let follows_switch = self.history.events().iter().any(|event| matches!(event, Event::Switching(_)));
         let is_switch = matches!(action, Action::LogIn | Action::LogOut);
         self.history.record(if is_switch { Event::Switching(call) } else { Event::Called(call) });
+
         let request = Request { server: self.server().0.to_owned(), room: self.room.clone(), call, action };
         let response = self.connection.request(&format!("{service}.run"), &request).await.map(SessionId::of);
         match response {
@@ -204,7 +206,8 @@ impl GridClient {
 
     /// A part has only its latest value, which stands for all previous ones.
     async fn read_part(self: Rc<Self>) {
-        let (mut part, mut next) = (self.connection.sync::<Value>("Pond.join", &self.room).starts_over(), 1);
+        let mut part = self.connection.sync::<Value>("Pond.join", &self.room).starts_over();
+        let mut next = 1;
         while let Ok(value) = part.changed().await {
             while Some(next) <= value["last"].as_u64() {
                 self.history.record(Event::Received(next));
@@ -230,7 +233,8 @@ impl GridClient {
 
 /// Reports a client's numbered pushes and its notices of a possible loss, until it closes.
 pub(crate) async fn read_pushes(client: &Client, mut pushes: Pushes, record: impl Fn(Event)) {
-    let (mut states, mut session) = (client.watch_state(), 1);
+    let mut states = client.watch_state();
+    let mut session = 1;
     loop {
         tokio::select! {
             biased;

@@ -20,6 +20,7 @@ pub(crate) fn check_users(events: &[Event]) -> Verdict {
             return Err(format!("call {call} ran twice"));
         }
         calls.push(call);
+
         let sent_after = events.iter().take_while(|event| **event != Event::Called(call));
         let earlier = sent_after.filter_map(|event| match *event {
             Event::Switched { session: of, call: switch, has_user } if of == session => {
@@ -31,6 +32,7 @@ pub(crate) fn check_users(events: &[Event]) -> Verdict {
         // A switch that has failed, or is still running, may have logged the user out.
         let may_have_switched =
             || events.iter().any(|event| matches!(event, Event::Switching(other) if *other > switch));
+
         match user {
             Some(user) if user > call && !events.contains(&Event::ForwardedAsGuest(call)) => {
                 return Err(format!("call {call} ran as the later user {user}"));
@@ -65,7 +67,7 @@ pub(super) fn check_order(events: &[Event]) -> Verdict {
                 if !has_switched(true) && !has_switched(false) {
                     continue;
                 }
-                has_switched(true).then_some(switch)
+                if has_switched(true) { Some(switch) } else { None }
             }
         };
 
@@ -166,6 +168,7 @@ pub(crate) fn check_pushes(events: &[Event]) -> Verdict {
         let mut arrivals = (0..events.len()).filter(|at| events[*at] == Event::Received(push));
         let next_at = events.iter().position(|event| matches!(event, Event::Received(next) if *next > push));
         let next_at = next_at.unwrap_or(events.len());
+
         let (fault, noticeable_at) = match (arrivals.next(), arrivals.next()) {
             (_, Some(again_at)) => ("arrived twice", again_at),
             _ if events.contains(&Event::Failed(push)) => continue,
@@ -175,6 +178,7 @@ pub(crate) fn check_pushes(events: &[Event]) -> Verdict {
             (Some(at), _) if at > next_at => ("was overtaken", next_at),
             _ => continue,
         };
+
         // A notice covers only what was sent before the client's next call reached its server.
         let notices =
             events[..noticeable_at].iter().filter(|event| matches!(event, Event::Notice(_))).count();

@@ -100,7 +100,7 @@ pub(super) static OPERATIONS: &[Operation] = &[
     change("value on the server", |client, round| write(client, client.on_server(), Some(round))),
     change("crossing values", |client, round| {
         write(client, client.on_server(), Some(2 * round));
-        write(client, client.on_gate(), (round % 2 == 0).then_some(2 * round + 1));
+        write(client, client.on_gate(), if round % 2 == 0 { Some(2 * round + 1) } else { None });
     }),
     // These senders count every push as accepted, because the client must be notified of each loss.
     push("push", Joins::Nothing, |client, _, number| {
@@ -120,13 +120,15 @@ pub(super) static OPERATIONS: &[Operation] = &[
         Box::pin(async move { server.extract::<Reach>()?.push(&push).await.map(|_| true) })
     }),
     push("user", Joins::Nothing, |client, server, number| {
-        let (users, uid) = (server.users(), uid(client.index, 0));
+        let users = server.users();
+        let uid = uid(client.index, 0);
         Box::pin(async move { Ok(users.push(&uid, &Number(number)).await?.queued > 0) })
     }),
     push("room", Joins::Room, say),
     push("part", Joins::Part, say),
     push("channel", Joins::Channel, |client, server, number| {
-        let (name, item) = (client.channel(), Number(number));
+        let name = client.channel();
+        let item = Number(number);
         Box::pin(async move { server.extract::<Channels>()?.publish(&name, &item).await.map(|_| true) })
     }),
     calls("call as the session", &[("There", IdentifyOnGate), ("Here", LogIn), ("Here", IdentifyOnServer)]),

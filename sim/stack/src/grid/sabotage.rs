@@ -109,11 +109,13 @@ impl Sabotage {
             (Self::LateCallAccepted, Said::Call(call)) if call.session != 0 && call.client.is_none() => {
                 // An empty state changes no copy, but this one seems to come from the session's latest gate.
                 let versions = Some(Box::new(Versions { epoch: u64::MAX, ..Versions::default() }));
-                (call.client, call.logouts) = (Some(Client { versions, ..Client::default() }), None);
+                call.client = Some(Client { versions, ..Client::default() });
+                call.logouts = None;
             }
             (Self::EpochNotAnnounced, Said::Rehome(rehome)) => rehome.epoch = rehome.epoch.min(2),
             (Self::PushAcceptedAnywhere, Said::UserPushed(response)) => {
-                (response.status, response.queued) = (UserPushStatus::Accepted.into(), vec![true]);
+                response.status = UserPushStatus::Accepted.into();
+                response.queued = vec![true];
             }
             (Self::PositionsOverstated, Said::Late(done)) => {
                 for position in &mut done.positions {
@@ -138,10 +140,12 @@ impl Sabotage {
                 to.write_u32(len).await?;
                 return tokio::io::copy(&mut from, &mut to).await.map(drop);
             }
+
             let mut bytes = vec![0; len as usize];
             from.read_exact(&mut bytes).await?;
             let mut batch = Batch::read(bytes.into()).map_err(io::Error::other)?;
             batch.frames.iter_mut().filter_map(|frame| frame.said.as_mut()).for_each(|said| self.apply(said));
+
             to.write_u32(batch.encoded_len() as u32).await?;
             to.write_all(&batch.encode_to_vec()).await?;
         }

@@ -57,6 +57,7 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
     let seed = job.name.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(31) ^ u64::from(byte));
     system::simulate(seed);
     PLANTED.set(job.sabotage.and_then(Sabotage::bug));
+
     if let Some(outage) = Outage::all().into_iter().find(|outage| outage.to_string() == job.name) {
         fastrand::seed(seed);
         return Ok(outages::run(outage, seed, job.sabotage));
@@ -81,14 +82,17 @@ pub(crate) fn run(job: &CellJob) -> io::Result<Vec<Violation>> {
         fastrand::seed(seed);
         return Ok(shutdowns::run(shutdown));
     }
+
     let cell = Cell::all().into_iter().find(|cell| cell.to_string() == job.name);
     let cell = cell.ok_or_else(|| io::Error::other(format!("no cell is named {}", job.name)))?;
+
     // The framework and tokio catch the panics of tasks, so only the hook sees them all.
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         report(panic);
         std::process::abort();
     }));
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
     Ok(LocalSet::new().block_on(&runtime, async {
         spawn_local(advance_system_clock());
@@ -127,7 +131,10 @@ impl Scene {
             .flat_map(|row| row.servers(servers).iter().map(move |server| (row, *server)))
             .collect();
         let histories: Arc<[_]> = roles.iter().map(|_| Arc::new(History::new())).collect();
-        let (network, registry, mut nodes) = (MemoryNetwork::new(), MemoryRegistry::new(), BTreeMap::new());
+
+        let network = MemoryNetwork::new();
+        let registry = MemoryRegistry::new();
+        let mut nodes = BTreeMap::new();
         let plain = Cast::new(cell.plain_setup(seed));
         for node in cell.nodes() {
             let config = ClusterConfig::new(node, network.addr_of(node))
@@ -139,12 +146,15 @@ impl Scene {
             nodes.insert(node, app.cluster(config).local().await.expect("the node starts"));
         }
         sleep(Duration::from_secs(2)).await;
+
         let uplink = Uplink { gate: nodes[GATES[0]].clone(), is_deaf: false, connections: JoinSet::new() };
-        let (uplink, mut clients) = (Arc::new(Mutex::new(uplink)), Vec::new());
+        let uplink = Arc::new(Mutex::new(uplink));
+        let mut clients = Vec::new();
         // Only WebSocket clients gather, and only TCP clients send their handshake without hearing from the
         // gate.
         let gathers = cell.steps.contains(&Step::Gather);
         let url = if gathers { "ws://grid/" } else { "tcp://grid:1" };
+
         for (index, (operation, server)) in roles.into_iter().enumerate() {
             let has_room = matches!(operation.joins, Joins::Room | Joins::Seat | Joins::Part);
             let room =
@@ -166,6 +176,7 @@ impl Scene {
             client.start(pushes);
             clients.push(client);
         }
+
         let magnet =
             if gathers { open_room(&nodes[GATES[1]], GATES[1], "Magnet.join").await } else { String::new() };
         spawn_local(plain.clone().run(plain_gates(cell, nodes.clone())));
@@ -186,6 +197,7 @@ impl Scene {
     async fn play(&self) -> Vec<Violation> {
         self.plain.travel();
         self.act(true).await;
+
         let healed_at = Instant::now() + self.cell.stall;
         let fault = async {
             self.stall(0, &[self.cell.link]);
@@ -201,6 +213,7 @@ impl Scene {
             self.stall(1, &[]);
         };
         tokio::join!(biased; fault, script);
+
         // Pushes continue while the links return. Changes don't, because they could repair a stale copy.
         for _ in 0..2 {
             sleep(RECOVERY / 7).await;
@@ -208,10 +221,12 @@ impl Scene {
         }
         sleep(RECOVERY).await;
         join_all(self.clients.iter().map(|client| client.call("Here", Action::Touch))).await;
+
         let check = |client: &Rc<GridClient>| {
             (check_copies(&client.history.events(), &client.copies()), client.history.events().len())
         };
         let at_rest: Vec<_> = self.clients.iter().map(check).collect();
+
         self.act(true).await;
         sleep(10 * MOMENT).await;
         let violation = |(client, (copies, rest_at)): (&Rc<GridClient>, (Verdict, usize))| {
@@ -253,6 +268,7 @@ impl Scene {
         check_undisturbed(
             &events[if self.cell.is_harmless_for(client.servers[0].0) { 0 } else { rest_at }..],
         )?;
+
         let has_worked = match client.operation.work {
             Work::Push(_) => events.contains(&Event::Received(self.round.get())),
             Work::Calls(_) => events[rest_at..].iter().any(|event| matches!(event, Event::Switched { .. })),
@@ -264,6 +280,7 @@ impl Scene {
         if !has_worked {
             return Err("the operation has no effect at rest".to_owned());
         }
+
         let is_on_last_gate = |(node, copy): &(&str, dunlin::Session)| {
             !copy.is_remote() && Arc::ptr_eq(&self.nodes[node], &self.uplink.lock().gate)
         };
@@ -283,8 +300,8 @@ impl Scene {
         {
             let client = client.clone();
             let may_log_out = matches!(client.operation.work, Work::Calls(_) | Work::Change(_));
-            let magnet =
-                (may_log_out && self.cell.steps.contains(&Step::Gather)).then(|| self.magnet.clone());
+            let must_rejoin = may_log_out && self.cell.steps.contains(&Step::Gather);
+            let magnet = if must_rejoin { Some(self.magnet.clone()) } else { None };
             spawn_local(async move {
                 client.operation.work.perform(&client, round).await;
                 // A logout ends the seat in the room that has invited the client.
@@ -294,6 +311,7 @@ impl Scene {
                 }
             });
         }
+
         sleep(MOMENT).await;
     }
 
@@ -338,7 +356,8 @@ impl Scene {
             Step::Gather => {
                 self.direct_to(GATES[1]);
                 for client in &self.clients {
-                    let (connection, key) = (client.connection.clone(), self.magnet.clone());
+                    let connection = client.connection.clone();
+                    let key = self.magnet.clone();
                     spawn_local(async move { connection.request::<_, String>("Magnet.join", &key).await });
                 }
             }

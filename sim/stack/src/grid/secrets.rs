@@ -84,5 +84,5 @@ pub(crate) fn log_out(session: &Session) {
 /// Returns an event if the session has a value that was granted to another user.
 pub(crate) fn inheritance(session: &Session) -> Option<history::Event> {
     let owner: Login = session.shared(OWNER)?;
-    (Login::of(session) != Some(owner)).then_some(history::Event::Inherited(owner))
+    if Login::of(session) == Some(owner) { None } else { Some(history::Event::Inherited(owner)) }
 }

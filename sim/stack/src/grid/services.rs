@@ -86,7 +86,8 @@ struct GuestCalls {
 
 impl GuestCalls {
     fn record(&self, call: &Call) -> Option<()> {
-        let (observer, session) = (&self.observer, call.session());
+        let observer = &self.observer;
+        let session = call.session();
         let request: Request = serde_json::from_slice(call.body()).ok()?;
         let is_forwarded = match call.route() {
             "There.run" => request.server != observer.node,
@@ -132,7 +133,8 @@ async fn run(
     State(observer): State<Observer>,
     Msg(request): Msg<Request>,
 ) -> Result<u64> {
-    let (client, Request { server, room, call, action }) = (observer.observe(&session), request);
+    let client = observer.observe(&session);
+    let Request { server, room, call, action } = request;
     if let Some(event) = secrets::inheritance(&session) {
         observer.histories[client].record(event);
     }
@@ -257,13 +259,16 @@ async fn validate(
 pub(super) fn app(observer: Observer, is_backend: bool) -> App {
     let histories = observer.histories.clone();
     let validate = move |session, handshake| validate(session, handshake, histories.clone());
-    let (moved, is_gate) = (observer.clone(), observer.node != BACKEND);
+    let moved = observer.clone();
+    let is_gate = observer.node != BACKEND;
+
     let app = App::new()
         .configure(|gate| {
             // The clients must leave a stopping gate while even the shortest stall lasts.
             gate.stop_delay = Some(Duration::from_millis(5));
-            gate.resume = is_gate.then(Resume::default);
-            (gate.drain_window, gate.rooms_per_minute_max) = (Duration::ZERO, usize::MAX);
+            gate.resume = if is_gate { Some(Resume::default()) } else { None };
+            gate.drain_window = Duration::ZERO;
+            gate.rooms_per_minute_max = usize::MAX;
         })
         .state(observer.clone())
         .layer(tower_layer::layer_fn(move |inner: CallService| GuestCalls {
@@ -281,6 +286,7 @@ pub(super) fn app(observer: Observer, is_backend: bool) -> App {
     if !is_backend {
         return app;
     }
+
     let rules = ChannelRules::anyone().history(100, Duration::from_secs(600));
     zones::add_to(app)
         .route("There.run", run)

@@ -151,6 +151,7 @@ impl Outage {
                 cells.extend(times.iter().map(cell));
             }
         }
+
         // The kind of registry matters only if a node loses it. etcd's client retries a refused request until
         // its deadline, which makes that a silence.
         cells.retain(|cell| {

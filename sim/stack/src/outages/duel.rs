@@ -89,12 +89,16 @@ impl Duel {
 
     #[left]
     async fn leave(&mut self, session: Session, why: Left) {
-        self.unseated.extend(session.uid().filter(|_| why != Left::Replaced).map(|user| user.to_string()));
+        if why != Left::Replaced
+            && let Some(user) = session.uid()
+        {
+            self.unseated.insert(user.to_string());
+        }
     }
 
     #[synced]
     fn turn(&self) -> Option<usize> {
-        (self.players.len() == 2 && !self.is_forfeited).then_some(self.moves)
+        if self.players.len() == 2 && !self.is_forfeited { Some(self.moves) } else { None }
     }
 }
 
@@ -122,7 +126,10 @@ pub(super) async fn play(client: ClientBuilder, key: String, seat: usize) {
     loop {
         sleep(MOVE_INTERVAL).await;
         let turn = duel.get().ok().and_then(|view| view.turn);
-        if let Some(turn) = turn.filter(|turn| turn % 2 == seat && duel.is_live()) {
+        if let Some(turn) = turn
+            && turn % 2 == seat
+            && duel.is_live()
+        {
             let result = client.request::<_, ()>("Duel.play", &turn).await;
             trace::note(format!("{key}/{seat} plays turn {turn}: {result:?}"));
         }

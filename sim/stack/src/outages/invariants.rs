@@ -50,15 +50,18 @@ fn wrong_readiness(cell: &Outage, history: &History) -> Option<String> {
         let elapsed = at.checked_sub(history.fault_at)?;
         NODES[..cell.node_count].iter().enumerate().find_map(|(node, name)| {
             if ready[node] {
-                (cell.isolates(node) && (DETECTION..cell.time_of(node)).contains(&elapsed))
-                    .then(|| format!("{name} is still ready {elapsed:?} after it was cut off"))
+                if !cell.isolates(node) || !(DETECTION..cell.time_of(node)).contains(&elapsed) {
+                    return None;
+                }
+                Some(format!("{name} is still ready {elapsed:?} after it was cut off"))
             } else if cell.stops(node) || history.dead.contains(&node) {
                 None
             } else if cell.scope == Scope::Registry {
                 Some(format!("{name} isn't ready at {at:?}, although it has no fault of its own"))
+            } else if cell.cuts_off(node) && !cell.isolates(node) {
+                Some(format!("{name} isn't ready at {at:?}, although it may be the last node"))
             } else {
-                (cell.cuts_off(node) && !cell.isolates(node))
-                    .then(|| format!("{name} isn't ready at {at:?}, although it may be the last node"))
+                None
             }
         })
     })
@@ -79,7 +82,8 @@ fn disturbed_survivor(cell: &Outage, history: &History) -> Option<String> {
 
 fn unserved_newcomer(cell: &Outage, history: &History) -> Option<String> {
     let detection = if cell.loses_registry(VICTIM) { DETECTION } else { UNFIT_DETECTION };
-    let (began, returned) = (history.fault_at, history.fault_at + cell.time_of(VICTIM));
+    let began = history.fault_at;
+    let returned = history.fault_at + cell.time_of(VICTIM);
     // While the registry is down, the keys of a stopped or dead node get no new owner.
     let has_owners =
         (cell.scope, cell.variant) != (Scope::Registry, Variant::Stop) && history.dead.is_empty();
@@ -91,8 +95,11 @@ fn unserved_newcomer(cell: &Outage, history: &History) -> Option<String> {
         let stayed_ready = history.readiness.iter().find(|(at, _)| *at >= call.ended)?.1[gate];
         // A node that may be the last one stays ready, although it can serve only what it has.
         let is_alone = cell.cuts_off(gate) && !cell.isolates(gate);
-        (stayed_ready && (is_over || (is_detected && has_owners && !is_alone)))
-            .then(|| format!("{} was ready at {:?}, but failed a newcomer: {error}", NODES[gate], call.began))
+        let must_serve = stayed_ready && (is_over || (is_detected && has_owners && !is_alone));
+        if !must_serve {
+            return None;
+        }
+        Some(format!("{} was ready at {:?}, but failed a newcomer: {error}", NODES[gate], call.began))
     })
 }
 
@@ -100,7 +107,10 @@ fn lost_save(history: &History) -> Option<String> {
     history.saves.iter().find_map(|saved| {
         let room = &history.runs[*saved].room;
         let last = history.runs_of(room).into_iter().rfind(|run| !history.is_superseded(*run))?;
-        (!history.builds_on(last, *saved)).then(|| format!("{room} lost the confirmed save of run {saved}"))
+        if history.builds_on(last, *saved) {
+            return None;
+        }
+        Some(format!("{room} lost the confirmed save of run {saved}"))
     })
 }
 
@@ -124,6 +134,7 @@ fn lost_state(cell: &Outage, history: &History, room: &str) -> Option<String> {
         _ if cell.time_of(host) <= LEASE => "its host returned within its lease",
         _ => return None,
     };
+
     let pair = runs.windows(2).find(|pair| history.runs[pair[1]].previous != Some(pair[0]))?;
     Some(format!("{room} of {} lost its state before run {}, although {reason}", NODES[host], pair[1]))
 }
@@ -137,16 +148,19 @@ fn late_takeover(cell: &Outage, history: &History, room: &str) -> Option<String>
     responses.find(|(_, run)| history.runs[*run].room == room)?;
     let next = history.runs.iter().find(|run| run.room == room && run.at > history.fault_at)?;
     let pause = next.at - history.fault_at;
-    (pause > TAKEOVER).then(|| format!("{room} continued only {pause:?} after the kill"))
+    if pause > TAKEOVER { Some(format!("{room} continued only {pause:?} after the kill")) } else { None }
 }
 
 fn untold_member(history: &History, member: usize) -> Option<String> {
     history.responses(member).windows(2).find_map(|pair| {
-        let ((first, earlier), (second, run)) = (pair[0], pair[1]);
+        let (first, earlier) = pair[0];
+        let (second, run) = pair[1];
         let between = first.began..=second.ended;
         let is_told = history.notices.iter().any(|(at, told)| *told == member && between.contains(at));
-        (!is_told && !history.builds_on(run, earlier))
-            .then(|| format!("member {member} lost run {earlier} without a notice"))
+        if is_told || history.builds_on(run, earlier) {
+            return None;
+        }
+        Some(format!("member {member} lost run {earlier} without a notice"))
     })
 }
 
@@ -159,7 +173,10 @@ fn stranded_member(cell: &Outage, history: &History, member: usize) -> Option<St
     let responses = history.responses(member);
     let has_moved =
         responses.iter().any(|(call, run)| window.contains(&call.ended) && history.runs[*run].host != VICTIM);
-    (!has_moved).then(|| format!("member {member} didn't reach a healthy node while the fault lasted"))
+    if has_moved {
+        return None;
+    }
+    Some(format!("member {member} didn't reach a healthy node while the fault lasted"))
 }
 
 #[cfg(test)]

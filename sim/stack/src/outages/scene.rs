@@ -54,6 +54,7 @@ pub(crate) fn run(cell: Outage, seed: u64, sabotage: Option<Sabotage>) -> Vec<Vi
         found.extend(check(&cell, &scene.traffic.history.lock(), &scene.rooms));
         found.extend(scene.check_plain_clients());
     }
+
     let mut trace = trace::end();
     found.extend(trace.error.take());
     let mut violations: Vec<_> =
@@ -84,17 +85,22 @@ struct Scene {
 
 impl Scene {
     fn start(cell: Outage, seed: u64, sabotage: Option<Sabotage>) -> Self {
-        let (now, removals) = (Duration::ZERO, Arc::<AtomicU64>::default());
+        let now = Duration::ZERO;
+        let removals = Arc::<AtomicU64>::default();
         metrics::set_global_recorder(Removals(removals.clone())).expect("a process runs one cell");
-        let (network, log, outside) = (MemoryNetwork::new(), Log::default(), Machine::new(now));
+        let network = MemoryNetwork::new();
+        let log = Log::default();
+        let outside = Machine::new(now);
         let (registry, store) = {
             let _outside = outside.handle().enter();
             (MemoryRegistry::new(), Store::new(Duration::ZERO))
         };
+
         let traffic = Traffic { balancer: Balancer::default(), history: Arc::default(), sabotage };
         let role = |name| Role { name, is_gate: true, is_backend: true, generation: 0 };
         let nodes = NODES.map(|name| SimulatedNode::new(role(name), network.addr_of(name))).into();
-        let (rooms, visit_at) = (Vec::new(), Duration::MAX);
+        let rooms = Vec::new();
+        let visit_at = Duration::MAX;
         let mut scene = Self {
             cell,
             now,
@@ -110,17 +116,22 @@ impl Scene {
             rooms,
             visit_at,
         };
-        (0..cell.node_count).for_each(|node| scene.start_node(node));
+
+        for node in 0..cell.node_count {
+            scene.start_node(node);
+        }
         scene
     }
 
     fn start_node(&mut self, index: usize) {
         let Self { cell, now, nodes, network, registry, log, store, traffic, plain, .. } = self;
-        let (name, node) = (NODES[index], &mut nodes[index]);
+        let name = NODES[index];
+        let node = &mut nodes[index];
         let mut config = ClusterConfig::new(name, &node.addr).network(network.clone());
         if traffic.sabotage == Some(Sabotage::RemovalDelayed) {
             config.timing.comeback *= 3;
         }
+
         let app = || {
             let config = if cell.has_log {
                 config.registry(LogRegistry::new(log.of(index)))
@@ -176,7 +187,8 @@ impl Scene {
     }
 
     fn play(&mut self) {
-        let (cell, began) = (self.cell, self.now);
+        let cell = self.cell;
+        let began = self.now;
         self.traffic.history.lock().fault_at = began;
         for (index, node) in self.nodes.iter_mut().enumerate() {
             let time = cell.time_of(index);
@@ -192,6 +204,7 @@ impl Scene {
             }
         }
         self.update_network(Duration::ZERO);
+
         if cell.variant == Variant::RefusedFirst {
             for other in NODES {
                 self.network.refuse(NODES[VICTIM], other);
@@ -204,6 +217,7 @@ impl Scene {
             trace::note(format!("STOP of {}", NODES[STOPPING]));
             self.nodes[STOPPING].stop(Duration::ZERO);
         }
+
         for elapsed in [cell.time_of(VICTIM), cell.time] {
             self.run_to(began + elapsed);
             self.update_network(elapsed);
@@ -216,6 +230,7 @@ impl Scene {
         network.heal();
         let hit = || NODES.into_iter().enumerate().filter(|(node, _)| elapsed < cell.time_of(*node));
         trace::note(format!("FAULT now affects {:?}", hit().map(|(_, name)| name).collect::<Vec<_>>()));
+
         for (node, name) in hit() {
             for other in NODES.into_iter().filter(|other| cell.cuts_links() && *other != name) {
                 if cell.fault != Fault::Silence {
@@ -227,6 +242,7 @@ impl Scene {
                     network.cut(name, other);
                 }
             }
+
             let (barrier, way) = match cell.fault {
                 Fault::Freeze | Fault::Kill | Fault::Shutdown => continue,
                 Fault::Reset | Fault::Refusal => (Barrier::Refused, MemoryNetwork::REGISTRY_CONNECTION),
@@ -279,7 +295,8 @@ impl Scene {
 
     /// Waits for a newcomer that must get into all of these rooms.
     fn visit(&mut self, gate: usize, rooms: Vec<String>) -> Result<(), String> {
-        let (began, caller) = (self.now, Caller::Newcomer { gate });
+        let began = self.now;
+        let caller = Caller::Newcomer { gate };
         let visit = self.outside.handle().spawn(self.traffic.clone().visit(gate, rooms));
         self.wait_for("a newcomer", |_| visit.is_finished())?;
         let history = self.traffic.history.lock();

@@ -53,6 +53,7 @@ impl Tally {
         };
         trace::note(format!("run {number}: {run:?}"));
         history.lock().runs.push(run);
+
         // Most calls stay unsaved, so that a room has something to lose.
         if room.is_saved() && self.count.is_multiple_of(3) {
             let saving = room.save();
@@ -109,11 +110,13 @@ impl Traffic {
 
     /// Connects a newcomer, which enters these rooms in turn.
     pub(super) async fn visit(self, gate: usize, rooms: Vec<String>) {
-        let (caller, began) = (Caller::Newcomer { gate }, trace::now());
+        let caller = Caller::Newcomer { gate };
+        let began = trace::now();
         let client = match self.client(gate).without_reconnect().connect().await {
             Ok(client) => client,
             Err(error) => return self.record(caller, began, Err(format!("{error:?}"))),
         };
+
         for room in rooms {
             self.call(&client, caller, &room, "join").await;
         }
@@ -123,8 +126,10 @@ impl Traffic {
     /// Keeps calling a room. The member rejoins only after a notice, so it's stuck if it misses one.
     pub(super) async fn stay(self, member: usize, gate: usize, room: String) {
         let mut builder = self.client(gate).reconnect(Reconnect::full_jitter(RETRY_DELAY, CALL_INTERVAL));
-        let (pushes, noticed) = (builder.subscribe_all(), Notify::new());
+        let pushes = builder.subscribe_all();
+        let noticed = Notify::new();
         let client = builder.connect().await.expect("the gate serves before the fault");
+
         let notice = |event: Event| {
             trace::note(format!("Member({member}): {event:?}"));
             if self.sabotage != Some(Sabotage::NoticeHidden) {
@@ -132,17 +137,26 @@ impl Traffic {
             }
             noticed.notify_one();
         };
+
         let calls = async {
-            let (mut method, mut failures) = ("join", 0);
+            let mut method = "join";
+            let mut failures = 0;
             loop {
                 let is_ok = self.call(&client, Caller::Member(member), &room, method).await;
-                (method, failures) = if is_ok { ("add", 0) } else { (method, failures + 1) };
+                if is_ok {
+                    method = "add";
+                    failures = 0;
+                } else {
+                    failures += 1;
+                }
                 let pause = if (1..=QUICK_RETRIES).contains(&failures) { RETRY_DELAY } else { CALL_INTERVAL };
                 if timeout(pause, noticed.notified()).await.is_ok() {
-                    (method, failures) = ("join", 0);
+                    method = "join";
+                    failures = 0;
                 }
             }
         };
+
         tokio::select! {
             biased;
             () = read_pushes(&client, pushes, notice) => {}
@@ -168,7 +182,8 @@ impl Traffic {
 
     /// Returns whether the call succeeded.
     async fn call(&self, client: &Client, caller: Caller, room: &str, method: &str) -> bool {
-        let (service, began) = (if room.starts_with(SAVED) { SAVED } else { MEMORY }, trace::now());
+        let service = if room.starts_with(SAVED) { SAVED } else { MEMORY };
+        let began = trace::now();
         let result = client.request::<_, usize>(&format!("{service}.{method}"), room).await;
         let is_ok = result.is_ok();
         self.record(caller, began, result.map_err(|error| format!("{method} {room}: {error:?}")));

@@ -81,6 +81,7 @@ impl Scene {
             let _outside = outside.handle().enter();
             Store::new(Duration::ZERO)
         };
+
         Self {
             cell,
             sabotage,

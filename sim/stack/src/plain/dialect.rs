@@ -86,8 +86,10 @@ impl Dialect {
     /// The error is the body as text. nano's protocol has no error flag, so that is how a call fails.
     pub(super) fn decode(self, body: &[u8]) -> Result<Note, String> {
         let note = if self.is_protobuf { Note::decode(body).ok() } else { serde_json::from_slice(body).ok() };
-        note.filter(|note| note.signature == SIGNATURE)
-            .ok_or_else(|| String::from_utf8_lossy(body).into_owned())
+        match note {
+            Some(note) if note.signature == SIGNATURE => Ok(note),
+            _ => Err(String::from_utf8_lossy(body).into_owned()),
+        }
     }
 
     /// Unlike XOR, this doesn't cancel out if a payload passes it twice.

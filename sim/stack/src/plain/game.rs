@@ -181,7 +181,8 @@ pub(super) async fn call_roll(cast: Arc<Cast>, cluster: Cluster, number: u64) {
 
     let mut calls = Vec::new();
     for (route, key) in rooms {
-        let (cluster, body) = (cluster.clone(), body(&key));
+        let cluster = cluster.clone();
+        let body = body(&key);
         let options = CallOptions::default().key(key.as_str());
         calls.push(async move { cluster.call_with::<Raw>(&route, &body, &options).await });
     }
@@ -236,7 +237,10 @@ async fn seat_and_confirm(cast: Arc<Cast>, session: Session, note: Note) {
 /// Restores exactly what the loss names. It retries until the gate gives up, and disconnects the client.
 async fn recover(cast: Arc<Cast>, session: Session, loss: ClientLoss) -> Result<Recovery> {
     let client = cast.clients.iter().find(|client| session.uid().as_deref() == Some(client.uid.as_str()));
-    let Some(client) = client.filter(|_| !loss.is_replaced) else { return Ok(Recovery::Unhandled) };
+    let Some(client) = client else { return Ok(Recovery::Unhandled) };
+    if loss.is_replaced {
+        return Ok(Recovery::Unhandled);
+    }
 
     let rooms: Vec<_> = loss.seats.into_iter().map(|seat| seat.room).collect();
     client.record(Event::Recovering { rooms: rooms.clone() });

@@ -62,6 +62,7 @@ impl Scene {
             let _outside = outside.handle().enter();
             MemoryRegistry::new()
         };
+
         Self {
             cell,
             now: Duration::ZERO,

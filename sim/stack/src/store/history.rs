@@ -62,7 +62,9 @@ fn insert(state: &mut State, channel: &str, mut item: Item) -> Appended {
     if let Some(earlier) = items.iter().find(|earlier| item.id.is_some() && earlier.item.id == item.id) {
         return Appended::new(earlier.position, None);
     }
-    item.from.take_if(|_| Bug::SenderNotStored.is_planted());
+    if Bug::SenderNotStored.is_planted() {
+        item.from = None;
+    }
     let previous = newest(items);
     let position = previous.next(previous.time_us);
     if channel == CHANNEL {
@@ -77,7 +79,8 @@ fn insert(state: &mut State, channel: &str, mut item: Item) -> Appended {
 
 impl HistoryStore for Histories {
     fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended> {
-        let (item, delay) = (item.clone(), std::mem::take(&mut self.store.state.lock().next_append_delay));
+        let item = item.clone();
+        let delay = std::mem::take(&mut self.store.state.lock().next_append_delay);
         if channel == CHANNEL && !delay.is_zero() {
             trace::observe(Observation::AppendDelayed { line: line_of(&item), delay });
         }
@@ -113,7 +116,10 @@ impl HistoryStore for Histories {
         Box::pin(self.read(move |state| {
             let (older, newer) =
                 items_of(state, channel).split_at_checked(usize::try_from(position.number).ok()?)?;
-            (newest(older) == position).then(|| newer.iter().take(PAGE_COUNT).cloned().collect())
+            if newest(older) != position {
+                return None;
+            }
+            Some(newer.iter().take(PAGE_COUNT).cloned().collect())
         }))
     }
 

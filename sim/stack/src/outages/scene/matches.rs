@@ -24,7 +24,9 @@ impl Scene {
     pub(super) fn play_matches(&mut self) -> Result<(), String> {
         self.wait_for("the nodes to start", Self::is_ready)?;
         self.run_to(self.now + DETECTION);
-        let (mut keys, mut deserter) = (Vec::new(), None);
+
+        let mut keys = Vec::new();
+        let mut deserter = None;
         for (prefix, host, gates) in DUELS {
             let key = self.open_duel(prefix, host)?;
             for (seat, gate) in gates.into_iter().enumerate() {
@@ -36,6 +38,7 @@ impl Scene {
             }
             keys.push(key);
         }
+
         self.run_to(self.now + Duration::from_millis(fastrand::u64(3_000..5_000)));
         deserter.expect("one duel is deserted").abort();
         self.play();
@@ -45,6 +48,7 @@ impl Scene {
             }
         }
         self.wait_for("the nodes to return", Self::is_ready)?;
+
         self.run_to(self.now + DETECTION + REJOIN + TURN);
         let before = keys.iter().map(|key| self.inspect(key, 1)).collect::<Result<Vec<_>, _>>()?;
         self.run_to(self.now + 2 * MOVE_INTERVAL);
