@@ -296,8 +296,12 @@ impl Plan {
     /// The parameters after the end of the faults: a network and disks that work.
     pub(crate) fn calm_down(&mut self) {
         self.latency = 1..=3;
-        [self.drop, self.duplicate, self.straggle] = [0.0; 3];
-        [self.crash_after_write, self.crash_in_write, self.crash_after_election] = [0.0; 3];
+        self.drop = 0.0;
+        self.duplicate = 0.0;
+        self.straggle = 0.0;
+        self.crash_after_write = 0.0;
+        self.crash_in_write = 0.0;
+        self.crash_after_election = 0.0;
         self.cut_after_election = 0.0;
         self.busy = 0.0;
         self.write = 0..=2;

@@ -109,7 +109,9 @@ impl Channel {
         }
 
         self.members.resume(now + namespace.rules.linger);
-        self.bookmarks.iter_mut().for_each(|bookmarks| bookmarks.resume(now + BOOKMARK_TIME));
+        if let Some(bookmarks) = &mut self.bookmarks {
+            bookmarks.resume(now + BOOKMARK_TIME);
+        }
         let is_due = self.position_due.is_some() && self.members.session_count() > 0;
         self.position_due = if is_due { Some(now + POSITION_DELAY) } else { None };
         self.place = Some(Place { name, namespace, cluster });
@@ -399,6 +401,7 @@ impl Channel {
         if self.alarm_at.is_some_and(|at| at <= now) {
             self.alarm_at = None;
         }
+
         self.expire_bookmarks(&room, Some(now));
         self.members.handle_time(Some(now));
 
@@ -407,6 +410,7 @@ impl Channel {
             let json = format!("{{\"position\":\"{}\"}}", self.history.lock().last());
             Push::Item(json).broadcast(&room, &self.place()?.name);
         }
+
         self.start_due_recheck(&room);
         self.settle(&room)
     }
@@ -422,6 +426,7 @@ impl Channel {
         let lingers = self.members.subscription(session.id()).is_some_and(|of| of.lingers);
         let leaves_at = if lingers || may_return(&session, why) { Some(linger_end) } else { None };
         self.members.handle_left(session.id(), leaves_at);
+
         if self.members.session_count() == 0 {
             self.keep_position(&room);
         }

@@ -115,7 +115,11 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
     let (others, here) = join(others, here.apply(cluster, own)).await;
 
     let mut answered = BTreeSet::new();
-    let mut result = here.map(|erased| *count += erased);
+    let mut result = Ok(());
+    match here {
+        Ok(erased) => *count += erased,
+        Err(error) => result = Err(error),
+    }
     for node in others? {
         answered.insert(node.node);
         match node.answer {
@@ -124,6 +128,7 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
         }
     }
 
+    // A node that the call above didn't reach may run a channel that keeps its items in memory.
     let in_memory = own.iter().flat_map(|own| own.0.values()).filter(|namespace| namespace.store.is_none());
     let mut hosts = in_memory.flat_map(|of| cluster.other_nodes_with(&[SERVICE_PREFIX, &of.name].concat()));
     if hosts.any(|node| !answered.contains(&node)) {

@@ -63,10 +63,15 @@ impl History {
     }
 
     /// The index from which the entries' serialized size fits in `len_max`.
-    fn fitting_start(&self, mut len_max: usize) -> usize {
-        let mut fits =
-            |entry: &&Entry| len_max.checked_sub(entry.packed_len()).map(|rest| len_max = rest).is_some();
-        self.entries.len() - self.entries.iter().rev().take_while(|entry| fits(entry)).count()
+    fn fitting_start(&self, len_max: usize) -> usize {
+        let mut len_left = len_max;
+        for (index, entry) in self.entries.iter().enumerate().rev() {
+            match len_left.checked_sub(entry.packed_len()) {
+                Some(rest) => len_left = rest,
+                None => return index + 1,
+            }
+        }
+        0
     }
 
     /// Call this after deserializing. It also applies notices that an older version stored without applying.
@@ -202,7 +207,9 @@ impl History {
             self.len -= oldest.json.len();
             self.memory -= oldest.memory();
             self.before = oldest.position;
-            oldest.id.and_then(|id| self.by_id.remove(&id));
+            if let Some(id) = oldest.id {
+                self.by_id.remove(&id);
+            }
         }
         if self.entries.len() <= self.entries.capacity() / 4 {
             self.entries.shrink_to(2 * self.entries.len());

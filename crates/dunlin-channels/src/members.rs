@@ -237,6 +237,7 @@ impl Members {
             return;
         }
         let Some(uid) = old.uid else { return };
+
         let user = self.users.get_mut(&uid).expect("the user of a listed session is listed");
         user.sessions -= 1;
         match leaves_at {

@@ -340,6 +340,7 @@ impl ServerError {
             let message = text.chars().take(ERROR_TEXT_LEN_MAX).collect();
             return Self { code: 0, code_word: None, message, details: None, body };
         };
+
         let (code, code_word) = fields.remove("code").map_or((0, None), read_code);
         let mut take = |names: [&str; 2]| names.into_iter().find_map(|name| fields.remove(name));
         let message = match take(["message", "msg"]) {

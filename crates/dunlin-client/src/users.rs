@@ -137,10 +137,11 @@ impl Users {
     /// Handles the push `$login.user`. `is_sending` is false if commands wait for the next connection.
     /// Returns whether the user has changed.
     pub(crate) fn handle_push(&self, payload: &[u8], is_sending: bool) -> bool {
-        let verdict = LoginState::parse(payload).map(|state| self.login.lock().handle_push(state));
+        let Some(state) = LoginState::parse(payload) else { return false };
+        let verdict = self.login.lock().handle_push(state);
         match verdict {
-            Some(Verdict::Discard) if is_sending => self.discard_waiting(),
-            Some(Verdict::Discard) => self.discard_unsent(),
+            Verdict::Discard if is_sending => self.discard_waiting(),
+            Verdict::Discard => self.discard_unsent(),
             _ => return false,
         }
         true

@@ -208,6 +208,7 @@ impl Cluster {
             Some(user) if known == Login::None => user.clone(),
             _ => return Ok(known),
         };
+
         // etcd hashes the password slowly, and keeps hashing after the caller has given up. If each request
         // and each retry logged in, a busy member would fall further and further behind. So a member gets one
         // login at a time, and a second one only if the first stalls.

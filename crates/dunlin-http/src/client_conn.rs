@@ -266,7 +266,10 @@ impl ConnOwner for ClientConnInner {
         let cause = conn.cause_of_end();
         let gone = self.update(|state| (state.conn.take(), state.sender.take()));
         drop(gone);
-        self.changed.send_modify(|now| (now.closed, now.available) = (Some(cause), 0));
+        self.changed.send_modify(|now| {
+            now.closed = Some(cause);
+            now.available = 0;
+        });
     }
 
     fn retired(self: Arc<Self>, _conn: &Arc<Conn>) {

@@ -16,6 +16,7 @@ pub fn masked_url(url: &str) -> String {
         _ => 0,
     };
     let (scheme, rest) = url.split_at(scheme_len);
+
     let has_scheme = !scheme.is_empty();
     let (login, rest) = match login_len(rest).map(|len| rest.split_at(len)) {
         Some((login, rest)) if has_scheme || login.contains(':') => (MASK, rest),

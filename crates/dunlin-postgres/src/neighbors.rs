@@ -80,6 +80,7 @@ async fn look(
         let id: i64 = row.try_get(0)?;
         let other: String = row.try_get(1)?;
         let seen: SystemTime = row.try_get(2)?;
+
         let mut neighbor = known.remove(&id).unwrap_or(Neighbor { first_seen: seen, is_logged: false });
         // The row of a stopped server remains for a while, but only a running one changes it.
         if seen != neighbor.first_seen && !neighbor.is_logged {

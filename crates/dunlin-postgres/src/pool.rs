@@ -240,6 +240,7 @@ impl Lease<'_> {
     async fn query(mut self, statement: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Failure> {
         let client = &self.connection.as_ref().ok_or(Failure::Ended)?.dialed.client;
         let result = client.query_typed(statement, parameters).await.map_err(Failure::from);
+
         // The server may be closing the connection, or have become a standby.
         let is_suspect =
             result.as_ref().is_err_and(|failure| failure.is_retryable() && !failure.is_conflict());

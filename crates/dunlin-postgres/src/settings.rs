@@ -163,7 +163,10 @@ fn servers(values: &mut Values) -> Result<Vec<Server>, UrlError> {
     }
 
     let server = |index: usize| {
-        let at = |list: &[String]| list.get(index).or(list.first()).filter(|text| !text.is_empty()).cloned();
+        let at = |list: &[String]| match list.get(index).or(list.first()) {
+            Some(text) if !text.is_empty() => Some(text.clone()),
+            _ => None,
+        };
         let address =
             at(&addresses).map(|text| text.parse().map_err(|_| UrlError::Value("hostaddr"))).transpose()?;
         let port = at(&ports)

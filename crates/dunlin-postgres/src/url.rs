@@ -244,6 +244,6 @@ pub(crate) fn password_in(file: &str, wanted: [&str; 4]) -> Option<String> {
             }
         }
         let matches = fields.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
-        fields.into_iter().nth(wanted.len()).filter(|_| matches)
+        if matches { fields.into_iter().nth(wanted.len()) } else { None }
     })
 }

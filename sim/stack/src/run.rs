@@ -127,10 +127,18 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
         world.outside.handle().spawn(runner::run(world.balancer.clone(), phase.subscribe()));
         world.outside.handle().spawn(reader::run(world.balancer.clone(), phase.subscribe()));
     }
-    for user in contender::CONTENDERS.filter(|_| plan.has_queue) {
-        let balancer = world.balancer.clone();
-        let phase = phase.subscribe();
-        world.outside.handle().spawn(contender::run(user, plan.is_exclusive, balancer, rng.fork(), phase));
+    if plan.has_queue {
+        for user in contender::CONTENDERS {
+            let balancer = world.balancer.clone();
+            let phase = phase.subscribe();
+            world.outside.handle().spawn(contender::run(
+                user,
+                plan.is_exclusive,
+                balancer,
+                rng.fork(),
+                phase,
+            ));
+        }
     }
     if plan.has_bouts {
         world.outside.handle().spawn(fighter::run(world.balancer.clone(), rng.fork(), phase.subscribe()));

@@ -79,7 +79,10 @@ pub(crate) fn with<T>(f: impl FnOnce(&mut Trace) -> T) -> Option<T> {
 
 /// Sets the time and the machine of the next entries.
 pub(crate) fn enter(now: Duration, machine: &'static str) {
-    with(|trace| (trace.now, trace.machine) = (now, machine));
+    with(|trace| {
+        trace.now = now;
+        trace.machine = machine;
+    });
 }
 
 /// The simulated time since the start of the run.

@@ -94,6 +94,7 @@ impl Channel {
                 earlier_socket = Some(bookmark.socket.clone());
             }
         }
+
         let now_s = now_s(self.place.as_ref());
         let is_reset = match client {
             Some(client) => {

@@ -244,6 +244,7 @@ impl Channel {
         if self.history.lock().has_begun() {
             return Ok(());
         }
+
         let capacity = namespace.capacity();
         let page = self.read(store.read_before(&name, u64::MAX, capacity.count.min(PAGE_COUNT_MAX))).await?;
         namespace.check_order(&name, page.before, &page.items)?;
@@ -277,6 +278,7 @@ impl Channel {
         if !has_begun {
             return Ok(false);
         }
+
         let Some(items) = self.read(store.read_after(&name, last)).await? else {
             tracing::warn!(
                 channel = &*name,
@@ -286,6 +288,7 @@ impl Channel {
             room.end();
             return Err(refusal::again("the channel's stored history has changed"));
         };
+
         namespace.check_order(&name, last, &items)?;
         items.iter().try_for_each(|item| self.add(room, item))?;
         Ok(!items.is_empty())

@@ -71,7 +71,9 @@ impl Channel {
 
     /// Drops the buffered pushes, because some may have been erased. Members recover the rest.
     pub(super) fn drop_held(&mut self) {
-        self.rechecks.iter_mut().for_each(|rechecks| rechecks.held.clear());
+        if let Some(rechecks) = &mut self.rechecks {
+            rechecks.held.clear();
+        }
     }
 
     /// Starts the next round, or flushes the buffer if the doubt has ended. Returns when to call it again.

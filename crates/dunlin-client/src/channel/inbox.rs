@@ -149,13 +149,19 @@ impl Inbox {
     pub(crate) fn handle_answer(&self, answer: &[u8], place: &Place) {
         let answer = decode_answer("subscribe", answer);
         let mut state = self.state.lock();
-        let handled = answer.map(|answer| state.cursor.handle_answer(answer));
-        match handled {
-            Ok(Next::Continue) => {}
-            Ok(Next::Subscribe) => place.repeat(),
-            Err(_) => place.finish(StayEnd::Refused),
+        match answer {
+            Ok(answer) => {
+                match state.cursor.handle_answer(answer) {
+                    Next::Continue => {}
+                    Next::Subscribe => place.repeat(),
+                }
+                state.error = None;
+            }
+            Err(error) => {
+                place.finish(StayEnd::Refused);
+                state.error = Some(SubscriptionError::Request(Arc::new(error)));
+            }
         }
-        state.error = handled.err().map(|error| SubscriptionError::Request(Arc::new(error)));
         self.filled.notify_one();
     }
 }

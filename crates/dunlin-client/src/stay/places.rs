@@ -426,7 +426,10 @@ impl Place {
 
     /// The client may have left the room, or may have missed pushes.
     pub(crate) fn repeat(&self) {
-        self.state.send_modify(|state| (state.is_due, state.absences) = (true, state.absences + 1));
+        self.state.send_modify(|state| {
+            state.is_due = true;
+            state.absences += 1;
+        });
     }
 
     /// Changes whenever the client may have left the room.

@@ -113,7 +113,10 @@ impl<T: Clone> Entries<T> {
         entry.is_free = lookup == Lookup::Free;
         match lookup {
             Lookup::Free | Lookup::Elsewhere => {}
-            Lookup::Started(key) => (entry.stage, entry.room) = (Stage::Started, Some(key)),
+            Lookup::Started(key) => {
+                entry.stage = Stage::Started;
+                entry.room = Some(key);
+            }
             Lookup::Found(key) => {
                 let new = || Match { users: Vec::new(), due_at: now + SEAT_TIME, is_missing: false };
                 let found = self.matches.entry(key.clone()).or_insert_with(new);

@@ -321,6 +321,7 @@ impl Announcer {
         let announced = locked.clone();
         let lease = self.lease();
         drop(locked);
+
         let sent = Instant::now();
         let is_there = match self.registry.keep_alive(lease).await {
             // Retry a change that couldn't be written earlier.

@@ -133,8 +133,11 @@ fn find_entry<'a>(content: &'a [u8], key: &[u8]) -> (usize, Option<&'a [u8]>) {
     while start < content.len() {
         let (key_end, end) = layout::entry_ends(content, start);
         let order = Key::of(after(content, start)).cmp(&wanted);
-        if order.is_ge() {
-            return (start, content.get(key_end..end).filter(|_| order.is_eq()));
+        if order.is_eq() {
+            return (start, content.get(key_end..end));
+        }
+        if order.is_gt() {
+            return (start, None);
         }
         start = end;
     }

@@ -82,17 +82,12 @@ pub(super) fn rank_if_final(bytes: &[u8]) -> Option<u64> {
     // The high nibbles of eight ASCII digits. A few other characters match too.
     const HIGH_HALVES: u64 = u64::from_ne_bytes([0xf0; 8]);
     const DIGITS: u64 = u64::from_ne_bytes([b'0'; 8]);
+
     let start = u64::from_be_bytes(*bytes.get(2..)?.first_chunk()?);
     match *bytes {
         // A name that starts with a letter.
         [tag::TEXT, 8..0x80, b'A'..=u8::MAX, ..] => Some(rank_of_name(start)),
-        [tag::TEXT, 8..0x80, ..] => {
-            if start & HIGH_HALVES != DIGITS {
-                Some(rank_of_name(start))
-            } else {
-                None
-            }
-        }
+        [tag::TEXT, 8..0x80, ..] if start & HIGH_HALVES != DIGITS => Some(rank_of_name(start)),
         [tag::TEXT, len @ 1..8, ..] => {
             let used = !(u64::MAX >> (8 * len));
             let has_non_digit = (start ^ DIGITS) & HIGH_HALVES & used != 0;

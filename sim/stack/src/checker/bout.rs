@@ -257,6 +257,7 @@ fn check_change(
 ) -> Result<(), String> {
     let seats = seats(history);
     let has_ended = has(history, Change::Ended);
+
     match change {
         Change::Decided => {
             let due = history.iter().find_map(|step| match step.change {

@@ -138,6 +138,7 @@ impl ChannelHistory {
     ) -> Result<(), String> {
         let may_be_banned = self.may_be_banned(user);
         let member = &mut self.members[user];
+
         match seen {
             InChannel::Subscribing => {
                 member.set(now, Membership::Entering);

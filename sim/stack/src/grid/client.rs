@@ -235,6 +235,7 @@ impl GridClient {
 pub(crate) async fn read_pushes(client: &Client, mut pushes: Pushes, record: impl Fn(Event)) {
     let mut states = client.watch_state();
     let mut session = 1;
+
     loop {
         tokio::select! {
             biased;

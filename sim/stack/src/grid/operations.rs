@@ -104,7 +104,9 @@ pub(super) static OPERATIONS: &[Operation] = &[
     }),
     // These senders count every push as accepted, because the client must be notified of each loss.
     push("push", Joins::Nothing, |client, _, number| {
-        client.on_server().and_then(|session| session.push(&Number(number)).ok());
+        if let Some(session) = client.on_server() {
+            session.push(&Number(number)).ok();
+        }
         Box::pin(ready(Ok(true)))
     }),
     push("group", Joins::Groups("There"), |client, server, number| {

@@ -87,6 +87,7 @@ fn unserved_newcomer(cell: &Outage, history: &History) -> Option<String> {
     // While the registry is down, the keys of a stopped or dead node get no new owner.
     let has_owners =
         (cell.scope, cell.variant) != (Scope::Registry, Variant::Stop) && history.dead.is_empty();
+
     history.calls.iter().find_map(|call| {
         let (Caller::Newcomer { gate }, Err(error)) = (call.caller, &call.result) else { return None };
         let is_detected =
