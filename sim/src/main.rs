@@ -61,6 +61,7 @@ fn run_seeds(seeds: std::ops::Range<u64>, bug: Option<Bug>) -> bool {
     let mut messages = 0;
     let mut committed = 0;
     let mut calls = 0;
+
     for seed in seeds {
         let report = run(seed, bug, Keep::Nothing);
         if report.wrong.is_some() {

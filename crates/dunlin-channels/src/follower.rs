@@ -42,9 +42,11 @@ impl Follower {
         if is_current && !self.store.wait_for_poll().await {
             return;
         }
+
         let began = Instant::now();
         let behind = self.behind(&cluster, &namespaces).await;
         let was_down = self.shared.stalls.lock().handle_poll(began, behind.as_ref().err().map(cause_of));
+
         metrics::histogram!("dunlin_store_seconds", "kind" => "history_store").record(began.elapsed());
         metrics::gauge!("dunlin_channel_store_up").set(f64::from(u8::from(behind.is_ok())));
         match (&behind, was_down) {
@@ -57,6 +59,7 @@ impl Follower {
             }
             _ => {}
         }
+
         let Ok(behind) = behind else { return };
         let blocked = self.store.blocked();
         self.shared.stalls.lock().handle_blocked(Instant::now(), blocked);

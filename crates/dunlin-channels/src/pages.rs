@@ -73,11 +73,14 @@ pub(crate) fn subscription(
     };
 
     let since = if ask.is_since_start && before.number == 0 { Some(before) } else { ask.since };
-    let missed = match since.and_then(|since| history.count_after(since)).map(|count| entries.len() - count) {
+    let first_missed = since.and_then(|since| history.count_after(since)).map(|count| entries.len() - count);
+    // A client recovers only if it can receive every item that it has missed.
+    let recovery_start = match first_missed {
         Some(start) if fitting_start(start) == start => Some(start),
         _ => None,
     };
-    let (start, is_cut) = match missed {
+
+    let (start, is_cut) = match recovery_start {
         Some(start) => (start, false),
         None => {
             let (wanted, lacking) = history.last_start(ask.last.unwrap_or(0));
@@ -88,7 +91,7 @@ pub(crate) fn subscription(
     let end = start + page_count(entries.range(start..));
     let position = history.position_before(end);
 
-    let (recovered, result) = match (since, missed) {
+    let (recovered, result) = match (since, recovery_start) {
         (None, _) => ("", Some("new")),
         // A recovery that spans several pages counts once.
         (_, Some(_)) if position != newest => ("\"recovered\":true,", None),
@@ -105,7 +108,8 @@ pub(crate) fn subscription(
     }
 
     // Only a client that already has older items needs the erasure notices.
-    let is_sent = |entry: &&Entry| if missed.is_some() { !entry.is_erased() } else { entry.has_content() };
+    let is_sent =
+        |entry: &&Entry| if recovery_start.is_some() { !entry.is_erased() } else { entry.has_content() };
     (with_items(&head, entries.range(start..end).filter(is_sent)), result)
 }
 

@@ -339,6 +339,7 @@ impl Connection {
         let is_urgent = self.next_check_deadline().is_some() || is_moving || has_user_changed;
         let urgent = if is_urgent { Some(Instant::now()) } else { None };
         let reconnect_at = self.sent_away.map(|away| away.reconnect_at).or(urgent);
+
         let is_kept =
             self.has_successor && reason.is_retryable() && self.sent_away.is_none() && !has_user_changed;
         let next_login = std::mem::take(&mut self.next_login);

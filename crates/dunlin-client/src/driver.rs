@@ -67,11 +67,13 @@ impl Driver {
             // The response only includes application data if the validator ran.
             Arc::make_mut(&mut handshake).user.clone_from(&shared.handshake().user);
         }
+
         shared.outdated.handle_handshake(handshake.sys.as_ref().and_then(outdated_by));
         shared.set_handshake(handshake);
         shared.set_resumed(connection.resumed());
         shared.set_kick_code(None);
         shared.set_round_trip(connection.handshake_round_trip());
+
         if connection.has_missed_nothing() {
             shared.places.handle_resumed();
         } else {
@@ -79,6 +81,7 @@ impl Driver {
         }
         let is_same_session = connection.resumed().is_some();
         shared.gathering.search.lock().handle_connected(Instant::now(), connection.gate(), is_same_session);
+
         // After an unreported switch the state is still `Connected`, and its watchers must not wake.
         shared.state.send_if_modified(|state| {
             !matches!(replace(state, State::Connected { connection: number }), State::Connected { .. })

@@ -234,6 +234,7 @@ impl Postgres {
         if let Some(namespace) = service.strip_prefix(SERVICE_PREFIX) {
             return self.copy_channel(&format!("{namespace}:{key}"), &value).await;
         }
+
         let wake_ms = files.wake_time(service, key).await?.map(unix_ms);
         let key = key.as_bytes();
         let token = token.to_bytes();
@@ -267,6 +268,7 @@ impl Postgres {
             items.push(item);
             times.push(bigint(position.time_us));
         }
+
         let columns = Columns::of(items.iter());
         let number = bigint(before.number);
         let parameters =

@@ -86,12 +86,14 @@ impl Raft {
         if hard_state.commit > last_index {
             return Err(StartError::CommitBeyondLog { commit: hard_state.commit, last_index });
         }
+
         // A snapshot only covers committed entries, even if the hard state's commit index lags behind it.
         let log = Log::new(before, entries, hard_state.commit.max(before.index));
         let configuration = Configuration::new(snapshot.metadata.conf_state.clone())?;
         let limits = InFlightLimits { count: config.appends_in_flight_max, len: config.bytes_in_flight_max };
         let mut members = Members::new(limits);
         members.follow(&configuration, &[], last_index);
+
         let mut raft = Self {
             // A snapshot of the founding entries can reach the disk before the first hard state.
             term: hard_state.term.max(before.term.min(FOUNDING_TERM)),
@@ -116,6 +118,7 @@ impl Raft {
             config,
             log,
         };
+
         raft.become_follower(raft.term, MemberId::NONE);
 
         if must_write_founders {

@@ -82,8 +82,11 @@ impl LocalRegistry {
 
         let data = command.encode_to_vec().into();
         let installed = self.handle.installed_count();
-        let asking = self.handle.propose(request, data, client != 0 && !is_first);
-        match if is_first { self.handle.unless_lost(asking).await? } else { asking.await? } {
+        let is_repeatable = client != 0 && !is_first;
+        let proposing = self.handle.propose(request, data, is_repeatable);
+        let outcome = if is_first { self.handle.unless_lost(proposing).await? } else { proposing.await? };
+
+        match outcome {
             // The outcome was lost when the store was replaced. The snapshot may include the command, and the
             // client may have been evicted since.
             Err(StoreError::ClientForgotten { .. }) if self.handle.installed_count() != installed => {

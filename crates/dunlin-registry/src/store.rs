@@ -114,6 +114,7 @@ impl Store {
         if let Some(known) = client::outcome_of(&self.clients, command) {
             return known;
         }
+
         let before = self.revision;
         let outcome = match &command.operation {
             Some(operation) => self.operate(index, operation),
@@ -123,6 +124,8 @@ impl Store {
         debug_assert!(before <= revision, "revisions never decrease");
         debug_assert!(outcome.is_ok() || before == revision, "a rejected command changes nothing");
         debug_assert!(self.keys.len() <= self.len_max, "the store is limited");
+
+        // Remember the outcome, so that a retry of this command returns it instead of running again.
         let outcome = outcome.map(|answer| Answered { revision, answer });
         self.clients.remember((command.client, command.sequence), index, || Remembered::of(&outcome));
         self.history.trim(self.revision);

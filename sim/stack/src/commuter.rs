@@ -43,6 +43,7 @@ pub(crate) async fn run(
         Ok(client) => client,
         Err(error) => return trace::note(format!("commuter: {error}")),
     };
+
     // The two kinds of pushes have no common order, so a run uses one.
     let push = if has_logins && rng.bool() { Action::PushToUser } else { Action::Broadcast };
     let notices = AtomicUsize::new(0);
@@ -50,6 +51,7 @@ pub(crate) async fn run(
         notices.fetch_add(usize::from(matches!(event, Event::Notice(_))), Ordering::Relaxed);
         record(event);
     });
+
     let calling = async {
         let mut number = 1;
         let mut action = Action::LogIn;
@@ -62,6 +64,7 @@ pub(crate) async fn run(
                     uplink.lose(Loss { stall: Duration::ZERO, offline: Duration::ZERO, is_half_open: false });
                 }
             };
+
             let (has_succeeded, ()) = tokio::join!(biased; call(&client, number, action), loss);
             if has_succeeded {
                 record(Event::Rejoined(handled));

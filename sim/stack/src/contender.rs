@@ -83,6 +83,7 @@ async fn play(
     let mut queue = if is_exclusive { queue.tied() } else { queue };
     let mut room = None;
     let mut has_come = false;
+
     while queue.end().is_none() {
         let Ok(View { status }) = queue.changed().await else {
             sleep(Duration::from_millis(100)).await;
@@ -91,6 +92,7 @@ async fn play(
         let is_new = std::mem::replace(&mut room, status.room.clone()) != status.room;
         let is_found = is_new && status.stage == Stage::Found;
         report(InQueue::Status(status));
+
         let has_faults = *phase.borrow() == Phase::Faults;
         let stays_away = has_faults && rng.u8(..8) == 0;
         if is_found
@@ -107,6 +109,7 @@ async fn play(
             report(InQueue::Came { key, starts });
         }
     }
+
     if let Ok(View { status }) = queue.get() {
         report(InQueue::Status(status));
     }

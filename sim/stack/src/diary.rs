@@ -31,6 +31,7 @@ pub(crate) async fn run(client: &Client, uid: &str) -> Option<()> {
     report(AtKiosk::DiaryRead { is_in_order: numbers.into_iter().eq((1..).take(PAGES)) });
 
     timeout(STEP_TIME, diary.ready()).await.ok()?.ok()?;
+
     // The application sends a passing event, and then erases the items.
     let left: usize = client.request("Desk.burn", &uid).await.ok()?;
     report(AtKiosk::DiaryErased { left });
@@ -46,6 +47,7 @@ pub(crate) async fn run(client: &Client, uid: &str) -> Option<()> {
             }
         }
     }
+
     // A client that was away has missed the event, but none gets it after the notice.
     let is_late = !is_passed
         && matches!(

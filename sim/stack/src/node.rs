@@ -100,6 +100,7 @@ impl SimulatedNode {
             // An in-process node has no delay unless one is set.
             app().configure(|gate| gate.stop_delay = Some(STOP_DELAY))
         };
+
         let (is_stop_asked, mut asked) = watch::channel(false);
         let started = node.clone();
         let balancer = if self.role.is_gate { Some(balancer.clone()) } else { None };

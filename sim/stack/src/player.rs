@@ -290,11 +290,13 @@ impl Player {
         if self.phase() == Phase::Comparison {
             return self.compare(device);
         }
+
         let rooms: Vec<RoomId> = device.stays.keys().copied().filter(|room| room.kind.is_room).collect();
         let Some(room) = self.rng.choice(rooms) else { return };
         if device.calls.len() >= CALLS_MAX {
             return;
         }
+
         let is_slow = has_faults && self.habits().has_slow_calls && self.rng.u8(..8) == 0;
         let delay = if is_slow { ms(&mut self.rng, 100..2_000) } else { Duration::ZERO };
         let user = self.user;

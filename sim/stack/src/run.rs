@@ -115,12 +115,14 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
     fastrand::seed(rng.u64(..));
     trace::begin(Some(Checker::new(&plan)));
     trace::note(format!("{plan:?}"));
+
     let mut world = World::new(&plan, rng.fork());
     let phase = watch::Sender::new(Phase::Away);
     for user in 0..plan.users.len() {
         let player = Player::new(user, &plan, rng.fork(), &world.balancer, phase.subscribe());
         world.outside.handle().spawn(player.run());
     }
+
     if plan.has_kiosk {
         world.outside.handle().spawn(kiosk::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
         world.outside.handle().spawn(visitor::run(world.balancer.clone(), rng.fork(), phase.subscribe()));
@@ -155,6 +157,7 @@ pub(crate) fn run(Job { seed, bug, keeps_trace }: Job) -> Report {
     if let Some(plain) = &world.surroundings.plain {
         spawn_plain_clients(&world, &plan, plain, phase.subscribe());
     }
+
     let outcome = play(&mut world, &plan, &phase);
     let mut trace = trace::end();
     let error = outcome.err();

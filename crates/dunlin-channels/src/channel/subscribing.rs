@@ -44,16 +44,7 @@ impl Permit {
         let keeps_data = rules.basis == Basis::Application && !ask.data.is_null();
         let data = if keeps_data { data_to_keep(&ask.data) } else { None };
 
-        // Clients give up after a 500, but a check that broke has denied nothing, so ask them to retry.
-        let undecided =
-            |error: Error| refusal::again("the permission could not be checked").with_cause(error);
-        let refused = |error: Error| {
-            namespace.count_subscription("refused");
-            if error.code() >= Error::INTERNAL {
-                namespace.shared.failures.add(&name, chain(&error));
-            }
-            if error.code() == Error::INTERNAL { undecided(error) } else { error }
-        };
+        let refused = |error| reject(namespace, &name, error);
         let grant = namespace.check(session, &ask.key, ask.data.take()).await.map_err(refused)?;
 
         // The check itself may have logged a guest in.
@@ -74,8 +65,9 @@ impl Permit {
         let info_source = if grant.hides_claims { InfoSource::Check } else { InfoSource::Claims };
         let subscription = Subscription { uid, is_listed, may_send, info_source, data, lingers: false };
 
+        // Read older items now, so that the room's turn need not wait for the store.
         let mut window = None;
-        let history = namespace.store.as_ref().and_then(|_| namespace.shared.open.history(&name));
+        let history = if namespace.store.is_some() { namespace.shared.open.history(&name) } else { None };
         if let Some(older) = history.and_then(|history| older(namespace, &history.lock(), &mut ask)) {
             window = Some(namespace.read_older(&ask, older).await?);
         }
@@ -104,6 +96,20 @@ impl Permit {
         }
         Ok(())
     }
+}
+
+/// Records a failed permission check for the channel `name`, and returns the error for the client.
+fn reject(namespace: &Namespace, name: &str, error: Error) -> Error {
+    namespace.count_subscription("refused");
+    if error.code() >= Error::INTERNAL {
+        namespace.shared.failures.add(name, chain(&error));
+    }
+
+    // Clients give up after a 500, but a check that broke has denied nothing, so ask them to retry.
+    if error.code() == Error::INTERNAL {
+        return refusal::again("the permission could not be checked").with_cause(error);
+    }
+    error
 }
 
 /// Returns the client's `data` as JSON for later rechecks, unless it is too long to keep.
@@ -149,10 +155,12 @@ impl Channel {
 
         // Keep this after the last await, so that it sees a logout or removal during the reads.
         permit.check(self.place()?, session)?;
+
         // No item can be added before the session joins, so each is either in this response or pushed.
         let hidden_us = self.place()?.hidden_us();
         let (answer, result) =
             self.current(|history| pages::subscription(history, window.as_ref(), &ask, hidden_us))?;
+
         // The session left during this call. The pending `left` hook would end the new subscription.
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
             return Err(refusal::again("the previous subscription is still closing"));

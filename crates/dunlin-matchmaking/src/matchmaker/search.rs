@@ -154,6 +154,7 @@ impl Search {
             Some(Payment { opener, id }) => Some(self.rooms.charge_opening(*opener, self.room.key(), id)?),
             None => None,
         };
+
         let key = new_key();
         let progress = watch::Sender::new(Progress::Pending);
         let place = Arc::new(());

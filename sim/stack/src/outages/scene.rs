@@ -153,6 +153,7 @@ impl Scene {
         self.wait_for("the nodes to start", Self::is_ready)?;
         // A node that has only just reached the registry may not remove others yet.
         self.run_to(self.now + DETECTION);
+
         let node_count = self.cell.node_count;
         let mut members = Vec::new();
         for service in [MEMORY, SAVED] {
@@ -172,6 +173,7 @@ impl Scene {
                 self.rooms.push(room);
             }
         }
+
         self.traffic.history.lock().member_count = members.len();
         for (member, (gate, room)) in members.into_iter().enumerate() {
             trace::note(format!("Member({member}) enters {room} through {}", NODES[gate]));
