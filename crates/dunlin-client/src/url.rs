@@ -105,7 +105,10 @@ const fn default_port(is_tls: bool) -> u16 {
 
 fn parse_port(port: &str) -> Option<u16> {
     let is_number = port.bytes().all(|byte| byte.is_ascii_digit());
-    port.parse().ok().filter(|&port| is_number && port != 0)
+    match port.parse() {
+        Ok(port @ 1..) if is_number => Some(port),
+        _ => None,
+    }
 }
 
 /// Returns the host without brackets, and the port's text, which may be empty. [`Uri::port`] can't tell an

@@ -72,6 +72,7 @@ impl SnapshotUpload {
         let burst_len = throttle.as_ref().map(|throttle| throttle.lock().burst_len());
         let burst_len = burst_len.and_then(|len| usize::try_from(len).ok());
         let piece_len = burst_len.map_or(SNAPSHOT_CHUNK_LEN, |len| len.min(SNAPSHOT_CHUNK_LEN));
+
         Self {
             head: Some(head),
             database,
