@@ -13,6 +13,7 @@ fn main() {
         .client_streaming()
         .server_streaming()
         .build();
+
     let ask = Method::builder()
         .name("ask")
         .route_name("Ask")
@@ -20,6 +21,7 @@ fn main() {
         .output_type("dunlin_cluster_proto::frame::Batch")
         .codec_path("crate::link::BatchCodec")
         .build();
+
     let link = Service::builder()
         .name("Link")
         .package("dunlin.cluster.v1")

@@ -252,7 +252,7 @@ impl Cluster {
     pub async fn connect(&self, id: NodeId) -> Option<Arc<Peer>> {
         self.nodes().get(id)?;
         let peer = self.peers.request(id).await?;
-        peer.linked().await.then_some(peer)
+        if peer.linked().await { Some(peer) } else { None }
     }
 
     /// Dials a node until it leaves the registry, even if it offers no services.
@@ -337,6 +337,7 @@ impl Cluster {
         if let Some(bridge) = &self.bridge {
             bridge.leave().await;
         }
+
         if let Some(announced) = self.announced.lock().await.take() {
             // Without a quorum the record cannot be removed, and expires.
             let time = deadline.saturating_duration_since(Instant::now()).clamp(STOP_TIMEOUT, self.step_time);
@@ -346,6 +347,7 @@ impl Cluster {
                 timeout_at(deadline, quorum::stay(voter, self.node_id(), self.subscribe())).await.ok();
             }
         }
+
         self.stop.cancel();
         self.tasks.close();
         if timeout(STOP_TIMEOUT, self.tasks.wait()).await.is_err() {

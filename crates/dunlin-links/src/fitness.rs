@@ -278,7 +278,11 @@ impl Monitor {
             let verdict = self.verdicts.entry(kind).or_default();
             let is_own = verdict.handle_result(self.began.elapsed(), is_at_fault, patience);
 
-            let mut fault = fault.or(earlier.filter(|_| is_own))?;
+            let mut fault = match fault {
+                Some(fault) => fault,
+                None if is_own => earlier?,
+                None => return None,
+            };
             fault.is_own = is_own;
             Some(fault)
         };
@@ -311,8 +315,13 @@ impl Monitor {
 
         let url = self.observed.node.record.urls.first().map_or("", String::as_str);
         report.has_wrong_address = has_wrong_address;
+        let wrong_address = if has_wrong_address {
+            Some(format!("its advertised address {url} does not lead to it"))
+        } else {
+            None
+        };
         let parts = [
-            report.has_wrong_address.then(|| format!("its advertised address {url} does not lead to it")),
+            wrong_address,
             names(table, &report.not_reached_by).map(|names| format!("{names} cannot reach it at {url}")),
             names(table, &report.unreached).map(|names| format!("it cannot reach {names}")),
         ];
@@ -368,11 +377,13 @@ impl Observed {
             let name = &service.name;
             let reads = report.room_version(name).map_or(1, |version| version.reads);
             let required = table.required_room_version(name);
-            (reads < required).then(|| {
-                let reason =
-                    format!("it reads {name} rooms up to version {reads}, and the cluster uses {required}");
-                NodeFault::new(FaultKind::RoomVersion, &reason, vec![name.clone()])
-            })
+            if reads >= required {
+                return None;
+            }
+
+            let reason =
+                format!("it reads {name} rooms up to version {reads}, and the cluster uses {required}");
+            Some(NodeFault::new(FaultKind::RoomVersion, &reason, vec![name.clone()]))
         })
     }
 
@@ -383,11 +394,13 @@ impl Observed {
         if config.tls.is_none() || config.registry.is_none() || !self.peers.all().is_empty() {
             return;
         }
+
         let table = self.nodes.borrow().clone();
         let running = table.iter().find(|node| node.state() == NodeState::Up && !node.is_bridged());
         let Some((id, url)) = running.and_then(|node| Some((node.node_id(), node.urls.first()?))) else {
             return;
         };
+
         let handshake = async {
             let mut io = self.node.connector.dial(url).await?;
             io.shutdown().await.ok();
@@ -456,11 +469,13 @@ impl Observed {
         let mut nodes = self.nodes.clone();
         let mut opened = self.incoming.subscribe();
         join_all(self.peers.all().iter().map(|peer| peer.wait_up())).await;
+
         loop {
             let missing = self.missing_links(&nodes.borrow_and_update().clone(), true);
             if missing.is_empty() {
                 return;
             }
+
             let unlinked = self.peers.all().into_iter().filter(|peer| !peer.is_up());
             let mut linked: FuturesUnordered<_> =
                 unlinked.map(|peer| async move { peer.wait_up().await }).collect();
@@ -484,12 +499,16 @@ fn is_local(node: &NodeRecord) -> bool {
 
 /// Formats the names of the given nodes; `None` if there are none.
 fn names(table: &NodeTable, ids: &[u64]) -> Option<String> {
+    if ids.is_empty() {
+        return None;
+    }
+
     let mut names: Vec<&str> = ids.iter().filter_map(|id| Some(&*table.get(*id)?.name)).collect();
     names.sort_unstable();
     let more = names.len().saturating_sub(NAMES_MAX);
     names.truncate(NAMES_MAX);
     let names = names.join(", ");
-    (!ids.is_empty()).then(|| if more == 0 { names } else { format!("{names} and {more} more") })
+    Some(if more == 0 { names } else { format!("{names} and {more} more") })
 }
 
 fn log_changes(before: &NodeReport, after: &NodeReport) {

@@ -155,7 +155,8 @@ impl Membership {
                     reporter.renew();
                 }
 
-                let troubled_at = is_unlisted.then(Instant::now).max(absent_at).max(registry.lost_at());
+                let unlisted_at = if is_unlisted { Some(Instant::now()) } else { None };
+                let troubled_at = unlisted_at.max(absent_at).max(registry.lost_at());
                 self.publish_table(&mut roster, &table, renewed_at, troubled_at);
                 self.publish_lease(&table, renewed_at, absent_at, can_be_removed);
 
@@ -178,7 +179,9 @@ impl Membership {
         let mut update = None;
         self.contacts.send_if_modified(|contacts| {
             let mut draining: BTreeSet<NodeId> = contacts.draining().collect();
-            draining.extend(self.is_draining().then_some(self.me));
+            if self.is_draining() {
+                draining.insert(self.me);
+            }
             let now = Instant::now().into_std();
             let renewed_at = renewed_at.into_std();
             let troubled_at = troubled_at.map(Instant::into_std);
@@ -213,9 +216,10 @@ impl Membership {
         can_be_removed: bool,
     ) {
         let renewed_at = renewed_at.into_std();
-        let exposed_from = self.contacts.borrow().exposed_from().filter(|_| can_be_removed);
-        let unlisted_at = records.get(self.me).is_none().then_some(renewed_at);
+        let exposed_from = if can_be_removed { self.contacts.borrow().exposed_from() } else { None };
+        let unlisted_at = if records.get(self.me).is_none() { Some(renewed_at) } else { None };
         let until = exposed_from.into_iter().chain(unlisted_at).fold(renewed_at + self.waits.lease, Ord::min);
+
         let before = *self.lease.borrow();
         let absent_at = absent_at.map(Instant::into_std);
         let listed_at = absent_at.into_iter().fold(renewed_at, Ord::max);
@@ -223,7 +227,10 @@ impl Membership {
             since: absent_at.map(|at| at + self.waits.doubt),
             until,
             awaited_until: listed_at + self.waits.absence,
-            late_at: absent_at.filter(|at| *at >= before.awaited_until).or(before.late_at),
+            late_at: match absent_at {
+                Some(at) if at >= before.awaited_until => Some(at),
+                _ => before.late_at,
+            },
         };
         self.lease.send_if_modified(|current| std::mem::replace(current, lease) != lease);
     }
@@ -242,7 +249,7 @@ impl Membership {
                 tracing::info!("the node is no longer isolated");
             }
         }
-        from.filter(|_| !is_isolated)
+        if is_isolated { None } else { from }
     }
 
     /// Keeps checking that this node is not being removed, as long as it could be. Otherwise the death of one
@@ -261,6 +268,7 @@ impl Membership {
     /// Removes a node without connections from the registry, if it has stopped or died.
     async fn handle_break(&self, registry: &RelayedRegistry, node: NodeId) {
         let Some(name) = self.table.borrow().get(node).map(|record| record.name.clone()) else { return };
+
         let life = self.contacts.borrow().life(node);
         let removed = match life {
             Life::Alive | Life::Gone => return,
@@ -270,6 +278,7 @@ impl Membership {
                 retry(removing, RegistryError::is_retryable).await.map(|_| false)
             }
         };
+
         match removed {
             Ok(false) => {}
             Ok(true) => {
@@ -304,7 +313,7 @@ impl Membership {
         let began = Instant::now();
         let Some(question) = Question::ask(registry, node, outage).await? else { return Ok(false) };
 
-        let late_at = (began.elapsed() > response).then(Instant::now);
+        let late_at = if began.elapsed() > response { Some(Instant::now()) } else { None };
         // After an election, a voter may first have to find the new leader or a relay.
         let response = if late_at.is_some() { response + self.waits.registry } else { response };
         sleep_until((Instant::now() + response).max(Instant::from_std(since + removal))).await;

@@ -81,7 +81,10 @@ impl Reporter {
     }
 
     fn outage(&self, peer: &Peer) -> Option<(NodeId, Outage)> {
-        let outage = peer.outage().filter(|outage| outage.since.elapsed() >= self.outage_min)?;
-        (peer.record().state() == NodeState::Up).then(|| (peer.node_id(), outage))
+        let outage = peer.outage()?;
+        if outage.since.elapsed() < self.outage_min || peer.record().state() != NodeState::Up {
+            return None;
+        }
+        Some((peer.node_id(), outage))
     }
 }

@@ -106,6 +106,7 @@ impl Connector {
                 let url = url.clone();
                 async move { Ok::<_, io::Error>(TokioIo::new(LateFlush::new(connector.dial(&url).await?))) }
             });
+
             lane.set_up(endpoint())
                 .connect_timeout(HELLO_TIMEOUT)
                 // A watch can be idle for a long time, and must notice if its voter vanishes without closing

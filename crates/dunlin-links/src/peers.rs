@@ -59,13 +59,19 @@ impl SharedPeers {
     /// Like [`get`](Self::get), but includes a node whose record has expired while its link is still open.
     pub(crate) fn get_or_expired(&self, id: NodeId) -> Option<Arc<Peer>> {
         let peers = self.table.read();
-        let expired = || peers.leaving.get(&id).filter(|peer| peer.record().state() == NodeState::Up);
-        peers.by_id.get(&id).or_else(expired).cloned()
+        if let Some(peer) = peers.by_id.get(&id) {
+            return Some(peer.clone());
+        }
+        let peer = peers.leaving.get(&id)?;
+        if peer.record().state() == NodeState::Up { Some(peer.clone()) } else { None }
     }
 
     pub(crate) fn is_lost(&self, id: NodeId) -> bool {
         let peers = self.table.read();
-        let stopping = peers.leaving.get(&id).filter(|peer| peer.record().state() != NodeState::Up);
+        let stopping = match peers.leaving.get(&id) {
+            Some(peer) if peer.record().state() != NodeState::Up => Some(peer),
+            _ => None,
+        };
         peers.by_id.get(&id).or(stopping).is_none_or(|peer| peer.is_known_lost())
     }
 
@@ -117,12 +123,12 @@ impl Peers {
 
             let is_expected = record.state() == NodeState::Draining || (peer.is_up() && !record.is_bridged());
             // An early removal must not turn the 503 of a crashed node's routes into a 404 any sooner.
-            let time = is_expected
-                .then_some(RESTART_TIME_MAX)
-                .or_else(|| record.can(features::ANSWERS).then_some(lease_ttl));
-            for (service, time) in record.services.iter().filter_map(|service| Some((service, time?))) {
-                let until = stopped.entry(service.clone()).or_insert(now);
-                *until = (now + time).max(*until);
+            if is_expected || record.can(features::ANSWERS) {
+                let time = if is_expected { RESTART_TIME_MAX } else { lease_ttl };
+                for service in &record.services {
+                    let until = stopped.entry(service.clone()).or_insert(now);
+                    *until = (now + time).max(*until);
+                }
             }
 
             // The bridge manages its own peers' connections.
@@ -170,12 +176,14 @@ impl PeerUpdater {
         let (_sender, none) = watch::channel(Arc::default());
         let mut members = self.bridge.as_ref().map_or(none, |bridge| bridge.members());
         let mut requested = self.peers.requested.subscribe();
+
         let updating = async {
             loop {
                 requested.mark_unchanged();
                 let table = nodes.borrow_and_update().clone();
                 let others = members.borrow_and_update().clone();
                 self.update(&table, &others);
+
                 let is_over = tokio::select! {
                     changed = nodes.changed() => changed.is_err(),
                     changed = members.changed() => changed.is_err(),

@@ -68,9 +68,11 @@ impl PeerFilter {
 
     /// Returns whether to serve a connection, and logs it if not.
     pub(crate) fn admit(&self, from: Option<SocketAddr>) -> bool {
-        let Some(from) = from.filter(|from| self.is_private_only && is_public(from.ip())) else {
+        let Some(from) = from else { return true };
+        if !self.is_private_only || !is_public(from.ip()) {
             return true;
-        };
+        }
+
         if let Some(left_out) = self.rejections.admit() {
             let hint = "if it is your node, set up cluster.tls; otherwise close the port in your firewall";
             tracing::warn!(%from, hint, left_out, "rejected a public address on a cluster port without TLS");

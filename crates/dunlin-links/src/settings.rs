@@ -33,7 +33,9 @@ fn find(
     for (setting, value) in settings(own) {
         for node in others {
             let other = settings(node).find(|(name, other)| *name == setting && *other != value);
-            if let Some((_, other)) = other.filter(|(_, other)| counts(setting, value, other)) {
+            if let Some((_, other)) = other
+                && counts(setting, value, other)
+            {
                 let difference = format!("{setting} is `{value}` here and `{other}` on {}", node.name);
                 return Some(StartError::SettingDiffers { difference });
             }

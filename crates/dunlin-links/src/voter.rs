@@ -121,6 +121,7 @@ impl Starting<'_> {
     ) -> T {
         let mut routes = Routes::builder();
         routes.add_service(waiting_service(status));
+
         let stop = CancellationToken::new();
         let tasks = TaskTracker::new();
         let tls = self.node.connector.tls.clone();
@@ -128,6 +129,7 @@ impl Starting<'_> {
         let peers = Arc::new(PeerFilter::new(&self.node.config));
         let port =
             Port { links: None, routes, raft: None, tls, peers, bridge: None, stop: stop.clone(), tasks };
+
         // Its connections close when this function returns, and the other voters reconnect.
         let _stop = stop.drop_guard();
         tokio::select! {

@@ -35,7 +35,10 @@ impl Partition {
     /// The partition with this number; `None` if the number is too large.
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
-        u16::try_from(number).ok().filter(|number| *number < PARTITIONS).map(Self)
+        match u16::try_from(number) {
+            Ok(number) if number < PARTITIONS => Some(Self(number)),
+            _ => None,
+        }
     }
 
     /// The zero-based partition number.

@@ -69,7 +69,10 @@ impl Proposer {
     /// Returns the view to propose now. If the registry rejects it, it is proposed again later. `first` is
     /// this node's start time in Unix milliseconds.
     pub fn poll(&mut self, now: Time, first: u64) -> Option<View> {
-        self.due.filter(|due| *due <= now)?;
+        if self.due? > now {
+            return None;
+        }
+
         self.due = Some(now + VIEW_PAUSE * 5);
         let number = if self.needs_gap {
             // Other nodes may have seen newer views, but none from the future.

@@ -25,7 +25,7 @@ impl Raise {
     #[must_use]
     pub fn above(stored: u64, now_ms: u64) -> Option<Self> {
         // Using the clock lets one raise cover most other stored tokens too.
-        (stored < VIEW_MAX).then(|| Self { above: stored, to: now_ms.max(stored + 1) })
+        if stored < VIEW_MAX { Some(Self { above: stored, to: now_ms.max(stored + 1) }) } else { None }
     }
 
     /// Creates a request from the view of a token that was rejected in favor of an unknown greater one.
@@ -33,13 +33,13 @@ impl Raise {
     #[must_use]
     pub fn guess(refused: u64, now_ms: u64) -> Option<Self> {
         let lead = refused.saturating_sub(now_ms).saturating_mul(GUESS_FACTOR).max(LEAD_MS_MIN);
-        (lead <= LEAD_MS_MAX).then(|| Self { above: refused, to: now_ms + lead })
+        if lead <= LEAD_MS_MAX { Some(Self { above: refused, to: now_ms + lead }) } else { None }
     }
 
     /// Returns the new view number, or `None` if the current one is high enough.
     #[must_use]
     pub fn number(self, present: u64) -> Option<u64> {
-        (present <= self.above).then_some(self.to)
+        if present <= self.above { Some(self.to) } else { None }
     }
 }
 

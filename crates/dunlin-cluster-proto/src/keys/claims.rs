@@ -55,7 +55,9 @@ impl Claims {
     /// Marks the claims sent to the matching owners for resending.
     pub(super) fn repeat_where(&mut self, is_meant: impl Fn(NodeId) -> bool) {
         for claim in self.by_id.values_mut() {
-            claim.owner = claim.owner.filter(|owner| !is_meant(*owner));
+            if claim.owner.is_some_and(&is_meant) {
+                claim.owner = None;
+            }
         }
     }
 
@@ -64,10 +66,11 @@ impl Claims {
         if self.next.is_none_or(|next| next > now) {
             return (Vec::new(), Vec::new());
         }
+
         let late = self.by_id.iter().filter(|(_, claim)| claim.until <= now).map(|(id, _)| *id);
         let late: Vec<u64> = late.collect();
         self.by_id.retain(|_, claim| claim.until > now);
-        self.next = (!self.by_id.is_empty()).then(|| now + CLAIM_PAUSE);
+        self.next = if self.by_id.is_empty() { None } else { Some(now + CLAIM_PAUSE) };
         (late, self.by_id.iter().filter(|(_, claim)| claim.owner.is_none()).map(|(id, _)| *id).collect())
     }
 

@@ -12,6 +12,7 @@ impl From<KeyMessage> for Frame {
             state: state.into(),
             ..frame::Keys::default()
         };
+
         match message {
             KeyMessage::Claim { id, view, key } => frame::ClaimKey { id, view, key: key.number() }.into(),
             KeyMessage::Claimed { id, view, key, result } => {

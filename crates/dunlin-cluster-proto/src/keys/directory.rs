@@ -193,7 +193,8 @@ impl KeyDirectory {
     /// new cluster has no view yet.
     fn claim(&mut self, id: u64) {
         let Some(key) = self.claims.key(id) else { return };
-        if let Some(owner) = self.placement.owner(key.partition()).filter(|owner| self.linked.contains(owner))
+        if let Some(owner) = self.placement.owner(key.partition())
+            && self.linked.contains(&owner)
         {
             self.claims.set_owner(id, Some(owner));
             self.send(owner, KeyMessage::Claim { id, view: self.view(), key });
@@ -209,7 +210,7 @@ impl KeyDirectory {
                 if !is_kept {
                     self.release(vec![key]);
                 }
-                self.finish(id, is_kept.then_some(node));
+                self.finish(id, if is_kept { Some(node) } else { None });
             }
             ClaimResult::At(node) => self.finish(id, Some(node)),
             ClaimResult::Unreached => self.finish(id, None),

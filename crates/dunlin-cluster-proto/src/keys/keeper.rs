@@ -62,8 +62,9 @@ impl Keeper {
         if pinned.contains(&key) {
             return true;
         }
+
         pinned.push(key);
-        let dropped = (pinned.len() > SESSION_KEYS_MAX).then(|| pinned.remove(0));
+        let dropped = if pinned.len() > SESSION_KEYS_MAX { Some(pinned.remove(0)) } else { None };
         match kept {
             Kept::Used(sessions) => *sessions += 1,
             Kept::Idle(until) => {
@@ -71,6 +72,7 @@ impl Keeper {
                 *kept = Kept::Used(1);
             }
         }
+
         if let Some(dropped) = dropped {
             self.leave(now, dropped);
         }
@@ -99,7 +101,9 @@ impl Keeper {
     /// Releases and returns the expired keys.
     pub(super) fn release_idle(&mut self, now: Time) -> Vec<CallKey> {
         let mut released = Vec::new();
-        while let Some((_, key)) = self.idle.first().copied().filter(|(until, _)| *until <= now) {
+        while let Some(&(until, key)) = self.idle.first()
+            && until <= now
+        {
             self.idle.pop_first();
             self.keys.remove(&key);
             released.push(key);

@@ -68,10 +68,12 @@ impl Owner {
             return ClaimResult::Later;
         }
         // A stopping node's keys start over elsewhere.
-        match self.keepers.get(&key).filter(|keeper| takes_calls(keeper.node)) {
-            Some(keeper) if self.tenure.reporters.is_linked(keeper.node) => ClaimResult::At(keeper.node),
-            Some(_) => ClaimResult::Unreached,
-            None => {
+        match self.keepers.get(&key) {
+            Some(keeper) if takes_calls(keeper.node) => {
+                let is_linked = self.tenure.reporters.is_linked(keeper.node);
+                if is_linked { ClaimResult::At(keeper.node) } else { ClaimResult::Unreached }
+            }
+            _ => {
                 self.keepers.insert(key, Keeper { node, view });
                 ClaimResult::At(node)
             }
@@ -87,6 +89,7 @@ impl Owner {
         if !is_last {
             return Vec::new();
         }
+
         let keys = std::mem::take(parts);
         self.keepers.retain(|_, keeper| keeper.node != node);
         let mut lost = Vec::new();
@@ -98,6 +101,7 @@ impl Owner {
                 *keeper = Keeper { node, view };
             }
         }
+
         self.tenure.reporters.set_reported(node, view);
         lost
     }

@@ -134,7 +134,7 @@ impl LocalLogins {
             since: now,
             delayed: Duration::ZERO,
             token,
-            deadline: token.is_none().then_some(now + LOGIN_TIMEOUT),
+            deadline: if token.is_none() { Some(now + LOGIN_TIMEOUT) } else { None },
             request: None,
             retry_at: None,
             armed: None,
@@ -151,9 +151,9 @@ impl LocalLogins {
     pub(crate) fn log_out(&mut self, session: SessionId) {
         let Some(local) = self.forget(session) else { return };
         let id = local.login.id();
-        let current =
-            self.placement.owner(local.partition).filter(|owner| !local.displaced_by.contains(owner));
-        if let Some(owner) = current {
+        if let Some(owner) = self.placement.owner(local.partition)
+            && !local.displaced_by.contains(&owner)
+        {
             self.send(owner, Message::Logout(id.clone()));
         }
 
@@ -224,7 +224,9 @@ impl LocalLogins {
 
     /// Handles timeouts.
     pub(crate) fn handle_timeout(&mut self, now: Time) {
-        while let Some((_, session)) = self.due.first().copied().filter(|(at, _)| *at <= now) {
+        while let Some(&(at, session)) = self.due.first()
+            && at <= now
+        {
             self.due.pop_first();
             let Some(local) = self.logins.get_mut(&session) else { continue };
             local.armed = None;
@@ -244,7 +246,7 @@ impl LocalLogins {
 
     pub(crate) fn next_timeout(&self) -> Option<Time> {
         let due = self.due.first().map(|(at, _)| *at);
-        let check = self.has_checks().then_some(self.check_at);
+        let check = if self.has_checks() { Some(self.check_at) } else { None };
         due.into_iter().chain(check).min()
     }
 
@@ -254,8 +256,10 @@ impl LocalLogins {
         let may_ask = !self.is_cut_off(now);
         let Some(local) = self.logins.get_mut(&session) else { return };
         cancel_request(&mut self.requests, local);
-        let owner =
-            self.placement.owner(local.partition).filter(|owner| may_ask && self.owners.contains(owner));
+        let owner = match self.placement.owner(local.partition) {
+            Some(owner) if may_ask && self.owners.contains(&owner) => Some(owner),
+            _ => None,
+        };
 
         // A caller waits only until the deadline. A session that is already logged in keeps retrying.
         if local.is_pending() {
@@ -319,7 +323,7 @@ impl LocalLogins {
     fn admit(&mut self, now: Time, session: SessionId, token: Option<LoginToken>) {
         let Some(local) = self.logins.get_mut(&session) else { return };
         let was_pending = local.deadline.take().is_some();
-        local.retry_at = token.is_none().then_some(now + REPEAT_PAUSE);
+        local.retry_at = if token.is_none() { Some(now + REPEAT_PAUSE) } else { None };
         if token.is_some() {
             // The checksums only cover sessions that an owner has confirmed.
             if local.token.is_none() && !local.is_ending {
@@ -358,8 +362,10 @@ impl LocalLogins {
     }
 
     fn handle_displace(&mut self, owner: NodeId, id: LoginId) {
-        let local = self.logins.get_mut(&id.session).filter(|local| local.login.key == id.key);
-        let Some(local) = local else { return self.send(owner, Message::Displaced(id)) };
+        let local = match self.logins.get_mut(&id.session) {
+            Some(local) if local.login.key == id.key => local,
+            _ => return self.send(owner, Message::Displaced(id)),
+        };
         if !local.displaced_by.contains(&owner) {
             local.displaced_by.push(owner);
         }

@@ -209,7 +209,10 @@ impl Owner {
 
     /// Handles timeouts.
     pub(crate) fn handle_timeout(&mut self, now: Time) {
-        while let Some((_, key)) = self.leaving.first().filter(|(until, _)| *until <= now).cloned() {
+        while let Some((until, key)) = self.leaving.first()
+            && *until <= now
+        {
+            let key = key.clone();
             self.leaving.pop_first();
             self.update_slot(&key, |slot| slot.expire(now));
         }

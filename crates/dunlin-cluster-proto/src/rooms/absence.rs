@@ -63,6 +63,7 @@ impl Absence {
         if placement.view() <= self.placement.view() {
             return;
         }
+
         let previous = std::mem::replace(&mut self.placement, placement.clone());
         if placement.nodes().contains(&self.node) {
             self.has_joined = true;
@@ -70,6 +71,7 @@ impl Absence {
             if self.is_cut_off && placement.nodes().iter().all(|owner| is_linked(*owner)) {
                 return;
             }
+
             self.was_cut_off = self.is_cut_off || (self.was_cut_off && !self.is_resolved());
             self.missed = placement.view();
             self.awaited.extend(placement.nodes());

@@ -274,6 +274,7 @@ impl RoomDirectory {
     /// Handles a message from another node.
     pub fn handle_message(&mut self, now: Time, from: NodeId, message: RoomMessage) {
         self.now = now;
+
         match message {
             RoomMessage::Find(find) if find.view == 0 => self.host.handle_find(from, &find),
             RoomMessage::Find(find) => self.owner.handle_find(now, from, find),

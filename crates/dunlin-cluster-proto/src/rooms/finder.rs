@@ -143,7 +143,9 @@ impl Finder {
 
     /// Handles timeouts.
     pub(super) fn handle_timeout(&mut self, now: Time) {
-        while let Some((_, id)) = self.due.first().copied().filter(|(at, _)| *at <= now) {
+        while let Some(&(at, id)) = self.due.first()
+            && at <= now
+        {
             let Some(search) = self.searches.get(&id) else { return };
             let until = search.until;
             if until <= now {
@@ -171,13 +173,18 @@ impl Finder {
         self.requests.remove(&search.request);
         self.requests.insert(request, id);
         search.request = request;
-        search.owner = self.placement.owner(search.partition).filter(|owner| self.linked.contains(owner));
+        search.owner = match self.placement.owner(search.partition) {
+            Some(owner) if self.linked.contains(&owner) => Some(owner),
+            _ => None,
+        };
+
         let key = &search.key;
         let message = |view, mode| RoomMessage::Find(Find { id: request, view, key: key.clone(), mode });
         if let Some(owner) = search.owner {
             let message = message(self.placement.view(), search.mode);
             return self.out.push_back(RoomOutput::Send { to: owner, message });
         }
+
         if !search.mode.is_by_key() {
             return;
         }

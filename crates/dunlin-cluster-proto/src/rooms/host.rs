@@ -89,7 +89,8 @@ impl Host {
     }
 
     fn room_mut(&mut self, id: &RoomId) -> Option<&mut Room> {
-        self.rooms.get_mut(&id.key.map_key()).filter(|room| room.token == id.token)
+        let room = self.rooms.get_mut(&id.key.map_key())?;
+        if room.token == id.token { Some(room) } else { None }
     }
 
     /// Handles the result of opening a room.
@@ -136,8 +137,8 @@ impl Host {
 
     /// The deadline for a strict room to run, or `None` if it may not run now.
     pub(super) fn runs_until(&self, now: Time, id: &RoomId) -> Option<Time> {
-        let room = self.rooms.get(&id.key.map_key()).filter(|room| room.token == id.token)?;
-        self.lease.covers(now, room.confirmed)
+        let room = self.rooms.get(&id.key.map_key())?;
+        if room.token == id.token { self.lease.covers(now, room.confirmed) } else { None }
     }
 
     /// Handles a renewal of this node's record. A new period starts once this node's view is at least `view`.
@@ -186,6 +187,7 @@ impl Host {
         let Some((id, period)) = self.searches.remove(&search) else { return false };
         let node = self.node;
         let Some(room) = self.room_mut(&id) else { return true };
+
         match found {
             Found::At { host, token } if (*host, *token) == (node, id.token) => {
                 room.confirmed = room.confirmed.max(Some(period));
@@ -322,8 +324,8 @@ impl Host {
         let Some(room) = self.rooms.get_mut(&id.key.map_key()) else { return };
         if room.token == id.token {
             self.out.push_back(RoomOutput::End(id));
-        } else {
-            room.next.take_if(|(token, _)| *token == id.token);
+        } else if room.next.as_ref().is_some_and(|(token, _)| *token == id.token) {
+            room.next = None;
         }
     }
 
@@ -340,9 +342,9 @@ impl Host {
 
     /// Handles another node's lookup among the local rooms.
     pub(super) fn handle_find(&mut self, from: NodeId, find: &Find) {
-        let found = match self.rooms.get(&find.key.map_key()).filter(|room| room.is_called) {
-            Some(room) => Found::At { host: self.node, token: room.token },
-            None => Found::NoRoom,
+        let found = match self.rooms.get(&find.key.map_key()) {
+            Some(room) if room.is_called => Found::At { host: self.node, token: room.token },
+            _ => Found::NoRoom,
         };
         self.send(from, RoomMessage::Found { id: find.id, found });
     }
@@ -358,6 +360,7 @@ impl Host {
         const { assert!(REPORT_ROOMS_MAX.is_multiple_of(2)) };
         let ended = self.ended.rooms().filter(|id| is_meant(id.key.partition())).flat_map(ended::reported);
         let rooms: Vec<HostedRoom> = ended.chain(rooms).collect();
+
         let mut partitions: Vec<Partition> =
             Partition::all().filter(|partition| is_meant(*partition)).collect();
         let mut chunks = rooms.chunks(REPORT_ROOMS_MAX).peekable();

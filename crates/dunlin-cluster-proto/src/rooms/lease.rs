@@ -22,12 +22,12 @@ pub(super) type Period = u64;
 impl Lease {
     /// The current period, or `None` if the lease has lapsed.
     pub(super) fn period(&self, now: Time) -> Option<Period> {
-        (now < self.until).then_some(self.period)
+        if now < self.until { Some(self.period) } else { None }
     }
 
     /// The deadline for a room confirmed in the given period, or `None` if it may not run.
     pub(super) fn covers(&self, now: Time, confirmed: Option<Period>) -> Option<Time> {
-        confirmed.filter(|_| self.period(now) == confirmed).map(|_| self.until)
+        if confirmed.is_some() && self.period(now) == confirmed { Some(self.until) } else { None }
     }
 
     /// Extends the lease after a record renewal. Returns whether a new period started.

@@ -188,7 +188,7 @@ impl RoomLists {
         list.read_at = Some(now);
         let is_complete = |sources: &BTreeMap<NodeId, Source>| sources.values().all(|source| source.is_whole);
         let is_complete = list.has_own && list.sources.as_ref().is_some_and(is_complete);
-        is_complete.then(|| list.rooms.clone())
+        if is_complete { Some(list.rooms.clone()) } else { None }
     }
 
     /// Returns a service's list without waiting for hosts that haven't sent their rooms. Those hosts no
@@ -219,7 +219,11 @@ impl RoomLists {
 
     /// Sets the service's other linked hosts, each with its link's ID.
     pub fn handle_hosts(&mut self, service: &str, hosts: &BTreeMap<NodeId, u64>) {
-        let Some(list) = self.lists.get_mut(service).filter(|list| list.read_at.is_some()) else { return };
+        let Some(list) = self.lists.get_mut(service) else { return };
+        if list.read_at.is_none() {
+            return;
+        }
+
         let sources = list.sources.get_or_insert_default();
         let count = sources.len();
         sources.retain(|host, source| hosts.get(host) == Some(&source.link));
@@ -314,6 +318,7 @@ impl List {
             if reader.pending.is_empty() && reader.is_whole {
                 continue;
             }
+
             let mut rooms = Vec::new();
             let mut len = 0;
             while len < LISTED_LEN_MAX
@@ -323,6 +328,7 @@ impl List {
                 len += ROOM_LEN + key.len() + entry.map_or(0, |entry| entry.room.info.len());
                 rooms.push((key, entry.map(|entry| entry.room(now))));
             }
+
             reader.version += 1;
             reader.is_whole |= reader.pending.is_empty();
             let version = reader.version;

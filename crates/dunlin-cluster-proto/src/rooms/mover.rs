@@ -90,7 +90,10 @@ impl Mover {
     /// Handles a room having stopped. It cannot move without its state.
     pub(super) fn handle_stopped(&mut self, now: Time, room: &RoomId, state: Option<Bytes>, finder: &Finder) {
         let Some(&Leaving::Stopping { next, token }) = self.leaving.get(room) else { return };
-        let Some(state) = state.filter(|_| finder.is_linked(next)) else { return self.keep(room) };
+        let state = match state {
+            Some(state) if finder.is_linked(next) => state,
+            _ => return self.keep(room),
+        };
 
         let mut transfer = Transfer::new(room.clone(), token, state);
         let responds_by = now + CARRY_TIMEOUT * self.slowness;

@@ -172,11 +172,13 @@ impl Owner {
         if !self.tenure.handle_view(placement) {
             return;
         }
+
         let reports = self.tenure.reporters.data().map(|(host, data)| (host, data.early_view));
         for (host, view) in reports.filter(|(_, view)| *view <= placement.view()).collect::<Vec<_>>() {
             self.tenure.reporters.set_reported(host, view);
         }
         self.early.retain(|_, view| *view > placement.view());
+
         let is_kept =
             |partition: &Partition| self.tenure.owns(*partition) || self.early.contains_key(partition);
         let lost = self.entries.keys().copied().filter(|partition| !is_kept(partition));
@@ -185,6 +187,7 @@ impl Owner {
                 self.remove(&key, &Found::NewerView);
             }
         }
+
         if self.hosts.len() > self.listed.len() {
             self.handle_hosts(now, &self.listed.clone());
         }
@@ -201,7 +204,9 @@ impl Owner {
                 Arc::make_mut(&mut awaited).insert(*host, HostOffer { takes_new: false, ..offer.clone() });
             }
         }
-        (self.listed, self.hosts) = (hosts.clone(), awaited);
+        self.listed = hosts.clone();
+        self.hosts = awaited;
+
         let reporters = self.hosts.keys().chain(self.unfit.absent.keys()).copied().collect();
         self.tenure.reporters.set_listed(&reporters, 0);
         self.drop_lost(now);
@@ -272,7 +277,10 @@ impl Owner {
 
     /// Handles timeouts.
     pub(super) fn handle_timeout(&mut self, now: Time) {
-        while let Some((_, key)) = self.opening.first().filter(|(until, _)| *until <= now).cloned() {
+        while let Some((until, key)) = self.opening.first()
+            && *until <= now
+        {
+            let key = key.clone();
             self.try_another(now, &key);
         }
         if self.waiting_until.is_some_and(|until| until <= now) {

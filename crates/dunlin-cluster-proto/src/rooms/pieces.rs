@@ -190,9 +190,9 @@ impl Receiving {
         if carry.offset == 0 && !self.begin(carry) {
             return Arrival::Rejected;
         }
-        let Some(state) = self.states.get_mut(&carry.room.key).filter(|state| state.next == carry.next)
-        else {
-            return Arrival::Ignored;
+        let state = match self.states.get_mut(&carry.room.key) {
+            Some(state) if state.next == carry.next => state,
+            _ => return Arrival::Ignored,
         };
 
         // An overloaded link drops pieces.

@@ -46,6 +46,7 @@ impl Rollback {
             self.missing.extend(self.listed.iter().map(|(host, offer)| (*host, without_new_rooms(offer))));
             self.until = Some(now + self.wait.unwrap_or(HOST_WAIT));
         }
+
         self.revision = revision;
         self.records = records;
         revived
@@ -58,8 +59,9 @@ impl Rollback {
 
     /// Returns whether the grace period for missing hosts just expired.
     pub(super) fn handle_timeout(&mut self, now: Time) -> bool {
-        let is_over = self.until.take_if(|until| *until <= now).is_some();
+        let is_over = self.until.is_some_and(|until| until <= now);
         if is_over {
+            self.until = None;
             self.missing.clear();
         }
         is_over

@@ -244,6 +244,7 @@ fn serve_port(
         stop: node.stop.clone(),
         tasks: node.tasks.clone(),
     };
+
     let host = node.host.clone();
     node.tasks.spawn(async move { port.serve(&mut *listening, &*host).await });
 }

@@ -35,7 +35,7 @@ impl Batching {
         let latest = now + self.delay;
         let excess = latest.saturating_duration_since(self.origin).as_nanos() % CALL_DELAY.as_nanos();
         let is_busy = self.drained_at >= now + self.delay * SURPLUS_MIN;
-        is_busy.then(|| latest - Duration::from_nanos(u64::try_from(excess).unwrap_or(0)))
+        if is_busy { Some(latest - Duration::from_nanos(u64::try_from(excess).unwrap_or(0))) } else { None }
     }
 }
 

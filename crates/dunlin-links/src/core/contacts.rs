@@ -97,10 +97,14 @@ impl Contacts {
 
     pub(crate) fn handle_sign(&mut self, now: Instant, node: NodeId, sign: Sign) {
         let contact = self.by_node.entry(node).or_default();
+
         match sign {
             Sign::Connected => {
-                let ended = contact.down_since.take().filter(|since| now >= *since + self.waits.exposure);
-                contact.long_break = ended.or(contact.long_break);
+                if let Some(since) = contact.down_since.take()
+                    && now >= since + self.waits.exposure
+                {
+                    contact.long_break = Some(since);
+                }
                 contact.connections += 1;
                 contact.was_abandoned = false;
                 contact.has_refused = false;
@@ -108,7 +112,7 @@ impl Contacts {
             Sign::Closed | Sign::Abandoned => {
                 contact.connections -= 1;
                 contact.was_abandoned |= sign == Sign::Abandoned;
-                contact.down_since = (contact.connections == 0).then_some(now);
+                contact.down_since = if contact.connections == 0 { Some(now) } else { None };
                 contact.is_handled = false;
             }
             Sign::Draining => contact.is_draining = true,
@@ -160,7 +164,11 @@ impl Contacts {
 
     fn silent_since(&self, contact: &Contact) -> Option<Instant> {
         let since = contact.down_since?;
-        Some(since.checked_sub(self.waits.silence).filter(|_| contact.was_abandoned).unwrap_or(since))
+        if contact.was_abandoned {
+            Some(since.checked_sub(self.waits.silence).unwrap_or(since))
+        } else {
+            Some(since)
+        }
     }
 
     /// The nodes that this one should be connected to.
@@ -217,7 +225,10 @@ impl Contacts {
     }
 
     fn due_at(&self, contact: &Contact) -> Option<Instant> {
-        Some(contact.down_since.filter(|_| !contact.is_handled)? + self.waits.question)
+        if contact.is_handled {
+            return None;
+        }
+        Some(contact.down_since? + self.waits.question)
     }
 
     pub(crate) const fn handle_spared(&mut self, at: Instant) {

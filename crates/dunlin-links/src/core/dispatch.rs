@@ -54,11 +54,13 @@ pub fn choose(
         }
 
         (Policy::Sticky | Policy::Hash, _) => {
-            let is_there = |node: &u64| candidates.iter().any(|candidate| candidate.node == *node);
-            bound.filter(is_there).or_else(|| {
-                let nodes: Vec<u64> = candidates.iter().map(|candidate| candidate.node).collect();
-                pick(&nodes, random)
-            })
+            if let Some(bound) = bound
+                && candidates.iter().any(|candidate| candidate.node == bound)
+            {
+                return Some(bound);
+            }
+            let nodes: Vec<u64> = candidates.iter().map(|candidate| candidate.node).collect();
+            pick(&nodes, random)
         }
     }
 }

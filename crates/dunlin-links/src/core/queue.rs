@@ -90,6 +90,7 @@ impl FrameQueue {
         if !self.is_due {
             return None;
         }
+
         let mut count = 0;
         let mut len = 0;
         for frame in &self.frames {
@@ -100,6 +101,7 @@ impl FrameQueue {
             count += 1;
             len = next;
         }
+
         self.len -= len;
         let frames = self.frames.drain(..count).collect();
         self.is_due = !self.frames.is_empty();

@@ -159,7 +159,11 @@ impl Backlog {
     /// backward or exceeds the number of frames.
     pub(crate) fn handle_ack(&mut self, count: u64) -> bool {
         let new = count.checked_sub(self.acked).and_then(|new| usize::try_from(new).ok());
-        let Some(new) = new.filter(|new| *new <= self.frames.len()) else { return false };
+        let Some(new) = new else { return false };
+        if new > self.frames.len() {
+            return false;
+        }
+
         for _ in 0..new {
             let size = self.frames.pop_front().map_or(0, |frame| frame.size());
             *self.len_of_class(size) -= size;

@@ -143,10 +143,12 @@ impl Roster {
     /// No node can return while the registry is down, so an outage that delays a renewal restarts the waits.
     fn extend_absences(&mut self, evidence: &Evidence<'_>) {
         let previous = std::mem::replace(&mut self.renewed_at, evidence.renewed_at);
-        if let Some(at) = evidence.troubled_at.filter(|at| *at >= previous + self.waits.absence / 2) {
-            self.absent
-                .values_mut()
-                .for_each(|absent| absent.until = absent.until.max(at + self.waits.absence));
+        if let Some(at) = evidence.troubled_at
+            && at >= previous + self.waits.absence / 2
+        {
+            for absent in self.absent.values_mut() {
+                absent.until = absent.until.max(at + self.waits.absence);
+            }
         }
     }
 
@@ -184,7 +186,8 @@ impl Roster {
             return now;
         }
         // etcd lets leases expire during an outage. Here, as in the other registries, they restart after it.
-        let since = troubled_at.max((!has_withdrawn).then(|| heard_at.unwrap_or(now)));
+        let active_at = if has_withdrawn { None } else { Some(heard_at.unwrap_or(now)) };
+        let since = troubled_at.max(active_at);
         since.map_or(now, |since| since + self.waits.absence)
     }
 }

@@ -106,6 +106,7 @@ pub(super) async fn answer(links: &IncomingLinks, request: Batch) -> Result<Batc
     let Some(Said::Call(call)) = call else {
         return Err(Status::invalid_argument("the frame is not `Call`"));
     };
+
     let id = call.id;
     let from = NodeId(call.session);
     let time = Duration::from_millis(call.timeout_ms.into());
@@ -117,6 +118,7 @@ pub(super) async fn answer(links: &IncomingLinks, request: Batch) -> Result<Batc
         };
         body.map(|body| Outcome::Reply(Reply { body, is_text: false }))
     };
+
     let outcome = timeout(time, answering).await;
     let outcome = outcome.map_err(|_| Status::deadline_exceeded("the request took too long"))?;
     Ok(Batch { frames: vec![Answer { id, outcome }.into()] })

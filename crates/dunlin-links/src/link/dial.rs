@@ -152,8 +152,10 @@ impl Links<'_> {
         while !peer.is_gone() {
             addresses.is_vacated = false;
             let is_framed = !has_proxy;
-            let resumed = self.link.as_ref().filter(|link| link.sequence.can_resume());
-            let position = resumed.map(|link| link.receipt.position());
+            let position = match &self.link {
+                Some(link) if link.sequence.can_resume() => Some(link.receipt.position()),
+                _ => None,
+            };
             let opening =
                 timeout(dialer.node.waits.hello, open(dialer, peer, position, is_framed, &mut addresses));
             let Some(opened) = self.or_give_up(opening).await else { continue };

@@ -232,7 +232,9 @@ impl IncomingLinks {
         if let Some(Accepted { end, mut handler, .. }) = accepted {
             end.sequence.end();
             // The host must see this link end before the next one begins on the current runtime.
-            handler.iter_mut().for_each(|handler| handler.handle_reconnect());
+            if let Some(handler) = &mut handler {
+                handler.handle_reconnect();
+            }
         }
         self.node.forget(node);
         settled(&*self.node.host).await;
@@ -241,13 +243,16 @@ impl IncomingLinks {
     /// Ends a closed connection's link, unless its node reconnects in time.
     async fn forget(&self, node: NodeId, number: u64) {
         self.node.stop.run_until_cancelled(sleep(self.node.config.timing.comeback)).await;
-        let is_last = |links: &&NodeLinks| links.count == number;
-        let current = self.by_node.lock().get(&node).filter(is_last).map(|links| links.current.clone());
+        let current = match self.by_node.lock().get(&node) {
+            Some(links) if links.count == number => links.current.clone(),
+            _ => return,
+        };
+
         // Hold the lock, so that a concurrent new link only begins after the host has forgotten the node.
-        let Some(mut current) = current.and_then(|current| current.try_lock_owned().ok()) else { return };
+        let Ok(mut current) = current.try_lock_owned() else { return };
         self.end_link(node, current.take()).await;
         let mut by_node = self.by_node.lock();
-        if by_node.get(&node).filter(is_last).is_some() {
+        if by_node.get(&node).is_some_and(|links| links.count == number) {
             by_node.remove(&node);
         }
     }
@@ -343,7 +348,9 @@ impl Link for Service {
 async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut guard: ConnectionGuard) {
     let Some(Accepted { link, end, handler: kept }) = &mut *guard.current else { return };
     tracing::info!(node = %link.name, "a node opened a link");
-    kept.iter_mut().for_each(|handler| handler.handle_reconnect());
+    if let Some(handler) = kept {
+        handler.handle_reconnect();
+    }
     let mut handler = kept.take().unwrap_or_else(|| links.node.host.accept(link.clone()));
     links.opened.send_replace(());
 
@@ -361,7 +368,7 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
     );
 
     link.sequence.sender().close();
-    *kept = link.sequence.can_resume().then_some(handler);
+    *kept = if link.sequence.can_resume() { Some(handler) } else { None };
     // The next connection may run on a different runtime.
     settled(&*links.node.host).await;
 

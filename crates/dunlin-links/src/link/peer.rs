@@ -194,7 +194,8 @@ impl Peer {
     /// Round trip time of the last ping; `None` while disconnected and before the first ping.
     #[must_use]
     pub fn round_trip(&self) -> Option<Duration> {
-        self.sequence().filter(|_| self.is_up())?.sender().round_trip()
+        let sequence = self.sequence()?;
+        if self.is_up() { sequence.sender().round_trip() } else { None }
     }
 
     /// The number of in-flight calls.
@@ -287,16 +288,20 @@ impl Peer {
         if link.pending.len() >= WAITING_CALLS_MAX {
             return Err(SendError::Overloaded);
         }
+
         let id = link.last_id + 1;
         // A link that only one session uses is never busy: that session would wait for itself.
         let is_patient =
             std::mem::replace(&mut link.last_session, call.session) != call.session && call.is_patient;
         call.id = id;
         call.is_patient = is_patient;
+
         // Under the lock, so that calls are queued in the order of their IDs.
         link.sequence.as_ref().ok_or(SendError::Unreachable)?.send(call.into(), || is_patient)?;
         link.last_id = id;
-        link.last_patient = is_patient.then_some(id).or(link.last_patient);
+        if is_patient {
+            link.last_patient = Some(id);
+        }
         link.pending.insert(id, sender);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
         Ok(PendingAnswer { peer: self.clone(), id, receiver, is_unsent: false })
@@ -304,9 +309,9 @@ impl Peer {
 
     /// Flushes all [patient](Call::is_patient) calls so far, and stops their responses from being delayed.
     pub fn hurry(&self) {
-        let call = self.link.lock().last_patient.take();
+        let Some(call) = self.link.lock().last_patient.take() else { return };
         // Without a link the calls have failed, and a full queue is due anyway.
-        call.and_then(|call| self.send(Hurry { call }).ok());
+        self.send(Hurry { call }).ok();
     }
 
     /// Whether a call is still in flight.
@@ -332,7 +337,11 @@ impl Peer {
 impl Peer {
     fn set_link(&self, link: LinkState) {
         let mut outage = self.outage.lock();
-        *outage = (link != LinkState::Up).then(|| outage.take().unwrap_or_else(Outage::begin));
+        if link == LinkState::Up {
+            *outage = None;
+        } else {
+            outage.get_or_insert_with(Outage::begin);
+        }
         drop(outage);
         self.state.send_modify(|state| {
             state.generation += u64::from(link == LinkState::Beginning);
@@ -355,7 +364,9 @@ impl Peer {
 
     pub(super) fn interrupt(&self) {
         let mut link = self.link.lock();
-        link.sequence.iter().for_each(|sequence| sequence.sender().close());
+        if let Some(sequence) = &link.sequence {
+            sequence.sender().close();
+        }
         link.last_sent = Some(link.last_id);
         self.set_link(LinkState::Interrupted);
     }
@@ -376,7 +387,9 @@ impl Peer {
     pub(crate) fn end(&self) {
         self.set_link(LinkState::Ended);
         let mut link = self.link.lock();
-        link.sequence.take().iter().for_each(|sequence| sequence.end());
+        if let Some(sequence) = link.sequence.take() {
+            sequence.end();
+        }
         let last_sent = link.last_sent;
         let mut calls = Vec::from_iter(std::mem::take(&mut link.pending));
         drop(link);

@@ -105,7 +105,7 @@ impl FrameSender {
     /// Round trip time of the last ping.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         let us = self.round_trip_us.load(Ordering::Relaxed);
-        (us > 0).then(|| Duration::from_micros(us))
+        if us > 0 { Some(Duration::from_micros(us)) } else { None }
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -162,7 +162,9 @@ impl Timer {
             }
             let due = self.batching.handle_batch(Instant::now().into_std(), queue.take_patient_count());
             queue.has_timer = due.is_some();
-            due.into_iter().for_each(|due| self.sleep.as_mut().reset(due.into()));
+            if let Some(due) = due {
+                self.sleep.as_mut().reset(due.into());
+            }
             // Without a batch, the next iteration registers the waker with the timer.
             if batch.is_some() {
                 return batch;

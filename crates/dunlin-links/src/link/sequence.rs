@@ -61,7 +61,9 @@ impl Sequence {
         {
             return false;
         }
-        first.into_iter().for_each(|frame| sender.append(frame));
+        if let Some(frame) = first {
+            sender.append(frame);
+        }
         state.sender = sender.clone();
         state.flush(|| false);
         self.acked.notify_waiters();

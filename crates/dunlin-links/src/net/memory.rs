@@ -180,7 +180,8 @@ impl Network for MemoryNetwork {
                 let inner = self.0.lock();
                 let to = inner.names.get(&addr).cloned().unwrap_or_else(|| addr.clone());
                 let is_refused = inner.refused.iter().any(|pair| pair.0 == from && pair.1 == to);
-                (inner.listeners.get(&addr).filter(|_| !is_refused).cloned(), to)
+                let listener = if is_refused { None } else { inner.listeners.get(&addr).cloned() };
+                (listener, to)
             };
             let listener = listener.ok_or(io::ErrorKind::ConnectionRefused)?;
 

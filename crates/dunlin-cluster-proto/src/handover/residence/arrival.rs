@@ -64,13 +64,13 @@ impl Transition<'_> {
         self.step(Step::TakeOver);
 
         // If this node pushes through a previous gate, it confirms the move like any other node.
-        match self.state.detour.filter(|_| is_in_order) {
-            Some(through) => {
+        match self.state.detour {
+            Some(through) if is_in_order => {
                 self.state.awaited.push(own);
                 self.step(Step::HoldPushes);
                 self.step(Step::Confirm { node: own, through, epoch: self.state.installed });
             }
-            None => self.end_detour(),
+            _ => self.end_detour(),
         }
 
         self.state.uninformed.retain(|node| *node != own && !facts.has_stopped(*node));

@@ -195,8 +195,10 @@ impl LoginSlot {
     /// which can no longer get a response.
     pub(super) fn forget_gate(&mut self, gate: NodeId) {
         self.retain(|leaving| leaving.gate != gate);
-        if let Some(extra) = self.extra.as_mut() {
-            extra.waiting.take_if(|request| request.gate == gate);
+        if let Some(extra) = &mut self.extra
+            && extra.waiting.as_ref().is_some_and(|request| request.gate == gate)
+        {
+            extra.waiting = None;
         }
     }
 

@@ -60,7 +60,8 @@ impl Owner {
         // The key is random.
         let other = less_loaded(loads, mix(key.partition().number().into()))?;
         let load = self.load(&key.service, other);
-        own_load.is_none_or(|own_load| own_load > load.saturating_add(load / 10)).then_some(other)
+        let is_less_loaded = own_load.is_none_or(|own_load| own_load > load.saturating_add(load / 10));
+        if is_less_loaded { Some(other) } else { None }
     }
 
     /// Selects a room's next host, using the preferred one if it can take the room.

@@ -105,15 +105,19 @@ impl Owner {
     }
 
     fn handle_ended(&mut self, now: Time, host: NodeId, id: &RoomId) {
-        if let Some(entry) = self.entry_mut(&id.key) {
+        let Some(entry) = self.entry_mut(&id.key) else { return };
+        if entry.next == Some((host, id.token)) {
             // The next host discarded the room, but its request to take it may still be queued here.
-            entry.next.take_if(|next| *next == (host, id.token));
+            entry.next = None;
         }
-        let entry = self.entry(&id.key).filter(|entry| (entry.host, entry.token) == (host, id.token));
-        match entry.map(|entry| entry.opening.is_some()) {
-            Some(true) => self.try_another(now, &id.key),
-            Some(false) => self.remove(&id.key, &Found::NoRoom),
-            None => {}
+
+        if (entry.host, entry.token) != (host, id.token) {
+            return;
+        }
+        if entry.opening.is_some() {
+            self.try_another(now, &id.key);
+        } else {
+            self.remove(&id.key, &Found::NoRoom);
         }
     }
 }
