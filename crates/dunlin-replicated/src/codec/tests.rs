@@ -220,6 +220,16 @@ fn a_state_keeps_an_empty_some_wherever_it_is() {
 }
 
 #[test]
+fn a_list_of_optional_or_wrapped_bytes_beside_a_mark_is_not_stored_as_bytes() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Level(u8);
+
+    let state = (Some(()), vec![200_u8; 9], vec![Some(1_u8), None], vec![Level(1)]);
+    let bytes = encode(&state, Format::MarkedBinary, usize::MAX).unwrap();
+    assert_eq!(decode(&bytes, Format::MarkedBinary), Ok(state));
+}
+
+#[test]
 fn a_type_that_borrows_its_text_loads_beside_a_mark() {
     #[derive(Debug, PartialEq, Serialize)]
     struct Name(String);

@@ -14,6 +14,20 @@ impl<T: Serialize> Serialize for Marked<T> {
     }
 }
 
+/// A value with `depth` `Some`s directly around it.
+///
+/// The inner serializer must see those, and newtypes. Otherwise it would take a `Vec<Option<u8>>` for bytes.
+struct Nested<T> {
+    value: T,
+    depth: i8,
+}
+
+impl<T: Serialize> Serialize for Nested<T> {
+    fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
+        self.value.serialize(Marking { inner, depth: self.depth })
+    }
+}
+
 /// The data of a mark, as bytes.
 struct Name;
 
@@ -99,7 +113,7 @@ impl<S: Serializer> Serializer for Marking<S> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
         let depth = self.depth.checked_add(1).ok_or_else(|| ser::Error::custom("too many nested options"))?;
-        value.serialize(Self { depth, ..self })
+        self.inner.serialize_some(&Nested { value, depth })
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -110,7 +124,7 @@ impl<S: Serializer> Serializer for Marking<S> {
         if name == MSGPACK_EXT_STRUCT_NAME {
             return self.inner.serialize_newtype_struct(name, value);
         }
-        value.serialize(self)
+        self.inner.serialize_newtype_struct(name, &Nested { value, depth: self.depth })
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
