@@ -184,5 +184,39 @@ fn test_order(state: &impl Frozen, digest: &Digest) -> Order {
     let count = (ORDER_TEST_LEN / digest.len().max(1)).clamp(1, ORDER_TEST_COUNT_MAX);
     // A state that doesn't load is reported by its next snapshot.
     let mut reloads = (0..count).map_while(|_| state.reloaded_digest().ok());
-    if reloads.any(|reloaded| reloaded.order() != digest.order()) { Order::Arbitrary } else { Order::Stable }
+    // Other content changes both checksums, and says nothing about the order.
+    let is_reordered =
+        |reloaded: Digest| reloaded.content() == digest.content() && reloaded.order() != digest.order();
+
+    if reloads.any(is_reordered) { Order::Arbitrary } else { Order::Stable }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::{Deserialize, Serialize};
+
+    use super::*;
+    use crate::backend::{Backend as _, InMemory};
+
+    use crate::state_machine::{Entry, StateMachine};
+
+    #[test]
+    fn a_value_that_a_load_loses_does_not_make_the_order_of_lists_arbitrary() {
+        #[derive(Clone, Default, Serialize, Deserialize)]
+        struct Queue {
+            jobs: Vec<u64>,
+            #[serde(skip_deserializing)]
+            count: u64,
+        }
+
+        impl StateMachine for Queue {
+            type Command = ();
+            type Output = ();
+
+            fn apply(&mut self, (): (), _: Entry) {}
+        }
+
+        let state = InMemory::new(Queue { jobs: vec![1, 2], count: 2 }).freeze().unwrap().unwrap();
+        assert_eq!(test_order(&state, &state.digest().unwrap()), Order::Stable);
+    }
 }
