@@ -146,7 +146,8 @@ pub trait Image: Send + 'static {
         Ok(())
     }
 
-    /// Switches to a simpler encoding after a failed [`verify`](Self::verify). Returns whether there is one.
+    /// Switches to a simpler encoding after one has failed, or has not passed [`verify`](Self::verify).
+    /// Returns whether there is one.
     fn simplify(&self) -> bool {
         false
     }

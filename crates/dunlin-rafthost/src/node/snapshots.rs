@@ -185,9 +185,11 @@ impl Snapshots {
             let file = options.write(true).create(true).truncate(true).open(unfinished_path)?;
 
             let mut output = Output { file, snapshots: self, needed, written: 0, piece: 0, failure: None };
-            image
-                .write(&mut output)
-                .map_err(|error| output.failure.take().unwrap_or_else(|| error.into()))?;
+            match (image.write(&mut output), output.failure.take()) {
+                (_, Some(failure)) => return Err(failure),
+                (Err(_), None) if image.simplify() => continue,
+                (written, None) => written?,
+            }
             output.file.sync_all()?;
 
             match image.verify(&mut BufReader::new(File::open(unfinished_path)?)) {
@@ -277,27 +279,36 @@ struct Output<'a> {
     written: u64,
     /// Bytes since then.
     piece: u64,
-    /// The cause of the last error, if it is not the error itself.
+    /// Why a write has failed. That tells the file's errors from those of the image's encoding.
     failure: Option<WriteError>,
+}
+
+impl Output<'_> {
+    fn append(&mut self, bytes: &[u8]) -> Result<(), WriteError> {
+        self.snapshots.check_running()?;
+        self.file.write_all(bytes)?;
+        self.piece += bytes.len() as u64;
+        if self.piece < SNAPSHOT_PIECE_LEN {
+            return Ok(());
+        }
+
+        let begin = Instant::now();
+        self.file.sync_data()?;
+        // Leave the disk to the log for as long as this piece has occupied it.
+        thread::sleep(begin.elapsed());
+
+        self.written += std::mem::take(&mut self.piece);
+        // The log or another program may have used the free space meanwhile.
+        self.snapshots.check_room(self.needed, self.needed.saturating_sub(self.written))
+    }
 }
 
 impl Write for Output<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.snapshots.check_running()?;
-        self.file.write_all(bytes)?;
-        self.piece += bytes.len() as u64;
-        if self.piece >= SNAPSHOT_PIECE_LEN {
-            let begin = Instant::now();
-            self.file.sync_data()?;
-            // Leave the disk to the log for as long as this piece has occupied it.
-            thread::sleep(begin.elapsed());
-
-            self.written += std::mem::take(&mut self.piece);
-            // The log or another program may have used the free space meanwhile.
-            self.failure =
-                self.snapshots.check_room(self.needed, self.needed.saturating_sub(self.written)).err();
+        if self.failure.is_none() {
+            self.failure = self.append(bytes).err();
         }
-        if self.failure.is_some() { Err(io::ErrorKind::StorageFull.into()) } else { Ok(bytes.len()) }
+        if self.failure.is_some() { Err(io::ErrorKind::Other.into()) } else { Ok(bytes.len()) }
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -257,6 +257,35 @@ async fn a_state_with_an_empty_some_survives_snapshots_and_a_backup() {
 }
 
 #[tokio::test]
+async fn a_state_with_a_list_that_only_begins_like_bytes_gets_a_backup() {
+    #[derive(Clone, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Cell {
+        Digit(u8),
+        Text(String),
+    }
+
+    #[derive(Clone, Default, Serialize, Deserialize)]
+    struct Sheet(Vec<u8>, Vec<Cell>);
+
+    impl StateMachine for Sheet {
+        type Command = ();
+        type Output = ();
+
+        fn apply(&mut self, (): (), _: Entry) {
+            *self = Self(vec![200; 9], vec![Cell::Digit(1), Cell::Text("a".to_owned())]);
+        }
+    }
+
+    let site = Site::new(1);
+    let member: Group<Sheet> = site.start(1).await;
+    member.propose(()).await.unwrap();
+    // Bytes are only stored as bytes once each member has announced its build.
+    wait_status(&member, |status| status.members.values().all(|member| member.build.is_some())).await;
+    member.backup(site.dir(8)).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_state_that_no_snapshot_holds_exactly_is_still_restored() {
     #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
     #[serde(untagged)]
