@@ -97,6 +97,10 @@ pub const SNAPSHOT_RESERVE_LEN: u64 = 64 * 1024 * 1024;
 /// rechecked each time.
 pub const SNAPSHOT_PIECE_LEN: u64 = 512 * 1024;
 
+/// The longest pause after such a piece. A slower sync means that the disk has stalled, and a stop would have
+/// to wait for as long again.
+pub(crate) const SNAPSHOT_PIECE_PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// Delay before a failed snapshot is retried. It doubles with each failure, up to [`SNAPSHOT_PAUSE_MAX`].
 pub const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_secs(1);
 

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::StartError;
 use crate::image::{ImageError, read_roster};
-use crate::limits::{SNAPSHOT_PIECE_LEN, SNAPSHOT_RESERVE_LEN, SNAPSHOTS_KEPT};
+use crate::limits::{SNAPSHOT_PIECE_LEN, SNAPSHOT_PIECE_PAUSE_MAX, SNAPSHOT_RESERVE_LEN, SNAPSHOTS_KEPT};
 use crate::log::create_dir_durably;
 use crate::machine::{Image, Machine};
 use crate::roster::Roster;
@@ -295,7 +295,7 @@ impl Output<'_> {
         let begin = Instant::now();
         self.file.sync_data()?;
         // Leave the disk to the log for as long as this piece has occupied it.
-        thread::sleep(begin.elapsed());
+        thread::sleep(begin.elapsed().min(SNAPSHOT_PIECE_PAUSE_MAX));
 
         self.written += std::mem::take(&mut self.piece);
         // The log or another program may have used the free space meanwhile.
