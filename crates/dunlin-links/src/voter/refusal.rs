@@ -66,7 +66,7 @@ pub enum VoterRefusal {
     },
     /// The directory is empty, but the voter was started from another directory before.
     #[error(
-        "the directory is empty, but voter {id} was started from another directory before, and what it has acknowledged is missing here; use that directory, or replace the lost voter: run `dunlin members replace {id}`, then start this one again"
+        "the directory is empty, but voter {id} was started from another directory before, and what it has acknowledged is missing here; if you are restoring the group, an old voter still runs, so stop it and move its directory aside; otherwise use that directory, or replace the lost voter: run `dunlin members replace {id}`, then start this one again"
     )]
     InUse {
         /// The voter's ID.

@@ -87,6 +87,7 @@ async fn a_voter_that_lost_its_directory_is_refused_and_no_acknowledged_write_is
     let refused = refusal(&configs[1]).await;
     assert_eq!(refused, VoterRefusal::InUse { id: 2 });
     assert!(refused.to_string().contains("dunlin members replace 2"), "{refused}");
+    assert!(refused.to_string().contains("an old voter still runs, so stop it"), "{refused}");
     let first = start(&configs[0]).await;
     assert!(has(&first, "acked").await && has(&third.await.unwrap(), "acked").await);
 }
