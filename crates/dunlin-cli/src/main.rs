@@ -2,6 +2,10 @@
 
 use std::process::ExitCode;
 
+// It only enables features, so Cargo would warn of an unused dependency.
+#[cfg(feature = "quick-start")]
+use dunlin_test_features as _;
+
 /// musl's allocator uses a single lock for all threads.
 #[cfg(target_env = "musl")]
 #[global_allocator]

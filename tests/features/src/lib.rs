@@ -6,3 +6,6 @@
 //!
 //! Production builds select their package with `--package` or `cargo install`, and get none of these
 //! features.
+
+// Without these, Cargo warns of unused dependencies.
+use {dunlin_node as _, regex as _};
