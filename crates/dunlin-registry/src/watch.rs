@@ -11,7 +11,9 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::Stream;
 use futures_util::future::BoxFuture;
+use futures_util::stream::try_unfold;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::error::RegistryError;
@@ -88,6 +90,11 @@ impl Watch {
     #[must_use]
     pub fn resume_revision(&self) -> u64 {
         self.events.front().map_or(self.next, Event::revision)
+    }
+
+    /// Converts the watch into a stream, which ends with the first error.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Event, RegistryError>> + Send {
+        try_unfold(self, |mut watch| async move { Ok(Some((watch.next().await?, watch))) })
     }
 }
 

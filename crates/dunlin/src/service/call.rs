@@ -160,6 +160,11 @@ impl Call {
         if self.entry.info().names_room { self.body.clone() } else { std::mem::take(&mut self.body) }
     }
 
+    /// Replaces the payload.
+    pub fn set_body(&mut self, body: Bytes) {
+        self.body = body;
+    }
+
     /// Returns the route's serializer.
     #[must_use]
     pub fn serializer(&self) -> &SerializerKind {
