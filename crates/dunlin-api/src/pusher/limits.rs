@@ -27,6 +27,10 @@ impl PusherLimits {
                 return Err(SetupError::Limit { name, max });
             }
         }
+
+        if self.connections_max.0 == Some(0) {
+            return Err(SetupError::Limit { name: "connections_max", max: u32::MAX as usize });
+        }
         Ok(())
     }
 
