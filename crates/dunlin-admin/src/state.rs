@@ -291,6 +291,7 @@ fn record_line(record: &NodeRecord) -> Record {
 fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
     let groups = node.groups().largest(GROUPS_MAX);
     let voter = node.voter();
+
     NodeStatus {
         id: node.record().map(|record| record.node_id().to_string()).unwrap_or_default(),
         name: name.to_owned(),

@@ -27,11 +27,13 @@ pub(crate) fn without_tests(source: &str) -> (String, Vec<&str>) {
     // The comments and attributes before the current line.
     let mut head = String::new();
     let mut is_after_removal = false;
+
     for line in source.split_inclusive('\n') {
         if ["#[", "/// ", "///\n", "// "].iter().any(|start| line.starts_with(start)) {
             head += line;
             continue;
         }
+
         let item = line.trim_end();
         let is_for_tests = head.lines().any(|line| FOR_TESTS.iter().any(|start| line.starts_with(start)));
         if is_for_tests && item.ends_with("mod tests {") {
@@ -49,5 +51,6 @@ pub(crate) fn without_tests(source: &str) -> (String, Vec<&str>) {
         }
         head.clear();
     }
+
     (format!("{}\n", (kept + &head).trim_end()), modules)
 }

@@ -45,6 +45,7 @@ pub fn main() -> ExitCode {
 
 fn run_tool(tool: Tool) -> anyhow::Result<ExitCode> {
     let out = &mut stdout();
+
     match tool {
         Tool::Backup(args) => return ask(Query::Backup(args)),
         Tool::Balance(args) => return ask(Query::Balance(args)),
@@ -69,6 +70,7 @@ fn run_tool(tool: Tool) -> anyhow::Result<ExitCode> {
         Tool::Store(args) => store::run(&args, out)?,
         Tool::Token(args) => token::run(&args, out)?,
     }
+
     Ok(ExitCode::SUCCESS)
 }
 

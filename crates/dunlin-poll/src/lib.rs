@@ -72,11 +72,13 @@ impl AwaitablePoll {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Poll::Ready(Err(error)),
             }
+
             let count = events.iter().count();
             if count >= events.capacity() {
                 guard.retain_ready();
                 return Poll::Ready(Ok(true));
             }
+
             // The buffer isn't full, so all events have been drained, and the next edge will set readiness
             // again. Clear readiness before handling the events, or a wakeup could be lost.
             guard.clear_ready();

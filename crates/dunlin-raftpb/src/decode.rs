@@ -60,6 +60,7 @@ impl Counter<'_> {
     /// deep.
     fn walk(&mut self, shape: &Shape, mut rest: &[u8]) -> Result<(), DecodeError> {
         let mut group_depth = 0;
+
         while !rest.is_empty() {
             let (number, wire_type) = decode_key(&mut rest)?;
             match wire_type {
@@ -81,6 +82,7 @@ impl Counter<'_> {
                 }
             }
         }
+
         Ok(())
     }
 

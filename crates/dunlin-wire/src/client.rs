@@ -128,6 +128,7 @@ impl ClientProtocol {
             resumption,
             config,
         };
+
         protocol.reconnect(now)?;
         Ok(protocol)
     }

@@ -124,6 +124,7 @@ pub fn repair_json(json: &[u8]) -> Option<Vec<u8>> {
 fn replace_unpaired_escapes(json: &mut [u8]) -> bool {
     let mut is_any = false;
     let mut at = 0;
+
     while let Some(next) = json.get(at..).and_then(|rest| rest.iter().position(|&byte| byte == b'\\')) {
         at += next;
         at += match (escaped_unit(json, at), escaped_unit(json, at + 6)) {
@@ -140,6 +141,7 @@ fn replace_unpaired_escapes(json: &mut [u8]) -> bool {
             (None, _) => 2,
         };
     }
+
     is_any
 }
 

@@ -48,6 +48,7 @@ impl SimCore {
     pub(super) fn change(&self, message: &mut Message) {
         let Some(bug) = self.bug else { return };
         let asks_for_vote = message.is(MessageType::Vote) || message.is(MessageType::PreVote);
+
         match bug {
             Bug::AcknowledgesMore if message.is(MessageType::AppResp) && !message.reject => {
                 message.index += 1;

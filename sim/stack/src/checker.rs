@@ -311,6 +311,7 @@ impl Checker {
 
     fn handle_client(&mut self, now: Duration, user: usize, seen: &Seen) -> Result<(), String> {
         let is_deployment = self.is_deployment();
+
         match seen {
             Seen::NewDevice => {
                 self.forget(user, None);
@@ -350,6 +351,7 @@ impl Checker {
             Seen::Pushed(room, snapshot) => self.handle_push(now, user, *room, snapshot)?,
             Seen::Called { call, room, ends } => {
                 let is_by_member = self.view(user, *room)?.latest.is_some();
+
                 let history = self.rooms.entry(*room).or_default();
                 history.may_have_ended |= ends;
                 let known = history.known.clone();
@@ -379,6 +381,7 @@ impl Checker {
                 );
             }
         }
+
         Ok(())
     }
 

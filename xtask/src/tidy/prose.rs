@@ -75,20 +75,24 @@ fn scan(text: &str, language: Language, keep: fn(&str) -> Option<String>) -> Str
     let mut prose = String::with_capacity(text.len());
     let mut rest = text;
     let mut previous = BLANK;
+
     while let Some(first) = rest.chars().next() {
         let is_in_name = previous.is_alphanumeric() || previous == '_';
         let (token, is_prose) = match token(rest, language, is_in_name) {
             Some((len, is_prose)) => (rest.get(..len).unwrap_or(rest), is_prose),
             None => (rest.get(..first.len_utf8()).unwrap_or(rest), false),
         };
+
         let kept = if is_prose { keep(token) } else { None };
         match kept {
             Some(kept) => prose.push_str(&kept),
             None => prose.extend(token.chars().map(|c| if c == '\n' { c } else { BLANK })),
         }
+
         previous = token.chars().next_back().unwrap_or(BLANK);
         rest = rest.get(token.len()..).unwrap_or_default();
     }
+
     prose
 }
 

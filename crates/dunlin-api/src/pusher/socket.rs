@@ -198,6 +198,7 @@ impl Socket {
 
     fn handle_incoming(&mut self, message: &Incoming<'_>, effects: &mut Effects<'_>) -> Result<()> {
         let coded = |code| move |error: Error| Error::new(code, error.message().to_owned());
+
         match &*message.event {
             "pusher:ping" => message::write("pusher:pong", None, &json!({}), effects.out),
             "pusher:pong" => {}
@@ -226,6 +227,7 @@ impl Socket {
             }
             _ => return Err(Error::bad_request("unknown event: client events must begin with `client-`")),
         }
+
         Ok(())
     }
 }

@@ -15,6 +15,7 @@ use super::{NOT_FOUND, print_line};
 
 pub(super) async fn run(registry: &impl Registry, args: &KvArgs, out: &mut impl Write) -> Result<ExitCode> {
     let is_json = args.at.json;
+
     match &args.command {
         KvCommand::Put { key, value } => {
             let value =
@@ -34,6 +35,7 @@ pub(super) async fn run(registry: &impl Registry, args: &KvArgs, out: &mut impl 
         }
         KvCommand::Watch { keys, from } => watch(registry, keys, *from, is_json, out).await?,
     }
+
     Ok(ExitCode::SUCCESS)
 }
 

@@ -13,6 +13,7 @@ const TO_STRING: &str = "public override string ToString() => ToJson().ToString(
 
 pub(super) fn declarations(model: &Model<'_>) -> Vec<String> {
     let mut items = Vec::new();
+
     for (name, Declaration { docs: text, body }) in &model.declarations {
         let docs = docs(text);
         match body {
@@ -23,6 +24,7 @@ pub(super) fn declarations(model: &Model<'_>) -> Vec<String> {
                 members.push(format!("public dn::JsonValue ToJson() => {};", write(class)));
                 members.push(TO_STRING.to_owned());
                 items.push(block(&format!("{docs}public sealed partial class {name}"), &members));
+
                 if model.viewed.contains(name) {
                     items.push(docs + &view(class, name, view_name));
                 }
@@ -31,6 +33,7 @@ pub(super) fn declarations(model: &Model<'_>) -> Vec<String> {
             Body::Union(cases) => items.push(docs + &union(name, cases)),
         }
     }
+
     items
 }
 

@@ -156,15 +156,18 @@ impl Timer {
             if has_fired {
                 queue.make_due();
             }
+
             let batch = queue.pop_batch();
             if batch.is_none() && !has_fired {
                 return None;
             }
+
             let due = self.batching.handle_batch(Instant::now().into_std(), queue.take_patient_count());
             queue.has_timer = due.is_some();
             if let Some(due) = due {
                 self.sleep.as_mut().reset(due.into());
             }
+
             // Without a batch, the next iteration registers the waker with the timer.
             if batch.is_some() {
                 return batch;

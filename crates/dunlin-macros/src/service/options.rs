@@ -100,6 +100,7 @@ impl ServiceOptions {
         is_room: bool,
     ) -> Result<()> {
         let option = input.call(Ident::parse_any)?;
+
         match option.to_string().as_str() {
             "client" => self.has_client = true,
             "crate" => self.krate = value(input, &option)?,
@@ -121,6 +122,7 @@ impl ServiceOptions {
                 return Err(Error::new(option.span(), message));
             }
         }
+
         Ok(())
     }
 }

@@ -111,6 +111,7 @@ impl<T: Clone> Entries<T> {
     pub(super) fn handle_lookup(&mut self, now: Duration, user: &str, lookup: Lookup) {
         let Some(entry) = self.by_user.get_mut(user) else { return };
         entry.is_free = lookup == Lookup::Free;
+
         match lookup {
             Lookup::Free | Lookup::Elsewhere => {}
             Lookup::Started(key) => {

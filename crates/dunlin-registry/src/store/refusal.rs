@@ -49,6 +49,7 @@ impl TryFrom<Refusal> for StoreError {
     fn try_from(stored: Refusal) -> Result<Self, UnknownRefusal> {
         let number = |at: usize| stored.numbers.get(at).copied().unwrap_or_default();
         let len = |at: usize| usize::try_from(number(at)).unwrap_or(usize::MAX);
+
         Ok(match stored.code {
             1 => Self::KeyEmpty,
             2 => Self::KeyTooLong { key_len: len(0) },

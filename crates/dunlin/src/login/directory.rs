@@ -224,6 +224,7 @@ impl Directory for LoginDirectory {
 
     fn take_effects(&self, state: &mut State, now: Time) -> Vec<Effect> {
         let mut effects = Vec::new();
+
         while let Some(output) = state.directory.poll_output() {
             match output {
                 Output::Send { to, message } => {
@@ -250,6 +251,7 @@ impl Directory for LoginDirectory {
                 }
             }
         }
+
         effects
     }
 

@@ -55,11 +55,13 @@ impl AddAssign for Totals {
         self.notices += other.notices;
         self.saves += other.saves;
         self.values += other.values;
+
         self.secrets += other.secrets;
         self.items += other.items;
         self.resets += other.resets;
         self.sent_items += other.sent_items;
         self.appends += other.appends;
+
         self.logouts += other.logouts;
         self.probes += other.probes;
         self.visits += other.visits;

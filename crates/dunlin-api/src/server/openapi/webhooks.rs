@@ -76,6 +76,7 @@ fn reply() -> Value {
         "hidden": of("boolean", "Only for `subscribe`: if `true`, hides the user from presence."),
         "may_send": of("boolean", "Only for `subscribe`: whether the client may publish. Default: the namespace's setting."),
     });
+
     object(&[], fields)
 }
 

@@ -46,6 +46,7 @@ impl ClientsSection {
     pub(in crate::config) fn of(gate: &GateConfig) -> Self {
         let size = |len: usize| Size(u64::try_from(len).unwrap_or(u64::MAX));
         let resume = gate.resume.clone().unwrap_or_default();
+
         Self {
             listen: Vec::new(),
             tls: None,
