@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn pings_answers_and_pushes_of_other_protocols_are_distinguished() {
+    fn pings_responses_and_pushes_of_other_protocols_are_distinguished() {
         let read = |transport, mut bytes: &'static [u8]| {
             let dialect = Dialect { transport, is_raw: false };
             std::iter::from_fn(|| next_packet(dialect, &mut bytes).unwrap()).collect::<Vec<_>>()

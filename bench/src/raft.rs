@@ -22,7 +22,7 @@ pub const SENDER: MemberId = MemberId(1);
 pub const RECEIVER: MemberId = MemberId(2);
 
 /// Number of appends after which the receiver reports its counts.
-pub const APPENDS_PER_ANSWER: u64 = 64;
+pub const APPENDS_PER_RESPONSE: u64 = 64;
 
 /// Term of all messages.
 const TERM: u64 = 1;

@@ -4,7 +4,8 @@
 use dunlin_wire::{ClientConfig, ClientProtocol, ClientState, Millis};
 use libfuzzer_sys::fuzz_target;
 
-const ANSWER: &[u8] = b"\x01\x00\x00\x38{\"code\":200,\"sys\":{\"dict\":{\"a\":1,\"b\":7},\"heartbeat\":1}} ";
+const RESPONSE: &[u8] =
+    b"\x01\x00\x00\x38{\"code\":200,\"sys\":{\"dict\":{\"a\":1,\"b\":7},\"heartbeat\":1}} ";
 
 fuzz_target!(|data: &[u8]| {
     let config = ClientConfig {
@@ -20,7 +21,7 @@ fuzz_target!(|data: &[u8]| {
         return;
     };
     if choice & 1 == 1 {
-        client.handle_bytes(Millis::ZERO, ANSWER).expect("the answer is valid");
+        client.handle_bytes(Millis::ZERO, RESPONSE).expect("the answer is valid");
     }
     for (at, piece) in (1..).zip(stream.chunks(usize::from(choice >> 1).max(1))) {
         let now = Millis(at * 100);

@@ -32,7 +32,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
             Action::Call { id, route, body } => {
                 assert!(signed.is_some() && (!route.ends_with(b"events") || body == BODY));
-                request.run(|request, effects| request.handle_answer(id, Ok(b"{}"), effects));
+                request.run(|request, effects| request.handle_response(id, Ok(b"{}"), effects));
             }
             _ => {}
         }

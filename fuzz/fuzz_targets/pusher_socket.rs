@@ -73,7 +73,7 @@ fuzz_target!(|bytes: &[u8]| {
                 assert!(!key.starts_with("presence-") || key == "presence-signed");
             }
             let page = br#"{"position":"0-2","items":[]}"#;
-            socket.run(|socket, effects| socket.handle_answer(id, Ok(page), effects));
+            socket.run(|socket, effects| socket.handle_response(id, Ok(page), effects));
         }
         take(&mut socket);
     }

@@ -23,7 +23,7 @@ fuzz_target!(|bytes: &[u8]| {
             }
             Action::Call { id, .. } => {
                 pages += 1;
-                stream.run(|sse, effects| sse.handle_answer(id, Ok(page.as_bytes()), effects));
+                stream.run(|sse, effects| sse.handle_response(id, Ok(page.as_bytes()), effects));
             }
             _ => {}
         }

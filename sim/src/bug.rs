@@ -55,7 +55,7 @@ bugs! {
     /// A candidate claims a longer log than it has.
     CandidateClaimsMore = "candidate-claims-more",
     /// A command is acknowledged when it is proposed.
-    AnsweredBeforeCommit = "answered-before-commit",
+    RespondedBeforeCommit = "answered-before-commit",
     /// A read is answered without confirming the leader.
     StaleRead = "stale-read",
     /// A leader serves reads without checking that it still leads.

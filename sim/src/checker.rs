@@ -242,7 +242,7 @@ impl Checker {
 
 fn outcome_checksum(outcome: &Outcome) -> u32 {
     match outcome {
-        Ok(answered) => crc32fast::hash(&answered.encode_to_vec()),
+        Ok(executed) => crc32fast::hash(&executed.encode_to_vec()),
         Err(error) => crc32fast::hash(error.to_string().as_bytes()) | 1,
     }
 }

@@ -332,8 +332,8 @@ impl Client {
                 self.seen.insert(*key, kept.map(|(value, _)| value));
                 self.record(&doing, Some(environment.now), Output::Got(kept));
             }
-            (Want::Key(..), Reply::Done(Ok(answered))) => {
-                let output = output_of(answered);
+            (Want::Key(..), Reply::Done(Ok(executed))) => {
+                let output = output_of(executed);
                 self.record(&doing, Some(environment.now), output);
             }
             (Want::Lease(operation), Reply::Done(outcome)) if self.about == About::Lock => {
@@ -444,11 +444,11 @@ fn operation_of(want: &Want) -> Operation {
     }
 }
 
-fn output_of(answered: &Answered) -> Output {
-    match &answered.answer {
+fn output_of(executed: &Answered) -> Output {
+    match &executed.answer {
         Some(Answer::Put(was_there)) => Output::Put(*was_there),
         Some(Answer::Deleted(count)) => Output::Deleted(*count > 0),
-        Some(Answer::Txn(answer)) => Output::Swapped(answer.has_held),
+        Some(Answer::Txn(response)) => Output::Swapped(response.has_held),
         _ => Output::Open,
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct SimCore {
     /// Messages that are sent before their term is written, for the bugs that do so.
     early: Early,
     /// Reads that were answered without a quorum.
-    answered: Vec<(u64, u64)>,
+    confirmed: Vec<(u64, u64)>,
     /// The last candidate that requested a vote.
     candidate: Candidate,
     /// The member that leadership is transferred to; 0 for none.
@@ -51,7 +51,7 @@ impl SimCore {
             core,
             bug,
             early: Early::default(),
-            answered: Vec::new(),
+            confirmed: Vec::new(),
             candidate: Candidate::default(),
             transferee: 0,
             transfers: [0; 2],
@@ -92,7 +92,7 @@ impl SimCore {
     }
 
     /// Whether a read is answered without a quorum.
-    fn answers_alone(&self, look: &CoreStatus) -> bool {
+    fn responds_alone(&self, look: &CoreStatus) -> bool {
         let has_committed = || self.core.term_of(look.committed) == Some(look.term);
         look.role == Role::Leader
             && (self.has(Bug::ReadWithoutQuorum)
@@ -126,8 +126,8 @@ impl RaftCore for SimCore {
 
     fn ask_read_index(&mut self, question: u64) {
         let look = self.core.look();
-        if self.answers_alone(&look) {
-            self.answered.push((question, look.committed));
+        if self.responds_alone(&look) {
+            self.confirmed.push((question, look.committed));
         } else {
             self.core.ask_read_index(question);
         }
@@ -148,12 +148,12 @@ impl RaftCore for SimCore {
 
     fn poll(&mut self) -> Option<Ready> {
         self.transfers = [0, self.transfers[0]];
-        let answered = take(&mut self.answered);
+        let confirmed = take(&mut self.confirmed);
         let handover = self.take_handover();
         let todo = self.core.poll();
-        let is_core_idle = answered.is_empty() && handover.is_none();
+        let is_core_idle = confirmed.is_empty() && handover.is_none();
         let mut todo = if is_core_idle { todo? } else { todo.unwrap_or_default() };
-        todo.read_states.extend(answered);
+        todo.read_states.extend(confirmed);
         todo.messages.extend(handover);
         if self.has(Bug::ReadBeforeApplied) {
             todo.read_states.iter_mut().for_each(|(_, index)| *index = 0);

@@ -405,7 +405,7 @@ impl Member {
 
         let Some(running) = &mut self.running else { return };
         for request in step.reads {
-            running.answer_read(request, environment);
+            running.respond_to_read(request, environment);
         }
         let mut after = step.messages_after;
         if environment.has(Bug::SentBeforeWritten) {

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn read_that_begins_after_a_put_was_answered_sees_it() {
+    fn read_that_begins_after_a_put_was_acknowledged_sees_it() {
         assert!(is_right(&["1 0 0 5 put 7", "1 1 6 8 got 7"]));
         assert!(!is_right(&["1 0 0 5 put 7", "1 1 6 8 got -"]), "the put is lost");
         assert!(!is_right(&["1 0 0 1 put 7", "1 0 2 3 put 8", "1 1 4 5 got 7"]), "the read is stale");
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn put_without_an_answer_is_done_at_any_time_or_never_and_not_twice() {
+    fn put_without_a_response_is_done_at_any_time_or_never_and_not_twice() {
         let open = ["1 0 0 1 put 7", "1 0 2 - put 8"];
         for reads in [["1 1 3 4 got 7", "1 1 5 6 got 7"], ["1 1 3 4 got 7", "1 1 5 6 got 8"]] {
             assert!(is_right(&[&open[..], &reads].concat()));

@@ -62,7 +62,7 @@ async fn run(arguments: Arguments) -> Result<()> {
     let listener = TcpListener::bind(listen).await?;
     let routes = Routes::new(grpc::service(node.registry()));
     tokio::select! {
-        served = answer(listener, routes) => served?,
+        served = respond(listener, routes) => served?,
         ended = tokio::task::spawn_blocking(serve::wait_for_end) => ended?,
     }
 
@@ -71,7 +71,7 @@ async fn run(arguments: Arguments) -> Result<()> {
 }
 
 /// Serves the same gRPC service as a node.
-async fn answer(listener: TcpListener, routes: Routes) -> Result<()> {
+async fn respond(listener: TcpListener, routes: Routes) -> Result<()> {
     let routes = routes.map_request(|request: http::Request<Incoming>| request.map(Body::new));
     loop {
         let (stream, _) = listener.accept().await?;

@@ -116,7 +116,7 @@ async fn accept(listener: TcpListener, group: &Group<Keys>) -> Result<()> {
         let (stream, _) = listener.accept().await?;
         stream.set_nodelay(true)?;
         let group = group.clone();
-        let service = service_fn(move |request| answer(group.clone(), request));
+        let service = service_fn(move |request| respond(group.clone(), request));
         let server = hyper::server::conn::http1::Builder::new();
         // Clients disconnect after the measurement.
         tokio::spawn(async move { server.serve_connection(TokioIo::new(stream), service).await.ok() });
@@ -124,7 +124,7 @@ async fn accept(listener: TcpListener, group: &Group<Keys>) -> Result<()> {
 }
 
 /// An error closes the connection, which the load counts as a lost request.
-async fn answer(group: Group<Keys>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>> {
+async fn respond(group: Group<Keys>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>> {
     let key = request.uri().path().to_owned();
     if request.method() == Method::GET {
         let value = group.read(|keys| keys.0.get(&key).cloned()).await?;

@@ -29,8 +29,8 @@ impl Api {
             ("/v1/publish", r#""event":"onLine","body":"#)
         };
         self.send(path, &format!(r#"{{"channel":"{NAMESPACE}:{channel}",{fields}{body}}}"#))?;
-        let answer = self.receive()?;
-        serde_json::from_str(&answer).with_context(|| format!("a publish was answered with {answer}"))
+        let response = self.receive()?;
+        serde_json::from_str(&response).with_context(|| format!("a publish was answered with {response}"))
     }
 
     /// Like [`publish`](Self::publish), but also supports a server whose response has no position.

@@ -33,7 +33,7 @@ pub(super) struct Subscribers {
     pub(super) begin: Instant,
     /// Times from a publish until its last subscriber has the item.
     pub(super) delays_ns: Histogram<u64>,
-    answered: usize,
+    responses: usize,
     /// The first error response.
     refusal: Option<String>,
     wrong: u64,
@@ -49,7 +49,7 @@ impl Subscribers {
             waiting: Vec::new(),
             begin: Instant::now(),
             delays_ns: report::times()?,
-            answered: 0,
+            responses: 0,
             refusal: None,
             wrong: 0,
         })
@@ -77,19 +77,19 @@ impl Subscribers {
         conns: Range<usize>,
         since: Option<&Position>,
     ) -> Result<()> {
-        let goal = self.answered + conns.len();
+        let goal = self.responses + conns.len();
         for conn in conns {
             engine.send(conn, |out| put_subscribe(out, conn / self.each, since));
             if (conn + 1).is_multiple_of(SUBSCRIBES_AT_ONCE) {
                 engine.turn(self, Duration::ZERO)?;
             }
         }
-        while self.answered < goal {
+        while self.responses < goal {
             ensure!(engine.failed_count() == 0, "a subscriber was disconnected");
             engine.turn(self, TURN_TIME)?;
         }
         match &self.refusal {
-            Some(answer) => bail!("a subscription was answered with {answer}"),
+            Some(response) => bail!("a subscription was answered with {response}"),
             None => Ok(()),
         }
     }
@@ -138,7 +138,7 @@ impl Job for Subscribers {
         match packet {
             Inbound::Push(body) => self.receive_items(conn, body, now),
             Inbound::Reply { body, .. } => {
-                self.answered += 1;
+                self.responses += 1;
                 let starts = [
                     r#"{"position":"#,
                     r#"{"id":2,"subscribe":"#,

@@ -53,7 +53,7 @@ pub(super) struct Calls {
     calls: Vec<Call>,
     /// Whether each response immediately triggers the next request.
     is_repeating: bool,
-    answered: u64,
+    responses: u64,
     pub(super) wrong: u64,
     pub(super) times_ns: Histogram<u64>,
 }
@@ -78,11 +78,11 @@ pub(super) fn run(engine: &mut Engine, meters: &Meters, game: &GamePlan, plan: C
     engine.run_for(&mut calls, game.warm_up())?;
     calls.times_ns.reset();
 
-    let (before, cpu, begin) = (calls.answered, meters.cpu()?, Instant::now());
+    let (before, cpu, begin) = (calls.responses, meters.cpu()?, Instant::now());
     engine.run_for(&mut calls, game.duration())?;
 
     let mut report = Report::default();
-    report.set_server_costs(calls.answered - before, begin.elapsed(), &meters.cpu_since(&cpu)?);
+    report.set_server_costs(calls.responses - before, begin.elapsed(), &meters.cpu_since(&cpu)?);
     report.set_times(&calls.times_ns);
 
     calls.is_repeating = false;
@@ -99,7 +99,7 @@ impl Calls {
             route: clients.route("echo"),
             calls: vec![Call::default(); clients.count],
             is_repeating: false,
-            answered: 0,
+            responses: 0,
             wrong: 0,
             times_ns: report::times()?,
         })
@@ -131,7 +131,7 @@ impl Job for Calls {
         // With the other protocols only the stamp identifies the request.
         let has_id = !out.dialect.transport.has_packets() || id == request_id(call.number);
         if has_id && stamps(body).eq([Some(Stamp::new(conn, call.number))]) {
-            self.answered += 1;
+            self.responses += 1;
             self.times_ns.saturating_record(u64::try_from((now - sent_at).as_nanos()).unwrap_or(u64::MAX));
         } else {
             self.wrong += 1;

@@ -73,7 +73,7 @@ impl Clients {
             }
             engine.send(self.first + index, |out| put_join(out, &route, index % self.rooms));
         }
-        while joins.answered < self.count {
+        while joins.responses < self.count {
             ensure!(engine.failed_count() == 0, "a client was disconnected");
             engine.turn(&mut joins, TURN_TIME)?;
         }
@@ -101,7 +101,7 @@ pub(super) fn reserve_seat(matchmaker: &mut Api, service: &str, key: usize) -> R
 
 #[derive(Debug, Default)]
 pub(super) struct Joins {
-    answered: usize,
+    responses: usize,
     /// The first error response.
     refusal: Option<String>,
 }
@@ -109,13 +109,13 @@ pub(super) struct Joins {
 impl Joins {
     /// Whether the server has rejected a new room because it is full.
     pub(super) fn is_node_full(&self) -> bool {
-        self.refusal.as_ref().is_some_and(|answer| answer.contains("node_full"))
+        self.refusal.as_ref().is_some_and(|response| response.contains("node_full"))
     }
 
     /// Fails if a join was rejected.
     pub(super) fn check(&self) -> Result<()> {
         match &self.refusal {
-            Some(answer) => bail!("a join was answered with {answer}"),
+            Some(response) => bail!("a join was answered with {response}"),
             None => Ok(()),
         }
     }
@@ -124,10 +124,10 @@ impl Joins {
 impl Job for Joins {
     fn packet(&mut self, _conn: usize, packet: Inbound<'_>, _now: Instant, _out: &mut Outbox<'_>) {
         let Inbound::Reply { body, .. } = packet else { return };
-        self.answered += 1;
-        let answer = String::from_utf8_lossy(body);
-        if answer.contains(r#""code":"#) {
-            self.refusal.get_or_insert_with(|| answer.into_owned());
+        self.responses += 1;
+        let response = String::from_utf8_lossy(body);
+        if response.contains(r#""code":"#) {
+            self.refusal.get_or_insert_with(|| response.into_owned());
         }
     }
 }

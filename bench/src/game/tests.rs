@@ -125,7 +125,7 @@ fn a_busy_tick_takes_a_millisecond_and_callers_have_percentiles() {
 
 #[test]
 #[ignore = "measures: runs alone"]
-fn an_answer_with_a_changed_field_is_wrong_and_no_operation() {
+fn a_response_with_a_changed_field_is_wrong_and_no_operation() {
     let app = App::new().route("Plain.echo", |Raw(body): Raw| async move {
         Ok::<_, Error>(Raw(String::from_utf8_lossy(&body).replace("1200", "1201").into()))
     });
@@ -135,7 +135,7 @@ fn an_answer_with_a_changed_field_is_wrong_and_no_operation() {
 }
 
 #[test]
-fn a_request_without_an_answer_is_lost() {
+fn a_request_without_a_response_is_lost() {
     let app = App::new().route("Plain.echo", std::future::pending::<Result<(), Error>>);
     assert_eq!(run(app, "calls handler --clients 3").lost, Some(3));
 }
@@ -181,14 +181,14 @@ fn a_broadcast_that_arrives_twice_is_wrong() {
 }
 
 #[test]
-fn a_push_that_is_only_answered_is_lost() {
+fn a_push_that_is_only_in_a_response_is_lost() {
     let api = api("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}");
     let report = try_run(hall_with_copies(0), Some(api), "push --groups 1 --members 2").unwrap();
     assert_eq!((report.ops, report.lost), (Some(0), Some(2)));
 }
 
 #[test]
-fn a_refused_push_fails_the_run_with_its_answer() {
+fn a_refused_push_fails_the_run_with_its_response() {
     let api =
         api("HTTP/1.1 403 Forbidden\r\ntransfer-encoding: chunked\r\n\r\n3\r\nno \r\n3\r\nkey\r\n0\r\n\r\n");
     let error = try_run(hall_with_copies(0), Some(api), "push --groups 1 --members 1").unwrap_err();

@@ -70,7 +70,7 @@ impl WaveServer {
         I: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let server = self.clone();
-        let service = service_fn(move |_: Request<Incoming>| server.clone().answer());
+        let service = service_fn(move |_: Request<Incoming>| server.clone().respond());
         let io = TokioIo::new(io);
         match self.protocol {
             Protocol::H1 => http1::Builder::new().serve_connection(io, service).await?,
@@ -79,7 +79,7 @@ impl WaveServer {
         Ok(())
     }
 
-    async fn answer(self) -> Result<Response<Full<Bytes>>, Infallible> {
+    async fn respond(self) -> Result<Response<Full<Bytes>>, Infallible> {
         sleep(self.delay).await;
         let accepted = self.accepted.load(Ordering::Relaxed).to_string();
         Ok(Response::new(Full::new(Bytes::from(accepted))))

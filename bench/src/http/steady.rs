@@ -83,10 +83,10 @@ async fn work(mut session: impl Session, phase: Arc<AtomicU8>) -> Seen {
     let mut seen = Seen::default();
     loop {
         let sent_at = Instant::now();
-        let answer = session.get().await;
+        let response = session.get().await;
         let time = sent_at.elapsed();
         let now = phase.load(Ordering::Acquire);
-        match answer {
+        match response {
             Ok(body) if body == BODY => {
                 if now == COUNTED {
                     seen.times.push(time);

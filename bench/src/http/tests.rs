@@ -28,7 +28,7 @@ fn certificate(test: &str) -> CertificateFiles {
     files
 }
 
-async fn answers(client: impl Client) -> usize {
+async fn responses(client: impl Client) -> usize {
     let body = client.session().await.unwrap().get().await.unwrap();
     std::str::from_utf8(&body).unwrap().parse().unwrap()
 }
@@ -42,17 +42,17 @@ async fn small_wave(client: impl Client) -> crate::report::Report {
 }
 
 #[tokio::test]
-async fn every_client_gets_its_answer_with_and_without_tls() {
+async fn every_client_gets_its_response_with_and_without_tls() {
     let files = certificate("answers");
     for (protocol, files) in
         [(Protocol::H1, None), (Protocol::H1, Some(&files)), (Protocol::H2, Some(&files))]
     {
         let target = serve(protocol, files, 0).await;
-        assert_eq!(answers(Dunlin::new(&target).unwrap()).await, 1, "{protocol:?}");
-        assert_eq!(answers(Arc::new(Hyper::new(&target).unwrap())).await, 2, "{protocol:?}");
-        assert_eq!(answers(HyperUtil::new(&target).unwrap()).await, 3, "{protocol:?}");
+        assert_eq!(responses(Dunlin::new(&target).unwrap()).await, 1, "{protocol:?}");
+        assert_eq!(responses(Arc::new(Hyper::new(&target).unwrap())).await, 2, "{protocol:?}");
+        assert_eq!(responses(HyperUtil::new(&target).unwrap()).await, 3, "{protocol:?}");
         #[cfg(feature = "reqwest")]
-        assert_eq!(answers(super::clients::Reqwest::new(&target).unwrap()).await, 4, "{protocol:?}");
+        assert_eq!(responses(super::clients::Reqwest::new(&target).unwrap()).await, 4, "{protocol:?}");
     }
     std::fs::remove_dir_all(files.cert.parent().unwrap()).unwrap();
 }

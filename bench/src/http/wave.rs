@@ -35,8 +35,8 @@ pub async fn run(client: impl Client, meter: Meter, plan: WavePlan) -> Result<Re
 
     let mut times_ns = report::times()?;
     let (mut lost, mut wrong) = (0, 0);
-    while let Some(answer) = tasks.join_next().await {
-        match answer? {
+    while let Some(response) = tasks.join_next().await {
+        match response? {
             Ok((body, time)) => {
                 wrong += u64::from(count(&body).is_none());
                 times_ns.saturating_record(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));

@@ -10,7 +10,7 @@ use dunlin_rafthttp::raftpb::{Message, MessageType};
 use dunlin_rafthttp::{MemberId, ProcessError, Raft, SnapshotStatus, Transport};
 use tokio::net::TcpListener;
 
-use super::{APPENDS_PER_ANSWER, RECEIVER, SENDER, TERM, start};
+use super::{APPENDS_PER_RESPONSE, RECEIVER, SENDER, TERM, start};
 use crate::serve;
 
 /// URL of the sender, and directory of received databases.
@@ -36,7 +36,7 @@ struct Counter {
 }
 
 impl Counter {
-    fn answer(&self, message: Message) {
+    fn respond(&self, message: Message) {
         if let Some(transport) = self.transport.get() {
             transport.send([Message { from: RECEIVER.0, to: SENDER.0, term: TERM, ..message }]);
         }
@@ -50,8 +50,8 @@ impl Counter {
             if self.index.swap(next, Ordering::Relaxed) != message.index {
                 self.wrong.fetch_add(1, Ordering::Relaxed);
             }
-            if count.is_multiple_of(APPENDS_PER_ANSWER) {
-                self.answer(Message {
+            if count.is_multiple_of(APPENDS_PER_RESPONSE) {
+                self.respond(Message {
                     msg_type: MessageType::AppResp.into(),
                     index: count,
                     ..Message::default()
@@ -59,7 +59,7 @@ impl Counter {
             }
         } else if message.is(MessageType::Heartbeat) {
             let (count, wrong) = (self.appends.load(Ordering::Relaxed), self.wrong.load(Ordering::Relaxed));
-            self.answer(Message {
+            self.respond(Message {
                 msg_type: MessageType::HeartbeatResp.into(),
                 index: count,
                 reject_hint: wrong,

@@ -61,8 +61,8 @@ impl Client for Dunlin {
 
     async fn get(&mut self, key: String, is_stale: bool) -> Result<usize> {
         let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
-        let (answer, _) = self.0.range(KeyRange::key(key), 1, consistency).await?;
-        Ok(answer.entries.first().context("there is no such key")?.value.len())
+        let (response, _) = self.0.range(KeyRange::key(key), 1, consistency).await?;
+        Ok(response.entries.first().context("there is no such key")?.value.len())
     }
 }
 

@@ -64,7 +64,7 @@ pub async fn run<C: Client>(target: &Target, plan: RequestsPlan) -> Result<Repor
         clients.push(C::new(&target.members_from(number))?);
     }
     let first = clients.first_mut().context("no client")?;
-    timeout(PATIENCE, until_it_answers(first)).await.context("the group does not answer")?;
+    timeout(PATIENCE, until_it_responds(first)).await.context("the group does not answer")?;
 
     let phase = Arc::new(AtomicU8::new(WARM_UP));
     let mut tasks = JoinSet::new();
@@ -102,7 +102,7 @@ pub async fn run<C: Client>(target: &Target, plan: RequestsPlan) -> Result<Repor
 }
 
 /// A new group must elect a leader first.
-pub(super) async fn until_it_answers<C: Client>(client: &mut C) {
+pub(super) async fn until_it_responds<C: Client>(client: &mut C) {
     while client.put("begin".to_owned(), Vec::new()).await.is_err() {
         sleep(Duration::from_millis(50)).await;
     }

@@ -10,7 +10,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::Target;
 use super::clients::{Watch, Watching};
-use super::requests::until_it_answers;
+use super::requests::until_it_responds;
 use crate::report::{self, Report};
 
 /// The watched key.
@@ -47,7 +47,7 @@ pub async fn run<C: Watching>(target: &Target, plan: WatchesPlan) -> Result<Repo
         clients.push(C::new(&target.members_from(number))?);
     }
     let mut putter = C::new(&target.members_from(0))?;
-    timeout(PATIENCE * 2, until_it_answers(&mut putter)).await.context("the group does not answer")?;
+    timeout(PATIENCE * 2, until_it_responds(&mut putter)).await.context("the group does not answer")?;
 
     let origin = Arc::new(Instant::now());
     let (sender, mut receiver) = mpsc::channel(4096);

@@ -82,10 +82,10 @@ impl Gate {
     pub(super) fn get(&self, path: &str) -> Result<String> {
         let mut stream = TcpStream::connect(self.admin)?;
         write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", self.admin)?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        ensure!(answer.starts_with("HTTP/1.1 200"), "{path} was not answered");
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        ensure!(response.starts_with("HTTP/1.1 200"), "{path} was not answered");
+        Ok(response)
     }
 
     /// Processor time since an earlier sample.
@@ -113,18 +113,18 @@ pub(super) fn ask_all(
 ) -> Result<usize> {
     /// Requests without a response at most, so that no socket buffer fills up.
     const AT_ONCE: usize = 256;
-    let mut answers = Counted::default();
+    let mut responses = Counted::default();
     for first in conns.clone().step_by(AT_ONCE) {
         let last = (first + AT_ONCE).min(conns.end);
         for conn in first..last {
             clients.send(conn, |out| out.put_request(0, route, body(conn).as_bytes()));
         }
-        while answers.replies < last - conns.start {
+        while responses.replies < last - conns.start {
             ensure!(clients.failed_count() == 0, "a connection was lost");
-            clients.turn(&mut answers, Duration::from_millis(100))?;
+            clients.turn(&mut responses, Duration::from_millis(100))?;
         }
     }
-    Ok(answers.errors)
+    Ok(responses.errors)
 }
 
 /// Counts received packets.

@@ -49,7 +49,7 @@ impl Lone {
         let dir = std::env::temp_dir().join(format!("dunlin-scale-{}", std::process::id()));
         let node = start(&dir)?;
         let lone = Self { node, dir };
-        lone.answers().await?;
+        lone.responds().await?;
         Ok(lone)
     }
 
@@ -58,14 +58,14 @@ impl Lone {
     }
 
     /// Waits until a write is acknowledged.
-    async fn answers(&self) -> Result<()> {
+    async fn responds(&self) -> Result<()> {
         let registry = self.registry();
-        let answered = timeout(PATIENCE, async {
+        let responses = timeout(PATIENCE, async {
             while registry.put("begin", "", 0).await.is_err() {
                 sleep(Duration::from_millis(5)).await;
             }
         });
-        answered.await.context("the member does not answer")
+        responses.await.context("the member does not answer")
     }
 }
 
@@ -136,7 +136,7 @@ pub(super) async fn restart(size: usize) -> Result<Cost> {
     lone.node.stop().await;
     let begin = Instant::now();
     lone.node = start(&lone.dir)?;
-    lone.answers().await?;
+    lone.responds().await?;
     Ok(Cost::new(begin.elapsed(), size))
 }
 

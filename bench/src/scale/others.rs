@@ -45,12 +45,12 @@ impl Line {
     /// Sends a request and waits for the response, which is a number.
     pub(super) fn ask(&mut self, route: &str, body: &str) -> Result<u64> {
         self.send(|out| out.put_request(0, route, body.as_bytes()))?;
-        let answer = self.wait_for(|packet| match packet {
+        let response = self.wait_for(|packet| match packet {
             Inbound::Reply { body, .. } => Some(body.to_vec()),
             _ => None,
         })?;
-        let answer = String::from_utf8(answer)?;
-        answer.parse().with_context(|| format!("{route} was answered with {answer:?}"))
+        let response = String::from_utf8(response)?;
+        response.parse().with_context(|| format!("{route} was answered with {response:?}"))
     }
 
     /// Closes the connection.

@@ -123,20 +123,20 @@ fn with_handlers(app: App) -> App {
     app.on_opened(move |_| count(&opened, 1))
         .on_closed(move |_, _| count(&closed, -1))
         .on_detached(move |_| count(&lost, 1))
-        .route("Scale.open", move || std::future::ready(Ok(answer(open.load(Ordering::Relaxed)))))
-        .route("Scale.detached", move || std::future::ready(Ok(answer(detached.load(Ordering::Relaxed)))))
+        .route("Scale.open", move || std::future::ready(Ok(response(open.load(Ordering::Relaxed)))))
+        .route("Scale.detached", move || std::future::ready(Ok(response(detached.load(Ordering::Relaxed)))))
         .route("Scale.echo", |Raw(body): Raw| async move { Ok::<_, Error>(Raw(body)) })
         .route("Scale.bind", |session: Session, Raw(uid): Raw| async move {
             session.bind(text(&uid)?).await?;
-            Ok::<_, Error>(answer(0))
+            Ok::<_, Error>(response(0))
         })
         .route("Scale.enter", |session: Session, all: Groups| async move {
             all.group(ALL).add(&session)?;
-            Ok::<_, Error>(answer(0))
+            Ok::<_, Error>(response(0))
         })
         .route("Scale.cast", |all: Groups, Raw(body): Raw| async move {
             all.group(ALL).broadcast_raw("onScale", body)?;
-            Ok::<_, Error>(answer(0))
+            Ok::<_, Error>(response(0))
         })
         .route("Scale.make", move |all: Groups, Raw(count): Raw| {
             let groups = groups.clone();
@@ -169,7 +169,7 @@ fn with_handlers(app: App) -> App {
                 // The handler occupies its shard, while the delays of others are measured.
                 tokio::task::yield_now().await;
             }
-            Ok::<_, Error>(answer_time(taken))
+            Ok::<_, Error>(response_time(taken))
         })
 }
 
@@ -183,7 +183,7 @@ async fn publish(channels: Channels, Raw(range): Raw) -> Result<Raw, Error> {
         channels.publish_item(&format!("{NAMESPACE}:{key}"), Item::new("onLine", Body::Json(body))).await.ok()
     };
     stream::iter(first..end).map(publish).buffer_unordered(PUBLISHES_AT_ONCE).count().await;
-    Ok(answer(0))
+    Ok(response(0))
 }
 
 fn room(number: u64) -> String {
@@ -197,14 +197,14 @@ where
 {
     let begin = Instant::now();
     work()?;
-    Ok(answer_time(begin.elapsed()))
+    Ok(response_time(begin.elapsed()))
 }
 
-fn answer_time(taken: Duration) -> Raw {
-    answer(u64::try_from(taken.as_nanos()).unwrap_or(u64::MAX))
+fn response_time(taken: Duration) -> Raw {
+    response(u64::try_from(taken.as_nanos()).unwrap_or(u64::MAX))
 }
 
-fn answer(number: u64) -> Raw {
+fn response(number: u64) -> Raw {
     Raw(number.to_string().into())
 }
 

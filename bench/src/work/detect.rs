@@ -192,18 +192,18 @@ mod tests {
         act(&mut Outbox { dialect, bytes: &mut Vec::new() });
     }
 
-    fn answer(asking: &mut Asking, sequence: u64, body: &[u8]) {
+    fn handle_response(asking: &mut Asking, sequence: u64, body: &[u8]) {
         let packet = Inbound::Reply { id: request_id(sequence), body };
         with_outbox(|out| asking.packet(0, packet, Instant::now(), out));
     }
 
     #[test]
-    fn only_an_answer_of_another_backend_is_the_end_of_the_search() {
+    fn only_a_response_of_another_backend_is_the_end_of_the_search() {
         let mut asking = asked(3);
-        answer(&mut asking, 1, b"7");
-        answer(&mut asking, 2, br#"{"code":503}"#);
+        handle_response(&mut asking, 1, b"7");
+        handle_response(&mut asking, 2, br#"{"code":503}"#);
         assert!(asking.other_at.is_none());
-        answer(&mut asking, 3, b"8");
+        handle_response(&mut asking, 3, b"8");
         assert!(asking.other_at.is_some());
         assert_eq!((asking.refused, asking.wrong, asking.waiting.len()), (1, 0, 0));
     }
@@ -211,8 +211,8 @@ mod tests {
     #[test]
     fn response_without_a_request_is_wrong() {
         let mut asking = asked(2);
-        answer(&mut asking, 1, b"7");
-        answer(&mut asking, 1, b"7");
+        handle_response(&mut asking, 1, b"7");
+        handle_response(&mut asking, 1, b"7");
         assert_eq!((asking.wrong, asking.waiting.len()), (1, 1));
     }
 }

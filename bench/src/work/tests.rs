@@ -35,15 +35,15 @@ fn bare(transport: Transport) -> SocketAddr {
     addr
 }
 
-/// A server for one TCP connection that sends what `answer` returns for each read.
-fn one_connection(answer: impl Fn(&[u8]) -> Vec<u8> + Send + 'static) -> SocketAddr {
+/// A server for one TCP connection that sends what `respond` returns for each read.
+fn one_connection(respond: impl Fn(&[u8]) -> Vec<u8> + Send + 'static) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let addr = listener.local_addr().unwrap();
     thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
         let mut buffer = [0; 4096];
         while let Ok(len @ 1..) = stream.read(&mut buffer) {
-            if stream.write_all(&answer(&buffer[..len])).is_err() {
+            if stream.write_all(&respond(&buffer[..len])).is_err() {
                 break;
             }
         }
@@ -110,18 +110,18 @@ fn each_playing_member_gets_each_tick() {
 #[ignore = "measures: runs alone"]
 fn a_changed_body_is_counted_as_wrong() {
     let addr = one_connection(|bytes| {
-        let mut answer = bytes.to_vec();
-        if let Some(last) = answer.last_mut() {
+        let mut response = bytes.to_vec();
+        if let Some(last) = response.last_mut() {
             *last ^= 1;
         }
-        answer
+        response
     });
     let report = echo::run(&mut engine(addr, Transport::Tcp), &meters(), short_echo(1, 1)).unwrap();
     assert!(report.wrong > Some(0));
 }
 
 #[test]
-fn a_request_without_an_answer_is_counted_as_lost() {
+fn a_request_without_a_response_is_counted_as_lost() {
     let report =
         echo::run(&mut engine(one_connection(|_| Vec::new()), Transport::Tcp), &meters(), short_echo(1, 4));
     assert_eq!(report.unwrap().lost, Some(4));

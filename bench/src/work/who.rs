@@ -18,7 +18,7 @@ const LIMIT: Duration = Duration::from_secs(20);
 const PATIENCE: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(20);
 /// Number of requests in a row that must succeed: two nodes may open several connections one after another.
-const ANSWERS_MIN: usize = 12;
+const RESPONSES_MIN: usize = 12;
 
 /// The process id in a response; `None` for an error.
 #[must_use]
@@ -34,7 +34,7 @@ pub fn pid_of(body: &[u8]) -> Option<u32> {
 pub fn wait_for(target: SocketAddr, dialect: Dialect, backends: &[u32]) -> Result<()> {
     let mut missing: BTreeSet<u32> = backends.iter().copied().collect();
     let (begin, mut in_a_row) = (Instant::now(), 0);
-    while !backends.is_empty() && (!missing.is_empty() || in_a_row < ANSWERS_MIN) {
+    while !backends.is_empty() && (!missing.is_empty() || in_a_row < RESPONSES_MIN) {
         ensure!(begin.elapsed() < LIMIT, "the gate does not forward to all of the processes {backends:?}");
         // A session stays with one backend, so each request has a connection of its own.
         if let Some(pid) = ask(target, dialect)? {
@@ -54,7 +54,7 @@ fn ask(target: SocketAddr, dialect: Dialect) -> Result<Option<u32>> {
     let mut question = Question::default();
     engine.send(0, |out| out.put_request(0, ROUTE, b"{}"));
     let begin = Instant::now();
-    while !question.is_answered && begin.elapsed() < PATIENCE {
+    while !question.has_response && begin.elapsed() < PATIENCE {
         engine.turn(&mut question, PAUSE)?;
     }
     Ok(question.pid)
@@ -62,14 +62,14 @@ fn ask(target: SocketAddr, dialect: Dialect) -> Result<Option<u32>> {
 
 #[derive(Debug, Default)]
 struct Question {
-    is_answered: bool,
+    has_response: bool,
     pid: Option<u32>,
 }
 
 impl Job for Question {
     fn packet(&mut self, _conn: usize, packet: Inbound<'_>, _now: Instant, _out: &mut Outbox<'_>) {
         if let Inbound::Reply { body, .. } = packet {
-            self.is_answered = true;
+            self.has_response = true;
             self.pid = pid_of(body);
         }
     }

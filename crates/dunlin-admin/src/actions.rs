@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::events::{Event, EventKind};
-use crate::others::Answer;
+use crate::others::NodeResponse;
 use crate::{LABEL, PortState};
 
 /// Timeout for registry requests.
@@ -155,8 +155,8 @@ async fn forward(shared: &PortState, action: &str, args: &ActionArgs) -> Result<
     let (_, record) = find(shared, &args.node)?;
     let url = record.labels.get(LABEL).ok_or_else(|| unavailable("the node has no admin port"))?;
     match shared.others.request_action::<Done>(url, action, args).await {
-        Answer::Received(done) => Ok(Some(done.said)),
-        Answer::Failed(why) => Err(unavailable(why)),
+        NodeResponse::Received(done) => Ok(Some(done.said)),
+        NodeResponse::Failed(why) => Err(unavailable(why)),
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 
 use crate::PortState;
 use crate::limits::ROOMS_MAX;
-use crate::others::Answer;
+use crate::others::NodeResponse;
 use crate::state::elsewhere;
 
 /// Parameters of a search.
@@ -67,12 +67,12 @@ pub(crate) async fn list(
     let own = spawn_blocking(move || here.iter().flat_map(|(name, node)| find(name, node, &part)).collect());
     let path =
         format!("/admin/api/channels?here=true&name={}", utf8_percent_encode(&query.name, NON_ALPHANUMERIC));
-    let answers = shared.others.request::<Vec<ChannelLine>>(others, &path).await;
+    let responses = shared.others.request::<Vec<ChannelLine>>(others, &path).await;
 
     let failed = |error| (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot search the channels: {error}"));
     let mut lines: Vec<ChannelLine> = own.await.map_err(failed)?;
-    for (_, answer) in answers {
-        if let Answer::Received(there) = answer {
+    for (_, response) in responses {
+        if let NodeResponse::Received(there) = response {
             lines.extend(there);
         }
     }

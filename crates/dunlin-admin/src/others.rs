@@ -39,7 +39,7 @@ pub(crate) fn is_unreached(silence: &str) -> bool {
 }
 
 /// The result of a request to a node.
-pub(crate) enum Answer<T> {
+pub(crate) enum NodeResponse<T> {
     /// The response.
     Received(T),
     /// The reason there is no response.
@@ -64,11 +64,11 @@ impl OtherNodes {
         &self,
         nodes: Vec<(NodeId, String)>,
         path: &str,
-    ) -> Vec<(NodeId, Answer<T>)> {
+    ) -> Vec<(NodeId, NodeResponse<T>)> {
         let asking = nodes.into_iter().map(|(id, url)| async move {
             let url = format!("{}{path}", url.trim_end_matches('/'));
             let request = Request::get(url).body(RequestBody::empty()).ok();
-            (id, self.answer(request).await)
+            (id, self.respond(request).await)
         });
         iter(asking).buffer_unordered(OTHERS_AT_ONCE_MAX).collect().await
     }
@@ -79,25 +79,25 @@ impl OtherNodes {
         url: &str,
         action: &str,
         about: &impl Serialize,
-    ) -> Answer<T> {
+    ) -> NodeResponse<T> {
         let body = serde_json::to_vec(about).unwrap_or_default();
         let request = Request::post(format!("{}/admin/api/do/{action}", url.trim_end_matches('/')))
             .header(CONTENT_TYPE, "application/json")
             .header(dunlin_port::CHANGE_HEADER, "1")
             .body(RequestBody::from(body))
             .ok();
-        self.answer(request).await
+        self.respond(request).await
     }
 
-    async fn answer<T: DeserializeOwned>(&self, request: Option<Request<RequestBody>>) -> Answer<T> {
+    async fn respond<T: DeserializeOwned>(&self, request: Option<Request<RequestBody>>) -> NodeResponse<T> {
         match timeout(OTHER_TIMEOUT, self.send(request)).await {
-            Ok(Some(Ok(there))) => Answer::Received(there),
+            Ok(Some(Ok(there))) => NodeResponse::Received(there),
             Ok(Some(Err(StatusCode::UNAUTHORIZED))) => {
-                Answer::Failed("the node uses a different admin token")
+                NodeResponse::Failed("the node uses a different admin token")
             }
-            Ok(Some(Err(_))) => Answer::Failed("the node rejected the request"),
-            Ok(None) => Answer::Failed(UNREACHED),
-            Err(_) => Answer::Failed(LATE),
+            Ok(Some(Err(_))) => NodeResponse::Failed("the node rejected the request"),
+            Ok(None) => NodeResponse::Failed(UNREACHED),
+            Err(_) => NodeResponse::Failed(LATE),
         }
     }
 

@@ -40,7 +40,7 @@ pub enum ProbeError {
     Certificate(#[from] FileError),
     /// The port does not respond.
     #[error("no response from {url}")]
-    NoAnswer {
+    NoResponse {
         /// The requested URL.
         url: String,
         /// The cause.
@@ -119,7 +119,7 @@ impl AdminConfig {
         };
         match timeout(time_max, asking).await {
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(source)) => Err(ProbeError::NoAnswer { url, source }),
+            Ok(Err(source)) => Err(ProbeError::NoResponse { url, source }),
             Err(_) => Err(ProbeError::TimedOut { url, timeout: time_max }),
         }
     }

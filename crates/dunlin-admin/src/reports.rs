@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::PortState;
 use crate::origin::name_nodes;
-use crate::others::{Answer, is_unreached};
+use crate::others::{NodeResponse, is_unreached};
 use crate::polls::{Miss, is_linked};
 use crate::state::{elsewhere, local_report};
 
@@ -41,19 +41,19 @@ impl Reports {
     pub(crate) async fn collect(shared: &PortState) -> Self {
         let mut reports = Self::default();
         reports.add(local_report(shared));
-        let answers =
+        let responses =
             shared.others.request::<ProcessReport>(elsewhere(&shared.here()), "/admin/api/here").await;
 
         let now = Instant::now();
         let mut polls = shared.polls.lock();
-        polls.retain(|node| answers.iter().any(|(asked, _)| *asked == node));
-        for (node, answer) in answers {
-            match answer {
-                Answer::Received(report) => {
+        polls.retain(|node| responses.iter().any(|(asked, _)| *asked == node));
+        for (node, response) in responses {
+            match response {
+                NodeResponse::Received(report) => {
                     polls.handle_report(now, node, report.clone());
                     reports.add(report);
                 }
-                Answer::Failed(why) => drop(reports.silent.insert(node, why)),
+                NodeResponse::Failed(why) => drop(reports.silent.insert(node, why)),
             }
         }
 

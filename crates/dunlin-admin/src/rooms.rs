@@ -13,7 +13,7 @@ use tokio::task::spawn_blocking;
 
 use crate::PortState;
 use crate::limits::ROOMS_MAX;
-use crate::others::Answer;
+use crate::others::NodeResponse;
 use crate::state::elsewhere;
 
 /// Parameters of a search.
@@ -62,11 +62,11 @@ pub(crate) async fn list(
 
     let path =
         format!("/admin/api/rooms?here=true&key={}", utf8_percent_encode(&query.key, NON_ALPHANUMERIC));
-    let answers = shared.others.request::<Vec<RoomLine>>(others, &path).await;
+    let responses = shared.others.request::<Vec<RoomLine>>(others, &path).await;
     let failed = |error| (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot search the rooms: {error}"));
     let mut lines = own.await.map_err(failed)?;
-    for (_, answer) in answers {
-        if let Answer::Received(there) = answer {
+    for (_, response) in responses {
+        if let NodeResponse::Received(there) = response {
             lines.extend(there);
         }
     }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::PortState;
 use crate::limits::SESSIONS_MAX;
-use crate::others::Answer;
+use crate::others::NodeResponse;
 use crate::state::elsewhere;
 
 /// Parameters of a search.
@@ -51,8 +51,9 @@ pub(crate) async fn list(
     let mut lines: Vec<SessionLine> = here.iter().flat_map(found).collect();
 
     if !query.here {
-        for (_, answer) in shared.others.request::<Vec<SessionLine>>(elsewhere(&here), &path(&query)).await {
-            if let Answer::Received(there) = answer {
+        for (_, response) in shared.others.request::<Vec<SessionLine>>(elsewhere(&here), &path(&query)).await
+        {
+            if let NodeResponse::Received(there) = response {
                 lines.extend(there);
             }
         }

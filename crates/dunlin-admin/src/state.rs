@@ -370,8 +370,8 @@ async fn leases(nodes: &[(Arc<str>, Arc<Node>)]) -> Vec<Lease> {
     let Some(registry) = nodes.iter().find_map(|(_, node)| node.registry()) else { return Vec::new() };
     let reading = registry.range(KeyRange::prefix(""), LEASED_KEYS_MAX, Consistency::Stale);
     match tokio::time::timeout(OTHER_TIMEOUT, reading).await {
-        Ok(Ok((answer, _))) => {
-            let keys = answer.entries.into_iter();
+        Ok(Ok((response, _))) => {
+            let keys = response.entries.into_iter();
             held(keys.map(|entry| {
                 (entry.lease, entry.create_revision, String::from_utf8_lossy(&entry.key).into())
             }))

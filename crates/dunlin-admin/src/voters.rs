@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_answers_the_leader_is_up_without_an_admin_port() {
+    fn a_voter_that_responds_to_the_leader_is_up_without_an_admin_port() {
         assert_eq!(states(&[status(1, "running", true)], &[]), ["up", "up", "missing"]);
     }
 

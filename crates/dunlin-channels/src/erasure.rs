@@ -22,7 +22,7 @@ use crate::refusal;
 use crate::shared::{Namespaces, Shared, call, limited, microseconds};
 use crate::store::{Erased, HistoryStore};
 
-/// The route of [`answer`], which every node with channels serves.
+/// The route of [`respond`], which every node with channels serves.
 pub(crate) const ROUTE: &str = "$erasures.apply";
 
 /// Selects the items to erase from a channel.
@@ -114,16 +114,18 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
     let here = OfUser { uid: uid.to_owned(), searches_store: true };
     let (others, here) = join(others, here.apply(cluster, own)).await;
 
-    let mut answered = BTreeSet::new();
+    let mut responded = BTreeSet::new();
     let mut result = Ok(());
     match here {
         Ok(erased) => *count += erased,
         Err(error) => result = Err(error),
     }
     for node in others? {
-        answered.insert(node.node);
+        responded.insert(node.node);
         match node.answer {
-            Ok(answer) => *count += serde_json::from_slice::<usize>(&answer).map_err(refusal::internal)?,
+            Ok(response) => {
+                *count += serde_json::from_slice::<usize>(&response).map_err(refusal::internal)?
+            }
             Err(error) => result = Err(unconfirmed("a node failed or is not responding").with_cause(error)),
         }
     }
@@ -131,7 +133,7 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
     // A node that the call above didn't reach may run a channel that keeps its items in memory.
     let in_memory = own.iter().flat_map(|own| own.0.values()).filter(|namespace| namespace.store.is_none());
     let mut hosts = in_memory.flat_map(|of| cluster.other_nodes_with(&[SERVICE_PREFIX, &of.name].concat()));
-    if hosts.any(|node| !answered.contains(&node)) {
+    if hosts.any(|node| !responded.contains(&node)) {
         return Err(unconfirmed("a node has just joined"));
     }
     if cluster.may_have_been_absent(began) {
@@ -210,7 +212,7 @@ impl OfUser {
 }
 
 /// Handles another node's erasure request. Payload and response are JSON, whatever the app's serializer.
-pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+pub(crate) async fn respond(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
     let erasure: OfUser = serde_json::from_slice(&body).map_err(refusal::internal)?;
     Ok(Raw(erasure.apply(&cluster, Some(&own)).await?.to_string().into()))
 }

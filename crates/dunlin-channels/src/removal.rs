@@ -24,7 +24,7 @@ use crate::payloads::Remove;
 use crate::refusal;
 use crate::shared::{Namespace, Namespaces, call_if_open};
 
-/// The route of [`answer`], which every node with channels serves.
+/// The route of [`respond`], which every node with channels serves.
 pub(crate) const ROUTE: &str = "$removals.apply";
 /// The route of [`report_scope`], which the same nodes serve.
 pub(crate) const SCOPE_ROUTE: &str = "$removals.scope";
@@ -209,8 +209,8 @@ impl Removal {
             for node in others? {
                 // Keep going after a failure. The other nodes' counts won't be reported again on a retry.
                 match node.answer {
-                    Ok(answer) => {
-                        applied.add(serde_json::from_slice(&answer).map_err(refusal::internal)?);
+                    Ok(response) => {
+                        applied.add(serde_json::from_slice(&response).map_err(refusal::internal)?);
                     }
                     Err(error) => {
                         failure = Some(
@@ -313,7 +313,7 @@ impl Removal {
 }
 
 /// Handles another node's removal request. Payload and response are JSON, whatever the app's serializer.
-pub(crate) async fn answer(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
+pub(crate) async fn respond(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
     let Request { removal, scope } = serde_json::from_slice(&body).map_err(refusal::internal)?;
     let applied = removal.apply(&cluster, Some(&own), scope).await?;
     Ok(Raw(serde_json::to_vec(&applied).map_err(refusal::internal)?.into()))

@@ -117,10 +117,10 @@ impl Extension for Setup {
             app = app.service(Orders::new(shared, store));
         }
 
-        let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::answer);
+        let app = app.route_with(removal::ROUTE, RouteOptions::default().internal(), removal::respond);
         let app =
             app.route_with(removal::SCOPE_ROUTE, RouteOptions::default().internal(), removal::report_scope);
-        let app = app.route_with(erasure::ROUTE, RouteOptions::default().internal(), erasure::answer);
+        let app = app.route_with(erasure::ROUTE, RouteOptions::default().internal(), erasure::respond);
         Ok(app.state(Namespaces(namespaces)))
     }
 }

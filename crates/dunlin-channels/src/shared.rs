@@ -333,7 +333,7 @@ pub(crate) async fn call<T: DeserializeOwned>(
 ) -> Result<T> {
     let body = serde_json::to_vec(payload).map_err(refusal::internal)?;
     match cluster.call_raw(&name::route(namespace, method), body, options).await {
-        Ok(answer) => serde_json::from_slice(&answer).map_err(refusal::internal),
+        Ok(response) => serde_json::from_slice(&response).map_err(refusal::internal),
         Err(error) if error.code() == Error::NOT_FOUND && !refusal::is(&error, "no_room") => {
             Err(refusal::no_namespace(namespace))
         }

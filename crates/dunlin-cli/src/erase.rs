@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::target::tls;
 
 /// Maximum response length. A node responds with just a number or an error.
-const ANSWER_LEN_MAX: usize = 64 << 10;
+const RESPONSE_LEN_MAX: usize = 64 << 10;
 
 /// Flags of `erase`.
 #[derive(Clone, Args)]
@@ -87,14 +87,14 @@ impl std::fmt::Debug for EraseArgs {
 
 /// Erases the items and prints the count.
 pub(crate) async fn run(args: &EraseArgs, out: &mut impl Write) -> Result<()> {
-    let answered = timeout(args.timeout, request(args)).await;
-    let answered = answered.unwrap_or_else(|_| Err(anyhow!("no response within {:?}", args.timeout)));
-    let (status, answer) =
-        answered.with_context(|| format!("request to the server API at {} failed", masked_url(&args.api)))?;
+    let response = timeout(args.timeout, request(args)).await;
+    let response = response.unwrap_or_else(|_| Err(anyhow!("no response within {:?}", args.timeout)));
+    let (status, reply) =
+        response.with_context(|| format!("request to the server API at {} failed", masked_url(&args.api)))?;
 
-    let count = if status.is_success() { answer["count"].as_u64() } else { None };
-    let written = match (count, answer["message"].as_str()) {
-        (Some(_), _) if args.json => writeln!(out, "{answer}"),
+    let count = if status.is_success() { reply["count"].as_u64() } else { None };
+    let written = match (count, reply["message"].as_str()) {
+        (Some(_), _) if args.json => writeln!(out, "{reply}"),
         (Some(count), _) => writeln!(out, "erased items: {count}"),
         (None, Some(message)) => {
             bail!("cannot erase: {} (code {})", escaped(format_args!("{message}")), status.as_u16())
@@ -117,6 +117,6 @@ async fn request(args: &EraseArgs) -> Result<(StatusCode, Value)> {
         .context("invalid --api or --key")?;
     let transport = Transport::builder().tls(tls(args.tls_authority.as_deref())?);
     let (head, body) = transport.build().round_trip(request).await?.into_parts();
-    let body = Limited::new(body, ANSWER_LEN_MAX).collect().await.map_err(|error| anyhow!(error))?;
+    let body = Limited::new(body, RESPONSE_LEN_MAX).collect().await.map_err(|error| anyhow!(error))?;
     Ok((head.status, serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))
 }

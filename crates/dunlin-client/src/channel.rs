@@ -27,7 +27,7 @@ pub use self::values::{
     ChannelItem, ChannelPosition, ChannelPositionError, Erasure, ItemPage, Members, Received,
     SubscriptionEvent,
 };
-use crate::client::{Client, WeakClient, decode_answer};
+use crate::client::{Client, WeakClient, decode_response};
 use crate::client_shared::ClientShared;
 use crate::error::{RequestError, ServerError};
 use crate::state::{CloseReason, State};
@@ -410,8 +410,8 @@ impl Subscription {
     async fn call<T: DeserializeOwned>(&self, method: &str, payload: Bytes) -> Result<T, RequestError> {
         let route = route(&self.target.name, method);
         let call = pin!(self.request_when_ready(&route, payload));
-        let answer = self.target.shared.users.guard(call).await??;
-        decode_answer(&route, &answer)
+        let response = self.target.shared.users.guard(call).await??;
+        decode_response(&route, &response)
     }
 
     async fn request_when_ready(&self, route: &str, payload: Bytes) -> Result<Bytes, RequestError> {

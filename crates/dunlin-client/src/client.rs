@@ -146,8 +146,8 @@ impl Client {
         Res: DeserializeOwned,
     {
         let payload = dunlin_wire::sync::to_json(request).map_err(RequestError::Serialize)?;
-        let answer = self.request_raw_timeout(route, payload, timeout).await?;
-        decode_answer(route, &answer)
+        let response = self.request_raw_timeout(route, payload, timeout).await?;
+        decode_response(route, &response)
     }
 
     /// Sends a request with any payload and waits for the response, with the default timeout.
@@ -309,10 +309,10 @@ impl Client {
     #[doc(alias = "ping")]
     pub async fn check(&self, timeout: Duration) -> bool {
         let deadline = deadline_after(timeout);
-        let (reply, answered) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let checked = async {
             self.handle.checks.send(Check { deadline, reply }).await.ok()?;
-            answered.await.ok()
+            response.await.ok()
         };
         within(deadline, checked).await.flatten().unwrap_or(false)
     }
@@ -459,12 +459,15 @@ impl Client {
 }
 
 /// Decodes a JSON response.
-pub(crate) fn decode_answer<Res: DeserializeOwned>(route: &str, answer: &[u8]) -> Result<Res, RequestError> {
+pub(crate) fn decode_response<Res: DeserializeOwned>(
+    route: &str,
+    response: &[u8],
+) -> Result<Res, RequestError> {
     // Some servers send an empty body where others send null.
-    let answer: &[u8] = if answer.is_empty() { b"null" } else { answer };
-    dunlin_wire::sync::from_json(answer).or_else(|source| {
+    let response: &[u8] = if response.is_empty() { b"null" } else { response };
+    dunlin_wire::sync::from_json(response).or_else(|source| {
         // dunlin sends `()` as an empty object.
-        let is_unit = size_of::<Res>() == 0 && answer == b"{}";
+        let is_unit = size_of::<Res>() == 0 && response == b"{}";
         if is_unit && let Ok(unit) = serde_json::from_slice(b"null") {
             return Ok(unit);
         }

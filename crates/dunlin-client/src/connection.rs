@@ -142,7 +142,7 @@ impl Connection {
             };
 
             // Prefer an event that preceded the error or Close frame, since it is more informative.
-            let answer = loop {
+            let reply = loop {
                 match session.protocol.poll_event() {
                     Some(ClientEvent::Connected { response }) => break Some((None, response)),
                     Some(ClientEvent::Resumed { returned, response }) => {
@@ -161,7 +161,7 @@ impl Connection {
                 }
             };
 
-            if let Some((resumed, handshake)) = answer
+            if let Some((resumed, handshake)) = reply
                 && let Some(session) = kept.take()
             {
                 let mut connection = Self::new(link, session, Arc::new(handshake), began);
@@ -282,7 +282,7 @@ impl Connection {
                 () = has_room(self.full_queue.as_ref()) => {}
                 () = passed(check_deadline) => {
                     self.catch_up(check_deadline, shared).await;
-                    self.handle_unanswered_checks();
+                    self.handle_timed_out_checks();
                     self.probe_if_quiet(shared);
                 }
                 () = passed(deadline) => {
@@ -414,7 +414,7 @@ impl Connection {
     /// that is no longer needed.
     fn process(&mut self, shared: &ClientShared) {
         self.handle_events(shared);
-        self.end_when_answered();
+        self.end_after_responses();
         self.reply_to_flushes();
         self.end_for_renewal();
         self.link.transmit(&mut self.protocol);

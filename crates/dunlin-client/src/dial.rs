@@ -85,7 +85,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[tokio::test]
-    async fn next_address_is_tried_when_one_does_not_answer() {
+    async fn next_address_is_tried_when_one_does_not_respond() {
         use std::time::Duration;
 
         use tokio::net::TcpSocket;

@@ -201,7 +201,7 @@ impl Link {
                 }
                 WsEvent::Ping(_) | WsEvent::Pong(_) => {}
                 WsEvent::Close(close) => {
-                    if let CloseStep::Answer { code } = websocket.close.receive(close.as_ref()) {
+                    if let CloseStep::Response { code } = websocket.close.receive(close.as_ref()) {
                         encode_close(&mut self.output, code, "", Some(mask_key()));
                         self.is_flushed = false;
                     }

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 pub use self::places::StayEnd;
 pub(crate) use self::places::{Place, Places};
 use crate::channel::Inbox;
-use crate::client::{Client, WeakClient, decode_answer};
+use crate::client::{Client, WeakClient, decode_response};
 use crate::error::{RequestError, ServerError};
 use crate::limits::{FAILOVER_PAUSE_MAX, FAILOVER_TIME, STAY_PAUSES, STAY_REPORT_AFTER};
 use crate::refusal::is_temporary;
@@ -107,7 +107,7 @@ impl Client {
         let payload = encode_request(request);
         let place = self.shared().places.add(route, payload.as_deref().unwrap_or_default());
         let report = move |route: &str, outcome: Result<Bytes, RequestError>| {
-            entered(outcome.and_then(|answer| decode_answer(route, &answer)));
+            entered(outcome.and_then(|response| decode_response(route, &response)));
         };
         self.visit(place, route, payload, Box::new(report))
     }
@@ -269,7 +269,7 @@ impl Visit {
         let payload = self.place.inbox().map_or_else(|| payload.clone(), Inbox::request);
         let outcome = client.enter(route, payload, Arc::clone(&self.place)).await;
         let is_closed = matches!(outcome, Err(RequestError::Closed { .. }));
-        if is_closed || self.place.has_ended_before_answer() { None } else { Some(outcome) }
+        if is_closed || self.place.has_ended_before_response() { None } else { Some(outcome) }
     }
 
     /// Waits until the client is connected; `None` when it is closed.

@@ -31,7 +31,7 @@ use self::live_queue::LiveQueue;
 pub(crate) use self::mirror::Mirrors;
 use self::mirror::{Mirror, MirrorState};
 pub(crate) use self::tie::takes_member_calls;
-use crate::client::{Client, WeakClient, decode_answer};
+use crate::client::{Client, WeakClient, decode_response};
 use crate::client_shared::ClientShared;
 use crate::error::{RequestError, ServerError};
 use crate::limits::LIVE_WAIT_MAX;
@@ -161,7 +161,7 @@ impl Client {
         mut entered: impl FnMut(Result<Res, &RequestError>) + Send + 'static,
     ) -> Synced<T> {
         self.start_sync(route, encode_request(request), room, move |route, outcome| match outcome {
-            Ok(answer) => decode_answer(route, answer).map(|answer| entered(Ok(answer))),
+            Ok(response) => decode_response(route, response).map(|response| entered(Ok(response))),
             Err(error) => {
                 entered(Err(error));
                 Ok(())

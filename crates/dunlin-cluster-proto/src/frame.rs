@@ -320,7 +320,7 @@ impl Frame {
         let carried = match &self.said {
             Some(Said::Call(call)) => call.route.len() + call.body.len() + call.trace.len(),
             Some(Said::SessionCall(call)) => call.encoded_len(),
-            Some(Said::Answer(answer) | Said::SessionAnswer(answer)) => match &answer.outcome {
+            Some(Said::Answer(outcome) | Said::SessionAnswer(outcome)) => match &outcome.outcome {
                 Some(Outcome::Reply(reply)) => reply.body.len(),
                 Some(Outcome::Refusal(refusal)) => refusal.message.len() + refusal.details.len(),
                 Some(Outcome::Address(_)) | None => 0,
@@ -365,7 +365,7 @@ impl Frame {
             Some(Said::CatchUp(frame)) => frame.encoded_len(),
             Some(Said::CaughtUp(frame)) => frame.encoded_len(),
             Some(Said::ReachRequest(request)) => request.body.len(),
-            Some(Said::ReachAnswer(answer)) => answer.body.len(),
+            Some(Said::ReachAnswer(outcome)) => outcome.body.len(),
             Some(
                 Said::Hello(_)
                 | Said::Ping(_)

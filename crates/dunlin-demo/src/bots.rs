@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
-use crate::checker::{ANSWER_TIMEOUT, Outcome};
+use crate::checker::{Outcome, RESPONSE_TIMEOUT};
 use crate::ledger::SharedChecker;
 use crate::messages::{Enter, Record, Recorded};
 use crate::swimmer::Swimmer;
@@ -215,10 +215,10 @@ impl Visit {
 /// they are started.
 async fn ask(client: Client, session: u64, number: u64, checker: SharedChecker) {
     checker.lock().handle_sent(Instant::now(), session, number);
-    let patience = ANSWER_TIMEOUT + Duration::from_secs(1);
+    let patience = RESPONSE_TIMEOUT + Duration::from_secs(1);
     let asked = client.request_timeout::<_, Recorded>("Ledger.record", &Record { number }, patience).await;
     let outcome = match asked {
-        Ok(recorded) => Outcome::Answered(recorded.number),
+        Ok(recorded) => Outcome::Responded(recorded.number),
         Err(RequestError::Server(_)) => Outcome::Failed,
         // Without a report the checker counts the request as lost.
         Err(RequestError::TimedOut { .. } | RequestError::Deserialize { .. }) => return,

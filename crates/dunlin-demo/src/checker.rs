@@ -23,7 +23,7 @@ mod tests;
 
 /// Request timeout. The gate responds to each call within five seconds of its start, and a request can queue
 /// behind one that enters a pond whose node has crashed. Two more seconds allow for the network.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(12);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// How long nodes may keep a session after its client left. This exceeds the time to detect and restore a cut
 /// link.
@@ -39,7 +39,7 @@ pub(crate) type Incarnation = u32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// A response with this number.
-    Answered(u64),
+    Responded(u64),
     /// An error response.
     Failed,
     /// The connection closed, before or after the request was sent.
@@ -84,10 +84,10 @@ impl Checker {
     pub(crate) fn handle_outcome(&mut self, session: u64, number: u64, outcome: Outcome) {
         let waited = self.sessions.get_mut(&session).and_then(|sender| sender.waiting.remove(&number));
         match outcome {
-            Outcome::Answered(answered) if answered != number || waited.is_none() => {
+            Outcome::Responded(responses) if responses != number || waited.is_none() => {
                 self.counters.duplicated += 1;
             }
-            Outcome::Answered(_) => self.counters.answered += 1,
+            Outcome::Responded(_) => self.counters.answered += 1,
             Outcome::Failed => self.counters.failed += 1,
             Outcome::Ended => self.counters.ended += 1,
         }
@@ -198,7 +198,7 @@ impl Checker {
         for (waiting_since, is_counted) in
             self.sessions.values_mut().flat_map(|sender| sender.waiting.values_mut())
         {
-            if !*is_counted && now.duration_since(*waiting_since) > ANSWER_TIMEOUT {
+            if !*is_counted && now.duration_since(*waiting_since) > RESPONSE_TIMEOUT {
                 *is_counted = true;
                 self.counters.lost += 1;
             }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::*;
-use crate::checker::ANSWER_TIMEOUT;
+use crate::checker::RESPONSE_TIMEOUT;
 use crate::messages::{LinkPhase, Phase, Snapshot, Spot, Tadpole};
 
 /// Long enough for any step on a busy machine.
@@ -107,9 +107,9 @@ async fn get(addr: SocketAddr, path: &'static str) -> String {
         stream
             .write_all(format!("GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n").as_bytes())
             .unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        response
     };
     tokio::task::spawn_blocking(ask).await.unwrap()
 }
@@ -130,9 +130,9 @@ async fn every_gate_serves_the_page() {
             ("/pond.rs", "text/plain", "async fn swim"),
             ("/gates.json", "application/json", &demo.gates[2].port().to_string()),
         ] {
-            let answer = get(addr, path).await;
-            assert!(answer.contains(&format!("Content-Type: {content_type}")), "{answer}");
-            assert!(answer.contains(words), "{answer}");
+            let response = get(addr, path).await;
+            assert!(response.contains(&format!("Content-Type: {content_type}")), "{response}");
+            assert!(response.contains(words), "{response}");
         }
         assert!(get(addr, "/nothing").await.starts_with("HTTP/1.1 404 "));
     }
@@ -182,15 +182,15 @@ async fn after_the_leader_is_killed_requests_continue_and_it_restarts() {
         |now: &Snapshot| now.leader.as_ref().is_some_and(|leader| *leader != old) && now.term > before.term;
     let after = page.cluster("another leader with a greater term", elected).await;
     assert_eq!(after.nodes[index_of(&old)].phase, Phase::Down);
-    let answered = after.counters.answered;
-    page.cluster("requests go on", |now| now.counters.answered > answered + 30).await;
+    let responses = after.counters.answered;
+    page.cluster("requests go on", |now| now.counters.answered > responses + 30).await;
     // A client keeps the last value of a lost room.
     let last = page.pond.get().unwrap();
     page.pond("all bots swim on, wherever", |pond| *pond != last && ids(pond).len() == 10).await;
     let back = page.cluster("the node back and all links up", is_whole).await;
     assert!(back.counters.is_clean(), "{:?}", back.counters);
     page.pond("bots at home again", |pond| count(pond, &old) > 0).await;
-    let overdue = after.now_ms + u64::try_from(ANSWER_TIMEOUT.as_millis()).unwrap();
+    let overdue = after.now_ms + u64::try_from(RESPONSE_TIMEOUT.as_millis()).unwrap();
     let late = page.cluster("the time limit of all requests at the kill", |now| now.now_ms > overdue).await;
     assert!(late.counters.is_clean(), "{:?}", late.counters);
     let page = get(demo.gates[index_of(&old)], "/").await;

@@ -58,8 +58,8 @@ impl Etcd {
         self.ready().await?;
         let request = self.request(message);
         let path = PathAndQuery::from_static(path);
-        let answered = self.grpc.unary(request, path, ProstCodec::<Q, A>::default()).await?;
-        Ok(answered.into_inner())
+        let response = self.grpc.unary(request, path, ProstCodec::<Q, A>::default()).await?;
+        Ok(response.into_inner())
     }
 
     /// Reads keys.
@@ -159,8 +159,8 @@ impl Etcd {
         let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
         let codec = ProstCodec::<LeaseRequest, LeaseResponse>::default();
         let request = self.request(once(std::future::ready(message)));
-        let mut answers = self.grpc.streaming(request, path, codec).await?.into_inner();
-        answers.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))
+        let mut responses = self.grpc.streaming(request, path, codec).await?.into_inner();
+        responses.message().await?.ok_or_else(|| Status::unavailable("the stream has ended"))
     }
 
     /// Watches keys. The first response confirms the start of the watch.

@@ -87,7 +87,7 @@ impl Cluster {
     where
         Fut: Future<Output = Result<T, Status>>,
     {
-        self.ask_with_place(options, request).await.map(|(answer, _)| answer)
+        self.ask_with_place(options, request).await.map(|(response, _)| response)
     }
 
     /// Same as [`Self::ask`], and also returns the index of the member that responded.
@@ -111,9 +111,9 @@ impl Cluster {
             let login = deadline.min(Instant::now() + share);
             let until = Deadlines { login, request: if options.is_repeatable { login } else { deadline } };
             match self.ask_member(member, options, until, &request).await {
-                Ok(answer) => {
+                Ok(response) => {
                     self.current.store(place, Ordering::Relaxed);
-                    return Ok((answer, place));
+                    return Ok((response, place));
                 }
                 Err(Outcome::Refused(error)) => return Err(error),
                 Err(Outcome::Unauthenticated(error)) => {
@@ -172,9 +172,9 @@ impl Cluster {
 
         let client = member.client().with_metadata(metadata(options.needs_leader, &login));
         let status = match timeout_at(until.request, request(client)).await {
-            Ok(Ok(answer)) => {
-                member.answered();
-                return Ok(answer);
+            Ok(Ok(response)) => {
+                member.handle_response();
+                return Ok(response);
             }
             Ok(Err(status)) => Some(status),
             Err(_) => None,

@@ -81,7 +81,7 @@ impl Member {
     }
 
     /// Records a response.
-    pub(crate) fn answered(&self) {
+    pub(crate) fn handle_response(&self) {
         let was_failing = self.failure.lock().take().is_some();
         if was_failing {
             tracing::info!(member = self.addr, "etcd member is available again");
@@ -134,7 +134,7 @@ mod tests {
         member.failed(Some(&Status::unavailable("invalid peer certificate")));
         member.failed(None);
         assert_eq!(member.failure().unwrap(), "etcd member 127.0.0.1:1: invalid peer certificate");
-        member.answered();
+        member.handle_response();
         assert_eq!(member.failure(), None);
     }
 }

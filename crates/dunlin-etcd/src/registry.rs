@@ -225,7 +225,7 @@ impl EtcdRegistry {
             async move { member.put(request).await }
         };
         let done = self.cluster.ask(options, put).await?;
-        answered(revision(done.header), Answer::Put(done.prev_kv.is_some()))
+        success(revision(done.header), Answer::Put(done.prev_kv.is_some()))
     }
 
     async fn delete(&self, range: &KeyRange, len: usize) -> Result<Answered, RegistryError> {
@@ -238,7 +238,7 @@ impl EtcdRegistry {
             .cluster
             .ask(self.commanding(RequestSummary { len, ..RequestSummary::default() }), delete)
             .await?;
-        answered(revision(done.header), Answer::Deleted(unsigned(done.deleted)))
+        success(revision(done.header), Answer::Deleted(unsigned(done.deleted)))
     }
 
     async fn transact(&self, txn: &Txn, len: usize) -> Result<Answered, RegistryError> {
@@ -251,7 +251,7 @@ impl EtcdRegistry {
             async move { member.txn(request).await }
         };
         let done = self.cluster.ask(options, transact).await?;
-        answered(revision(done.header), Answer::Txn(self.names.txn_answer(txn, done)?))
+        success(revision(done.header), Answer::Txn(self.names.txn_response(txn, done)?))
     }
 
     async fn grant(&self, grant: LeaseGrant) -> Result<Answered, RegistryError> {
@@ -275,7 +275,7 @@ impl EtcdRegistry {
                 );
             });
         }
-        answered(revision(done.header), Answer::Lease(unsigned(done.id)))
+        success(revision(done.header), Answer::Lease(unsigned(done.id)))
     }
 
     async fn revoke(&self, revoke: LeaseRevoke) -> Result<Answered, RegistryError> {
@@ -288,7 +288,7 @@ impl EtcdRegistry {
         let options = self.commanding(RequestSummary { lease, ..RequestSummary::default() });
         let revoke = |mut member: Etcd| async move { member.lease_revoke(request).await };
         let done = self.cluster.ask(options, revoke).await?;
-        answered(revision(done.header), Answer::Lease(lease))
+        success(revision(done.header), Answer::Lease(lease))
     }
 
     /// Renews a lease. Renewals are idempotent, so the request is retried until it succeeds.
@@ -308,7 +308,7 @@ impl EtcdRegistry {
         if done.ttl <= 0 {
             return Err(StoreError::LeaseUnknown { lease }.into());
         }
-        answered(revision(done.header), Answer::Lease(lease))
+        success(revision(done.header), Answer::Lease(lease))
     }
 
     /// The error for a full store, with its size if a member reports it.
@@ -342,7 +342,7 @@ impl EtcdRegistry {
 
             if let Some(read) = self.cluster.ask(self.reading(!is_stale), read).await? {
                 let revision = revision(read.header);
-                return Ok((self.names.range_answer(read)?, revision));
+                return Ok((self.names.range_response(read)?, revision));
             }
         }
         Err(RegistryError::NoAnswer)
@@ -382,11 +382,11 @@ impl Registry for EtcdRegistry {
 }
 
 /// Builds a command's result. Every valid response has a revision.
-fn answered(revision: u64, answer: Answer) -> Result<Answered, RegistryError> {
+fn success(revision: u64, response: Answer) -> Result<Answered, RegistryError> {
     if revision == 0 {
         return Err(RegistryError::NoAnswer);
     }
-    Ok(Answered { revision, answer: Some(answer) })
+    Ok(Answered { revision, answer: Some(response) })
 }
 
 /// Whether a response was too large. No other error uses this code for reads at the current revision.

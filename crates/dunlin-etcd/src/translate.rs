@@ -149,33 +149,37 @@ impl KeyMapping {
         Ok(store::Event { kind, entry: self.entry(event.kv.ok_or(RegistryError::NoAnswer)?)? })
     }
 
-    pub(crate) fn range_answer(&self, read: RangeResponse) -> Result<RangeAnswer, RegistryError> {
+    pub(crate) fn range_response(&self, read: RangeResponse) -> Result<RangeAnswer, RegistryError> {
         let entries = read.kvs.into_iter().map(|entry| self.entry(entry)).collect::<Result<_, _>>()?;
         Ok(RangeAnswer { entries, has_more: read.more })
     }
 
     /// The result of a transaction. Each step has the transaction's revision.
-    pub(crate) fn txn_answer(&self, txn: &store::Txn, done: TxnResponse) -> Result<TxnAnswer, RegistryError> {
+    pub(crate) fn txn_response(
+        &self,
+        txn: &store::Txn,
+        done: TxnResponse,
+    ) -> Result<TxnAnswer, RegistryError> {
         let has_held = done.succeeded;
         let revision = revision(done.header);
         let mut responses = done.responses.into_iter();
         let mut step = |operation: &store::TxnOperation| {
-            let answer = match operation.step {
-                Some(_) => Some(self.step_answer(responses.next())?),
+            let response = match operation.step {
+                Some(_) => Some(self.step_response(responses.next())?),
                 None => None,
             };
-            Ok(Answered { revision, answer })
+            Ok(Answered { revision, answer: response })
         };
         let operations = if has_held { &txn.then } else { &txn.otherwise };
         let steps = operations.iter().map(&mut step).collect::<Result<_, RegistryError>>()?;
         Ok(TxnAnswer { has_held, steps })
     }
 
-    fn step_answer(&self, response: Option<ResponseOp>) -> Result<Answer, RegistryError> {
+    fn step_response(&self, response: Option<ResponseOp>) -> Result<Answer, RegistryError> {
         match response.and_then(|response| response.response).ok_or(RegistryError::NoAnswer)? {
             ResponseStep::Put(put) => Ok(Answer::Put(put.prev_kv.is_some())),
             ResponseStep::DeleteRange(deleted) => Ok(Answer::Deleted(unsigned(deleted.deleted))),
-            ResponseStep::Range(read) => Ok(Answer::Range(self.range_answer(read)?)),
+            ResponseStep::Range(read) => Ok(Answer::Range(self.range_response(read)?)),
         }
     }
 }

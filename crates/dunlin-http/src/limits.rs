@@ -68,7 +68,7 @@ pub const UPLOAD_GRACE: Duration = Duration::from_millis(50);
 
 /// How long to wait for a response after writing the request fails. A server that rejects a body may respond
 /// before it closes the connection.
-pub const ANSWER_GRACE: Duration = Duration::from_millis(50);
+pub const RESPONSE_GRACE: Duration = Duration::from_millis(50);
 
 /// Maximum number of retries for a request that an HTTP/2 server rejected without processing it. The
 /// connection stays open, so the retries need a limit. Matches Go.

@@ -185,8 +185,8 @@ impl BridgedPeer {
     }
 
     /// Handles the response to a call.
-    pub fn handle_answer(&self, answer: Answer) {
-        self.0.handle_answer(answer);
+    pub fn handle_response(&self, response: Answer) {
+        self.0.handle_response(response);
     }
 }
 

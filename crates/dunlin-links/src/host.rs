@@ -48,7 +48,7 @@ pub trait Host: Send + Sync + 'static {
     }
 
     /// Responds to a request that an operator tool sent without a link.
-    fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
+    fn respond(&self, call: Call) -> BoxFuture<'static, Outcome> {
         let message = format!("the node does not know the request `{}`", call.route);
         let refusal =
             Refusal { code: 404, message, details: String::new(), is_from_application: Some(false) };

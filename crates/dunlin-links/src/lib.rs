@@ -50,7 +50,7 @@ pub use cluster::{Cluster, StartOptions};
 pub use config::{ClusterConfig, Offer, Timing, VoterConfig};
 pub use error::{SendError, StartError};
 pub use host::{Host, LinkHandler, Loss};
-pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingAnswer};
+pub use link::{AskError, IncomingLink, Lost, NodeClient, Outage, Peer, PendingResponse};
 pub use net::{Io, Listening, MemoryNetwork, Network, TcpNetwork};
 pub use plain_text::OpenPort;
 pub use protocol::check_protocol;

@@ -14,7 +14,7 @@ pub(crate) const SMALL_FRAME_LEN_MAX: usize = 2 * 1024 * 1024;
 pub(crate) const LARGE_FRAMES_LEN_MAX: usize = 64 * 1024 * 1024;
 
 /// A full send queue still accepts responses up to this size, so that callers get an error without waiting.
-pub(crate) const SHORT_ANSWER_LEN_MAX: usize = 1024;
+pub(crate) const SHORT_RESPONSE_LEN_MAX: usize = 1024;
 
 /// The receiver acknowledges replayed frames after this many bytes, without waiting for the next ping. It is
 /// a small fraction of the sender's backlog.
@@ -28,7 +28,7 @@ pub const BATCH_LEN_MAX: usize = 256 * 1024;
 pub(crate) const CALL_DELAY: Duration = Duration::from_millis(2);
 
 /// The batching delay for a notification's response: less than the time between two inputs at 60 Hz.
-pub(crate) const ANSWER_DELAY: Duration = Duration::from_millis(10);
+pub(crate) const RESPONSE_DELAY: Duration = Duration::from_millis(10);
 
 /// How many batches a link reads ahead of the host: about 4 MiB.
 pub(crate) const BATCHES_AHEAD_MAX: usize = 16;
@@ -81,7 +81,7 @@ pub const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a voter that stayed up for other stopping nodes lingers after the last one leaves, so that node
 /// receives its response: two ticks.
-pub(crate) const LAST_ANSWER_TIME: Duration = Duration::from_millis(200);
+pub(crate) const LAST_RESPONSE_TIME: Duration = Duration::from_millis(200);
 
 /// The maximum timeout multiplier, so that no clock overflows.
 pub(crate) const SLOWNESS_MAX: u32 = 1_000;

@@ -46,6 +46,6 @@ pub(crate) use self::framed::FRAMED_FIRST_BYTE;
 pub(crate) use self::group::KnownGroup;
 pub use self::incoming::IncomingLink;
 pub(crate) use self::incoming::{IncomingLinks, service};
-pub use self::peer::{Lost, Outage, Peer, PendingAnswer};
+pub use self::peer::{Lost, Outage, Peer, PendingResponse};
 pub use self::sender::{BatchStream, FrameSender};
 pub(crate) use self::sequence::Sequence;

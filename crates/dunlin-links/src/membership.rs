@@ -114,7 +114,7 @@ impl Membership {
         let mut records = nodes.subscribe();
         let mut contacts = self.contacts.subscribe();
         let reporter = announced.reporter();
-        let can_be_removed = announced.record().can(features::ANSWERS);
+        let can_be_removed = announced.record().can(features::RESPONDS);
         let mut compatible = CompatibleNodes::new(announced.record());
 
         let mut roster = Roster::new(Instant::now().into_std(), self.me, self.waits, removed);
@@ -189,7 +189,7 @@ impl Membership {
 
             // This forgets the nodes that have left, so it comes after the roster has looked at them.
             let listing = |node: &NodeRecord| Listing {
-                responds: node.can(features::ANSWERS),
+                responds: node.can(features::RESPONDS),
                 serves: node.roles().any(|role| role != NodeRole::Voter),
             };
             contacts.handle_listed(records.iter().map(|node| (node.node_id(), listing(node))).collect());

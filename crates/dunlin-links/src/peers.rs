@@ -123,7 +123,7 @@ impl Peers {
 
             let is_expected = record.state() == NodeState::Draining || (peer.is_up() && !record.is_bridged());
             // An early removal must not turn the 503 of a crashed node's routes into a 404 any sooner.
-            if is_expected || record.can(features::ANSWERS) {
+            if is_expected || record.can(features::RESPONDS) {
                 let time = if is_expected { RESTART_TIME_MAX } else { lease_ttl };
                 for service in &record.services {
                     let until = stopped.entry(service.clone()).or_insert(now);

@@ -126,7 +126,7 @@ impl Port {
         let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
             let mut port = self.clone();
             request.extensions_mut().extend(extensions.clone());
-            async move { Ok::<_, Infallible>(port.answer(request).await) }
+            async move { Ok::<_, Infallible>(port.respond(request).await) }
         });
 
         let builder = http_builder();
@@ -144,10 +144,10 @@ impl Port {
         }
     }
 
-    async fn answer(&mut self, request: Request<Incoming>) -> Response<Body> {
+    async fn respond(&mut self, request: Request<Incoming>) -> Response<Body> {
         match &self.raft {
             Some(raft) if request.uri().path().starts_with("/raft") => {
-                raft.answer(request).await.map(Body::new)
+                raft.respond(request).await.map(Body::new)
             }
             _ => match self.routes.call(request.map(Body::new)).await {
                 Ok(response) => response,

@@ -9,7 +9,7 @@ use dunlin_registry::{Health, Node as Voter};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::limits::LAST_ANSWER_TIME;
+use crate::limits::LAST_RESPONSE_TIME;
 
 /// Waits until no stopping node needs this voter, whose node has removed its record.
 pub(crate) async fn stay(voter: &Voter, own: NodeId, mut nodes: watch::Receiver<Arc<NodeTable>>) {
@@ -20,7 +20,7 @@ pub(crate) async fn stay(voter: &Voter, own: NodeId, mut nodes: watch::Receiver<
     }
     tracing::info!("keeping this voter running until the other stopping nodes have left");
     nodes.wait_for(|nodes| !is_needed(nodes, own, voters)).await.ok();
-    sleep(LAST_ANSWER_TIME).await;
+    sleep(LAST_RESPONSE_TIME).await;
 }
 
 /// Whether another node is stopping and the remaining voters don't form a quorum.

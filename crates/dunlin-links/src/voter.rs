@@ -101,7 +101,7 @@ impl Starting<'_> {
         let peers = Voters(self.node.connector.clone());
         let patience = Patience { limit: Some(self.node.config.timing.join_timeout), ..Patience::default() };
         let asking = ask_until_decided(settings, &peers, patience, |_| ());
-        let decision = self.answering(settings.waiting_report().into(), listening, asking).await;
+        let decision = self.while_serving(settings.waiting_report().into(), listening, asking).await;
         let joined = match decision.map_err(|silent| StartError::VotersSilent { id, silent })? {
             Decision::Refuse(refusal) => return Err(VoterRefusal::from(refusal).into()),
             Decision::Wait => return Err(StartError::VotersSilent { id, silent: Vec::new() }),
@@ -113,7 +113,7 @@ impl Starting<'_> {
     }
 
     /// Serves requests from other starting voters on this node's port until `work` completes.
-    async fn answering<T>(
+    async fn while_serving<T>(
         &self,
         status: StatusResponse,
         listening: &mut dyn Listening,

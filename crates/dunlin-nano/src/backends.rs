@@ -29,7 +29,7 @@ use crate::connection::Connection;
 use crate::convert::{self, UnaryCall};
 use crate::ended::EndedSessions;
 use crate::id::{CallId, GoSessionId};
-use crate::limits::ANSWER_TIMEOUT_MS;
+use crate::limits::RESPONSE_TIMEOUT_MS;
 use crate::messages::{NotifyMessage, PushMessage, ResponseMessage};
 
 /// The low bits of a call ID, which count the calls to one node.
@@ -108,7 +108,7 @@ impl Backends {
     pub(crate) fn handle_response(&self, response: ResponseMessage) -> bool {
         let backend = self.slots.lock().backends.get(&(response.id >> CALL_BITS)).cloned();
         let Some(backend) = backend else { return false };
-        backend.answer(CallId(response.id), convert::reply(response.data));
+        backend.respond(CallId(response.id), convert::reply(response.data));
         true
     }
 
@@ -172,8 +172,8 @@ impl Backends {
 }
 
 impl Backend {
-    fn answer(&self, call: CallId, outcome: Outcome) {
-        self.peer.handle_answer(Answer { id: call.0, outcome: Some(outcome) });
+    fn respond(&self, call: CallId, outcome: Outcome) {
+        self.peer.handle_response(Answer { id: call.0, outcome: Some(outcome) });
     }
 }
 
@@ -225,14 +225,14 @@ impl Translator for BackendTranslator<'_> {
     }
 
     fn handle_accepted(&self, call: CallId) {
-        self.backend.answer(call, convert::reply(Bytes::new()));
+        self.backend.respond(call, convert::reply(Bytes::new()));
     }
 
     fn handle_refused(&self, call: CallId, status: &Status) {
         let name = &self.backend.peer.peer().record().name;
         tracing::debug!(node = name, %status, "a nano node rejected a call");
         if call != CallId::NONE {
-            self.backend.answer(call, convert::refusal(status));
+            self.backend.respond(call, convert::refusal(status));
         }
     }
 }
@@ -290,7 +290,7 @@ async fn drained(peer: &BridgedPeer) {
     while !peer.is_gone() {
         sleep(CHECK_INTERVAL).await;
     }
-    sleep(Duration::from_millis(ANSWER_TIMEOUT_MS.into())).await;
+    sleep(Duration::from_millis(RESPONSE_TIMEOUT_MS.into())).await;
 }
 
 #[cfg(test)]

@@ -230,7 +230,7 @@ mod tests {
     const NODE_SESSION: SessionId = SessionId::of(1);
 
     #[test]
-    fn a_notification_is_answered_when_it_is_accepted_and_a_request_only_when_it_is_refused() {
+    fn a_notification_gets_a_response_when_it_is_accepted_and_a_request_only_when_it_is_refused() {
         let call = |id, is_notify| Call {
             id,
             is_notify,
@@ -243,9 +243,9 @@ mod tests {
         assert_eq!((request.waiting(), request.session()), (waiting, GoSessionId(7)));
         let waiting = WaitingCalls { for_acceptance: CallId(9), for_refusal: CallId(9) };
         assert_eq!(forward("g:1", NODE_SESSION, call(9, true)).waiting(), waiting);
-        let without_answer = forward("g:1", NODE_SESSION, call(0, false));
+        let without_response = forward("g:1", NODE_SESSION, call(0, false));
         assert!(
-            matches!(without_answer, UnaryCall::Notify(notify, CallId::NONE) if notify.gate_addr == "g:1")
+            matches!(without_response, UnaryCall::Notify(notify, CallId::NONE) if notify.gate_addr == "g:1")
         );
     }
 

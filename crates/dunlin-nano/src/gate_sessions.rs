@@ -17,7 +17,7 @@ use dunlin_links::limits::WAITING_CALLS_MAX;
 use crate::convert::{self, UnaryCall};
 use crate::ended::EndedSessions;
 use crate::id::{CallId, GoSessionId};
-use crate::limits::{ANSWER_TIMEOUT_MS, SESSIONS_MAX};
+use crate::limits::{RESPONSE_TIMEOUT_MS, SESSIONS_MAX};
 use crate::messages::{NotifyMessage, RequestMessage};
 
 /// The reason for rejecting a Go gate's call.
@@ -97,7 +97,7 @@ impl GateSessions {
         self.requests.insert(CallId(id), (number, CallId(request.id)));
         let route = request.route;
         let body = request.data;
-        let timeout_ms = ANSWER_TIMEOUT_MS;
+        let timeout_ms = RESPONSE_TIMEOUT_MS;
         Ok(Call { id, session, route, body, timeout_ms, client, is_notify: false, ..Call::default() }.into())
     }
 
@@ -107,7 +107,7 @@ impl GateSessions {
         let session = session.id.get();
         let route = notify.route;
         let body = notify.data;
-        let timeout_ms = ANSWER_TIMEOUT_MS;
+        let timeout_ms = RESPONSE_TIMEOUT_MS;
         Ok(Call { id: 0, session, route, body, timeout_ms, client, is_notify: true, ..Call::default() }
             .into())
     }
@@ -146,14 +146,14 @@ impl GateSessions {
     /// Translates a frame, appending the resulting calls to the gate. Frames for ended sessions are dropped.
     pub(crate) fn handle_frame(&mut self, frame: Frame, calls: &mut Vec<UnaryCall>) {
         match frame.said {
-            Some(Said::Answer(answer)) => {
-                let id = CallId(answer.id);
+            Some(Said::Answer(response)) => {
+                let id = CallId(response.id);
                 // Unknown if the session has ended or the request already got a response.
                 let Some((go_session, go_id)) = self.requests.remove(&id) else { return };
                 if let Some(session) = self.sessions.get_mut(&go_session) {
                     session.requests.remove(&id);
                 }
-                if let Some(outcome) = answer.outcome {
+                if let Some(outcome) = response.outcome {
                     calls.push(convert::response(go_session, go_id, outcome));
                 }
             }
@@ -189,7 +189,7 @@ mod tests {
         }
     }
 
-    fn answer(sessions: &mut GateSessions, id: u64) -> Option<(i64, u64)> {
+    fn response(sessions: &mut GateSessions, id: u64) -> Option<(i64, u64)> {
         let outcome = Some(Outcome::Reply(Reply::default()));
         let mut calls = Vec::new();
         sessions.handle_frame(Answer { id, outcome }.into(), &mut calls);
@@ -204,14 +204,14 @@ mod tests {
     }
 
     #[test]
-    fn clients_with_equal_request_ids_get_their_own_answers_and_each_only_once() {
+    fn clients_with_equal_request_ids_get_their_own_responses_and_each_only_once() {
         let mut sessions = sessions();
         let (one, two) = (call(&mut sessions, 5, 1), call(&mut sessions, 6, 1));
         assert!(one.client.is_some() && call(&mut sessions, 5, 2).client.is_none());
         assert!(one.session != two.session && one.session >> 54 == 512 && two.session >> 54 == 512);
-        assert_eq!(answer(&mut sessions, two.id), Some((6, 1)));
-        assert_eq!(answer(&mut sessions, one.id), Some((5, 1)));
-        assert_eq!(answer(&mut sessions, one.id), None);
+        assert_eq!(response(&mut sessions, two.id), Some((6, 1)));
+        assert_eq!(response(&mut sessions, one.id), Some((5, 1)));
+        assert_eq!(response(&mut sessions, one.id), None);
     }
 
     #[test]
@@ -220,7 +220,7 @@ mod tests {
         let before = call(&mut sessions, 5, 1);
         assert!(sessions.handle_closed(GoSessionId(5)).is_some());
         assert!(sessions.handle_closed(GoSessionId(5)).is_none());
-        assert_eq!(answer(&mut sessions, before.id), None);
+        assert_eq!(response(&mut sessions, before.id), None);
         assert_eq!(sessions.handle_request(request(5, 2)), Err(SessionError::Ended));
         let notify = NotifyMessage { session_id: 5, ..NotifyMessage::default() };
         assert_eq!(sessions.handle_notify(notify), Err(SessionError::Ended));

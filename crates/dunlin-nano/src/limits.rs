@@ -36,7 +36,7 @@ pub(crate) const SESSIONS_MAX: usize = 1_048_576;
 pub(crate) const ENDED_SESSIONS_MAX: usize = 4_096;
 
 /// Handler timeout for calls from a Go gate, in milliseconds. nano has no such limit for its clients.
-pub(crate) const ANSWER_TIMEOUT_MS: u32 = 30_000;
+pub(crate) const RESPONSE_TIMEOUT_MS: u32 = 30_000;
 
 /// Delay before retrying registration with a Go master, the same as Go nodes use.
 pub(crate) const REGISTER_PAUSE: Duration = Duration::from_secs(3);

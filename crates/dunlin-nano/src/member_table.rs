@@ -273,7 +273,7 @@ mod tests {
             // The Go node's member list. It applies every notification that arrives, but its response can be
             // lost.
             let mut has = BTreeSet::new();
-            let mut notify = |table: &mut MemberTable, visible: &Members, arrives: bool, is_answered: bool| {
+            let mut notify = |table: &mut MemberTable, visible: &Members, arrives: bool, has_response: bool| {
                 let Some(change) = table.next_change("a", ID, visible) else { return Ok(false) };
                 if arrives {
                     match &change {
@@ -281,15 +281,15 @@ mod tests {
                         MemberChange::Removed(addr) => drop(has.remove(addr)),
                     }
                 }
-                table.handle_notified("a", ID, &change, arrives && is_answered);
+                table.handle_notified("a", ID, &change, arrives && has_response);
                 prop_assert!(!has.contains("a"));
                 Ok(true)
             };
-            for (which, arrives, is_answered) in steps {
+            for (which, arrives, has_response) in steps {
                 if visible.remove(ADDRS[which]).is_none() {
                     visible.insert(ADDRS[which].to_owned(), info(ADDRS[which], "S"));
                 }
-                notify(&mut table, &visible, arrives, is_answered)?;
+                notify(&mut table, &visible, arrives, has_response)?;
             }
             while notify(&mut table, &visible, true, true)? {}
             visible.remove("a");

@@ -46,8 +46,8 @@ async fn a_go_node_gets_all_other_members_and_all_nodes_can_call_it() {
     for node in [&master, &gate] {
         let peer = node.peer_with("Chat").await;
         assert!(peer.takes_new());
-        let answer = peer.call(call(5, "Chat.echo")).unwrap().await.unwrap();
-        assert_eq!(body(&answer), b"hi");
+        let response = peer.call(call(5, "Chat.echo")).unwrap().await.unwrap();
+        assert_eq!(body(&response), b"hi");
         let refused = peer.call(call(5, "Chat.refuse")).unwrap().await.unwrap();
         assert!(matches!(refused, Outcome::Refusal(refusal) if refusal.code == 404));
         assert!(go.has_received(
@@ -84,7 +84,7 @@ async fn calls_arrive_in_order_within_a_session_and_in_parallel_across_sessions(
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_of_a_go_gate_get_answers_in_order_and_pushes() {
+async fn clients_of_a_go_gate_get_responses_in_order_and_pushes() {
     let rig = Rig::new();
     let node = rig.node("node", &["Room"]).await;
     let go = Go::start(&rig, "go", &[]).await;
@@ -92,15 +92,15 @@ async fn clients_of_a_go_gate_get_answers_in_order_and_pushes() {
     for id in 1..=1_000 {
         go.handle_request(&node, request(&go, 5, id, "Room.echo")).await.unwrap();
     }
-    let answered = || {
+    let responded = || {
         go.received(|message| if let Received::Response(response) = message { Some(response) } else { None })
     };
-    until(|| (answered().len() == 1_000).then_some(())).await;
-    for (id, response) in (1_u64..).zip(answered()) {
+    until(|| (responded().len() == 1_000).then_some(())).await;
+    for (id, response) in (1_u64..).zip(responded()) {
         assert_eq!((response.session_id, response.id, &response.data[..]), (5, id, &id.to_be_bytes()[..]));
     }
     go.handle_request(&node, request(&go, 5, 1_001, "Room.refuse")).await.unwrap();
-    let refusal = until(|| answered().into_iter().find(|response| response.id == 1_001)).await;
+    let refusal = until(|| responded().into_iter().find(|response| response.id == 1_001)).await;
     assert_eq!(&refusal.data[..], br#"{"code":418,"message":"no"}"#);
     let link = node.notes.link().await;
     go.handle_request(&node, request(&go, 6, 1, "Room.echo")).await.unwrap();
@@ -202,8 +202,8 @@ async fn calls_of_different_nodes_and_of_a_restarted_node_have_different_ids() {
     let go = Go::start(&rig, "go", &["Chat"]).await;
     go.register(&two).await.unwrap();
     for node in [&one, &two] {
-        let answer = node.peer_with("Chat").await.call(call(0, "Chat.echo")).unwrap().await.unwrap();
-        assert_eq!(body(&answer), b"hi");
+        let response = node.peer_with("Chat").await.call(call(0, "Chat.echo")).unwrap().await.unwrap();
+        assert_eq!(body(&response), b"hi");
     }
     drop(one);
     sleep(Duration::from_secs(1)).await;
@@ -376,8 +376,8 @@ async fn a_restarted_master_takes_over_its_go_nodes() {
     master.cluster.abort();
     drop(master);
     sleep(Duration::from_secs(20)).await;
-    let answer = peer.call(call(5, "Chat.echo")).unwrap().await.unwrap();
-    assert_eq!(body(&answer), b"hi");
+    let response = peer.call(call(5, "Chat.echo")).unwrap().await.unwrap();
+    assert_eq!(body(&response), b"hi");
     let master = rig.start(&config, &["Room"]).await;
     assert_eq!(master.peer_with("Chat").await.node_id(), peer.node_id());
     // This still holds after the first process's lease would have expired.

@@ -41,11 +41,11 @@ fn panics_and_fatal_errors_are_json_objects() {
 
 fn a_panic_is_an_object_with_its_message_and_place(addr: &str, lines: &mut Lines<BufReader<ChildStderr>>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let answer = runtime.block_on(async {
+    let response = runtime.block_on(async {
         let client = Client::connect(&format!("ws://{addr}")).await.unwrap();
         client.request_raw("Fault.assert", "four").await
     });
-    assert!(matches!(answer, Err(RequestError::Server(error)) if error.code == 500));
+    assert!(matches!(response, Err(RequestError::Server(error)) if error.code == 500));
     let panic = find(lines, |line| line["target"] == "panic");
     assert_eq!(panic["message"], "a body\\nof 4 bytes");
     assert!(panic["fields"]["location"].as_str().unwrap().starts_with(file!()), "{panic}");

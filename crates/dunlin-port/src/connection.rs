@@ -35,7 +35,7 @@ pub struct ClientCertificate(pub CertificateDer<'static>);
 #[derive(Clone)]
 pub(crate) struct Connections<A> {
     pub(crate) name: &'static str,
-    pub(crate) answer: A,
+    pub(crate) respond: A,
     /// The shards that serve connections, or `None` to use the accepting runtime.
     pub(crate) shards: Option<Shards>,
     pub(crate) tls: Option<Arc<ServerTls>>,
@@ -82,12 +82,12 @@ where
         certificate: Option<ClientCertificate>,
     ) {
         let has_request = AtomicBool::new(false);
-        let answer = |mut request: Request<Incoming>| {
+        let respond = |mut request: Request<Incoming>| {
             has_request.store(true, Ordering::Relaxed);
             if let Some(certificate) = &certificate {
                 request.extensions_mut().insert(certificate.clone());
             }
-            (self.answer)(request).map(Ok::<_, Infallible>)
+            (self.respond)(request).map(Ok::<_, Infallible>)
         };
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -95,7 +95,7 @@ where
             .writev(false)
             // This timeout includes the wait for a request's first byte.
             .header_read_timeout(self.idle_timeout)
-            .serve_connection(TokioIo::new(stream), service_fn(answer));
+            .serve_connection(TokioIo::new(stream), service_fn(respond));
         let mut connection = std::pin::pin!(connection);
         let is_silent = async {
             sleep(HEAD_TIMEOUT).await;

@@ -102,9 +102,9 @@ impl BoundPort {
     pub fn serve(self, connections_max: usize, router: Router) -> Port {
         self.serve_with(connections_max, move |request| {
             // A router is always ready.
-            let answering = router.clone().call(request);
+            let responding = router.clone().call(request);
             async {
-                let Ok(response) = answering.await;
+                let Ok(response) = responding.await;
                 response
             }
         })
@@ -116,11 +116,11 @@ impl BoundPort {
     pub fn serve_with<F: Future<Output = Response<Body>> + Send + 'static>(
         self,
         connections_max: usize,
-        answer: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
+        respond: impl Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
     ) -> Port {
         let Self { mut listener, tls, idle_timeout, shards, port } = self;
         let connections =
-            Connections { name: port.name, answer, shards, tls, idle_timeout, stop: port.stop.clone() };
+            Connections { name: port.name, respond, shards, tls, idle_timeout, stop: port.stop.clone() };
         let stop = port.stop.clone();
         let tasks = port.tasks.clone();
         port.spawn(async move {

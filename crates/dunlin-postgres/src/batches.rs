@@ -32,7 +32,7 @@ struct Append {
     item: Item,
     /// How many times its channel was found locked.
     retries: Arc<AtomicU32>,
-    answer: oneshot::Sender<Result<Appended, Failure>>,
+    responder: oneshot::Sender<Result<Appended, Failure>>,
 }
 
 #[derive(Clone)]
@@ -59,10 +59,10 @@ impl Batches {
     /// Appends an item, subject to the call timeout. Once the future is dropped, the item is no longer sent.
     pub(crate) async fn append(&self, channel: &str, item: &Item) -> Result<Appended, StoreError> {
         let [.., hash] = BuildHasherDefault::<DefaultHasher>::default().hash_one(channel).to_be_bytes();
-        let (answer, result) = oneshot::channel();
+        let (responder, result) = oneshot::channel();
         let retries = Arc::<AtomicU32>::default();
         let append =
-            Append { channel: channel.to_owned(), item: item.clone(), retries: retries.clone(), answer };
+            Append { channel: channel.to_owned(), item: item.clone(), retries: retries.clone(), responder };
         let appending = async {
             self.0[usize::from(hash) % LANES].send(append).await.map_err(|_| Failure::Ended)?;
             result.await.map_err(|_| Failure::Ended)?
@@ -122,7 +122,7 @@ impl Lane {
         let mut parts = vec![batch];
         let mut locked = Vec::new();
         while let Some(mut part) = parts.pop() {
-            part.retain(|append| !append.answer.is_closed());
+            part.retain(|append| !append.responder.is_closed());
             if part.is_empty() {
                 continue;
             }
@@ -140,7 +140,7 @@ impl Lane {
             for (append, result) in part.into_iter().zip(results) {
                 match result.transpose() {
                     // The caller may have gone.
-                    Some(result) => drop(append.answer.send(result)),
+                    Some(result) => drop(append.responder.send(result)),
                     None => locked.push(append),
                 }
             }

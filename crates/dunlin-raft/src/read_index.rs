@@ -120,7 +120,7 @@ impl Raft {
         // A leader that was removed may have left one voter behind, and has to ask it.
         let decides_alone = self.configuration.has_one_voter() && self.configuration.is_voter(self.id());
         if decides_alone || self.config.read_mode == ReadMode::Lease {
-            self.answer_read(request, index);
+            self.respond_to_read(request, index);
             return;
         }
         self.reads.add(request, index);
@@ -151,18 +151,18 @@ impl Raft {
         // Confirming a read also confirms all those before it.
         let count = reads.unconfirmed.partition_point(|read| read.number <= confirmed);
         for read in self.reads.unconfirmed.drain(..count).collect::<Vec<_>>() {
-            self.answer_read(read.request, read.index);
+            self.respond_to_read(read.request, read.index);
         }
     }
 
-    fn answer_read(&mut self, Request { from, context }: Request, index: LogIndex) {
+    fn respond_to_read(&mut self, Request { from, context }: Request, index: LogIndex) {
         if from == MemberId::NONE || from == self.id() {
             self.outbox.read_states.push(ReadState { index, context });
             return;
         }
         let entries = vec![Entry { data: context, ..Entry::default() }];
-        let answer = self.message(MessageType::ReadIndexResp, from);
-        self.send(Message { index, entries, ..answer });
+        let response = self.message(MessageType::ReadIndexResp, from);
+        self.send(Message { index, entries, ..response });
     }
 
     pub(crate) fn handle_read_response(&mut self, message: Message) {

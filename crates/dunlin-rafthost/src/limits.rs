@@ -7,7 +7,7 @@ use std::time::Duration;
 pub const CLIENTS_MAX: usize = 16_384;
 
 /// Largest response that a state machine caches for a client, in bytes. Larger responses can't be replayed.
-pub const REMEMBERED_ANSWER_LEN_MAX: usize = 16 * 1024;
+pub const REMEMBERED_RESPONSE_LEN_MAX: usize = 16 * 1024;
 
 /// Maximum number of unapplied proposals per member.
 pub const PROPOSALS_MAX: usize = 16_384;
@@ -163,7 +163,7 @@ pub(crate) const BEHIND_TICKS: u64 = 20;
 pub(crate) const LEADER_SILENCE_TICKS: u32 = 40;
 
 /// How long a voter with an empty directory waits for the remaining voters after a quorum has responded.
-pub const VOTERS_ANSWER_TIME: Duration = Duration::from_secs(3);
+pub const VOTERS_RESPONSE_TIME: Duration = Duration::from_secs(3);
 
 /// The timeout for each request from a voter with an empty directory to another voter.
 pub const VOTER_ASK_TIMEOUT: Duration = Duration::from_secs(1);

@@ -28,7 +28,7 @@ pub use self::admit::{Admission, ConfigurationError, Ignored, LocalView, Refusal
 pub use self::channel::{Channel, StreamKind};
 pub(crate) use self::group::{Announced, GROUP, GROUP_MISMATCH_BODY, OtherGroup, check_group};
 pub(crate) use self::peer::{Attached, Batch, Outcome, Peer, PeerConfig, Report, Reports};
-pub use self::probe::{ProbeAnswer, ProbeAnswerError, ProbeHealth, ProbeStatus};
+pub use self::probe::{ProbeHealth, ProbeResponse, ProbeResponseError, ProbeStatus};
 pub(crate) use self::probe::{Probed, Prober};
 pub(crate) use self::queue::{MessageQueue, QueueLimits};
 pub(crate) use self::stats::ServerStats;

@@ -43,8 +43,8 @@ mod transport;
 
 pub use crate::core::{
     Admission, Channel, ChannelState, ClusterId, ConfigurationError, FollowerStats, GroupId, IdError,
-    Ignored, LatencyStats, LeaderStats, LocalView, MemberId, PeerUrls, ProbeAnswer, ProbeAnswerError,
-    ProbeHealth, ProbeStatus, Refusal, ServerRole, ServerStatsReport, ServerVersion, StreamKind,
+    Ignored, LatencyStats, LeaderStats, LocalView, MemberId, PeerUrls, ProbeHealth, ProbeResponse,
+    ProbeResponseError, ProbeStatus, Refusal, ServerRole, ServerStatsReport, ServerVersion, StreamKind,
     UnknownPeers, UnsupportedStream, UrlError, VersionError, admit,
 };
 pub use builder::{Builder, StartError};
@@ -58,7 +58,7 @@ pub use dunlin_raftpb as raftpb;
 pub use limits::RaftLimits;
 pub use net::describe::{DescribeError, MemberClient};
 pub use net::metrics::PeerTraffic;
-pub use net::server::AnswerBody;
+pub use net::server::ResponseBody;
 pub use net::snapshot::{Snapshot, file_name as snapshot_file_name, free_space};
 pub use net::tls::PeerTls;
 pub use node::Critical;

@@ -117,7 +117,7 @@ pub const PROBE_LOOK_INTERVAL_HEALTHY: Duration = Duration::from_secs(30);
 pub const CLOCK_DRIFT_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum length of a probe response in bytes. etcd's is about sixty.
-pub const PROBE_ANSWER_LEN_MAX: usize = 1024;
+pub const PROBE_RESPONSE_LEN_MAX: usize = 1024;
 
 /// The number of recent requests over which a rate is measured, as in etcd.
 pub const RATE_REQUESTS_MAX: usize = 200;

@@ -18,7 +18,7 @@ use crate::limits::STOP_TIMEOUT;
 use crate::net::describe::MemberClient;
 use crate::net::link::Link;
 use crate::net::metrics::PeerTraffic;
-use crate::net::server::{AnswerBody, respond};
+use crate::net::server::{ResponseBody, respond};
 use crate::net::snapshot::{self, Snapshot};
 use crate::net::tls::Identity;
 use crate::node::{Critical, Node, Progress};
@@ -60,7 +60,7 @@ impl Transport {
     /// # Cancel safety
     ///
     /// Dropping the future leaves the request without a response.
-    pub async fn answer(&self, request: Request<Incoming>) -> Response<AnswerBody> {
+    pub async fn respond(&self, request: Request<Incoming>) -> Response<ResponseBody> {
         respond(self.node.clone(), Identity::Trusted, request).await
     }
 
@@ -220,12 +220,12 @@ impl Transport {
     /// Returns the time of each peer's latest successful probe, omitting peers that have never responded.
     /// Peers are probed every few seconds.
     #[must_use]
-    pub fn last_probe_answers(&self) -> Vec<(MemberId, Instant)> {
+    pub fn last_probe_responses(&self) -> Vec<(MemberId, Instant)> {
         self.node
             .directory
             .read()
             .peers()
-            .filter_map(|link| Some((link.id, link.probe_answered_at()?)))
+            .filter_map(|link| Some((link.id, link.probe_response_at()?)))
             .collect()
     }
 
@@ -237,7 +237,7 @@ impl Transport {
         let directory = self.node.directory.read();
         let contacts = directory.peers().filter_map(|link| {
             let active_since = link.peer.lock().status().active_since();
-            Some((link.id, link.probe_answered_at().max(active_since)?))
+            Some((link.id, link.probe_response_at().max(active_since)?))
         });
         contacts.collect()
     }
@@ -401,7 +401,7 @@ mod tests {
         assert!(transport.last_contacts().is_empty());
         transport.node.peer(id).unwrap().record_reader_status(StreamKind::Message, Ok(()));
         assert_eq!(transport.last_contacts(), [(id, transport.active_since(id).unwrap())]);
-        assert!(transport.last_probe_answers().is_empty());
+        assert!(transport.last_probe_responses().is_empty());
         transport.stop().await;
     }
 }

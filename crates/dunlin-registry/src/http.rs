@@ -36,7 +36,7 @@ use crate::registry::{Consistency, RegistryExt as _};
 use crate::store::{Member, StoreError};
 use dunlin_rafthost::driver::ChangeError;
 
-type Answer = Response<Full<Bytes>>;
+type HttpResponse = Response<Full<Bytes>>;
 
 /// Serves the routes until `shutdown` completes, then aborts in-flight requests.
 ///
@@ -59,7 +59,7 @@ async fn serve_connection(registry: LocalRegistry, stream: TcpStream) {
     stream.set_nodelay(true).ok();
     let service = hyper::service::service_fn(move |request| {
         let registry = registry.clone();
-        async move { Ok::<_, Infallible>(answer(&registry, request).await) }
+        async move { Ok::<_, Infallible>(handle(&registry, request).await) }
     });
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
@@ -71,7 +71,7 @@ async fn serve_connection(registry: LocalRegistry, stream: TcpStream) {
     }
 }
 
-async fn answer(registry: &LocalRegistry, request: Request<Incoming>) -> Answer {
+async fn handle(registry: &LocalRegistry, request: Request<Incoming>) -> HttpResponse {
     let (head, body) = request.into_parts();
     let name = head.uri.path().strip_prefix('/').unwrap_or_default().to_owned();
     match head.method {
@@ -80,16 +80,16 @@ async fn answer(registry: &LocalRegistry, request: Request<Incoming>) -> Answer 
         Method::POST => add(registry, &name, body).await,
         Method::DELETE => remove(registry, &name).await,
         _ => {
-            let mut answer = respond(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed");
+            let mut response = respond(StatusCode::METHOD_NOT_ALLOWED, "Method not allowed");
             for method in ["PUT", "GET", "POST", "DELETE"] {
-                answer.headers_mut().append(ALLOW, HeaderValue::from_static(method));
+                response.headers_mut().append(ALLOW, HeaderValue::from_static(method));
             }
-            answer
+            response
         }
     }
 }
 
-async fn put(registry: &LocalRegistry, name: &str, body: Incoming) -> Answer {
+async fn put(registry: &LocalRegistry, name: &str, body: Incoming) -> HttpResponse {
     let value = match read(body).await {
         Ok(value) => value,
         Err(refusal) => return refusal,
@@ -97,7 +97,7 @@ async fn put(registry: &LocalRegistry, name: &str, body: Incoming) -> Answer {
     done(registry.put(key(name), value, 0).await)
 }
 
-async fn get(registry: &LocalRegistry, name: &str, query: Option<&str>) -> Answer {
+async fn get(registry: &LocalRegistry, name: &str, query: Option<&str>) -> HttpResponse {
     let is_stale = query.is_some_and(|query| query.split('&').any(|part| part == "stale"));
     let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
     match registry.get(key(name), consistency).await {
@@ -107,7 +107,7 @@ async fn get(registry: &LocalRegistry, name: &str, query: Option<&str>) -> Answe
     }
 }
 
-async fn add(registry: &LocalRegistry, name: &str, body: Incoming) -> Answer {
+async fn add(registry: &LocalRegistry, name: &str, body: Incoming) -> HttpResponse {
     let Some(id) = id(name) else { return respond(StatusCode::BAD_REQUEST, "invalid member ID in the path") };
     let url = match read(body).await {
         Ok(url) => url,
@@ -121,7 +121,7 @@ async fn add(registry: &LocalRegistry, name: &str, body: Incoming) -> Answer {
     done(registry.add_member(&member).await)
 }
 
-async fn remove(registry: &LocalRegistry, name: &str) -> Answer {
+async fn remove(registry: &LocalRegistry, name: &str) -> HttpResponse {
     match id(name) {
         Some(id) => done(registry.remove_member(id).await),
         None => respond(StatusCode::BAD_REQUEST, "invalid member ID in the path"),
@@ -143,7 +143,7 @@ fn id(name: &str) -> Option<u64> {
     }
 }
 
-async fn read(body: Incoming) -> Result<Bytes, Answer> {
+async fn read(body: Incoming) -> Result<Bytes, HttpResponse> {
     let reading = Limited::new(body, VALUE_LEN_MAX).collect();
     match tokio::time::timeout(HTTP_TIMEOUT, reading).await {
         Ok(Ok(collected)) => Ok(collected.to_bytes()),
@@ -155,18 +155,18 @@ async fn read(body: Incoming) -> Result<Bytes, Answer> {
     }
 }
 
-fn done<T>(result: Result<T, RegistryError>) -> Answer {
+fn done<T>(result: Result<T, RegistryError>) -> HttpResponse {
     match result {
         Ok(_) => {
-            let mut answer = Response::new(Full::default());
-            *answer.status_mut() = StatusCode::NO_CONTENT;
-            answer
+            let mut response = Response::new(Full::default());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            response
         }
         Err(error) => refuse(&error),
     }
 }
 
-fn refuse(error: &RegistryError) -> Answer {
+fn refuse(error: &RegistryError) -> HttpResponse {
     let status = match error {
         RegistryError::NoLeader | RegistryError::Overloaded | RegistryError::Stopped => {
             StatusCode::SERVICE_UNAVAILABLE
@@ -190,9 +190,9 @@ fn refuse(error: &RegistryError) -> Answer {
     respond(status, &chain(error))
 }
 
-fn respond(status: StatusCode, text: &str) -> Answer {
-    let mut answer = Response::new(Full::from(format!("{text}\n")));
-    *answer.status_mut() = status;
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
-    answer
+fn respond(status: StatusCode, text: &str) -> HttpResponse {
+    let mut response = Response::new(Full::from(format!("{text}\n")));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
 }

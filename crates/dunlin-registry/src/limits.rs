@@ -2,7 +2,7 @@
 
 // These limits of the Raft host apply to the registry's requests and settings too.
 pub use dunlin_rafthost::limits::{
-    CLIENTS_MAX, COMMAND_LEN_MAX, HAND_OVER_TIMEOUT, INBOX_MAX, PROPOSALS_MAX, REMEMBERED_ANSWER_LEN_MAX,
+    CLIENTS_MAX, COMMAND_LEN_MAX, HAND_OVER_TIMEOUT, INBOX_MAX, PROPOSALS_MAX, REMEMBERED_RESPONSE_LEN_MAX,
     REQUEST_TIMEOUT, SNAPSHOT_LOG_LEN_MIN, TIMEOUT_MAX,
 };
 

@@ -315,7 +315,7 @@ pub trait RegistryExt: Registry {
     fn txn(&self, txn: Txn) -> impl Future<Output = Result<TxnAnswer, RegistryError>> + Send {
         async move {
             match self.execute(Operation::Txn(txn)).await?.answer {
-                Some(Answer::Txn(answer)) => Ok(answer),
+                Some(Answer::Txn(response)) => Ok(response),
                 _ => Ok(TxnAnswer::default()),
             }
         }
@@ -395,8 +395,8 @@ pub trait RegistryExt: Registry {
     ) -> impl Future<Output = Result<Option<KeyValue>, RegistryError>> + Send {
         let range = KeyRange::key(key);
         async move {
-            let (answer, _) = self.range(range, 1, consistency).await?;
-            Ok(answer.entries.into_iter().next())
+            let (response, _) = self.range(range, 1, consistency).await?;
+            Ok(response.entries.into_iter().next())
         }
     }
 }

@@ -277,7 +277,7 @@ impl Registry for RelayedRegistry {
     fn execute(&self, operation: Operation) -> BoxFuture<'_, Result<Answered, RegistryError>> {
         Box::pin(async move {
             match self.relay() {
-                Some(relay) => self.through(&relay, Request::execute(operation)).await?.into_answered(),
+                Some(relay) => self.through(&relay, Request::execute(operation)).await?.into_executed(),
                 None => self.directly(self.direct.execute(operation)).await,
             }
         })

@@ -126,7 +126,7 @@ impl Store {
         debug_assert!(self.keys.len() <= self.len_max, "the store is limited");
 
         // Remember the outcome, so that a retry of this command returns it instead of running again.
-        let outcome = outcome.map(|answer| Answered { revision, answer });
+        let outcome = outcome.map(|response| Answered { revision, answer: response });
         self.clients.remember((command.client, command.sequence), index, || Remembered::of(&outcome));
         self.history.trim(self.revision);
         outcome
@@ -144,7 +144,7 @@ impl Store {
     fn operate(&mut self, index: u64, operation: &Operation) -> Result<Option<Answer>, StoreError> {
         operation.check()?;
 
-        let answer = match operation {
+        let response = match operation {
             Operation::Put(put) => {
                 self.check_put(put, 0)?;
                 let revision = self.revision + 1;
@@ -168,7 +168,7 @@ impl Store {
                 Answer::Lease(*lease)
             }
         };
-        Ok(Some(answer))
+        Ok(Some(response))
     }
 
     /// Checks a put's lease and that it fits, given that preceding puts in the transaction need `more` bytes.

@@ -126,7 +126,7 @@ pub(crate) struct StoreSource<S> {
     /// Whether the store is known to share the watch's history.
     is_continued: bool,
     /// The revision returned with the last result.
-    answered: u64,
+    responses: u64,
     /// When an idle watch next advances.
     progress_at: Instant,
 }
@@ -145,7 +145,7 @@ impl<S: WatchedStore> StoreSource<S> {
             next,
             is_current: false,
             is_continued: next <= now + 1,
-            answered: next,
+            responses: next,
             progress_at: Instant::now() + WATCH_PROGRESS,
         };
         Watch::new(Box::new(source), next)
@@ -210,8 +210,8 @@ impl<S: WatchedStore> WatchSource for StoreSource<S> {
                     self.next = self.next.max(marked + 1);
                     self.progress_at = Instant::now() + WATCH_PROGRESS;
                 }
-                if !events.is_empty() || (has_advanced && self.next > self.answered) {
-                    self.answered = self.next;
+                if !events.is_empty() || (has_advanced && self.next > self.responses) {
+                    self.responses = self.next;
                     return Ok((events, self.next));
                 }
 

@@ -24,7 +24,7 @@ use dunlin_files::chain;
 use dunlin_rafthost::clients::{Clients, Seen};
 use dunlin_rafthost::entry::{ApplyError, ReadEntry};
 use dunlin_rafthost::image::ImageError;
-use dunlin_rafthost::limits::REMEMBERED_ANSWER_LEN_MAX;
+use dunlin_rafthost::limits::REMEMBERED_RESPONSE_LEN_MAX;
 use dunlin_rafthost::machine::{Decoded, Export, Image as _, Machine};
 use dunlin_rafthost::node::NewGroup;
 use dunlin_rafthost::roster::Roster;
@@ -69,7 +69,8 @@ struct OutputEncoder {
 impl OutputEncoder {
     /// Returns `None` if the output is too large, or can't be encoded.
     fn encode(&mut self, output: &impl Serialize) -> Option<Bytes> {
-        codec::encode_into(output, Format::MarkedPlain, REMEMBERED_ANSWER_LEN_MAX, &mut self.buffer).ok()?;
+        codec::encode_into(output, Format::MarkedPlain, REMEMBERED_RESPONSE_LEN_MAX, &mut self.buffer)
+            .ok()?;
         if self.last != self.buffer {
             self.last = Bytes::copy_from_slice(&self.buffer);
         }

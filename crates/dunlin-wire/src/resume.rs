@@ -7,7 +7,7 @@
 //! - [`AckDecoder`], [`encode_ack`]: packet type 6, which lets the peer discard the acknowledged packets.
 //! - [`SentPackets`]: the replay buffer. [`ReceivedPackets`]: the count of received packets, and when to
 //!   acknowledge them.
-//! - [`ResumeRequest`], [`ResumeAnswer`]: the fields of the handshake.
+//! - [`ResumeRequest`], [`ResumeResponse`]: the fields of the handshake.
 //!
 //! Invariants: a packet is resent until the peer has received it, and never after that; memory is bounded by
 //! the caller's limit.
@@ -21,7 +21,7 @@ mod tests;
 
 pub use ack::{AckDecoder, AckError, encode_ack};
 pub use fields::{
-    ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest, Returned, client_of, missed_kick, put_client,
+    ResumeOutcome, ResumeReason, ResumeRequest, ResumeResponse, Returned, client_of, missed_kick, put_client,
 };
 pub use received::ReceivedPackets;
 pub use sent::{Kept, Replay, ReplayError, SentPackets, SentState};

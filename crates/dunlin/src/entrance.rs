@@ -42,7 +42,7 @@ pub trait Entrance: Send {
     fn handle_message(&mut self, _message: &[u8], _effects: &mut Effects<'_>) {}
 
     /// Handles the result of an [`Action::Call`]. Results and pushes arrive in order.
-    fn handle_answer(&mut self, id: u64, answer: Result<&[u8], Error>, effects: &mut Effects<'_>);
+    fn handle_response(&mut self, id: u64, response: Result<&[u8], Error>, effects: &mut Effects<'_>);
 
     /// Handles a push to the session. Pushes and responses are buffered while the socket is full.
     fn handle_push(&mut self, _push: Push<'_>, _effects: &mut Effects<'_>) {}

@@ -65,8 +65,9 @@ fn come_and_go(addr: SocketAddr) {
     dunlin_wire::encode_packet(dunlin_wire::PacketKind::Data, &message, &mut packets).unwrap();
     stream.write_all(&packets).unwrap();
     // The first heartbeat, then the response: its header, flag and ID, followed by the payload.
-    let answers_len = dunlin_wire::HEARTBEAT_PACKET.len() + dunlin_wire::PACKET_HEADER_LEN + 2 + PAYLOAD_LEN;
-    stream.read_exact(&mut buffer[..answers_len]).unwrap();
+    let responses_len =
+        dunlin_wire::HEARTBEAT_PACKET.len() + dunlin_wire::PACKET_HEADER_LEN + 2 + PAYLOAD_LEN;
+    stream.read_exact(&mut buffer[..responses_len]).unwrap();
 }
 
 #[expect(

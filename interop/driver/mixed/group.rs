@@ -243,8 +243,8 @@ impl Group {
     ///
     /// When the timeout expires.
     pub(crate) fn get(&self, id: u64, key: &str) -> Result<Option<String>> {
-        let is_answer = |response: &Response| response.status == 200 || response.status == 404;
-        let response = self.request_until(id, Request::get(&format!("/{key}")), is_answer)?;
+        let is_response = |response: &Response| response.status == 200 || response.status == 404;
+        let response = self.request_until(id, Request::get(&format!("/{key}")), is_response)?;
         Ok((response.status == 200).then(|| response.text()))
     }
 

@@ -185,8 +185,8 @@ impl Cluster {
             if let Ok(mut client) = self.client(gate) {
                 let id = client.request(route, "there?")?;
                 match client.response(id, RESPONSE_TIME) {
-                    Some(answer) if matches(&answer) => return Ok((client, begin.elapsed())),
-                    Some(answer) => last = answer,
+                    Some(response) if matches(&response) => return Ok((client, begin.elapsed())),
+                    Some(response) => last = response,
                     None => {}
                 }
             }
@@ -201,7 +201,7 @@ impl Cluster {
     ///
     /// When the timeout expires.
     pub(crate) fn wait_echo(&self, gate: Side, route: &str) -> Result<(Client, Duration)> {
-        self.wait_response(gate, route, |answer| answer == "there?")
+        self.wait_response(gate, route, |response| response == "there?")
     }
 
     /// Waits until `count` new clients of the Go gate in a row get a response: none of them is assigned to a
@@ -242,9 +242,9 @@ impl Cluster {
                 requests.push(client.request(route, &format!("{index}/{n}"))?);
             }
             for (index, (client, id)) in clients.iter_mut().zip(requests).enumerate() {
-                let answer =
+                let response =
                     client.response(id, TIME).with_context(|| format!("no response to {index}/{n}"))?;
-                ensure!(answer == format!("{index}/{n}"), "the response to {index}/{n} is {answer}");
+                ensure!(response == format!("{index}/{n}"), "the response to {index}/{n} is {response}");
             }
         }
         Ok(begin.elapsed())

@@ -47,7 +47,7 @@ fn forwards(cluster: &mut Cluster) -> Result<Evidence> {
 
 fn dies(cluster: &mut Cluster) -> Result<Evidence> {
     cluster.backend.kill();
-    cluster.wait_response(Side::Dunlin, "Game.Echo", |answer| answer.starts_with(NOT_FOUND))?;
+    cluster.wait_response(Side::Dunlin, "Game.Echo", |response| response.starts_with(NOT_FOUND))?;
     cluster.other_backend.start(true)?;
     let (_, after) = cluster.wait_echo(Side::Go, "Game.Echo")?;
     cluster.wait_all_served(CLIENTS, "Game.Echo")?;

@@ -108,8 +108,8 @@ fn error_after(
     client.push(TIME).context("no push of the backend")?;
     let begin = Instant::now();
     end(cluster)?;
-    let answer = client.response(id, TIME).context("no response to the waiting request")?;
-    ensure!(answer.starts_with(UNAVAILABLE), "the response to the waiting request is {answer}");
+    let response = client.response(id, TIME).context("no response to the waiting request")?;
+    ensure!(response.starts_with(UNAVAILABLE), "the response to the waiting request is {response}");
     Ok((client, begin.elapsed()))
 }
 
@@ -117,8 +117,8 @@ fn freezes(cluster: &mut Cluster) -> Result<Evidence> {
     let (mut client, lost) = error_after(cluster, |cluster| cluster.backend.signal(Signal::STOP))?;
     ensure!(lost < FREEZE_TIME, "the error of a request to a paused node takes {lost:?}");
     let id = client.request("Game.Echo", "?")?;
-    let answer = client.response(id, AVOID_TIME).context("requests are still sent to the paused node")?;
-    ensure!(answer.starts_with(UNAVAILABLE), "with a paused backend the response is {answer}");
+    let response = client.response(id, AVOID_TIME).context("requests are still sent to the paused node")?;
+    ensure!(response.starts_with(UNAVAILABLE), "with a paused backend the response is {response}");
     cluster.backend.signal(Signal::CONT)?;
     let (_, back) = cluster.wait_echo(Side::Dunlin, "Game.Echo")?;
     let detail = format!(
@@ -137,7 +137,7 @@ fn dies(cluster: &mut Cluster) -> Result<Evidence> {
     let mut detail = format!("the waiting request fails after {lost:?}");
     if cluster.master == Side::Dunlin {
         let (_, gone) =
-            cluster.wait_response(Side::Dunlin, "Game.Echo", |answer| answer.starts_with(NOT_FOUND))?;
+            cluster.wait_response(Side::Dunlin, "Game.Echo", |response| response.starts_with(NOT_FOUND))?;
         ensure!(client.is_closed(TIME), "the client of the removed node is not disconnected");
         detail.push_str(&format!(", the node is removed after {gone:?}, which disconnects its client"));
         cluster.backend.start(true)?;
@@ -153,8 +153,8 @@ fn dies(cluster: &mut Cluster) -> Result<Evidence> {
 
     if cluster.master != Side::Dunlin {
         let id = client.request("Game.Echo", "again")?;
-        let answer = client.response(id, TIME).context("no response to the client from before")?;
-        ensure!(answer == "again", "the response to the client from before is {answer}");
+        let response = client.response(id, TIME).context("no response to the client from before")?;
+        ensure!(response == "again", "the response to the client from before is {response}");
         detail.push_str(", also to the client of the first one");
     }
 
@@ -173,7 +173,7 @@ fn leaves(cluster: &mut Cluster) -> Result<Evidence> {
     let signals =
         [&mut cluster.backend, &mut cluster.other_backend].map(|backend| backend.signal(Signal::TERM));
     ensure!(signals.iter().any(Result::is_ok), "no backend is running");
-    let is_gone = |answer: &str| answer.starts_with(NOT_FOUND) || answer.starts_with(UNAVAILABLE);
+    let is_gone = |response: &str| response.starts_with(NOT_FOUND) || response.starts_with(UNAVAILABLE);
     let (_, gone) = cluster.wait_response(Side::Dunlin, "Game.Echo", is_gone)?;
     let detail = format!("no request is sent to a stopped backend after {gone:?}");
     Ok(Evidence { count: "1/1".to_owned(), detail })

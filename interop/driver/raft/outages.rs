@@ -84,10 +84,10 @@ pub(crate) fn probing(setup: &Setup) -> Result<Evidence> {
     pair.open()?;
 
     let proxy = &pair.from.proxy;
-    let answers = || proxy.requests("GET /raft/probing").into_iter().filter(|probe| probe.status.is_some());
-    until("both probes have a response", || answers().count() >= PROBES)?;
-    let is_good = |answer: &str| answer.contains(r#"{"OK":true,"Now":""#);
-    let bad = answers().find(|probe| probe.status != Some(200) || !is_good(&probe.response));
+    let responses = || proxy.requests("GET /raft/probing").into_iter().filter(|probe| probe.status.is_some());
+    until("both probes have a response", || responses().count() >= PROBES)?;
+    let is_good = |response: &str| response.contains(r#"{"OK":true,"Now":""#);
+    let bad = responses().find(|probe| probe.status != Some(200) || !is_good(&probe.response));
     ensure!(bad.is_none(), "wrong response to a probe: {bad:?}");
 
     let mut matches = |event: &serde_json::Value| {
@@ -102,7 +102,7 @@ pub(crate) fn probing(setup: &Setup) -> Result<Evidence> {
         ensure!(probed["well"] == true, "dunlin reports a problem with etcd: {}", probed["why"]);
     }
 
-    let probes = answers().count();
+    let probes = responses().count();
     Ok(Evidence { count: "200".into(), detail: format!("{probes} probes with status 200, and no warning") })
 }
 

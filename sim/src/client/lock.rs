@@ -68,12 +68,12 @@ impl Place {
     /// Handles the result of a command.
     pub(super) fn see_done(&mut self, operation: &Operation, outcome: &Outcome) {
         match (operation, outcome) {
-            (Operation::LeaseGrant(_), Ok(answered)) => {
-                if let Some(Answer::Lease(lease)) = answered.answer {
+            (Operation::LeaseGrant(_), Ok(executed)) => {
+                if let Some(Answer::Lease(lease)) = executed.answer {
                     self.lease = lease;
                 }
             }
-            (Operation::Put(_), Ok(answered)) => self.token = answered.revision,
+            (Operation::Put(_), Ok(executed)) => self.token = executed.revision,
             (Operation::LeaseKeepAlive(_), Ok(_)) => {}
             (Operation::LeaseKeepAlive(_), Err(_)) => self.is_lost = true,
             _ => *self = Self::default(),

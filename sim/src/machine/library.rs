@@ -131,7 +131,9 @@ pub(super) fn apply(
     let has_operation = client != 0 || envelope.command.is_some();
     let operation = if has_operation { Some(Operation::Txn(Txn::default())) } else { None };
     let outcome = match outcome {
-        Outcome::Output((written, revision)) => Ok(Answered { revision, answer: Some(answer_of(&written)) }),
+        Outcome::Output((written, revision)) => {
+            Ok(Answered { revision, answer: Some(response_of(&written)) })
+        }
         Outcome::NoOutput => Ok(Answered::default()),
         Outcome::Forgotten => Err(StoreError::ClientForgotten { client }),
         Outcome::Gap(last) => Err(StoreError::SequenceGap { client, sequence, last }),
@@ -139,7 +141,7 @@ pub(super) fn apply(
     Ok(AppliedEntry::Command(Command { client, sequence, operation, request }, outcome))
 }
 
-fn answer_of(written: &Written) -> Answer {
+fn response_of(written: &Written) -> Answer {
     match *written {
         Written::Put { was_there } => Answer::Put(was_there),
         Written::Deleted { was_there } => Answer::Deleted(was_there.into()),

@@ -28,7 +28,7 @@ use crate::plan::Time;
 const ASK_PAUSE: Time = 10;
 
 /// Time for which a voter with an empty directory waits for the remaining voters after a quorum has responded.
-const ANSWER_TIME: Time = 300;
+const RESPONSE_TIME: Time = 300;
 
 /// Configuration of a voter.
 #[derive(Debug, Clone)]
@@ -46,7 +46,7 @@ pub(crate) struct Config {
 #[derive(Debug)]
 pub(super) struct Waiting {
     since: Time,
-    answers: BTreeMap<u64, Report>,
+    responses: BTreeMap<u64, Report>,
     has_asked_to_join: bool,
 }
 
@@ -149,7 +149,7 @@ impl Member {
             return;
         }
         self.waiting =
-            Some(Waiting { since: environment.now, answers: BTreeMap::new(), has_asked_to_join: false });
+            Some(Waiting { since: environment.now, responses: BTreeMap::new(), has_asked_to_join: false });
         environment.schedule(0, Event::AskVoters(self.place, self.life));
     }
 
@@ -209,11 +209,11 @@ impl Member {
     }
 
     /// Handles the responses of some of them.
-    pub(crate) fn handle_answers(&mut self, answers: Vec<(u64, Report)>, environment: &mut Environment) {
+    pub(crate) fn handle_responses(&mut self, responses: Vec<(u64, Report)>, environment: &mut Environment) {
         let Some(waiting) = &mut self.waiting else { return };
-        waiting.answers.extend(answers);
+        waiting.responses.extend(responses);
         if environment.has(Bug::ClaimNotChecked) {
-            for status in waiting.answers.values_mut() {
+            for status in waiting.responses.values_mut() {
                 status.directories.clear();
                 status.received_from.clear();
             }
@@ -222,8 +222,8 @@ impl Member {
         let voters = self.config.members();
         let is_joining = self.config.is_joining;
         let me = Newcomer { id: self.config.id, voters: &voters, is_joining, compares_urls: true };
-        let has_waited = environment.now >= waiting.since + ANSWER_TIME;
-        match decide(me, &waiting.answers, has_waited) {
+        let has_waited = environment.now >= waiting.since + RESPONSE_TIME;
+        match decide(me, &waiting.responses, has_waited) {
             Decision::Bootstrap => self.begin(Origin::NewGroup, None, environment),
             Decision::Join(joined) => self.begin(Origin::Joined, joined.group, environment),
             Decision::Refuse(refusal) => self.refuse(refusal.into(), environment),

@@ -31,7 +31,7 @@ impl Member {
                 let begins = command.operation == Some(Operation::Txn(Txn::default()));
                 let data = running.store.encode(&command);
                 let proposal = Proposal { entry_type: EntryType::Normal, data, is_repeatable: !begins };
-                if environment.has(Bug::AnsweredBeforeCommit)
+                if environment.has(Bug::RespondedBeforeCommit)
                     && leads(&running.driver.status())
                     && let Some(outcome) = running.outcome_of(&proposal)
                 {
@@ -104,7 +104,7 @@ impl Running {
         Reply::Got(self.store.range(range), self.store.revision())
     }
 
-    pub(super) fn answer_read(&mut self, request: RequestId, environment: &mut Environment) {
+    pub(super) fn respond_to_read(&mut self, request: RequestId, environment: &mut Environment) {
         let Some(waiter) = self.waiting.remove(&request) else { return };
         let reply = waiter.range.map_or(Reply::Refused, |range| self.read(&range));
         environment.schedule(0, Event::Client(waiter.client, ClientEvent::Reply(request, reply)));

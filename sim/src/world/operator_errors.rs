@@ -230,14 +230,14 @@ impl World {
         }
 
         let environment = &mut self.environment;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for other in self.members.iter().filter(|other| other.place != place && asked.contains(&other.id)) {
-            let answers_now = environment.connects(id, other.id) && other.paused_until <= environment.now;
-            if answers_now && !environment.happens(environment.plan.drop) {
-                answers.extend(other.status().map(|status| (other.id, status)));
+            let responds_now = environment.connects(id, other.id) && other.paused_until <= environment.now;
+            if responds_now && !environment.happens(environment.plan.drop) {
+                responses.extend(other.status().map(|status| (other.id, status)));
             }
         }
-        self.with(place, |member, environment| member.handle_answers(answers, environment));
+        self.with(place, |member, environment| member.handle_responses(responses, environment));
     }
 }
 

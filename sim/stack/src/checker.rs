@@ -359,7 +359,7 @@ impl Checker {
                     Call { user, room: *room, at: now, is_by_member, known, effect: None, is_pending: true };
                 self.calls.insert(*call, made);
             }
-            Seen::Answered { call, answer } => self.handle_answer(*call, answer.as_ref())?,
+            Seen::Responded { call, response } => self.handle_response(*call, response.as_ref())?,
             Seen::Mailed { mail, sessions } if is_deployment && self.has_logins => {
                 ensure!(*sessions == 1, "the push {mail} to the user has reached {sessions} sessions");
                 self.mails_sent.insert(*mail, user);
@@ -515,7 +515,7 @@ impl Checker {
         Ok(())
     }
 
-    fn handle_answer(&mut self, id: u64, answer: Result<&Receipt, &String>) -> Result<(), String> {
+    fn handle_response(&mut self, id: u64, response: Result<&Receipt, &String>) -> Result<(), String> {
         let call = self.calls.get_mut(&id).ok_or_else(|| format!("call {id} was never made"))?;
         call.is_pending = false;
         let user = call.user;
@@ -524,7 +524,7 @@ impl Checker {
         let is_by_member = call.is_by_member;
         let is_after_faults = call.at >= self.recovery_at;
 
-        let Receipt { snapshot, uid: caller } = match answer {
+        let Receipt { snapshot, uid: caller } = match response {
             Ok(receipt) => receipt,
             Err(error) => {
                 let must_succeed = self.is_seamless(room) && is_by_member;
@@ -542,7 +542,7 @@ impl Checker {
             ensure!(has_seat || !self.has_logins, "is a member of {room:?} without a seat");
         }
 
-        self.rooms.entry(room).or_default().handle_answer(room, self.scenario, known, snapshot)?;
+        self.rooms.entry(room).or_default().handle_response(room, self.scenario, known, snapshot)?;
         let view = self.view(user, room)?;
         if is_after_faults && is_by_member {
             view.has_recovered |= snapshot.rounds > *view.rounds_after_faults.get_or_insert(snapshot.rounds);

@@ -99,7 +99,7 @@ fn session(client: &Client) -> Option<u64> {
 
 /// Returns whether the call has succeeded.
 async fn call(client: &Client, route: &str, payload: &(impl Serialize + Sync)) -> bool {
-    let answer = client.request::<_, IgnoredAny>(route, payload).await.map(drop);
-    trace::note(format!("kiosk: {route} {}: {answer:?}", json!(payload)));
-    answer.is_ok()
+    let response = client.request::<_, IgnoredAny>(route, payload).await.map(drop);
+    trace::note(format!("kiosk: {route} {}: {response:?}", json!(payload)));
+    response.is_ok()
 }

@@ -152,10 +152,10 @@ fn run_seeds(program: &Path, arguments: &Arguments) -> bool {
     }
 
     let errors = errors.into_inner();
-    let Totals { answers, pushes, resumes, notices, saves, values, items, resets, .. } = totals;
+    let Totals { answers: responses, pushes, resumes, notices, saves, values, items, resets, .. } = totals;
     let Totals { appends, sent_items, logouts, probes, visits, events, .. } = totals;
     println!(
-        "{count} seeds in {:.1} s, {errors} with an error; {answers} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
+        "{count} seeds in {:.1} s, {errors} with an error; {responses} answers, {pushes} pushes, {resumes} resumes, {notices} notices of a \
          loss, {saves} saves, {values} synchronized values, {items} items ({sent_items} of clients), \
          {appends} stored items, {events} events of readers, {resets} resets, {logouts} logouts, {visits} visits and {probes} probes checked",
         begin.elapsed().as_secs_f64()

@@ -283,9 +283,9 @@ pub(crate) enum Seen {
         room: RoomId,
         ends: bool,
     },
-    Answered {
+    Responded {
         call: u64,
-        answer: Result<Receipt, String>,
+        response: Result<Receipt, String>,
     },
     Account(Account),
     /// The response to `Work.mail`: the number of sessions that its push has reached.
@@ -333,7 +333,7 @@ pub(crate) enum InChannel {
     /// A response to either.
     Published {
         line: u64,
-        answer: Result<ChannelPosition, String>,
+        response: Result<ChannelPosition, String>,
     },
     /// The position that the application reads from the channel.
     Newest(ChannelPosition),

@@ -23,7 +23,7 @@ use tokio::time::sleep;
 
 use self::client::{PlainClient, Role};
 use self::dialect::Dialect;
-use self::invariants::{Event, check_answers, check_readable, check_roll_call, check_undisturbed};
+use self::invariants::{Event, check_readable, check_responses, check_roll_call, check_undisturbed};
 use crate::balancer::Balancer;
 use crate::bug::Bug;
 use crate::grid::Violation;
@@ -176,7 +176,7 @@ impl Cast {
     fn check(&self, client: &PlainClient) -> Result<(), String> {
         let events = client.events();
         check_readable(&events)?;
-        check_answers(&events)?;
+        check_responses(&events)?;
         if self.is_spared(client) {
             check_undisturbed(&events)?;
         }

@@ -324,8 +324,11 @@ impl Player {
             let add = Add { key: room.key.to_string(), call, delay, ends };
             report(user, Seen::Called { call, room, ends });
             device.calls.spawn(async move {
-                let answer = client.request(&format!("{}.add", room.kind.service), &add).await;
-                report(user, Seen::Answered { call, answer: answer.map_err(|error| format!("{error:?}")) });
+                let response = client.request(&format!("{}.add", room.kind.service), &add).await;
+                report(
+                    user,
+                    Seen::Responded { call, response: response.map_err(|error| format!("{error:?}")) },
+                );
             });
         }
     }

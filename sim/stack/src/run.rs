@@ -288,8 +288,8 @@ fn apply_faults(world: &mut World<'_>, plan: &Plan) -> Result<(), String> {
 
 fn dump(registry: &MemoryRegistry) -> Vec<KeyValue> {
     let read = registry.range(KeyRange::all(), 0, Consistency::Linearizable).now_or_never();
-    let (answer, _) = read.and_then(Result::ok).expect("a registry in memory answers at once");
-    answer.entries
+    let (response, _) = read.and_then(Result::ok).expect("a registry in memory answers at once");
+    response.entries
 }
 
 fn load(entries: &[KeyValue]) -> MemoryRegistry {

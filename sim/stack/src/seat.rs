@@ -34,16 +34,16 @@ impl Seat {
     ) -> Self {
         let route = format!("{}.join", room.kind.service);
         if !room.kind.is_room {
-            let entered = move |answer: Result<IgnoredAny, _>| {
-                if let Err(error) = answer {
+            let entered = move |response: Result<IgnoredAny, _>| {
+                if let Err(error) = response {
                     failed(&error);
                 }
             };
             return Self::Feed { _stay: client.stay(&route, join, entered) };
         }
 
-        let entered = move |answer: Result<IgnoredAny, &RequestError>| {
-            if let Err(error) = answer {
+        let entered = move |response: Result<IgnoredAny, &RequestError>| {
+            if let Err(error) = response {
                 failed(error);
             }
         };

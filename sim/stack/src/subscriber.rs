@@ -171,11 +171,11 @@ impl Subscriber {
 
         if let Some((banned, 0)) = self.ban {
             calls.spawn(async move {
-                let answer = client.request::<_, usize>("Chat.ban", &tokens::uid(banned)).await;
-                if answer.is_ok() {
+                let response = client.request::<_, usize>("Chat.ban", &tokens::uid(banned)).await;
+                if response.is_ok() {
                     report(banned, InChannel::Banned);
                 }
-                answer.is_ok()
+                response.is_ok()
             });
         } else if phase == Phase::Comparison {
             calls.spawn(async move {
@@ -226,9 +226,9 @@ impl Handles {
 async fn publish(user: usize, client: &Client, route: &str, line: u64, mut is_repeated: bool) {
     report(user, InChannel::Publishing(line));
     for _ in 0..ATTEMPTS {
-        let answer: Result<_, RequestError> = client.request(route, &Line(line)).await;
-        let is_done = answer.is_ok() && !std::mem::take(&mut is_repeated);
-        report(user, InChannel::Published { line, answer: answer.map_err(|error| format!("{error:?}")) });
+        let response: Result<_, RequestError> = client.request(route, &Line(line)).await;
+        let is_done = response.is_ok() && !std::mem::take(&mut is_repeated);
+        report(user, InChannel::Published { line, response: response.map_err(|error| format!("{error:?}")) });
         if is_done {
             return;
         }
@@ -245,9 +245,9 @@ async fn send(user: usize, client: &Client, line: u64) {
     report(user, InChannel::Sending(line));
     let (namespace, key) = CHANNEL.split_once(':').expect("the name of a channel");
     let item = json!({ "key": key, "event": "onLine", "body": line });
-    let answer = client.request(&format!("$channel:{namespace}.send"), &item).await;
-    let answer = answer.map(|At { position }| position).map_err(|error| format!("{error:?}"));
-    report(user, InChannel::Published { line, answer });
+    let response = client.request(&format!("$channel:{namespace}.send"), &item).await;
+    let response = response.map(|At { position }| position).map_err(|error| format!("{error:?}"));
+    report(user, InChannel::Published { line, response });
 }
 
 fn users(members: &Members) -> BTreeSet<usize> {

@@ -242,7 +242,7 @@ async fn another_process_can_probe_the_port_with_its_configuration() {
     tokio::time::timeout(PATIENCE, ready).await.unwrap();
     node.stop().await;
     port.admin.stop().await;
-    assert!(matches!(config.probe(PATIENCE).await, Err(ProbeError::NoAnswer { .. })));
+    assert!(matches!(config.probe(PATIENCE).await, Err(ProbeError::NoResponse { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

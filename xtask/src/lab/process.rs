@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn process_answers_by_lines_and_an_error_shows_the_log_since_its_start() {
+    fn process_responds_by_lines_and_an_error_shows_the_log_since_its_start() {
         let log = std::env::temp_dir().join(format!("xtask-process-{}.log", std::process::id()));
         std::fs::write(&log, "of an earlier process\n").unwrap();
         let script = "read line; echo \"got $line\"; echo broken >&2";

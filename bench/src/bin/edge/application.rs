@@ -24,7 +24,7 @@ pub(super) fn run() -> Result<()> {
             while let Ok((stream, _)) = listener.accept().await {
                 stream.set_nodelay(true).ok();
                 tokio::spawn(
-                    http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(answer)),
+                    http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond)),
                 );
             }
         });
@@ -33,7 +33,7 @@ pub(super) fn run() -> Result<()> {
     })
 }
 
-async fn answer(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn respond(request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
     let (field, before, after): (&[u8], &[u8], &[u8]) = match request.uri().path() {
         "/centrifugo" => (b"\"data\":", b"{\"result\":{", b"}"),
         _ => (b"\"body\":", b"{", b""),

@@ -85,8 +85,8 @@ impl Feed {
         self.state = State::Asking { id, is_stale: false };
     }
 
-    pub(crate) fn awaits(&self, answer: u64) -> bool {
-        matches!(self.state, State::Asking { id, .. } if id == answer)
+    pub(crate) fn awaits(&self, response: u64) -> bool {
+        matches!(self.state, State::Asking { id, .. } if id == response)
     }
 
     /// Records that this page's items were sent to the client.

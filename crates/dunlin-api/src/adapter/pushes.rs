@@ -64,8 +64,8 @@ pub(crate) struct Page {
 }
 
 impl Page {
-    pub(crate) fn read(answer: Result<&[u8]>) -> Result<Self> {
-        serde_json::from_slice(answer?).map_err(|cause| Error::internal("internal error").with_cause(cause))
+    pub(crate) fn read(response: Result<&[u8]>) -> Result<Self> {
+        serde_json::from_slice(response?).map_err(|cause| Error::internal("internal error").with_cause(cause))
     }
 }
 

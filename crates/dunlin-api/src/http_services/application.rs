@@ -125,7 +125,7 @@ impl Application {
         passed.end(match outcome {
             Outcome::Unreachable { .. } => End::Unreachable,
             Outcome::Unavailable { .. } | Outcome::Lost { .. } | Outcome::TimedOut { .. } => End::Failed,
-            _ => End::Answered,
+            _ => End::Responded,
         });
         self.meter.end(&outcome, begin.elapsed());
         self.log(request, &outcome);

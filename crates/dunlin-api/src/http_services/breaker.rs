@@ -44,7 +44,7 @@ impl Pass {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Observation {
     /// A success, as far as this circuit is concerned.
-    Answered,
+    Responded,
     /// A failure of the kind that this circuit counts.
     Failed,
     /// The call was canceled before it succeeded or failed.
@@ -74,7 +74,7 @@ impl Breaker {
     /// a closed circuit count.
     pub(crate) fn record(&mut self, now: Duration, pass: Pass, observation: Observation) {
         match (*self, observation) {
-            (Self::Trial { .. }, Observation::Answered) if pass.is_trial => *self = Self::default(),
+            (Self::Trial { .. }, Observation::Responded) if pass.is_trial => *self = Self::default(),
             (Self::Trial { backoff }, Observation::Failed) if pass.is_trial => {
                 *self = Self::open(now, backoff);
             }
@@ -82,7 +82,7 @@ impl Breaker {
             (Self::Trial { backoff }, Observation::Dropped) if pass.is_trial => {
                 *self = Self::Open { until: now, backoff };
             }
-            (Self::Closed { .. }, Observation::Answered) => *self = Self::default(),
+            (Self::Closed { .. }, Observation::Responded) => *self = Self::default(),
             (Self::Closed { failures }, Observation::Failed) if failures + 1 >= FAILURES_MAX => {
                 *self = Self::open(now, Backoff::new(PAUSE_MIN, PAUSE_MAX));
             }
@@ -126,11 +126,11 @@ mod tests {
     }
 
     #[test]
-    fn ten_failures_in_a_row_open_the_circuit_and_one_answer_between_them_does_not() {
+    fn ten_failures_in_a_row_open_the_circuit_and_one_response_between_them_does_not() {
         let mut breaker = Breaker::default();
         for _ in 0..3 {
             (0..9).for_each(|_| breaker.record(Duration::ZERO, ORDINARY, Observation::Failed));
-            breaker.record(Duration::ZERO, ORDINARY, Observation::Answered);
+            breaker.record(Duration::ZERO, ORDINARY, Observation::Responded);
         }
         assert!(!breaker.is_open());
         assert_eq!(opened().admit(Duration::from_millis(999)), None);
@@ -142,9 +142,9 @@ mod tests {
         assert_eq!(breaker.admit(seconds(1)), Some(TRIAL));
         assert_eq!(breaker.admit(seconds(1)), None);
         // A call that began before the circuit opened.
-        breaker.record(seconds(1), ORDINARY, Observation::Answered);
+        breaker.record(seconds(1), ORDINARY, Observation::Responded);
         assert_eq!(breaker.admit(seconds(1)), None);
-        breaker.record(seconds(1), TRIAL, Observation::Answered);
+        breaker.record(seconds(1), TRIAL, Observation::Responded);
         assert_eq!(breaker, Breaker::default());
     }
 

@@ -53,7 +53,7 @@ pub(crate) struct Ticket {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
     /// The application responded with a status that `Failed` doesn't cover.
-    Answered,
+    Responded,
     /// A timeout, a lost connection, or status 502, 503 or 504.
     Failed,
     /// Connecting failed.
@@ -94,7 +94,7 @@ impl Circuits {
     /// Records an admitted call's outcome.
     pub(crate) fn record(&mut self, now: Duration, route: &str, ticket: Ticket, end: End) {
         let of_service = match end {
-            End::Answered | End::Failed => Observation::Answered,
+            End::Responded | End::Failed => Observation::Responded,
             End::Unreachable => Observation::Failed,
             End::Dropped => Observation::Dropped,
         };
@@ -102,7 +102,7 @@ impl Circuits {
         self.methods.retain(|_, method| now < method.failed_at + MEMORY);
         let has_place = self.methods.len() < METHODS_MAX;
         match (end, self.methods.get_mut(route)) {
-            (End::Answered, Some(_)) => drop(self.methods.remove(route)),
+            (End::Responded, Some(_)) => drop(self.methods.remove(route)),
             (End::Failed, Some(method)) => method.fail(now, ticket),
             (End::Failed, None) if has_place => {
                 self.methods.entry(route.to_owned()).or_default().fail(now, ticket);
@@ -170,17 +170,17 @@ mod tests {
     fn failures_of_few_callers_refuse_only_their_calls_of_that_method() {
         let mut circuits = after_failures(4, End::Failed);
         assert!(!call(&mut circuits, 0, 3, "pay", End::Failed) && !circuits.is_any_open());
-        assert!(call(&mut circuits, 0, 3, "say", End::Answered));
-        assert!(call(&mut circuits, 0, 9, "pay", End::Answered));
+        assert!(call(&mut circuits, 0, 3, "say", End::Responded));
+        assert!(call(&mut circuits, 0, 9, "pay", End::Responded));
     }
 
     #[test]
     fn failures_of_many_callers_close_the_method_and_no_connection_the_service() {
         let mut circuits = after_failures(5, End::Failed);
-        assert!(!call(&mut circuits, 0, 9, "pay", End::Answered) && circuits.is_open("pay"));
-        assert!(call(&mut circuits, 0, 9, "say", End::Answered) && circuits.is_any_open());
-        assert!(call(&mut circuits, 60, 9, "say", End::Answered) && !circuits.is_any_open());
-        assert!(!call(&mut after_failures(1, End::Unreachable), 0, 9, "say", End::Answered));
+        assert!(!call(&mut circuits, 0, 9, "pay", End::Responded) && circuits.is_open("pay"));
+        assert!(call(&mut circuits, 0, 9, "say", End::Responded) && circuits.is_any_open());
+        assert!(call(&mut circuits, 60, 9, "say", End::Responded) && !circuits.is_any_open());
+        assert!(!call(&mut after_failures(1, End::Unreachable), 0, 9, "say", End::Responded));
     }
 
     #[test]
@@ -189,7 +189,7 @@ mod tests {
         assert!(call(&mut circuits, 1, 0, "pay", End::Failed));
         assert!(!call(&mut circuits, 7, 0, "pay", End::Failed));
         assert!(call(&mut circuits, 7, 1, "pay", End::Dropped));
-        assert!(call(&mut circuits, 7, 2, "pay", End::Answered) && !circuits.is_any_open());
+        assert!(call(&mut circuits, 7, 2, "pay", End::Responded) && !circuits.is_any_open());
     }
 
     #[test]

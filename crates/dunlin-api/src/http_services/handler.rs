@@ -23,7 +23,7 @@ impl HttpHandler {
 impl Handler for HttpHandler {
     fn call(&self, call: Call) -> CallFuture {
         let application = self.0.clone();
-        Box::pin(async move { answer(&application, call).await })
+        Box::pin(async move { respond(&application, call).await })
     }
 
     fn options(&self, route: &str) -> RouteOptions {
@@ -39,7 +39,7 @@ impl Handler for HttpHandler {
     }
 }
 
-async fn answer(application: &Application, mut call: Call) -> Result<Reply> {
+async fn respond(application: &Application, mut call: Call) -> Result<Reply> {
     let url = application.url().of_method(method_of(call.route()));
     let url = url.ok_or_else(|| Error::not_found("unknown route"))?;
 

@@ -31,7 +31,7 @@ pub(super) struct ApiRequest {
     /// Set once the head is validated, until the body arrives.
     checked: Option<Checked>,
     keeps_connection: bool,
-    is_answered: bool,
+    has_response: bool,
 }
 
 struct Checked {
@@ -82,7 +82,7 @@ fn with_fields(body: &[u8], mut fields: Map<String, Value>) -> Vec<u8> {
 
 impl ApiRequest {
     pub(super) const fn new(account: Arc<Account>) -> Self {
-        Self { account, candidates: None, checked: None, keeps_connection: false, is_answered: false }
+        Self { account, candidates: None, checked: None, keeps_connection: false, has_response: false }
     }
 
     /// For a path without an app ID. The first application rejects an unknown key.
@@ -195,7 +195,7 @@ impl ApiRequest {
     }
 
     fn respond(&mut self, status: u32, body: &[u8], effects: &mut Effects<'_>) {
-        self.is_answered = true;
+        self.has_response = true;
         write_json(
             status,
             if self.keeps_connection { "" } else { "connection: close\r\n" },
@@ -272,8 +272,8 @@ impl Entrance for ApiRequest {
         effects.call(1, self.account.cached_route(operation), payload);
     }
 
-    fn handle_answer(&mut self, _id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
-        match answer {
+    fn handle_response(&mut self, _id: u64, response: Result<&[u8]>, effects: &mut Effects<'_>) {
+        match response {
             Ok(body) => self.respond(200, body, effects),
             Err(error) => self.respond_error(&error, effects),
         }
@@ -289,7 +289,7 @@ impl Entrance for ApiRequest {
     }
 
     fn handle_close(&mut self, reason: &CloseReason, effects: &mut Effects<'_>) -> Option<u16> {
-        if !self.is_answered {
+        if !self.has_response {
             self.keeps_connection = false;
             let error = match reason {
                 CloseReason::HandshakeTimeout => Error::new(408, "timed out reading the request body"),

@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use dunlin::reach::ANSWER_TIMEOUT;
+use dunlin::reach::RESPONSE_TIMEOUT;
 use dunlin::{CallOptions, Cluster, Error, Result, Session, SessionId};
 use dunlin_channels::{ChannelRules, Channels, Grant};
 use serde::{Deserialize, Serialize};
@@ -101,7 +101,7 @@ async fn ask_gate(account: &Account, session: &Session, ticket: &str) -> Result<
     let cluster = session.extract::<Cluster>()?;
     let route = account.route("vouch");
     let body = json!([account.key, session.id(), ticket]).to_string();
-    let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
+    let options = CallOptions::default().timeout(RESPONSE_TIMEOUT);
     match cluster.call_node_raw(gate, &route, body, &options).await {
         Ok(response) if *response == *b"true" => Ok(()),
         // The gate retries after a 503. One without this application lacks the route, and signs no tickets.

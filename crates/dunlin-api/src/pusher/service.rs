@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::reach::{ANSWER_TIMEOUT, Client, Kick, Reach, SessionFilter, SessionList};
+use dunlin::reach::{Client, Kick, RESPONSE_TIMEOUT, Reach, SessionFilter, SessionList};
 use dunlin::{CallOptions, Cluster, Error, Groups, Json, Msg, Result, Session, SessionId, State, service};
 use dunlin_channels::{Channels, Item};
 use futures_util::future::{join, join_all};
@@ -117,21 +117,21 @@ impl Operations {
         let channel = self.0.channel_of(&name)?;
 
         let page = channels.members(&channel, None).await?;
-        let mut answer = json!({ "occupied": page.sessions > 0 });
+        let mut response = json!({ "occupied": page.sessions > 0 });
         if counts_users {
-            answer["user_count"] = page.count.into();
+            response["user_count"] = page.count.into();
         }
         if asks_for(&info, "subscription_count") {
-            answer["subscription_count"] = page.sessions.into();
+            response["subscription_count"] = page.sessions.into();
         }
 
         if asks_for(&info, "cache") {
             if !name::is_cache(&name) {
                 return Err(Error::bad_request("only cache channels have the attribute `cache`"));
             }
-            answer["cache"] = cached(&channels, &channel).await?;
+            response["cache"] = cached(&channels, &channel).await?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     #[request(internal)]
@@ -217,12 +217,12 @@ async fn kick(reach: &Reach, client: Client) -> Result<()> {
 
 /// The responses of all other nodes that have the application.
 async fn ask_others<T: DeserializeOwned>(cluster: &Cluster, route: &str, body: String) -> Result<Vec<T>> {
-    let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
-    let unanswered =
+    let options = CallOptions::default().timeout(RESPONSE_TIMEOUT);
+    let no_response =
         |cause: Error| Error::unavailable("a node that hosts channels is not responding").with_cause(cause);
     let mut responses = Vec::new();
     for node in cluster.call_others_raw(route, body, &options).await? {
-        let response = serde_json::from_slice(&node.answer.map_err(unanswered)?);
+        let response = serde_json::from_slice(&node.answer.map_err(no_response)?);
         responses.push(response.map_err(|cause| Error::internal("internal error").with_cause(cause))?);
     }
     Ok(responses)

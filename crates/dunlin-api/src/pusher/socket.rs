@@ -296,8 +296,8 @@ impl Entrance for Socket {
         }
     }
 
-    fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
-        match (id, answer) {
+    fn handle_response(&mut self, id: u64, response: Result<&[u8]>, effects: &mut Effects<'_>) {
+        match (id, response) {
             (SIGN_IN, Ok(_)) => {
                 if let Some(data) = self.user.as_mut().and_then(|user| user.pending_data.take()) {
                     message::write("pusher:signin_success", None, &json!({ "user_data": data }), effects.out);
@@ -314,7 +314,7 @@ impl Entrance for Socket {
             (CLIENT_EVENT, Err(error)) => {
                 message::write_error(None, Some(CLIENT_EVENT_REFUSED), error.message(), effects.out);
             }
-            (id, answer) => self.subscriptions.handle_answer(id, answer, effects),
+            (id, response) => self.subscriptions.handle_response(id, response, effects),
         }
     }
 

@@ -307,14 +307,14 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
+    pub(super) fn handle_response(&mut self, id: u64, response: Result<&[u8]>, effects: &mut Effects<'_>) {
         if let Some(parking) = self.parking.as_mut()
             && id == PARK
         {
             *parking = parking.saturating_sub(1);
         } else if let Some(index) = self.list.iter().position(|subscription| subscription.feed.awaits(id)) {
             let subscription = &mut self.list[index];
-            match Page::read(answer) {
+            match Page::read(response) {
                 Ok(mut page) => {
                     subscription.correct(&mut page, &mut self.client);
                     if page.ambiguous {

@@ -21,7 +21,7 @@ use crate::server::command::{Command, Task};
 use crate::server::keys::{CurrentKeys, Key};
 use crate::server::meter::Meter;
 use crate::server::openapi::{document, method_named};
-use crate::server::run::{Answer, Runner};
+use crate::server::run::{CommandResponse, Runner};
 
 /// How long an idle connection stays open. It exceeds the typical pool and proxy timeouts of 60 and 90
 /// seconds, so that they close first. It also avoids common job intervals, whose requests would race with the
@@ -54,7 +54,7 @@ impl Server {
 
     /// Keeps only authenticated connections alive, so that other clients cannot exhaust the port with idle
     /// ones.
-    pub(crate) async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Response {
+    pub(crate) async fn respond(self: Arc<Self>, request: Request<Incoming>) -> Response {
         let (head, body) = request.into_parts();
         let name = match head.uri.path().strip_prefix("/v1/") {
             Some(name) if !name.is_empty() && !name.contains('/') => {
@@ -65,9 +65,10 @@ impl Server {
 
         let only = |methods| (StatusCode::METHOD_NOT_ALLOWED, [(ALLOW, methods)]).into_response();
         let (mut response, is_kept) = match (name.as_deref(), &head.method) {
-            (None, _) => {
-                (response(Answer::failed(&Error::not_found("unknown path; see /v1/openapi.json"))), false)
-            }
+            (None, _) => (
+                response(CommandResponse::failed(&Error::not_found("unknown path; see /v1/openapi.json"))),
+                false,
+            ),
             (Some("openapi.json"), &Method::GET | &Method::HEAD) => {
                 (axum::Json(document()).into_response(), false)
             }
@@ -102,9 +103,9 @@ impl Server {
         let response = response(match &key {
             Ok(key) => match body.and_then(|body| check(key, name, headers, &body)) {
                 Ok((id, task)) => self.runner.run(&key.name, id.as_deref(), task).await,
-                Err(error) => Answer::failed(&error),
+                Err(error) => CommandResponse::failed(&error),
             },
-            Err(error) => Answer::failed(error),
+            Err(error) => CommandResponse::failed(error),
         });
 
         let (meter, key_name) = key.as_ref().map_or((&self.meter, ""), |key| (&key.meter, &key.name));
@@ -167,7 +168,7 @@ fn check(key: &Key, name: &str, headers: &HeaderMap, body: &[u8]) -> Result<(Opt
     Ok((header.or_else(|| task.id().map(str::to_owned)), task))
 }
 
-fn response(Answer { status, body }: Answer) -> Response {
+fn response(CommandResponse { status, body }: CommandResponse) -> Response {
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let body: Box<str> = body.into();
     let mut response = Response::new(Body::from(body.into_string()));

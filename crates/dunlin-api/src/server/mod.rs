@@ -102,7 +102,8 @@ pub trait ServerApi {
 
 impl ServerApi for App {
     fn server_api(self) -> Self {
-        let run = |runner: Runner, Raw(body): Raw| async move { runner.answer_node(&body).await.map(Raw) };
+        let run =
+            |runner: Runner, Raw(body): Raw| async move { runner.respond_to_node(&body).await.map(Raw) };
         self.state(Repetitions::default()).route_with(run::ROUTE, RouteOptions::default().internal(), run)
     }
 }
@@ -148,7 +149,8 @@ impl Api {
         let bound = bound.map_err(|source| ApiError::Bind { addr: config.listen, source })?;
         let bound = bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards());
         let server = Server::new(runner, keys);
-        let port = Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().answer(request)));
+        let port =
+            Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().respond(request)));
         let open = Arc::downgrade(&port);
         node.before_leaving(async move {
             if let Some(port) = open.upgrade() {

@@ -130,16 +130,18 @@ pub(crate) fn document() -> Value {
         // openapi-typescript makes fields with a default required.
         .with_transform(RecursiveTransform(|schema: &mut Schema| drop(schema.remove("default"))));
     let mut parameters = settings.clone().into_generator();
-    let mut answers = settings.for_serialize().into_generator();
-    let failure = answers.subschema_for::<Failure>();
+    let mut replies = settings.for_serialize().into_generator();
+    let failure = replies.subschema_for::<Failure>();
     let mut paths = Map::new();
-    for (name, summary, parameter, answer) in METHODS {
-        let answer = answer(&mut answers);
+    for (name, summary, parameter, response) in METHODS {
+        let response = response(&mut replies);
         let mut responses = Map::new();
-        responses
-            .insert("200".to_owned(), json!({ "description": "The response", "content": content(&answer) }));
+        responses.insert(
+            "200".to_owned(),
+            json!({ "description": "The response", "content": content(&response) }),
+        );
         if !INDIVISIBLE_METHODS.contains(&name) {
-            responses.insert("424".to_owned(), partial_failure(&answer));
+            responses.insert("424".to_owned(), partial_failure(&response));
         }
         responses
             .insert("default".to_owned(), json!({ "description": "An error", "content": content(&failure) }));
@@ -154,7 +156,7 @@ pub(crate) fn document() -> Value {
         paths.insert(format!("/v1/{name}"), json!({ "post": operation }));
     }
     let mut schemas = parameters.take_definitions(true);
-    schemas.extend(answers.take_definitions(true));
+    schemas.extend(replies.take_definitions(true));
     schemas.extend(webhooks::schemas());
     json!({
         "openapi": "3.1.0",
@@ -176,11 +178,11 @@ pub(crate) fn document() -> Value {
 }
 
 /// Describes the error whose details are the method's usual response.
-fn partial_failure(answer: &Schema) -> Value {
+fn partial_failure(response: &Schema) -> Value {
     let schema = json_schema!({ "type": "object", "required": ["code", "message", "details"], "properties": {
         "code": { "type": "integer" },
         "message": { "type": "string" },
-        "details": answer,
+        "details": response,
     } });
     let description = "A node did not respond, or a channel or command failed. The rest took effect.";
     json!({ "description": description, "content": content(&schema) })

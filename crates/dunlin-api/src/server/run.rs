@@ -27,7 +27,7 @@ pub(crate) const ROUTE: &str = "$api.run";
 
 /// The response to a request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Answer {
+pub(crate) struct CommandResponse {
     pub(crate) status: u16,
     pub(crate) body: Box<RawValue>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct Runner {
 
 impl Runner {
     /// Runs a task. A task with an ID runs on the node that the ID maps to, which caches the response.
-    pub(crate) async fn run(&self, key: &str, id: Option<&str>, task: Task) -> Answer {
+    pub(crate) async fn run(&self, key: &str, id: Option<&str>, task: Task) -> CommandResponse {
         match (id, task) {
             (None, Task::One(command)) => self.carry_out(key, command).await,
             (None, task) => self.run_here(key, task).await,
@@ -63,17 +63,17 @@ impl Runner {
         }
     }
 
-    fn run_here<'a>(&'a self, key: &'a str, task: Task) -> BoxFuture<'a, Answer> {
+    fn run_here<'a>(&'a self, key: &'a str, task: Task) -> BoxFuture<'a, CommandResponse> {
         Box::pin(async move {
             match task {
                 Task::One(command) => self.carry_out(key, command).await,
-                Task::Batch(commands) => Answer::of_batch(self.run_batch(key, commands).await),
+                Task::Batch(commands) => CommandResponse::of_batch(self.run_batch(key, commands).await),
             }
         })
     }
 
     /// Returns each command's response.
-    fn run_batch<'a>(&'a self, key: &'a str, commands: Vec<Command>) -> BoxFuture<'a, Vec<Answer>> {
+    fn run_batch<'a>(&'a self, key: &'a str, commands: Vec<Command>) -> BoxFuture<'a, Vec<CommandResponse>> {
         Box::pin(async move {
             let mut results = Vec::with_capacity(commands.len());
             for wave in waves(commands) {
@@ -90,24 +90,24 @@ impl Runner {
     }
 
     /// Runs one command in a batch.
-    async fn result_of(&self, key: &str, command: Command) -> Answer {
+    async fn result_of(&self, key: &str, command: Command) -> CommandResponse {
         let id = command.id().map(str::to_owned);
         self.run(key, id.as_deref(), Task::One(command)).await
     }
 
     /// Executes one command, and writes an audit line if it is mutating.
-    async fn carry_out(&self, key: &str, command: Command) -> Answer {
+    async fn carry_out(&self, key: &str, command: Command) -> CommandResponse {
         let method = command.method();
         let line = AuditLine::begin(key, &command);
-        Answer::of(method, line, self.execute(command).await)
+        CommandResponse::of(method, line, self.execute(command).await)
     }
 
     async fn execute(&self, command: Command) -> Result<Done> {
         match command {
             Command::Push(push) => {
-                let Reached { answer, missing } = self.reach.push(&push.prepare()?).await?;
-                let queued = answer.queued;
-                let refused = answer.refused;
+                let Reached { answer: response, missing } = self.reach.push(&push.prepare()?).await?;
+                let queued = response.queued;
+                let refused = response.refused;
                 let delivered = Delivered { queued, refused, missing };
                 Ok(Done::new(&delivered, queued).with_missing(delivered.missing))
             }
@@ -162,18 +162,18 @@ impl Runner {
 
     async fn list_sessions(&self, sessions: parameters::Sessions) -> Result<Done> {
         let list = sessions.prepare()?;
-        let Reached { answer, missing } = self.reach.sessions(&list).await?;
+        let Reached { answer: response, missing } = self.reach.sessions(&list).await?;
 
-        let last = if answer.len() == list.limit { answer.last_key_value() } else { None };
+        let last = if response.len() == list.limit { response.last_key_value() } else { None };
         let next = last.map(|(id, _)| id.to_string());
-        let page = SessionPage { sessions: answer.into_values().map(Into::into).collect(), next, missing };
+        let page = SessionPage { sessions: response.into_values().map(Into::into).collect(), next, missing };
         Ok(Done::new(&page, 0).with_missing(page.missing))
     }
 
     async fn set(&self, set: parameters::Attributes) -> Result<Done> {
-        let Reached { answer, missing } = self.reach.set_attributes(&set.prepare()?).await?;
-        let count = answer.changed;
-        let too_long = answer.too_long;
+        let Reached { answer: response, missing } = self.reach.set_attributes(&set.prepare()?).await?;
+        let count = response.changed;
+        let too_long = response.too_long;
         if too_long > 0 {
             let all = count + too_long;
             return Err(Error::bad_request(format!(
@@ -190,19 +190,19 @@ impl Runner {
         }
         let options = call.key.map(|key| CallOptions::default().key(key)).unwrap_or_default();
         let payload = call.body.get().to_owned();
-        let answer = self.cluster.call_raw(&call.route, payload, &options).await?;
+        let response = self.cluster.call_raw(&call.route, payload, &options).await?;
         let text =
-            if answer.is_empty() { "null".to_owned() } else { String::from_utf8_lossy(&answer).into() };
+            if response.is_empty() { "null".to_owned() } else { String::from_utf8_lossy(&response).into() };
         let body = RawValue::from_string(text)
             .map_err(|error| Error::internal("the route's response is not JSON").with_cause(error))?;
         Ok(Done { body, count: 0, missing: Vec::new(), failed_channels: 0 })
     }
 }
 
-impl Answer {
+impl CommandResponse {
     /// Builds a command's response, and completes its audit line.
     fn of(method: &str, line: Option<AuditLine<'_>>, result: Result<Done>) -> Self {
-        let (answer, count, missing) = match result {
+        let (response, count, missing) = match result {
             Ok(done) => {
                 let failure = done.failure();
                 (Self::completed(done.body, failure.as_deref()), done.count, done.missing)
@@ -215,9 +215,9 @@ impl Answer {
             }
         };
         if let Some(line) = line {
-            line.finish(answer.status, count, missing);
+            line.finish(response.status, count, missing);
         }
-        answer
+        response
     }
 
     /// Builds an error response. Service-defined codes that are not HTTP statuses map to 400.
@@ -231,8 +231,8 @@ impl Answer {
 }
 
 impl Done {
-    fn new(answer: &impl Serialize, count: usize) -> Self {
-        Self { body: raw(answer), count, missing: Vec::new(), failed_channels: 0 }
+    fn new(response: &impl Serialize, count: usize) -> Self {
+        Self { body: raw(response), count, missing: Vec::new(), failed_channels: 0 }
     }
 
     fn with_missing(self, missing: Vec<String>) -> Self {
@@ -246,12 +246,12 @@ fn changed(reached: Reached<usize>) -> Done {
 
 fn revoked(Reached { answer: count, missing }: Reached<usize>, is_durable: bool) -> Done {
     let durable = if is_durable { None } else { Some(false) };
-    let answer = Changed { count, missing, durable };
-    Done::new(&answer, count).with_missing(answer.missing)
+    let response = Changed { count, missing, durable };
+    Done::new(&response, count).with_missing(response.missing)
 }
 
-fn raw(answer: &impl Serialize) -> Box<RawValue> {
-    to_raw_value(answer).expect("answers are JSON objects with text keys")
+fn raw(response: &impl Serialize) -> Box<RawValue> {
+    to_raw_value(response).expect("answers are JSON objects with text keys")
 }
 
 impl FromApp for Runner {

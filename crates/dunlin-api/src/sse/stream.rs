@@ -302,11 +302,11 @@ impl Entrance for Stream {
         }
     }
 
-    fn handle_answer(&mut self, id: u64, answer: Result<&[u8]>, effects: &mut Effects<'_>) {
+    fn handle_response(&mut self, id: u64, response: Result<&[u8]>, effects: &mut Effects<'_>) {
         let Some(index) = self.readers.iter().position(|reader| reader.feed.awaits(id)) else { return };
         let feed = &mut self.readers[index].feed;
 
-        match (Page::read(answer), &self.phase) {
+        match (Page::read(response), &self.phase) {
             (_, Phase::Ended) => return,
             (Ok(page), _) => self.handle_page(index, &page, effects),
             (Err(error), Phase::Opening(_)) => {

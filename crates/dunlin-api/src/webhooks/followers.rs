@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dunlin::reach::ANSWER_TIMEOUT;
+use dunlin::reach::RESPONSE_TIMEOUT;
 use dunlin::{CallOptions, Cluster, NodeId};
 use tokio::time::Instant;
 
@@ -39,10 +39,11 @@ impl Followers {
 
     pub(super) async fn send(&mut self, update: &Update, cluster: &Cluster) {
         let body = serde_json::to_vec(update);
-        let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
-        let answers = cluster.call_others_raw(BACKUP_ROUTE, body.unwrap_or_default(), &options).await;
-        let answers = answers.unwrap_or_default();
-        self.current.retain(|node| answers.iter().any(|other| other.node == node.0 && other.answer.is_ok()));
+        let options = CallOptions::default().timeout(RESPONSE_TIMEOUT);
+        let responses = cluster.call_others_raw(BACKUP_ROUTE, body.unwrap_or_default(), &options).await;
+        let responses = responses.unwrap_or_default();
+        self.current
+            .retain(|node| responses.iter().any(|other| other.node == node.0 && other.answer.is_ok()));
     }
 }
 

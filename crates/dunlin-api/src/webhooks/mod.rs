@@ -160,16 +160,16 @@ impl Webhooks for App {
             .on_channel_event(move |channel, event| of_channels.channel(channel, event))
             .on_group_changed(move |group| changed.group_changed(group.name()));
 
-        let app = answering(app, GROUP_ROUTE, &watch, Watch::handle_group);
-        let app = answering(app, OCCUPIED_ROUTE, &watch, Watch::handle_occupied);
-        let app = answering(app, ADOPT_ROUTE, &watch, Watch::handle_adopted);
-        let app = answering(app, BACKUP_ROUTE, &watch, Watch::handle_backup);
+        let app = with_route(app, GROUP_ROUTE, &watch, Watch::handle_group);
+        let app = with_route(app, OCCUPIED_ROUTE, &watch, Watch::handle_occupied);
+        let app = with_route(app, ADOPT_ROUTE, &watch, Watch::handle_adopted);
+        let app = with_route(app, BACKUP_ROUTE, &watch, Watch::handle_backup);
         Ok(app.service(Sender { events, watch, _tasks: tasks }))
     }
 }
 
 /// Adds a route on which other nodes send text about groups.
-fn answering(app: App, route: &'static str, watch: &Arc<Watch>, handle: fn(&Watch, &str)) -> App {
+fn with_route(app: App, route: &'static str, watch: &Arc<Watch>, handle: fn(&Watch, &str)) -> App {
     let watch = watch.clone();
     app.route_with(route, RouteOptions::default().internal(), move |Raw(text): Raw| {
         handle(&watch, &String::from_utf8_lossy(&text));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::reach::{ANSWER_TIMEOUT, GroupCounts, Reach};
+use dunlin::reach::{GroupCounts, RESPONSE_TIMEOUT, Reach};
 use dunlin::{CallOptions, Cluster, Result};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;
@@ -99,7 +99,7 @@ impl Watch {
     /// Hands this node's groups to the others at shutdown.
     pub(super) async fn give_away(&self, cluster: &Cluster) -> Result<()> {
         let groups = self.occupancy.lock().groups();
-        let options = CallOptions::default().timeout(ANSWER_TIMEOUT);
+        let options = CallOptions::default().timeout(RESPONSE_TIMEOUT);
         let lists =
             groups.chunks(COUNTS_MAX).map(|groups| groups.iter().map(|group| &**group).collect::<Vec<_>>());
         let lists: Vec<_> = lists.map(|names| serde_json::to_vec(&names).unwrap_or_default()).collect();
@@ -183,7 +183,7 @@ impl Watch {
     async fn report_groups(&self, cluster: &Cluster) {
         let changed = std::mem::take(&mut *self.changed.lock());
         let report = |(name, kind): (String, Report)| async move {
-            let options = CallOptions::default().key(name.clone()).timeout(ANSWER_TIMEOUT);
+            let options = CallOptions::default().key(name.clone()).timeout(RESPONSE_TIMEOUT);
             cluster
                 .call_raw(kind.route(), name.clone(), &options)
                 .await

@@ -79,7 +79,7 @@ impl Channel {
         &mut self,
         session: SessionId,
         (client, arrival): (Option<Client>, Arrival),
-        answer: &Reply,
+        response: &Reply,
         (since, is_lost): (Option<Position>, bool),
     ) -> Result<(Reply, bool)> {
         let now_us = self.place()?.namespace.shared.now_us();
@@ -116,7 +116,7 @@ impl Channel {
         let mut json = serde_json::to_vec(&extension).map_err(refusal::internal)?;
         json.pop();
         json.push(b',');
-        json.extend_from_slice(answer.body().get(1..).unwrap_or_default());
+        json.extend_from_slice(response.body().get(1..).unwrap_or_default());
         Ok((Reply::text(json), is_reset))
     }
 

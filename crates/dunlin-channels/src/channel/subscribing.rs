@@ -158,7 +158,7 @@ impl Channel {
 
         // No item can be added before the session joins, so each is either in this response or pushed.
         let hidden_us = self.place()?.hidden_us();
-        let (answer, result) =
+        let (response, result) =
             self.current(|history| pages::subscription(history, window.as_ref(), &ask, hidden_us))?;
 
         // The session left during this call. The pending `left` hook would end the new subscription.
@@ -190,19 +190,24 @@ impl Channel {
             room.set_expendable(false);
         }
 
-        let (answer, is_reset) = match permit.entrant {
+        let (response, is_reset) = match permit.entrant {
             Some(entrant) => {
                 self.alias = entrant.alias.map(|key| namespace.channel(&key).into());
-                self.welcome(session.id(), (client, arrival), &answer, (ask.since, result == Some("reset")))?
+                self.welcome(
+                    session.id(),
+                    (client, arrival),
+                    &response,
+                    (ask.since, result == Some("reset")),
+                )?
             }
-            None => (answer, false),
+            None => (response, false),
         };
         let result = if is_reset { Some("reset") } else { result };
         if let Some(result) = result {
             namespace.count_subscription(result);
         }
         self.settle(room)?;
-        Ok(answer)
+        Ok(response)
     }
 
     /// Sets `since` to the client's bookmark if it has one, and reads the store up to that position.

@@ -15,7 +15,7 @@ const CODES_MAX: usize = 32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// A response; `len` is the length of its body.
-    Answered { len: usize },
+    Responded { len: usize },
     /// An error response.
     Refused { code: u32 },
     /// The request timed out.
@@ -32,9 +32,9 @@ pub(super) struct Counts {
     /// Sent requests or notifications.
     pub(super) sent: u64,
     /// Responses to them, including errors.
-    pub(super) answered: u64,
+    pub(super) responses: u64,
     /// Responses that arrived during the measurement, regardless of when their requests were sent.
-    pub(super) answered_in_time: u64,
+    pub(super) responses_in_time: u64,
     pub(super) errors: BTreeMap<u32, u64>,
     /// Errors beyond the limit on distinct codes.
     pub(super) other_errors: u64,
@@ -62,8 +62,8 @@ impl Counts {
     pub(super) fn new() -> Result<Self, hdrhistogram::CreationError> {
         Ok(Self {
             sent: 0,
-            answered: 0,
-            answered_in_time: 0,
+            responses: 0,
+            responses_in_time: 0,
             errors: BTreeMap::new(),
             other_errors: 0,
             timed_out: 0,
@@ -96,10 +96,10 @@ impl Counts {
                     self.bytes_out -= count(len);
                 }
             }
-            Outcome::Answered { .. } | Outcome::Refused { .. } if !is_measured => {}
-            Outcome::Answered { len } => {
+            Outcome::Responded { .. } | Outcome::Refused { .. } if !is_measured => {}
+            Outcome::Responded { len } => {
                 self.bytes_in += count(len);
-                self.answer(took);
+                self.count_response(took);
             }
             Outcome::Refused { code } => {
                 if self.errors.len() < CODES_MAX || self.errors.contains_key(&code) {
@@ -107,13 +107,13 @@ impl Counts {
                 } else {
                     self.other_errors += 1;
                 }
-                self.answer(took);
+                self.count_response(took);
             }
         }
     }
 
-    fn answer(&mut self, took: Duration) {
-        self.answered += 1;
+    fn count_response(&mut self, took: Duration) {
+        self.responses += 1;
         self.times_us.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
     }
 
@@ -131,8 +131,8 @@ impl Counts {
     /// Adds other counts to these.
     pub(super) fn add(&mut self, other: &Self) {
         self.sent += other.sent;
-        self.answered += other.answered;
-        self.answered_in_time += other.answered_in_time;
+        self.responses += other.responses;
+        self.responses_in_time += other.responses_in_time;
         self.other_errors += other.other_errors;
         self.timed_out += other.timed_out;
         self.disconnected += other.disconnected;
@@ -163,9 +163,9 @@ mod tests {
     #[test]
     fn only_losses_of_the_warm_up_are_counted() {
         let mut counts = Counts::new().unwrap();
-        counts.end(Outcome::Answered { len: 3 }, MS, false);
+        counts.end(Outcome::Responded { len: 3 }, MS, false);
         counts.end(Outcome::Refused { code: 404 }, MS, false);
-        assert_eq!((counts.answered, counts.bytes_in, counts.times_us.len()), (0, 0, 0));
+        assert_eq!((counts.responses, counts.bytes_in, counts.times_us.len()), (0, 0, 0));
         counts.end(Outcome::TimedOut, MS, false);
         counts.end(Outcome::Disconnected, MS, true);
         assert_eq!(counts.lost(), 2);
@@ -186,12 +186,12 @@ mod tests {
         for code in [404, 503] {
             let mut one = Counts::new().unwrap();
             one.send(7);
-            one.end(Outcome::Answered { len: 2 }, MS, true);
+            one.end(Outcome::Responded { len: 2 }, MS, true);
             one.end(Outcome::Refused { code }, 3 * MS, true);
             one.push(5);
             all.add(&one);
         }
-        assert_eq!((all.sent, all.answered, all.pushes), (2, 4, 2));
+        assert_eq!((all.sent, all.responses, all.pushes), (2, 4, 2));
         assert_eq!((all.bytes_out, all.bytes_in), (14, 14));
         assert_eq!(all.errors, BTreeMap::from([(404, 1), (503, 1)]));
         assert_eq!((all.times_us.len(), all.times_us.min(), all.times_us.max() / 10), (4, 1000, 300));

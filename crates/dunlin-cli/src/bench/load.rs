@@ -158,8 +158,8 @@ impl Worker<'_> {
         let Self { load, index, .. } = self;
         let now = load.now();
         let mut counts = load.count(*index);
-        let is_answer = matches!(outcome, Outcome::Answered { .. } | Outcome::Refused { .. });
-        counts.answered_in_time += u64::from(is_answer && load.is_measured(now));
+        let is_response = matches!(outcome, Outcome::Responded { .. } | Outcome::Refused { .. });
+        counts.responses_in_time += u64::from(is_response && load.is_measured(now));
         counts.end(outcome, now.saturating_sub(due), load.is_measured(due));
     }
 
@@ -233,7 +233,7 @@ impl Worker<'_> {
 async fn request(client: Client, load: &Load, due: Duration) -> (Outcome, Duration) {
     let Plan { route, body, .. } = &load.plan;
     let outcome = match client.request_raw(route, Bytes::clone(body)).await {
-        Ok(answer) => Outcome::Answered { len: answer.len() },
+        Ok(response) => Outcome::Responded { len: response.len() },
         Err(RequestError::Server(error)) => Outcome::Refused { code: error.code },
         Err(RequestError::TimedOut { .. }) => Outcome::TimedOut,
         Err(error) if error.is_unsent() => Outcome::Unsent { len: body.len() },

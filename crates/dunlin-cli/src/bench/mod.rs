@@ -154,9 +154,9 @@ async fn show(load: Arc<Load>, progress: ProgressBar) {
             _ => "waiting for the last responses",
         };
         let lost = counts.lost();
-        let Counts { sent, answered, dropped, .. } = counts;
+        let Counts { sent, responses, dropped, .. } = counts;
         progress.set_message(match load.plan.kind {
-            Kind::Request => format!("{stage}: {sent} sent, {answered} completed, {lost} lost"),
+            Kind::Request => format!("{stage}: {sent} sent, {responses} completed, {lost} lost"),
             Kind::Notify => format!("{stage}: {sent} sent"),
             Kind::Idle => format!("{stage}: {dropped} clients dropped"),
         });

@@ -31,7 +31,7 @@ impl Report<'_> {
     #[expect(clippy::cast_precision_loss, reason = "a rate is rounded anyway")]
     fn rate(&self) -> f64 {
         let count =
-            if self.plan.kind == Kind::Notify { self.counts.sent } else { self.counts.answered_in_time };
+            if self.plan.kind == Kind::Notify { self.counts.sent } else { self.counts.responses_in_time };
         if count == 0 { 0.0 } else { count as f64 / self.plan.duration.as_secs_f64() }
     }
 
@@ -62,7 +62,7 @@ impl Report<'_> {
             "rate_wanted": plan.schedule.map(|schedule| schedule.rate),
             "seconds": plan.duration.as_secs_f64(),
             "sent": counts.sent,
-            "answered": counts.answered,
+            "answered": counts.responses,
             "rate": (self.rate() * 10.0).round() / 10.0,
             "errors": errors,
             "timed_out": counts.timed_out,
@@ -113,7 +113,7 @@ impl Report<'_> {
                 row(
                     f,
                     "answers",
-                    format_args!("{} of {} requests, {rate:.1} per second", counts.answered, counts.sent),
+                    format_args!("{} of {} requests, {rate:.1} per second", counts.responses, counts.sent),
                 )?;
                 row(f, "errors", Errors(counts))?;
                 let lost = Lost(counts);
@@ -245,8 +245,8 @@ mod tests {
         let mut counts = Counts::new().unwrap();
         for ms in 1..=100 {
             counts.send(2);
-            counts.answered_in_time += 1;
-            counts.end(Outcome::Answered { len: 2 }, Duration::from_millis(ms), true);
+            counts.responses_in_time += 1;
+            counts.end(Outcome::Responded { len: 2 }, Duration::from_millis(ms), true);
         }
         counts
     }

@@ -55,14 +55,14 @@ async fn bench(url: &str, line: &'static str) -> (Value, bool) {
 
 #[tokio::test]
 #[ignore = "measures: runs alone"]
-async fn without_a_rate_every_request_is_answered() {
+async fn without_a_rate_every_request_gets_a_response() {
     let (node, url, _) = gate().await;
     let line = "--route Echo.ping --body [1] --clients 3 --in-flight 2 --duration 500ms --warmup 0s";
     let (found, is_whole) = bench(&url, line).await;
     assert!(is_whole, "{found}");
     assert!(found["answered"].as_u64() > Some(0), "{found}");
     assert_eq!(found["answered"], found["sent"]);
-    assert_eq!(found["body_bytes_in"].as_u64(), found["answered"].as_u64().map(|answered| 3 * answered));
+    assert_eq!(found["body_bytes_in"].as_u64(), found["answered"].as_u64().map(|responses| 3 * responses));
     assert!(found["latency_us"]["max"].as_u64() > Some(0), "{found}");
     node.stop().await;
 }

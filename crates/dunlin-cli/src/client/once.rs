@@ -76,8 +76,8 @@ pub(super) async fn run(
             client.notify_raw(&message.route, body).await.map_err(|error| Failure::notify(&error))
         }
         (ClientCommand::Request(message), _) => match client.request_raw(&message.route, body).await {
-            Ok(answer) => {
-                show(args, &answer, out)?;
+            Ok(response) => {
+                show(args, &response, out)?;
                 Ok(())
             }
             Err(error) => Err(Failure::request(&error)),
@@ -90,11 +90,11 @@ pub(super) async fn run(
     Ok(done)
 }
 
-fn show(args: &ClientArgs, answer: &[u8], out: &mut impl Write) -> Result<()> {
+fn show(args: &ClientArgs, response: &[u8], out: &mut impl Write) -> Result<()> {
     let written = match (args.raw, args.target.json) {
-        (true, _) => out.write_all(answer),
-        (false, true) => writeln!(out, "{}", printable(&as_value(answer).to_string())),
-        (false, false) => writeln!(out, "{}", as_text(answer)),
+        (true, _) => out.write_all(response),
+        (false, true) => writeln!(out, "{}", printable(&as_value(response).to_string())),
+        (false, false) => writeln!(out, "{}", as_text(response)),
     };
     written.and_then(|()| out.flush()).context(OutputClosed)
 }

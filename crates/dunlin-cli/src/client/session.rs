@@ -140,23 +140,23 @@ impl<Out: Write, Err: Write> Session<Out, Err> {
         self.remember(route);
 
         let client = self.client.clone();
-        let answer = client.request_raw(route, body);
-        tokio::pin!(answer);
-        let answer = loop {
+        let response = client.request_raw(route, body);
+        tokio::pin!(response);
+        let response = loop {
             tokio::select! {
                 // Print pushes that arrived before the response first.
                 biased;
                 Some(push) = self.pushes.recv() => self.show_push(&push)?,
-                answer = &mut answer => break answer,
+                response = &mut response => break response,
             }
         };
 
-        match answer {
-            Ok(answer) if self.output.is_json => {
-                let line = json!({ "answer": route, "body": as_value(&answer) }).to_string();
+        match response {
+            Ok(response) if self.output.is_json => {
+                let line = json!({ "answer": route, "body": as_value(&response) }).to_string();
                 self.show(&line)
             }
-            Ok(answer) => self.show(&as_text(&answer)),
+            Ok(response) => self.show(&as_text(&response)),
             Err(error) => self.fail(Failure::request(&error)),
         }
     }

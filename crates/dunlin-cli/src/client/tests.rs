@@ -53,7 +53,7 @@ async fn once(args: &ClientArgs) -> (Result<(), Failure>, String) {
 }
 
 #[tokio::test]
-async fn a_request_prints_the_answer_and_an_error_has_its_own_exit_code() {
+async fn a_request_prints_the_response_and_an_error_has_its_own_exit_code() {
     let (node, url) = gate().await;
     let (done, out) = once(&args(&url, &["request", "Echo.ping", r#"{"a": 1}"#])).await;
     assert_eq!((done, out.as_str()), (Ok(()), "{\"a\": 1}\n"));

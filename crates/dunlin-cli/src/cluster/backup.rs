@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_an_answer_there_is_no_file_and_the_error_suggests_stale() {
+    async fn without_a_response_there_is_no_file_and_the_error_suggests_stale() {
         let dir = tempfile::tempdir().unwrap();
         let line =
             format!("dunlin backup {}/backup --timeout 200ms --at http://127.0.0.1:1", dir.path().display());

@@ -62,11 +62,11 @@ async fn get(
     let mut is_any = false;
 
     loop {
-        let (answer, _) =
+        let (response, _) =
             registry.range(rest.clone(), 0, consistency).await.context("cannot read the keys")?;
-        is_any |= !answer.entries.is_empty();
+        is_any |= !response.entries.is_empty();
 
-        for entry in &answer.entries {
+        for entry in &response.entries {
             match (is_json, keys.prefix) {
                 (true, _) => print_line(out, format_args!("{}", entry_json(entry)))?,
                 (false, true) => {
@@ -76,9 +76,9 @@ async fn get(
             }
         }
 
-        match answer.entries.last() {
+        match response.entries.last() {
             // The smallest key after the last one.
-            Some(last) if answer.has_more => rest.start = [&last.key[..], &[0]].concat().into(),
+            Some(last) if response.has_more => rest.start = [&last.key[..], &[0]].concat().into(),
             _ => break,
         }
     }
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_range_longer_than_one_answer_is_read_completely() {
+    async fn a_range_longer_than_one_response_is_read_completely() {
         let registry = MemoryRegistry::new();
         for n in 0..10_050 {
             registry.put(format!("key-{n:05}"), "x", 0).await.unwrap();

@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_with_mutual_tls_answers_only_clients_with_a_certificate() {
+    async fn a_node_with_mutual_tls_serves_only_clients_with_a_certificate() {
         let dir = certificates();
         let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
         let tls = TlsConfig::new(path("ca.pem"), path("node.pem"), path("node.key"));

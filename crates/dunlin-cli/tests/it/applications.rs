@@ -33,7 +33,7 @@ impl Application {
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let log = log.clone();
-                thread::spawn(move || answer(stream, &log));
+                thread::spawn(move || respond(stream, &log));
             }
         });
         Self { addr, requests }
@@ -53,7 +53,7 @@ impl Application {
     }
 }
 
-fn answer(mut stream: TcpStream, log: &Mutex<Vec<String>>) -> io::Result<()> {
+fn respond(mut stream: TcpStream, log: &Mutex<Vec<String>>) -> io::Result<()> {
     let mut reader = BufReader::new(stream.try_clone()?);
     loop {
         let mut request = String::new();

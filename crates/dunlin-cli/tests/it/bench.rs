@@ -37,8 +37,8 @@ async fn an_interrupted_run_prints_its_report() {
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     assert!(output.status.success(), "nothing was lost: {report}");
     assert_eq!(report["sent"], report["answered"], "{report}");
-    let (seconds, answered) = (report["seconds"].as_f64().unwrap(), report["answered"].as_f64().unwrap());
-    assert!(seconds < 600.0 && answered >= 10.0, "{report}");
+    let (seconds, responses) = (report["seconds"].as_f64().unwrap(), report["answered"].as_f64().unwrap());
+    assert!(seconds < 600.0 && responses >= 10.0, "{report}");
     assert!(report["rate"].as_f64().unwrap() > 1.0, "the rate is that of the actual time: {report}");
     node.stop().await;
 }

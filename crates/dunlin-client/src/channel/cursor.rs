@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use super::values::{Answer, ChannelItem, ChannelPosition, SubscriptionEvent};
+use super::values::{ChannelItem, ChannelPosition, ChannelResponse, SubscriptionEvent};
 
 /// Whether the client must resubscribe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,8 +54,8 @@ impl Cursor {
 
     /// Handles the response to a call with the current [`since`](Self::since). The next page is due when the
     /// queue has room for it.
-    pub(super) fn handle_answer(&mut self, answer: Answer) -> Next {
-        let Answer { position, items, recovered, has_more, is_cut } = answer;
+    pub(super) fn handle_response(&mut self, response: ChannelResponse) -> Next {
+        let ChannelResponse { position, items, recovered, has_more, is_cut } = response;
         self.has_more = has_more;
         let is_known = self.newest == Some(position) && recovered == Some(true);
         if !is_known && self.takes_more() {

@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use super::cursor::{Cursor, Next};
 use super::values::ItemFields;
 use super::{SubscribeOptions, SubscriptionError};
-use crate::client::decode_answer;
+use crate::client::decode_response;
 use crate::stay::{Place, StayEnd};
 
 const ITEM_ROUTE: &str = "$channel.item";
@@ -146,12 +146,12 @@ impl Inbox {
     }
 
     /// Handles the `subscribe` response for this inbox's place. A malformed response ends the place.
-    pub(crate) fn handle_answer(&self, answer: &[u8], place: &Place) {
-        let answer = decode_answer("subscribe", answer);
+    pub(crate) fn handle_response(&self, response: &[u8], place: &Place) {
+        let response = decode_response("subscribe", response);
         let mut state = self.state.lock();
-        match answer {
-            Ok(answer) => {
-                match state.cursor.handle_answer(answer) {
+        match response {
+            Ok(response) => {
+                match state.cursor.handle_response(response) {
                     Next::Continue => {}
                     Next::Subscribe => place.repeat(),
                 }

@@ -120,7 +120,7 @@ pub struct Members<I = Value> {
 
 /// The `subscribe` response.
 #[derive(Debug, Deserialize)]
-pub(super) struct Answer {
+pub(super) struct ChannelResponse {
     pub(super) position: ChannelPosition,
     pub(super) items: Vec<ChannelItem>,
     pub(super) recovered: Option<bool>,

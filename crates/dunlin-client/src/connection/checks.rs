@@ -69,7 +69,7 @@ impl Connection {
     }
 
     /// Ends the connection if a check has expired, and sends another heartbeat otherwise.
-    pub(super) fn handle_unanswered_checks(&mut self) {
+    pub(super) fn handle_timed_out_checks(&mut self) {
         if self.full_queue.is_some() {
             // The client is not reading, so silence says nothing about the gate.
             self.probe_deadline = None;

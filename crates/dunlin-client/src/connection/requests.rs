@@ -158,8 +158,8 @@ impl Connection {
     ) {
         if let Some(pending) = self.pending.remove(&id) {
             let outcome = outcome(&pending);
-            if let (Some(place), Ok(answer)) = (&pending.place, &outcome) {
-                place.handle_answer(answer);
+            if let (Some(place), Ok(response)) = (&pending.place, &outcome) {
+                place.handle_response(response);
             }
             // Fails if the caller has canceled the request.
             pending.reply.send(outcome).ok();
@@ -167,7 +167,7 @@ impl Connection {
     }
 
     /// Ends a sent-away client's connection once no responses are pending.
-    pub(super) fn end_when_answered(&mut self) {
+    pub(super) fn end_after_responses(&mut self) {
         if let Some(reason) = self.refusal() {
             remove_cancelled(&mut self.pending, &mut self.protocol);
             if self.pending.is_empty() {

@@ -112,9 +112,9 @@ struct PlaceState {
     /// Number of events after which the client may have been outside of the room.
     absences: u64,
     /// The last successful response.
-    answer: Option<Bytes>,
+    response: Option<Bytes>,
     /// Whether the current call succeeded before the stay ended.
-    is_answered: bool,
+    has_response: bool,
     /// Whether a `Synced` follows the state of the room.
     is_synced: bool,
     /// Whose calls the stay has made.
@@ -216,7 +216,7 @@ impl Places {
         for place in places {
             place.state.send_modify(|state| match end {
                 // An event that precedes the first response belongs to a previous visit.
-                Some(_) => state.end = if state.answer.is_some() { end } else { None },
+                Some(_) => state.end = if state.response.is_some() { end } else { None },
                 None => {
                     state.absences += u64::from(state.has_key(&event.room));
                     state.handle_gap();
@@ -446,7 +446,7 @@ impl Place {
     pub(super) fn begin_call(&self) -> bool {
         self.state.send_modify(|state| {
             state.is_due = false;
-            state.is_answered = false;
+            state.has_response = false;
             if std::mem::replace(&mut state.caller, Caller::CurrentUser) == Caller::PreviousUser {
                 state.end = state.end.or(Some(StayEnd::LoggedOut));
             }
@@ -455,31 +455,31 @@ impl Place {
     }
 
     /// The call has succeeded.
-    pub(crate) fn handle_answer(&self, answer: &Bytes) {
+    pub(crate) fn handle_response(&self, response: &Bytes) {
         if let Some(inbox) = self.inbox()
             && self.end().is_none()
         {
-            inbox.handle_answer(answer, self);
+            inbox.handle_response(response, self);
         }
         // A channel's response contains no key and may be large.
-        let answer = if self.inbox.is_some() { Bytes::new() } else { answer.clone() };
+        let response = if self.inbox.is_some() { Bytes::new() } else { response.clone() };
         self.state.send_modify(|state| {
-            state.answer = Some(answer);
-            state.is_answered = state.end.is_none();
+            state.response = Some(response);
+            state.has_response = state.end.is_none();
             state.entries += 1;
             state.caller = Caller::CurrentUser;
         });
     }
 
     /// Whether the stay ended before the current call completed, making its result irrelevant.
-    pub(super) fn has_ended_before_answer(&self) -> bool {
+    pub(super) fn has_ended_before_response(&self) -> bool {
         let state = self.state.borrow();
-        state.end.is_some() && !state.is_answered
+        state.end.is_some() && !state.has_response
     }
 
     /// Whether any call has succeeded.
     pub(crate) fn was_entered(&self) -> bool {
-        self.state.borrow().answer.is_some()
+        self.state.borrow().response.is_some()
     }
 
     /// The number of the call that joined the room. `None` if the client may have left or missed pushes.
@@ -527,7 +527,7 @@ impl PlaceState {
     }
 
     fn entry(&self) -> Option<u64> {
-        if self.is_answered && !self.is_due && self.end.is_none() { Some(self.entries) } else { None }
+        if self.has_response && !self.is_due && self.end.is_none() { Some(self.entries) } else { None }
     }
 
     fn has_key(&self, key: &str) -> bool {
@@ -536,8 +536,8 @@ impl PlaceState {
 
     /// Whether the key is in the call or its response.
     fn names_key(&self, key: &str) -> bool {
-        let is_in = |answer: &Bytes| answer.windows(CREATED_KEY_LEN).any(|text| text == key.as_bytes());
+        let is_in = |response: &Bytes| response.windows(CREATED_KEY_LEN).any(|text| text == key.as_bytes());
         self.names.iter().any(|name| name == key)
-            || (key.len() == CREATED_KEY_LEN && self.answer.as_ref().is_some_and(is_in))
+            || (key.len() == CREATED_KEY_LEN && self.response.as_ref().is_some_and(is_in))
     }
 }

@@ -13,7 +13,7 @@ fn item(number: u64) -> Value {
     json!({ "channel": "chat:pond", "position": at(number), "event": "onLine", "body": number })
 }
 
-fn answer(number: u64, items: &[u64], recovered: Option<bool>) -> Value {
+fn response(number: u64, items: &[u64], recovered: Option<bool>) -> Value {
     let items: Vec<_> = items.iter().copied().map(item).collect();
     json!({ "position": at(number), "items": items, "recovered": recovered })
 }
@@ -21,7 +21,7 @@ fn answer(number: u64, items: &[u64], recovered: Option<bool>) -> Value {
 /// Subscribes at position 0.
 async fn subscribe(gate: &mut Gate, client: &Client) -> Subscription {
     let pond = client.channel("chat:pond", SubscribeOptions::new());
-    assert_eq!(gate.answer(answer(0, &[], None)).await.route, "$channel:chat.subscribe");
+    assert_eq!(gate.respond(response(0, &[], None)).await.route, "$channel:chat.subscribe");
     pond.ready().await.unwrap();
     pond
 }
@@ -43,7 +43,7 @@ async fn slow_reader_gets_from_the_history_what_has_not_fit_into_its_queue() {
     }
     assert!(gate.call().await.is_none());
     assert_eq!(next(&mut pond).await, Some(1));
-    assert_eq!(gate.answer(answer(4, &[3, 4], Some(true))).await.body["since"], at(2));
+    assert_eq!(gate.respond(response(4, &[3, 4], Some(true))).await.body["since"], at(2));
     for number in 2..=4 {
         assert_eq!(next(&mut pond).await, Some(number));
     }
@@ -63,7 +63,7 @@ async fn only_the_last_handle_of_a_channel_unsubscribes_and_retries_that() {
     assert!(gate.call().await.is_none());
     drop(third);
     gate.refuse(503, "moved").await;
-    let call = gate.answer(json!({})).await;
+    let call = gate.respond(json!({})).await;
     assert_eq!((&*call.route, call.body), ("$channel:chat.unsubscribe", json!({ "key": "pond" })));
     assert!(gate.call().await.is_none());
 }
@@ -83,7 +83,7 @@ async fn removal_and_refusal_end_the_subscription_after_its_items() {
     gate.push("$session.gap", json!({})).await;
     gate.refuse(403, "").await;
     assert_eq!(pond.next().await.unwrap_err().server().unwrap().code, 403);
-    assert_eq!(gate.answer(json!({})).await.route, "$channel:chat.unsubscribe");
+    assert_eq!(gate.respond(json!({})).await.route, "$channel:chat.unsubscribe");
     gate.new_session().await;
     let unnamed = client.channel("pond", SubscribeOptions::new());
     assert!(matches!(unnamed.ready().await, Err(SubscriptionError::Name)) && gate.call().await.is_none());
@@ -95,14 +95,14 @@ async fn call_waits_for_the_subscription_and_the_info_is_set_again_in_a_new_sess
     let pond = client.channel("chat:pond", SubscribeOptions::new());
     let (set, first) = tokio::join!(pond.set_info("away"), async {
         gate.refuse(503, "again").await;
-        gate.answer(answer(0, &[], None)).await;
-        gate.answer(json!({})).await
+        gate.respond(response(0, &[], None)).await;
+        gate.respond(json!({})).await
     });
     set.unwrap();
     assert_eq!(first.body, json!({ "key": "pond", "info": "away" }));
     gate.new_session().await;
-    gate.answer(answer(0, &[], Some(true))).await;
-    assert_eq!(gate.answer(json!({})).await.body, first.body);
+    gate.respond(response(0, &[], Some(true))).await;
+    assert_eq!(gate.respond(json!({})).await.body, first.body);
 }
 
 #[tokio::test(start_paused = true)]
@@ -114,7 +114,7 @@ async fn binary_and_deeply_nested_bodies_arrive_unchanged() {
         { "position": at(1), "event": "reset", "body": deep, "from": "ann" },
         { "position": at(2), "event": "onBytes", "body_base64": "/wE=" },
     ]);
-    assert_eq!(gate.answer(json!({ "position": at(2), "items": items })).await.body["last"], 2);
+    assert_eq!(gate.respond(json!({ "position": at(2), "items": items })).await.body["last"], 2);
     for (body, from) in [(deep.to_string().into_bytes(), Some("ann")), (vec![0xff, 1], None)] {
         let Ok(Received::Item(item)) = pond.next().await else { panic!("no item") };
         assert_eq!((item.body.to_vec(), item.from.as_deref()), (body, from));
@@ -130,6 +130,6 @@ async fn a_subscription_outlasts_a_request_for_presence_that_meets_the_end_of_it
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     gate.push("$room.ended", json!({ "service": "$channel:chat", "room": "pond", "reason": "superseded" }))
         .await;
-    assert_eq!(gate.answer(answer(1, &[1], Some(true))).await.route, "$channel:chat.subscribe");
+    assert_eq!(gate.respond(response(1, &[1], Some(true))).await.route, "$channel:chat.subscribe");
     assert_eq!(next(&mut pond).await, Some(1));
 }

@@ -24,10 +24,10 @@ async fn data_that_arrived_during_a_pause_is_read_before_timeouts() {
     for _ in 0..10 {
         tokio::task::yield_now().await;
     }
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     let head = MessageHead::Response { id: 1, is_error: false };
-    encode_data_packet(&head, false, b"in time", 100, &mut answer).unwrap();
-    theirs.write_all(&answer).await.unwrap();
+    encode_data_packet(&head, false, b"in time", 100, &mut response).unwrap();
+    theirs.write_all(&response).await.unwrap();
     assert_eq!(asking.await.unwrap().unwrap(), "in time");
     assert!(matches!(client.state(), State::Connected { .. }), "{:?}", client.state());
 }
@@ -42,7 +42,7 @@ async fn connection_without_data_during_a_pause_ends_a_moment_later() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn check_without_an_answer_ends_the_connection_in_time() {
+async fn check_without_a_response_ends_the_connection_in_time() {
     let builder = Client::builder("tcp://pipe:1").without_reconnect();
     let (client, _theirs) = shaken_with(builder, 1000, &["err/1"]).await;
     let before = Instant::now();

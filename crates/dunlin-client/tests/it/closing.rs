@@ -35,16 +35,16 @@ async fn kick_has_its_reason() {
 }
 
 #[tokio::test]
-async fn close_of_the_server_has_code_and_reason_and_is_answered_with_the_same_code() {
+async fn close_of_the_server_has_code_and_reason_and_gets_the_same_code() {
     let (mut server, client) = connect(Behaviour::WEBSOCKET).await;
     let reason = end_by(&client, "Bye.close").await;
     let CloseReason::ByServer { code: Some(4001), reason } = reason else { panic!("{reason:?}") };
     assert_eq!(reason, "good night");
-    let answered = server.wait_for(|seen| match seen {
+    let response = server.wait_for(|seen| match seen {
         Seen::Closed(frame) => Some(frame),
         _ => None,
     });
-    assert_eq!(answered.await, Some(CloseFrame { code: 4001, reason: String::new() }));
+    assert_eq!(response.await, Some(CloseFrame { code: 4001, reason: String::new() }));
 }
 
 #[tokio::test]

@@ -70,7 +70,7 @@ async fn round_trip_is_that_of_the_last_heartbeat() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn connection_with_answered_heartbeats_stays_open_and_is_measured() {
+async fn connection_with_heartbeat_replies_stays_open_and_is_measured() {
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let (seen, _keep) = mpsc::unbounded_channel();
     tokio::spawn(serve(theirs, Behaviour { heartbeat: Some(2), ..Behaviour::TCP }, seen));
@@ -82,7 +82,7 @@ async fn connection_with_answered_heartbeats_stays_open_and_is_measured() {
 }
 
 #[tokio::test]
-async fn pings_of_the_server_are_answered() {
+async fn pings_of_the_server_get_responses() {
     let (ours, theirs) = tokio::io::duplex(1 << 16);
     let (seen, mut events) = mpsc::unbounded_channel();
     tokio::spawn(serve(theirs, Behaviour::WEBSOCKET, seen));
@@ -182,7 +182,7 @@ async fn flush_returns_when_all_output_is_written() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn close_without_an_answer_takes_one_second() {
+async fn close_without_a_response_takes_one_second() {
     let (ours, mut theirs) = tokio::io::duplex(1 << 16);
     let connecting = tokio::spawn(Client::builder("ws://pipe/").without_reconnect().connect_over(ours));
     let mut bytes = vec![0; 4096];

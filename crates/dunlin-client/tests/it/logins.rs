@@ -30,11 +30,11 @@ async fn login_is_renewed_with_fresh_data_until_it_is_extended_or_refused() {
     let renewal = |user: u32| json!({ "sys": { "caps": ["user/1", "user/2"] }, "user": user });
     let began = Instant::now();
     gate.push("$login.expires", json!({ "in_ms": 16_000 })).await;
-    let call = gate.answer(json!({})).await;
+    let call = gate.respond(json!({})).await;
     assert_eq!((call.route.as_str(), call.body), ("$login.refresh", renewal(2)));
     assert_eq!(began.elapsed(), Duration::from_secs(8));
     gate.refuse(503, "busy").await;
-    assert_eq!(gate.answer(json!({})).await.body, renewal(4));
+    assert_eq!(gate.respond(json!({})).await.body, renewal(4));
     gate.push("$login.expires", json!({ "in_ms": null })).await;
     assert!(gate.call().await.is_none());
     gate.push("$login.expires", json!({ "in_ms": 16_000 })).await;
@@ -51,6 +51,6 @@ async fn client_that_can_get_a_token_logs_in_again_after_its_login_has_expired()
     gate.cut().await;
     gate.accept(ended(&expired())).await;
     gate.welcome(json!({})).await;
-    let (answer, _) = tokio::join!(client.request::<_, u32>("Game.score", &()), gate.answer(json!(7)));
-    assert_eq!((answer.unwrap(), client.kick_code()), (7, None));
+    let (response, _) = tokio::join!(client.request::<_, u32>("Game.score", &()), gate.respond(json!(7)));
+    assert_eq!((response.unwrap(), client.kick_code()), (7, None));
 }

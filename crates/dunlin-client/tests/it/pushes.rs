@@ -28,7 +28,7 @@ async fn pushes_come_in_order() {
 }
 
 #[tokio::test]
-async fn pushes_beyond_the_queue_are_dropped_and_counted_without_delaying_answers() {
+async fn pushes_beyond_the_queue_are_dropped_and_counted_without_delaying_responses() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     let client = server.client("ws").push_queue(10).connect().await.unwrap();
     let mut ticks = client.subscribe("onTick");
@@ -42,21 +42,21 @@ async fn pushes_beyond_the_queue_are_dropped_and_counted_without_delaying_answer
 }
 
 #[tokio::test]
-async fn with_backpressure_no_push_is_dropped_and_answers_wait_for_the_reader() {
+async fn with_backpressure_no_push_is_dropped_and_responses_wait_for_the_reader() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     let mut builder = server.client("ws").push_queue(10).push_backpressure();
     let mut ticks = builder.subscribe("onTick");
     let client = builder.connect().await.unwrap();
-    let answer = client.request::<_, ()>("Push.many", &25);
-    let mut answer = std::pin::pin!(answer);
+    let response = client.request::<_, ()>("Push.many", &25);
+    let mut response = std::pin::pin!(response);
     for n in 0..25 {
         if n < 15 {
             // The response is behind 10 queued pushes and at least one that waits.
-            assert!(is_pending(&mut answer).await, "after {n} pushes");
+            assert!(is_pending(&mut response).await, "after {n} pushes");
         }
         assert_eq!(ticks.recv().await.unwrap().json::<u32>().unwrap(), n);
     }
-    answer.await.unwrap();
+    response.await.unwrap();
     assert_eq!((ticks.try_recv(), ticks.dropped()), (None, 0));
 }
 

@@ -138,34 +138,34 @@ async fn short_connections_count_as_failed_attempts() {
 async fn client_that_stays_in_a_room_enters_it_again_when_it_may_have_left() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     let client = server.client("ws").reconnect(SOON).connect().await.unwrap();
-    let (entered, mut answers) = tokio::sync::mpsc::unbounded_channel();
-    let stay = client.stay("Table.join", "pond", move |answer: Result<String, _>| {
-        entered.send(answer.unwrap()).unwrap();
+    let (entered, mut responses) = tokio::sync::mpsc::unbounded_channel();
+    let stay = client.stay("Table.join", "pond", move |response: Result<String, _>| {
+        entered.send(response.unwrap()).unwrap();
     });
-    assert_eq!(within(answers.recv()).await.unwrap(), "pond", "the first answer has the code 503");
+    assert_eq!(within(responses.recv()).await.unwrap(), "pond", "the first answer has the code 503");
     let lose = async |service| {
         client.request::<_, ()>("Push.lost", &json!({ "service": service, "room": "pond" })).await.unwrap();
     };
     lose("Chat").await;
     lose("Table").await;
-    assert_eq!(within(answers.recv()).await.unwrap(), "pond");
+    assert_eq!(within(responses.recv()).await.unwrap(), "pond");
     client.request_raw("Bye.drop", "").await.unwrap_err();
-    assert_eq!(within(answers.recv()).await.unwrap(), "pond");
+    assert_eq!(within(responses.recv()).await.unwrap(), "pond");
     client.request_raw("Echo.echo", "").await.unwrap();
-    assert!(answers.try_recv().is_err(), "once for each reason");
+    assert!(responses.try_recv().is_err(), "once for each reason");
     drop(stay);
-    assert!(within(answers.recv()).await.is_none());
+    assert!(within(responses.recv()).await.is_none());
 }
 
 #[tokio::test]
 async fn refused_entry_is_reported_and_not_repeated() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     let client = server.client("ws").connect().await.unwrap();
-    let (entered, mut answers) = tokio::sync::mpsc::unbounded_channel();
-    let _stay = client.stay("Echo.fail", "pond", move |answer: Result<(), RequestError>| {
-        entered.send(answer.unwrap_err().server().unwrap().code).unwrap();
+    let (entered, mut responses) = tokio::sync::mpsc::unbounded_channel();
+    let _stay = client.stay("Echo.fail", "pond", move |response: Result<(), RequestError>| {
+        entered.send(response.unwrap_err().server().unwrap().code).unwrap();
     });
-    assert_eq!(within(answers.recv()).await, Some(409));
+    assert_eq!(within(responses.recv()).await, Some(409));
     client.close().await;
-    assert_eq!(within(answers.recv()).await, None);
+    assert_eq!(within(responses.recv()).await, None);
 }

@@ -21,7 +21,7 @@ async fn piped(
 }
 
 #[tokio::test]
-async fn concurrent_requests_each_get_their_own_answer() {
+async fn concurrent_requests_each_get_their_own_response() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     let client = server.client("ws").connect().await.unwrap();
     let mut asking = tokio::task::JoinSet::new();
@@ -29,8 +29,8 @@ async fn concurrent_requests_each_get_their_own_answer() {
         let client = client.clone();
         asking.spawn(async move { (n, client.request::<_, u32>("Echo.echo", &n).await.unwrap()) });
     }
-    let answers = asking.join_all().await;
-    assert!(answers.iter().all(|(asked, answered)| asked == answered) && answers.len() == 500);
+    let responses = asking.join_all().await;
+    assert!(responses.iter().all(|(asked, response)| asked == response) && responses.len() == 500);
 }
 
 #[tokio::test]
@@ -39,13 +39,13 @@ async fn large_bodies_pass_both_ways() {
         let server = Server::start(behaviour).await;
         let client = server.client(scheme).connect().await.unwrap();
         let payload: Vec<u8> = (0..700_000_u32).map(|n| (n % 251) as u8).collect();
-        let answer = client.request_raw("Echo.echo", payload.clone()).await.unwrap();
-        assert!(answer == payload);
+        let response = client.request_raw("Echo.echo", payload.clone()).await.unwrap();
+        assert!(response == payload);
     }
 }
 
 #[tokio::test]
-async fn error_answer_is_typed() {
+async fn error_response_is_typed() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     let client = server.client("ws").connect().await.unwrap();
     let error = client.request::<_, Value>("Echo.fail", &()).await.unwrap_err();
@@ -56,7 +56,7 @@ async fn error_answer_is_typed() {
 }
 
 #[tokio::test]
-async fn empty_answer_is_null_and_invalid_json_is_an_error_with_the_route() {
+async fn empty_response_is_null_and_invalid_json_is_an_error_with_the_route() {
     let server = Server::start(Behaviour::TCP).await;
     let client = server.client("tcp").connect().await.unwrap();
     client.request::<_, ()>("Echo.empty", &()).await.unwrap();
@@ -89,7 +89,7 @@ async fn notifications_arrive_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unanswered_request_fails_exactly_at_its_timeout() {
+async fn request_without_a_response_fails_exactly_at_its_timeout() {
     let client = piped(|builder| builder.request_timeout(Duration::from_secs(3))).await;
     let before = Instant::now();
     let error = client.request_raw("Echo.silent", "").await.unwrap_err();
@@ -106,11 +106,11 @@ async fn unanswered_request_fails_exactly_at_its_timeout() {
 #[tokio::test(start_paused = true)]
 async fn request_beyond_the_in_flight_limit_is_refused_unsent() {
     let client = piped(|builder| builder.in_flight_max(2)).await;
-    let unanswered = || {
+    let outstanding = || {
         let client = client.clone();
         tokio::spawn(async move { client.request_raw("Echo.silent", "").await })
     };
-    let (first, second) = (unanswered(), unanswered());
+    let (first, second) = (outstanding(), outstanding());
     tokio::task::yield_now().await;
     let error = client.request_raw("Echo.echo", "").await.unwrap_err();
     assert!(
@@ -127,8 +127,8 @@ async fn cancelled_request_makes_room_at_once() {
     let client = piped(|builder| builder.in_flight_max(1)).await;
     let before = Instant::now();
     for _ in 0..5 {
-        let unanswered = client.request_raw("Echo.silent", "");
-        assert!(tokio::time::timeout(Duration::from_millis(1), unanswered).await.is_err());
+        let outstanding = client.request_raw("Echo.silent", "");
+        assert!(tokio::time::timeout(Duration::from_millis(1), outstanding).await.is_err());
         assert_eq!(client.request_raw("Echo.echo", "x").await.unwrap(), "x");
     }
     assert!(before.elapsed() < Duration::from_secs(1));
@@ -203,7 +203,7 @@ async fn message_over_the_limit_of_the_latest_handshake_is_rejected_unsent() {
 }
 
 #[tokio::test]
-async fn answers_longer_than_the_read_buffer_arrive_completely() {
+async fn responses_longer_than_the_read_buffer_arrive_completely() {
     for len in [0, 1, 100] {
         let client = piped(|builder| builder.read_buffer(len)).await;
         assert_eq!(client.request_raw("Echo.echo", vec![7; 1000]).await.unwrap(), vec![7; 1000]);
@@ -213,9 +213,9 @@ async fn answers_longer_than_the_read_buffer_arrive_completely() {
 #[tokio::test(start_paused = true)]
 async fn empty_object_is_the_unit_value_and_no_other() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
-    let (unit, _) = tokio::join!(client.request::<_, ()>("Game.pass", &()), gate.answer(json!({})));
+    let (unit, _) = tokio::join!(client.request::<_, ()>("Game.pass", &()), gate.respond(json!({})));
     unit.unwrap();
     let (number, _) =
-        tokio::join!(client.request::<_, Option<u32>>("Game.pass", &()), gate.answer(json!({})));
+        tokio::join!(client.request::<_, Option<u32>>("Game.pass", &()), gate.respond(json!({})));
     assert!(matches!(number, Err(RequestError::Deserialize { .. })), "{number:?}");
 }

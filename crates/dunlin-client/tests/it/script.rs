@@ -60,10 +60,10 @@ impl Gate {
     }
 
     /// Accepts the next connection and responds to its handshake.
-    pub(crate) async fn accept(&mut self, answer: Value) {
+    pub(crate) async fn accept(&mut self, response: Value) {
         self.stream = timeout(QUIET, self.dialed.recv()).await.unwrap().unwrap();
         self.hello = serde_json::from_slice(&self.read().await.1).unwrap();
-        self.send(PacketKind::Handshake, answer).await;
+        self.send(PacketKind::Handshake, response).await;
     }
 
     /// Admits the next connection, with extra fields of `sys.resume`.
@@ -96,9 +96,9 @@ impl Gate {
     }
 
     /// Responds to the next call and returns it.
-    pub(crate) async fn answer(&mut self, answer: Value) -> Call {
+    pub(crate) async fn respond(&mut self, reply: Value) -> Call {
         let call = self.call().await.unwrap();
-        self.write(&response(call.id, false, answer.to_string().as_bytes())).await;
+        self.write(&response(call.id, false, reply.to_string().as_bytes())).await;
         call
     }
 

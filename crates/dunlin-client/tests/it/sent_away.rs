@@ -31,8 +31,8 @@ fn number(client: &Client) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn request_sent_before_the_client_is_sent_away_is_answered_and_the_next_one_waits_for_a_new_connection()
-{
+async fn request_sent_before_the_client_is_sent_away_gets_a_response_and_the_next_one_waits_for_a_new_connection()
+ {
     for behaviour in [Behaviour::WEBSOCKET, Behaviour::TCP] {
         let (mut server, client) = connect(behaviour, Some(SOON)).await;
         for round in 1..4 {
@@ -45,7 +45,7 @@ async fn request_sent_before_the_client_is_sent_away_is_answered_and_the_next_on
 }
 
 #[tokio::test]
-async fn slow_answer_does_not_delay_the_next_connection() {
+async fn slow_response_does_not_delay_the_next_connection() {
     for behaviour in [Behaviour::WEBSOCKET, Behaviour::TCP] {
         let (_server, client) = connect(behaviour, Some(SOON)).await;
         let waiting = tokio::spawn({
@@ -65,7 +65,7 @@ async fn slow_answer_does_not_delay_the_next_connection() {
 }
 
 #[tokio::test]
-async fn client_without_reconnect_gets_its_answer_and_later_requests_are_reported_as_unsent() {
+async fn client_without_reconnect_gets_its_response_and_later_requests_are_reported_as_unsent() {
     for behaviour in [Behaviour::WEBSOCKET, Behaviour::TCP] {
         let (_server, client) = connect(behaviour, None).await;
         assert_eq!(within(client.request_raw("Away.answer", "late")).await.unwrap(), "late");
@@ -79,7 +79,7 @@ async fn client_without_reconnect_gets_its_answer_and_later_requests_are_reporte
 }
 
 #[tokio::test]
-async fn request_without_an_answer_is_not_repeated_after_the_server_closes_at_once() {
+async fn request_without_a_response_is_not_repeated_after_the_server_closes_at_once() {
     for behaviour in [Behaviour::WEBSOCKET, Behaviour::TCP] {
         let (_server, client) = connect(behaviour, Some(SOON)).await;
         let error = within(client.request_raw("Away.close", "")).await.unwrap_err();

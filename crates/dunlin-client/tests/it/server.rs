@@ -258,7 +258,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
                 Some(WsEvent::Close(frame)) => {
                     let step = self.close.receive(frame.as_ref());
                     self.record(Seen::Closed(frame));
-                    if let CloseStep::Answer { code } = step {
+                    if let CloseStep::Response { code } = step {
                         let mut out = Vec::new();
                         encode_close(&mut out, code, "", None);
                         self.io.write_all(&out).await?;

@@ -35,7 +35,7 @@ async fn room_that_is_over_is_not_entered_with_the_next_session() {
     ] {
         let (mut gate, client) = Gate::connect(|builder| builder).await;
         let (stay, mut outcomes) = stay(&client, "Table.join", &json!({ "table": "pond" }));
-        gate.answer(json!(1)).await;
+        gate.respond(json!(1)).await;
         gate.push(route, event("pond", Some(reason))).await;
         gate.new_session().await;
         assert!(gate.call().await.is_none());
@@ -49,7 +49,7 @@ async fn end_of_an_earlier_room_with_the_key_does_not_end_a_new_stay() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let (stay, _) = stay(&client, "Table.join", &json!("pond"));
     gate.push("$room.ended", event("pond", Some("closed"))).await;
-    gate.answer(json!(1)).await;
+    gate.respond(json!(1)).await;
     assert!(gate.call().await.is_none() && stay.end().is_none());
     client.close().await;
     assert_eq!(stay.ended().await, StayEnd::ClientClosed);
@@ -60,14 +60,14 @@ async fn events_concern_only_the_room_that_they_name_however_many_arrive() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let stays: Vec<_> = (0..25).map(|n| stay(&client, "Table.join", &json!(format!("t{n}"))).0).collect();
     for _ in &stays {
-        gate.answer(json!(1)).await;
+        gate.respond(json!(1)).await;
     }
     for n in 0..23 {
         gate.push("$room.ended", event(&format!("t{n}"), Some("closed"))).await;
     }
     gate.push("$room.ended", event("other", Some("closed"))).await;
     gate.push("$room.lost", event("t24", None)).await;
-    assert_eq!(gate.answer(json!(2)).await.body, "t24");
+    assert_eq!(gate.respond(json!(2)).await.body, "t24");
     assert!(gate.call().await.is_none());
     assert_eq!(stays.iter().filter(|stay| stay.end().is_none()).count(), 2);
 }
@@ -113,7 +113,7 @@ async fn calls_at_the_start_of_a_new_session_are_sent_after_that_of_stay() {
 async fn stay_enters_a_new_session_before_a_full_queue_of_calls() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let _stay = stay(&client, "Table.join", &json!("pond"));
-    gate.answer(json!(1)).await;
+    gate.respond(json!(1)).await;
     gate.cut().await;
     client.watch_state().changed().await.unwrap();
     let mut queued = 0;

@@ -60,7 +60,7 @@ async fn server_without_login_reports_receives_a_guests_calls_but_not_a_users() 
     sleep(SECOND).await;
     let kept = buy(&client).await;
     gate.welcome(json!({})).await;
-    gate.answer(json!(7)).await;
+    gate.respond(json!(7)).await;
     assert_eq!(kept.await.unwrap().unwrap(), 7);
 
     let (mut gate, client) = connect_as_ann(with_tokens).await;

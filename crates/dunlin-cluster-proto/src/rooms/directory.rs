@@ -167,7 +167,7 @@ impl RoomDirectory {
         if !has_begun {
             self.host.handle_not_begun(now, room);
         }
-        self.mover.answer(room, has_begun);
+        self.mover.respond(room, has_begun);
     }
 
     /// Notes that this node's registry record was renewed. Its strict rooms may run until `until`, which must

@@ -191,7 +191,7 @@ impl Mover {
         if is_free {
             self.out.push_back(RoomOutput::Read { room, state });
         } else {
-            self.answer(&room, false);
+            self.respond(&room, false);
         }
     }
 
@@ -217,7 +217,7 @@ impl Mover {
     /// Handles the result of reading an incoming room.
     pub(super) fn handle_read(&mut self, now: Time, room: &RoomId, is_read: bool, finder: &mut Finder) {
         if !is_read {
-            self.answer(room, false);
+            self.respond(room, false);
         } else if self.arriving.contains_key(room) {
             self.ask(now, room, FindMode::Take(room.token), finder);
         }
@@ -229,7 +229,7 @@ impl Mover {
     }
 
     /// Responds to the host that sent a room.
-    pub(super) fn answer(&mut self, room: &RoomId, is_taken: bool) {
+    pub(super) fn respond(&mut self, room: &RoomId, is_taken: bool) {
         if let Some((from, token)) = self.arriving.remove(room) {
             let room = RoomId { key: room.key.clone(), token };
             self.send(from, RoomMessage::Carried(Carried { room, is_taken }));
@@ -254,7 +254,7 @@ impl Mover {
                     // the room.
                     host.report_end(&room, false);
                 }
-                self.answer(&room, false);
+                self.respond(&room, false);
                 self.out.push_back(RoomOutput::Discard(room));
             }
             return true;

@@ -129,7 +129,7 @@ struct WaitingFind {
 
 /// The next step for a request.
 enum Decision {
-    Answer(Found),
+    Response(Found),
     Wait(Time),
     /// Share the result of an open that is already in progress.
     Join,
@@ -317,9 +317,9 @@ impl Owner {
         };
 
         let is_complete = match self.tenure.authority(*view, key.partition()) {
-            Authority::SenderIsBehind => return Decision::Answer(Found::NewerView),
-            Authority::IsNoOwner => return Decision::Answer(Found::Unavailable),
-            Authority::IsBehind => return wait(VIEW_WAIT, Decision::Answer(Found::Unavailable)),
+            Authority::SenderIsBehind => return Decision::Response(Found::NewerView),
+            Authority::IsNoOwner => return Decision::Response(Found::Unavailable),
+            Authority::IsBehind => return wait(VIEW_WAIT, Decision::Response(Found::Unavailable)),
             Authority::IsIncomplete => self.tenure.has_reports(key.partition(), |host| {
                 // An absent host has neither a room with a new key, nor the room that another host asks
                 // about.
@@ -331,7 +331,7 @@ impl Owner {
         };
 
         if !mode.is_by_key() {
-            let late = Decision::Answer(Found::Unavailable);
+            let late = Decision::Response(Found::Unavailable);
             // A host that this node does not know may have lost its strict rooms to others.
             let is_known = !matches!(mode, FindMode::Confirm(_)) || self.listed.contains_key(&waiting.from);
             return if is_complete && is_known { Decision::OfSender } else { wait(HOST_WAIT, late) };
@@ -341,14 +341,14 @@ impl Owner {
             Some(entry) if entry.opening.is_some() => Decision::Join,
             Some(entry) if self.is_awaited(entry.host, &key.service) => {
                 if self.hosts.contains_key(&entry.host) && self.tenure.reporters.is_linked(entry.host) {
-                    Decision::Answer(entry.found())
+                    Decision::Response(entry.found())
                 } else {
-                    wait(HOST_WAIT, Decision::Answer(Found::Lost))
+                    wait(HOST_WAIT, Decision::Response(Found::Lost))
                 }
             }
             // Another host may run the room.
-            _ if !is_complete => wait(HOST_WAIT, Decision::Answer(Found::Unavailable)),
-            _ if *mode == FindMode::Look => Decision::Answer(Found::NoRoom),
+            _ if !is_complete => wait(HOST_WAIT, Decision::Response(Found::Unavailable)),
+            _ if *mode == FindMode::Look => Decision::Response(Found::NoRoom),
             _ => Decision::Open,
         }
     }
@@ -356,7 +356,7 @@ impl Owner {
     fn handle_waiting(&mut self, now: Time, waiting: WaitingFind) {
         let asker = Asker { node: waiting.from, request: waiting.find.id };
         match self.decide(now, &waiting) {
-            Decision::Answer(found) => self.answer(asker, found),
+            Decision::Response(found) => self.respond(asker, found),
             Decision::Wait(until) => {
                 self.waiting_until = self.waiting_until.into_iter().chain([until]).min();
                 self.waiting.push(waiting);
@@ -369,7 +369,7 @@ impl Owner {
             }
             Decision::OfSender => {
                 let found = self.decide_for_host(waiting.from, &waiting.find.key, waiting.find.mode);
-                self.answer(asker, found);
+                self.respond(asker, found);
             }
             Decision::Open => {
                 // The existing room's host is unlisted or cut off.
@@ -401,7 +401,7 @@ impl Owner {
     /// Asks the host, if any, to open a room.
     fn open(&mut self, key: RoomKey, host: Option<NodeId>, opening: Opening) {
         let Some(host) = host else {
-            return opening.askers.into_iter().for_each(|asker| self.answer(asker, Found::NoHost));
+            return opening.askers.into_iter().for_each(|asker| self.respond(asker, Found::NoHost));
         };
         let token = self.next_token();
         self.opening.insert((opening.until, key.clone()));
@@ -450,7 +450,7 @@ impl Owner {
         let is_outdated = reported_views.chain([self.tenure.view()]).any(|view| view > token.view());
         let found = if is_outdated || is_stopping { Found::NewerView } else { Found::NoHost };
         let found = opening.failure.map_or(found, Found::Failed);
-        opening.askers.into_iter().for_each(|asker| self.answer(asker, found.clone()));
+        opening.askers.into_iter().for_each(|asker| self.respond(asker, found.clone()));
     }
 
     /// Passes a retry that a full host has rejected to `next`. It keeps its deadline, so that the askers wait
@@ -470,7 +470,7 @@ impl Owner {
         let Some(opening) = entry.opening.take() else { return };
         let found = entry.found();
         self.opening.remove(&(opening.until, key.clone()));
-        opening.askers.into_iter().for_each(|asker| self.answer(asker, found.clone()));
+        opening.askers.into_iter().for_each(|asker| self.respond(asker, found.clone()));
     }
 
     /// Asks the host of a key's room to end it.
@@ -511,7 +511,7 @@ impl Owner {
     fn remove(&mut self, key: &RoomKey, found: &Found) {
         let opening = self.take(key).and_then(|entry| entry.opening);
         for asker in opening.into_iter().flat_map(|opening| opening.askers) {
-            self.answer(asker, found.clone());
+            self.respond(asker, found.clone());
         }
     }
 
@@ -539,7 +539,7 @@ impl Owner {
         Some(entry)
     }
 
-    fn answer(&mut self, asker: Asker, found: Found) {
+    fn respond(&mut self, asker: Asker, found: Found) {
         self.out.push_back((asker.node, RoomMessage::Found { id: asker.request, found }));
     }
 }

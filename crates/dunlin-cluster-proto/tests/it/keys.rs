@@ -27,7 +27,7 @@ enum Fault {
     /// Nodes do not report their keys to new owners.
     NotReported,
     /// A node accepts a response from an older view's owner.
-    OldAnswerTaken,
+    OldResponseTaken,
 }
 
 struct Node {
@@ -232,7 +232,7 @@ impl World {
 fn changed(fault: Option<Fault>, mut message: KeyMessage, own_view: u64) -> KeyMessage {
     match (&mut message, fault) {
         (KeyMessage::Kept(report), Some(Fault::NotReported)) => report.keys.clear(),
-        (KeyMessage::Claimed { view, .. }, Some(Fault::OldAnswerTaken)) => *view = own_view,
+        (KeyMessage::Claimed { view, .. }, Some(Fault::OldResponseTaken)) => *view = own_view,
         _ => {}
     }
     message
@@ -267,7 +267,7 @@ fn after_crashes_no_two_nodes_keep_the_same_key() {
 #[test]
 #[ignore = "slow: runs in CI"]
 fn each_injected_fault_of_keys_is_found() {
-    for fault in [Fault::NotReported, Fault::OldAnswerTaken] {
+    for fault in [Fault::NotReported, Fault::OldResponseTaken] {
         must_find(fault, |seed| World::new(seed, false, Some(fault)).run().is_err());
     }
 }

@@ -22,18 +22,18 @@ fn counted(mut checker: Checker, now: Instant) -> Counters {
 #[test]
 fn a_request_without_a_result_is_lost_when_its_time_is_over() {
     let (checker, now) = asked();
-    assert_eq!(counted(checker, now + ANSWER_TIMEOUT).lost, 0);
+    assert_eq!(counted(checker, now + RESPONSE_TIMEOUT).lost, 0);
     let (checker, now) = asked();
-    assert_eq!(counted(checker, now + ANSWER_TIMEOUT * 2).lost, 1);
+    assert_eq!(counted(checker, now + RESPONSE_TIMEOUT * 2).lost, 1);
 }
 
 #[test]
 fn a_response_an_error_and_the_end_of_the_connection_are_results() {
-    let outcomes = [Outcome::Answered(1), Outcome::Failed, Outcome::Ended];
+    let outcomes = [Outcome::Responded(1), Outcome::Failed, Outcome::Ended];
     let counters = outcomes.map(|outcome| {
         let (mut checker, now) = asked();
         checker.handle_outcome(7, 1, outcome);
-        counted(checker, now + ANSWER_TIMEOUT * 2)
+        counted(checker, now + RESPONSE_TIMEOUT * 2)
     });
     assert_eq!(counters.map(|counters| counters.is_clean()), [true; 3]);
     assert_eq!(counters.map(|counters| counters.answered), [1, 0, 0]);
@@ -44,10 +44,10 @@ fn a_response_an_error_and_the_end_of_the_connection_are_results() {
 #[test]
 fn a_second_response_and_that_of_another_request_are_duplicates() {
     let (mut checker, now) = asked();
-    checker.handle_outcome(7, 1, Outcome::Answered(1));
-    checker.handle_outcome(7, 1, Outcome::Answered(1));
+    checker.handle_outcome(7, 1, Outcome::Responded(1));
+    checker.handle_outcome(7, 1, Outcome::Responded(1));
     checker.handle_sent(now, 7, 2);
-    checker.handle_outcome(7, 2, Outcome::Answered(1));
+    checker.handle_outcome(7, 2, Outcome::Responded(1));
     assert_eq!(counted(checker, now), Counters { duplicated: 2, answered: 1, ..Counters::default() });
 }
 

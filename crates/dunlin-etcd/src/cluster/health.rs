@@ -72,7 +72,7 @@ impl Cluster {
                 Outcome::Refused(_) => {}
             }
         }
-        member.answered();
+        member.handle_response();
         true
     }
 }

@@ -47,11 +47,11 @@ fn steps_without_an_operation_keep_their_positions() {
     let response = ResponseOp { response: Some(ResponseStep::Put(Default::default())) };
     let header = Some(ResponseHeader { revision: 7 });
     let done = TxnResponse { header, succeeded: true, responses: vec![response] };
-    let answer = names().txn_answer(&txn, done).unwrap();
-    let seen: Vec<_> = answer.steps.into_iter().map(|step| (step.revision, step.answer)).collect();
+    let reply = names().txn_response(&txn, done).unwrap();
+    let seen: Vec<_> = reply.steps.into_iter().map(|step| (step.revision, step.answer)).collect();
     assert_eq!(seen, [(7, None), (7, Some(Answer::Put(false))), (7, None)]);
     let empty = TxnResponse { succeeded: true, ..TxnResponse::default() };
-    assert_eq!(names().txn_answer(&txn, empty), Err(RegistryError::NoAnswer));
+    assert_eq!(names().txn_response(&txn, empty), Err(RegistryError::NoAnswer));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_transaction_without_operations_reads_something_so_that_it_is_linearizable()
     let done =
         TxnResponse { succeeded: true, responses: vec![ResponseOp::default()], ..TxnResponse::default() };
     assert_eq!(
-        names().txn_answer(&Txn::default(), done).unwrap(),
+        names().txn_response(&Txn::default(), done).unwrap(),
         TxnAnswer { has_held: true, steps: vec![] }
     );
 }

@@ -7,7 +7,7 @@ use dunlin_registry::conformance::{self, Finding};
 use dunlin_registry::store::KeyRange;
 use dunlin_registry::{Registry as _, RegistryExt as _};
 
-use crate::members::{Members, until_it_answers};
+use crate::members::{Members, until_it_responds};
 
 async fn claim_of(one: &EtcdRegistry, other: &EtcdRegistry) {
     let findings = conformance::run(Arc::new(one.clone()), Arc::new(other.clone())).await;
@@ -30,8 +30,8 @@ async fn a_cluster_conforms_after_member_crashes_and_watches_continue() {
     let mut watch = one.watch(KeyRange::key("held"), 0).await.unwrap();
     for round in 1..=3 {
         // Proposals are lost when a leader crashes, so wait for a new leader first.
-        until_it_answers(&one).await;
-        until_it_answers(&other).await;
+        until_it_responds(&one).await;
+        until_it_responds(&other).await;
         claim_of(&one, &other).await;
         let put = other.put("held", round.to_string(), 0).await.unwrap();
         let event = watch.next().await.unwrap();
@@ -40,7 +40,7 @@ async fn a_cluster_conforms_after_member_crashes_and_watches_continue() {
             1 => members.kill(0),
             2 => {
                 members.start(0);
-                until_it_answers(&members.registry()).await;
+                until_it_responds(&members.registry()).await;
                 members.kill(1);
             }
             _ => {}

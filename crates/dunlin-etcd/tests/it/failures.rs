@@ -27,7 +27,7 @@ async fn silent() -> (TcpListener, String) {
 
 #[tokio::test]
 #[ignore = "measures: runs alone"]
-async fn a_command_without_an_answer_has_an_unknown_outcome_and_one_without_a_connection_was_not_executed() {
+async fn a_command_without_a_response_has_an_unknown_outcome_and_one_without_a_connection_was_not_executed() {
     let (_listening, url) = silent().await;
     let registry = EtcdRegistry::new([url.as_str()]).unwrap().with_timeout(TIMEOUT);
     let begin = Instant::now();

@@ -32,7 +32,7 @@ impl Members {
     pub(crate) async fn of(count: usize, arguments: &[&str]) -> Self {
         let arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
         let members = Self::started(count, "http", arguments);
-        until_it_answers(&members.registry()).await;
+        until_it_responds(&members.registry()).await;
         members
     }
 
@@ -107,13 +107,13 @@ impl Members {
 }
 
 /// Waits until a cluster responds.
-pub(crate) async fn until_it_answers(registry: &EtcdRegistry) {
-    let answering = async {
+pub(crate) async fn until_it_responds(registry: &EtcdRegistry) {
+    let responding = async {
         while registry.range(KeyRange::key("x"), 1, Consistency::Linearizable).await.is_err() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, answering).await.expect("the cluster does not answer");
+    timeout(PATIENCE, responding).await.expect("the cluster does not answer");
 }
 
 impl Drop for Members {

@@ -15,7 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
-use crate::members::{Members, until_it_answers};
+use crate::members::{Members, until_it_responds};
 
 /// Discards the history before a revision.
 #[derive(Clone, PartialEq, Message)]
@@ -73,7 +73,7 @@ async fn a_watch_ends_when_the_cluster_comes_back_with_another_store() {
         // The term increases with each start, which distinguishes the stores when revisions can't.
         members.kill(0);
         members.start(0);
-        until_it_answers(&registry).await;
+        until_it_responds(&registry).await;
         for n in 0..10 {
             registry.put("key", n.to_string(), 0).await.unwrap();
         }
@@ -81,7 +81,7 @@ async fn a_watch_ends_when_the_cluster_comes_back_with_another_store() {
         members.kill(0);
         members.forget(0);
         members.start(0);
-        until_it_answers(&registry).await;
+        until_it_responds(&registry).await;
         for n in 0..puts_after {
             registry.put("other", n.to_string(), 0).await.unwrap();
         }
@@ -135,9 +135,9 @@ async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_refused() 
     }
     // The range is too large for one message, so the response has the first keys and indicates that there are
     // more.
-    let (answer, _) = registry.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
-    assert!((1..24).contains(&answer.entries.len()) && answer.has_more, "{}", answer.entries.len());
-    assert_eq!(answer.entries[0].key, "00");
+    let (response, _) = registry.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
+    assert!((1..24).contains(&response.entries.len()) && response.has_more, "{}", response.entries.len());
+    assert_eq!(response.entries[0].key, "00");
     let mut watch = registry.watch(KeyRange::all(), first).await.unwrap();
     for n in 0..24 {
         let entry = watch.next().await.unwrap().entry;
@@ -169,7 +169,7 @@ async fn a_cluster_without_space_says_how_full_it_is() {
 
 #[tokio::test]
 #[ignore = "needs etcd: runs alone"]
-async fn a_member_that_never_answers_keeps_no_read_and_no_watch_and_one_command_at_most() {
+async fn a_member_that_never_responds_keeps_no_read_and_no_watch_and_one_command_at_most() {
     let members = Members::of(1, &[]).await;
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let urls = [format!("http://{}", silent.local_addr().unwrap()), members.urls().remove(0)];
@@ -188,22 +188,22 @@ async fn a_member_that_never_answers_keeps_no_read_and_no_watch_and_one_command_
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs etcd: runs alone"]
-async fn what_was_answered_while_members_die_is_there_and_seen_once() {
+async fn what_was_acknowledged_while_members_die_is_there_and_seen_once() {
     let mut members = Members::of(3, &[]).await;
     let registry = members.registry();
     let mut watch = registry.watch(KeyRange::all(), 0).await.unwrap();
     let writing = tokio::spawn({
         let registry = registry.clone();
         async move {
-            let (mut answered, mut unknown) = (BTreeMap::new(), 0_u32);
+            let (mut response, mut unknown) = (BTreeMap::new(), 0_u32);
             for n in 0.. {
                 match registry.put(n.to_string(), "", 0).await {
-                    Ok(revision) => drop(answered.insert(n.to_string(), revision)),
+                    Ok(revision) => drop(response.insert(n.to_string(), revision)),
                     Err(RegistryError::TimedOut | RegistryError::NoLeader) => unknown += 1,
                     Err(error) => panic!("{error:?}"),
                 }
                 if registry.get("stop", Consistency::Linearizable).await.is_ok_and(|stop| stop.is_some()) {
-                    return (answered, unknown);
+                    return (response, unknown);
                 }
             }
             unreachable!()
@@ -214,10 +214,10 @@ async fn what_was_answered_while_members_die_is_there_and_seen_once() {
         members.kill(place);
         tokio::time::sleep(Duration::from_secs(1)).await;
         members.start(place);
-        until_it_answers(&registry).await;
+        until_it_responds(&registry).await;
     }
     registry.put("stop", "", 0).await.unwrap();
-    let (answered, unknown) = writing.await.unwrap();
+    let (response, unknown) = writing.await.unwrap();
     registry.put("last", "", 0).await.unwrap();
     let mut seen = BTreeMap::new();
     loop {
@@ -229,8 +229,8 @@ async fn what_was_answered_while_members_die_is_there_and_seen_once() {
         assert_eq!(event.entry.version, 1, "{key} was put once");
         assert!(seen.insert(key, event.entry.mod_revision).is_none(), "no event comes twice");
     }
-    assert!(answered.len() > 10, "{} and {unknown}", answered.len());
-    for (key, revision) in answered {
+    assert!(response.len() > 10, "{} and {unknown}", response.len());
+    for (key, revision) in response {
         assert_eq!(seen.get(&key), Some(&revision), "{key}");
     }
 }
@@ -240,12 +240,12 @@ async fn what_was_answered_while_members_die_is_there_and_seen_once() {
 async fn a_watch_leaves_a_frozen_member_without_a_request_and_misses_nothing() {
     let members = Members::of(3, &[]).await;
     let urls = members.urls();
-    until_it_answers(&EtcdRegistry::new([urls[0].as_str()]).unwrap()).await;
+    until_it_responds(&EtcdRegistry::new([urls[0].as_str()]).unwrap()).await;
     let writer = EtcdRegistry::new(urls[1..].iter().map(String::as_str)).unwrap();
     let watcher = members.registry();
     let mut watch = watcher.watch(KeyRange::all(), 0).await.unwrap();
     members.freeze(0);
-    until_it_answers(&writer).await;
+    until_it_responds(&writer).await;
     let puts = [writer.put("a", "", 0).await.unwrap(), writer.put("b", "", 0).await.unwrap()];
     for put in puts {
         let event = tokio::time::timeout(Duration::from_secs(4), watch.next()).await.unwrap();
@@ -260,7 +260,7 @@ async fn a_watch_ends_if_its_only_member_is_frozen_or_cut_off() {
         let members = Members::of(3, &[]).await;
         let registry = EtcdRegistry::new([members.urls()[0].as_str()]).unwrap();
         let registry = registry.with_timeout(Duration::from_secs(2));
-        until_it_answers(&registry).await;
+        until_it_responds(&registry).await;
         let mut watch = registry.watch(KeyRange::all(), 0).await.unwrap();
         frozen.for_each(|place| members.freeze(place));
         let ended = tokio::time::timeout(Duration::from_secs(10), watch.next()).await.unwrap();

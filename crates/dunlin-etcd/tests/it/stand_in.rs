@@ -15,19 +15,19 @@ use tonic::transport::server::TcpIncoming;
 /// Starts a mock member that dispatches on the request path, such as `/etcdserverpb.KV/Put`, and returns its
 /// URL. It stops with the test's runtime.
 pub(crate) async fn serve(
-    answer: impl Fn(&str) -> Result<Vec<u8>, Status> + Clone + Send + Sync + 'static,
+    respond: impl Fn(&str) -> Result<Vec<u8>, Status> + Clone + Send + Sync + 'static,
 ) -> String {
-    serve_async(move |path| std::future::ready(answer(path))).await
+    serve_async(move |path| std::future::ready(respond(path))).await
 }
 
 /// Like [`serve`], but for a member that responds asynchronously.
 pub(crate) async fn serve_async<F: Future<Output = Result<Vec<u8>, Status>> + Send + 'static>(
-    answer: impl Fn(&str) -> F + Clone + Send + Sync + 'static,
+    respond: impl Fn(&str) -> F + Clone + Send + Sync + 'static,
 ) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     let service = tower::service_fn(move |request: Request<_>| {
-        let response = answer(request.uri().path());
+        let response = respond(request.uri().path());
         async move { Ok::<_, Infallible>(response.await.map_or_else(Status::into_http::<Body>, |body| ok(&body))) }
     });
     let routes = Routes::from(Routes::default().into_axum_router().fallback_service(service));

@@ -8,7 +8,7 @@ use dunlin_etcd::EtcdTls;
 use dunlin_registry::RegistryExt as _;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 
-use crate::members::{Members, until_it_answers};
+use crate::members::{Members, until_it_responds};
 
 /// A certificate for the loopback address with its key, signed by an issuer.
 fn signed(issuer: &Issuer<'_, KeyPair>) -> (String, String) {
@@ -76,7 +76,7 @@ async fn a_client_with_a_trusted_certificate_can_connect_over_tls_and_others_can
     let trusting = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(text("ca.pem")));
     let known = trusting.clone().identity(Identity::from_pem(text("client.pem"), text("client.key")));
     let registry = lab.members.registry().with_tls(&known).unwrap();
-    until_it_answers(&registry).await;
+    until_it_responds(&registry).await;
     registry.put("key", "value", 0).await.unwrap();
     assert!(registry.get("key", Consistency::Linearizable).await.unwrap().is_some());
     for untrusted in [trusting, ClientTlsConfig::new()] {
@@ -91,7 +91,7 @@ async fn a_client_with_a_trusted_certificate_can_connect_over_tls_and_others_can
 async fn new_connections_use_the_current_certificate_files() {
     let mut lab = Lab::start();
     let registry = lab.members.registry().with_tls_files(lab.files()).unwrap();
-    until_it_answers(&registry).await;
+    until_it_responds(&registry).await;
     registry.put("key", "1", 0).await.unwrap();
     let without = lab.members.registry().with_tls_files(EtcdTls::new(lab.path("ca.pem"))).unwrap();
     without.with_timeout(Duration::from_secs(1)).put("key", "other", 0).await.unwrap_err();
@@ -107,7 +107,7 @@ async fn new_connections_use_the_current_certificate_files() {
         lab.members.start(0);
         lab.members.until_it_listens(0).await;
         if is_taken {
-            until_it_answers(&registry).await;
+            until_it_responds(&registry).await;
         }
         let done = registry.clone().with_timeout(Duration::from_secs(2)).put("key", "2", 0).await;
         assert_eq!(done.is_ok(), is_taken, "{done:?}");

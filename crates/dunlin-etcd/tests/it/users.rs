@@ -70,7 +70,7 @@ async fn a_watch_continues_after_a_restart_although_the_member_has_forgotten_the
         // The watch itself sends the first request after the restart.
         let waiting = tokio::time::timeout(std::time::Duration::from_secs(2), watch.next()).await;
         assert!(!matches!(waiting, Ok(Ok(_) | Err(RegistryError::Refused { .. }))), "{waiting:?}");
-        crate::members::until_it_answers(&registry).await;
+        crate::members::until_it_responds(&registry).await;
     }
 }
 

@@ -20,15 +20,15 @@ fn breaks(old: &Value, new: &Value) -> (bool, bool) {
         assert_eq!(changes.len(), 1, "{changes:?}");
         changes[0].starts_with('!')
     };
-    let answer = is_breaking(|of| json!({ "routes": { "A.b": { "kind": "request", "out": of } } }));
+    let response = is_breaking(|of| json!({ "routes": { "A.b": { "kind": "request", "out": of } } }));
     let received: [fn(&Value) -> Value; 4] = [
         |of| json!({ "events": { "on": of } }),
         |of| json!({ "rooms": { "A": { "parts": { "part": of } } } }),
         |of| json!({ "channels": { "a": { "info": of } } }),
         |of| json!({ "routes": { "A.b": { "kind": "request", "errors": { "1001": { "name": "E", "details": of } } } } }),
     ];
-    assert_eq!(received.map(is_breaking), [answer; 4]);
-    (is_breaking(|of| json!({ "routes": { "A.b": { "kind": "request", "in": of } } })), answer)
+    assert_eq!(received.map(is_breaking), [response; 4]);
+    (is_breaking(|of| json!({ "routes": { "A.b": { "kind": "request", "in": of } } })), response)
 }
 
 fn object(required: &[&str], optional: &[&str]) -> Value {
@@ -42,7 +42,7 @@ fn tagged(tag: &str, field: &Value) -> Value {
 }
 
 #[test]
-fn a_wider_type_breaks_answers_and_a_narrower_one_payloads() {
+fn a_wider_type_breaks_responses_and_a_narrower_one_payloads() {
     let (text, byte) = (json!({ "type": "string" }), json!({ "type": "integer", "format": "uint8" }));
     let int = json!({ "type": "integer", "format": "int32" });
     let narrow_and_wide = [

@@ -52,12 +52,12 @@ impl Service<'_> {
                 continue;
             }
 
-            let answer = model.of(route.answer.as_ref().unwrap_or(&Shape::Any), &format!("{hint}Answer"));
-            members.push(method.request(&answer, &mut scope));
+            let response = model.of(route.answer.as_ref().unwrap_or(&Shape::Any), &format!("{hint}Answer"));
+            members.push(method.request(&response, &mut scope));
             if let Some(room) = route.room.as_ref()
                 && room.target.enters()
             {
-                members.extend(method.entering(room, &answer, self.state.as_ref(), &mut scope));
+                members.extend(method.entering(room, &response, self.state.as_ref(), &mut scope));
             }
             if !route.errors.is_empty() {
                 classes.push(errors(path, route, &hint, model));
@@ -94,16 +94,16 @@ impl Method<'_> {
         )
     }
 
-    fn request(&self, answer: &Type, scope: &mut Scope) -> String {
+    fn request(&self, response: &Type, scope: &mut Scope) -> String {
         let docs = docs(&self.route.docs);
         let name = scope.claim(&format!("{}Async", self.name), "");
         let parameters = self.parameters(&[
             "sys::Threading.CancellationToken cancellationToken = default",
             "sys::TimeSpan? timeout = null",
         ]);
-        let kind = answer.name();
+        let kind = response.name();
         let message = self.message();
-        let reader = answer.reader();
+        let reader = response.reader();
         format!(
             "{docs}public sys::Threading.Tasks.Task<{kind}> {name}({parameters}) =>\n    \
              client.RequestAsync<{kind}>(new dn::Request({message}), {reader}, timeout, cancellationToken);"
@@ -114,12 +114,12 @@ impl Method<'_> {
     fn entering(
         &self,
         room: &RoomOfRoute,
-        answer: &Type,
+        response: &Type,
         state: Option<&(String, bool)>,
         scope: &mut Scope,
     ) -> Vec<String> {
-        let kind = answer.name();
-        let reader = answer.reader();
+        let kind = response.name();
+        let reader = response.reader();
         let path = &self.path;
         let is_create = room.target == Target::Create;
         let call = format!("new dn::Request({})", self.message());

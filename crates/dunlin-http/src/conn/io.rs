@@ -15,7 +15,7 @@ use super::meter::Meter;
 use super::{Conn, ConnOwner};
 use crate::dial::BoxIo;
 use crate::error::HeadTooLong;
-use crate::limits::{ANSWER_GRACE, HTTP2_WRITE_STALL};
+use crate::limits::{HTTP2_WRITE_STALL, RESPONSE_GRACE};
 
 /// Maximum total length of buffers, such as a request's head and body, that are coalesced into a single
 /// write.
@@ -55,7 +55,7 @@ pub(crate) struct MeteredIo {
     /// sent before closing.
     is_http1: bool,
     /// Bounds the wait for a response after a failed write.
-    answer: Option<Pin<Box<Sleep>>>,
+    response: Option<Pin<Box<Sleep>>>,
     /// Whether anything was written since the last flush.
     has_written: bool,
     head: LenientHead,
@@ -71,7 +71,7 @@ impl MeteredIo {
             io,
             meter,
             is_http1,
-            answer: None,
+            response: None,
             has_written: false,
             head: LenientHead::default(),
             stall: None,
@@ -89,9 +89,9 @@ impl MeteredIo {
             Err(error) if self.is_http1 && !self.meter.is_upgraded() => {
                 self.meter.watch_for_kill(cx);
                 self.meter.write_broke(error);
-                let answer = self.answer.insert(Box::pin(sleep(ANSWER_GRACE)));
+                let response = self.response.insert(Box::pin(sleep(RESPONSE_GRACE)));
                 // Polled here to register the timer. `poll_read` checks it.
-                answer.as_mut().poll(cx).map(|()| Err(io::ErrorKind::BrokenPipe.into()))
+                response.as_mut().poll(cx).map(|()| Err(io::ErrorKind::BrokenPipe.into()))
             }
             Err(error) => Poll::Ready(Err(error)),
         }
@@ -125,9 +125,9 @@ impl MeteredIo {
     }
 
     /// Whether the wait for a response after a failed write has timed out.
-    fn has_no_answer(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(answer) = &mut self.answer else { return false };
-        answer.as_mut().poll(cx).is_ready() && self.meter.awaits_head()
+    fn has_no_response(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(response) = &mut self.response else { return false };
+        response.as_mut().poll(cx).is_ready() && self.meter.awaits_head()
     }
 }
 
@@ -166,7 +166,7 @@ impl AsyncRead for MeteredIo {
         if this.meter.is_killed() {
             return Poll::Ready(Err(killed()));
         }
-        if polled.is_pending() && this.has_no_answer(cx) {
+        if polled.is_pending() && this.has_no_response(cx) {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
 

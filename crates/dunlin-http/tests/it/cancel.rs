@@ -67,7 +67,7 @@ fn check(means: Means, error: Option<&Error>) {
 /// How the server handles the first request. It responds normally to later ones.
 type Script = &'static [&'static str];
 
-const NO_ANSWER: Script = &[];
+const NO_RESPONSE: Script = &[];
 const HALF_A_HEAD: Script = &["HTTP/1.1 200 OK\r\nContent-"];
 const HALF_A_BODY: Script = &["HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n", "o"];
 
@@ -85,7 +85,7 @@ async fn serve(mut peer: Peer, script: Script) {
 #[tokio::test(start_paused = true)]
 async fn cancelled_request_closes_its_connection_and_the_server_detects_it() {
     for means in ALL {
-        for script in [NO_ANSWER, HALF_A_HEAD, HALF_A_BODY] {
+        for script in [NO_RESPONSE, HALF_A_HEAD, HALF_A_BODY] {
             let (net, builder) = net(move |peer| serve(peer, script));
             let transport = builder.max_conns_per_host(1).build();
             let error = give_up(means, &transport, get(URL)).await;
@@ -105,7 +105,7 @@ async fn cancelled_request_closes_its_connection_and_the_server_detects_it() {
 #[tokio::test(start_paused = true)]
 async fn cancelled_upload_drops_its_body() {
     for means in ALL {
-        let (net, builder) = net(move |peer| serve(peer, NO_ANSWER));
+        let (net, builder) = net(move |peer| serve(peer, NO_RESPONSE));
         let transport = builder.build();
         let (feeder, body, seen) = fed();
         feeder.send(Ok("some".into())).unwrap();
@@ -203,7 +203,7 @@ async fn request_dropped_at_any_poll_leaks_nothing_and_the_next_one_succeeds() {
 
 #[tokio::test(start_paused = true)]
 async fn token_cancelled_at_any_time_results_in_the_response_or_a_cancelled_error() {
-    let (mut answered, mut cancelled) = (0, 0);
+    let (mut response, mut cancelled) = (0, 0);
     for turns in 0..32 {
         let (_net, builder) = net(|mut peer| async move {
             peer.head().await;
@@ -221,12 +221,12 @@ async fn token_cancelled_at_any_time_results_in_the_response_or_a_cancelled_erro
             token.cancel();
         });
         match result {
-            Ok(text) => answered += usize::from(text == "ok"),
+            Ok(text) => response += usize::from(text == "ok"),
             Err(error) => cancelled += usize::from(error.is_cancelled()),
         }
     }
-    assert_eq!(answered + cancelled, 32);
-    assert!(answered > 0 && cancelled > 0, "{answered} were answered, {cancelled} cancelled");
+    assert_eq!(response + cancelled, 32);
+    assert!(response > 0 && cancelled > 0, "{response} were answered, {cancelled} cancelled");
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,11 +19,11 @@ async fn open(transport: &Transport) -> ClientConn {
 
 fn http2(streams_max: u32) -> (Arc<Net>, Builder) {
     let (net, builder) = net(move |peer| {
-        let answer = |_, index| async move {
+        let respond = |_, index| async move {
             sleep(Duration::from_secs(1)).await;
             text(index)
         };
-        serve_http2(peer.io, peer.index, streams_max, answer)
+        serve_http2(peer.io, peer.index, streams_max, respond)
     });
     (net, builder.protocols(Protocols::Http2PriorKnowledge))
 }

@@ -25,7 +25,7 @@ fn chunked(len: usize, trailers: &str) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn unread_body_is_drained_if_short_and_otherwise_closes_its_connection() {
-    for (answer, dials) in [
+    for (response, dials) in [
         (sized(200 * KIB), 1),
         (sized(256 * KIB), 1),
         (sized(256 * KIB + 1), 2),
@@ -35,8 +35,8 @@ async fn unread_body_is_drained_if_short_and_otherwise_closes_its_connection() {
         (chunked(257 * KIB, ""), 2),
         (chunked(500 * KIB, ""), 2),
     ] {
-        let head = answer.get(..60).unwrap().to_owned() + &answer.len().to_string();
-        let (net, builder) = scripted(move |_| answer.clone());
+        let head = response.get(..60).unwrap().to_owned() + &response.len().to_string();
+        let (net, builder) = scripted(move |_| response.clone());
         let transport = builder.build();
         for _ in 0..2 {
             drop(transport.round_trip(get(URL)).await.unwrap());

@@ -12,10 +12,10 @@ use crate::support::{OK, Peer, URL, fetch, net, post, read, settle, total};
 
 #[tokio::test(start_paused = true)]
 async fn connection_with_a_response_before_the_end_of_the_request_is_not_reused() {
-    for answer in [OK, "HTTP/1.1 204 No Content\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"] {
+    for reply in [OK, "HTTP/1.1 204 No Content\r\n\r\n", "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"] {
         let (net, builder) = net(move |mut peer| async move {
             peer.head().await;
-            peer.write(answer).await;
+            peer.write(reply).await;
             peer.closed().await;
         });
         let transport = builder.build();
@@ -27,7 +27,7 @@ async fn connection_with_a_response_before_the_end_of_the_request_is_not_reused(
         // A small body arrives in full with the headers. This sleep outlasts the grace period.
         sleep(Duration::from_millis(100)).await;
         assert!(start.elapsed() < Duration::from_secs(1));
-        assert_eq!((total(&transport).idle, net.open(), seen.drops()), (0, 0, 1), "{answer}");
+        assert_eq!((total(&transport).idle, net.open(), seen.drops()), (0, 0, 1), "{reply}");
         assert!(feeder.is_closed());
         fetch(&transport, URL).await.unwrap();
         assert_eq!(net.dials(), 2);
@@ -207,11 +207,11 @@ async fn connection_lost_at_any_byte_of_an_upload_fails_the_request_and_leaks_no
 
 #[tokio::test(start_paused = true)]
 async fn connection_lost_at_any_byte_of_a_response_is_an_error_and_leaks_nothing() {
-    let answer = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
-    for len in 0..answer.len() {
+    let response = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n0\r\n\r\n";
+    for len in 0..response.len() {
         let (net, builder) = net(move |mut peer| async move {
             peer.head().await;
-            peer.write(&answer[..len]).await;
+            peer.write(&response[..len]).await;
         });
         let transport = builder.build();
         let error = fetch(&transport, URL).await.unwrap_err();

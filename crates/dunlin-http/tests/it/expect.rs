@@ -67,13 +67,13 @@ async fn body_is_sent_after_a_final_response_that_keeps_the_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn body_is_not_sent_after_a_final_response_that_closes_the_connection() {
-    for answer in [
+    for reply in [
         "HTTP/1.1 417 Expectation Failed\r\nConnection: close\r\nContent-Length: 2\r\n\r\nno",
         "HTTP/1.0 417 Expectation Failed\r\nContent-Length: 2\r\n\r\nno",
     ] {
         let (net, builder) = net(move |mut peer| async move {
             head_alone(&mut peer).await;
-            peer.write(answer).await;
+            peer.write(reply).await;
             let mut rest = Vec::new();
             peer.io.read_to_end(&mut rest).await.ok();
             assert_eq!(rest, b"", "the body was sent");
@@ -87,7 +87,7 @@ async fn body_is_not_sent_after_a_final_response_that_closes_the_connection() {
         assert_eq!(response.status(), 417);
         assert_eq!(read(response).await.unwrap(), "no");
         settle().await;
-        assert_eq!((seen.frames(), seen.drops(), net.open()), (0, 1, 0), "{answer}");
+        assert_eq!((seen.frames(), seen.drops(), net.open()), (0, 1, 0), "{reply}");
     }
 }
 

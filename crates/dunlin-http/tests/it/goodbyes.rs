@@ -14,7 +14,7 @@ use crate::support::{Log, URL, fetch, net, post, read, settle, total};
 /// The handle that a hand-written server uses to respond to a request.
 type Respond = h2::server::SendResponse<Bytes>;
 
-fn answer(mut respond: Respond, body: &'static str) {
+fn send_body(mut respond: Respond, body: &'static str) {
     let mut stream = respond.send_response(Response::new(()), false).unwrap();
     stream.send_data(Bytes::from_static(body.as_bytes()), true).unwrap();
 }
@@ -32,7 +32,7 @@ async fn refused_stream_is_retried_a_limited_number_of_times() {
                 while let Some(Ok((request, mut respond))) = server.accept().await {
                     told.add(request.method());
                     match left {
-                        Some(0) | None => answer(respond, "ok"),
+                        Some(0) | None => send_body(respond, "ok"),
                         Some(_) => respond.send_reset(h2::Reason::REFUSED_STREAM),
                     }
                     left = Some(left.map_or(refused, |left: usize| left.saturating_sub(1)));
@@ -62,13 +62,13 @@ async fn connection_after_goaway_completes_its_streams_and_gets_no_new_ones() {
             match request.uri().path() {
                 "/slow" => drop(tokio::spawn(async move {
                     sleep(Duration::from_secs(1)).await;
-                    answer(respond, "slow");
+                    send_body(respond, "slow");
                 })),
                 "/last" => {
-                    answer(respond, "last");
+                    send_body(respond, "last");
                     server.graceful_shutdown();
                 }
-                _ => answer(respond, if index == 0 { "0" } else { "1" }),
+                _ => send_body(respond, if index == 0 { "0" } else { "1" }),
             }
         }
     });
@@ -93,7 +93,7 @@ async fn request_after_the_last_stream_of_a_goaway_is_retried_for_any_method() {
         let index = peer.index;
         let mut server = h2::server::handshake(peer.io).await.unwrap();
         while let Some(Ok((_, respond))) = server.accept().await {
-            answer(respond, "ok");
+            send_body(respond, "ok");
             if index == 0 {
                 // The GOAWAY correctly names this stream as the last one.
                 for _ in 0..3 {
@@ -115,14 +115,14 @@ async fn request_after_the_last_stream_of_a_goaway_is_retried_for_any_method() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn server_that_does_not_answer_pings_is_dead_whether_busy_or_idle() {
+async fn server_that_does_not_reply_to_pings_is_dead_whether_busy_or_idle() {
     for is_idle in [false, true] {
         let (net, builder) = net(move |peer| async move {
             let mut server = h2::server::handshake(peer.io).await.unwrap();
             if let Some(Ok((_, respond))) = server.accept().await
                 && is_idle
             {
-                answer(respond, "ok");
+                send_body(respond, "ok");
                 let serve = async { while server.accept().await.is_some() {} };
                 tokio::time::timeout(Duration::from_secs(1), serve).await.ok();
             }
@@ -212,7 +212,7 @@ async fn connection_dropped_by_a_firewall_fails_only_one_request() {
         }
         let mut server = h2::server::handshake(peer.io).await.unwrap();
         if let Some(Ok((_, respond))) = server.accept().await {
-            answer(respond, "0");
+            send_body(respond, "0");
         }
         let serving = async { while server.accept().await.is_some() {} };
         tokio::time::timeout(Duration::from_millis(100), serving).await.ok();
@@ -236,7 +236,7 @@ async fn dead_idle_connection_is_detected_by_default() {
     let (_net, builder) = net(|peer| async move {
         let mut server = h2::server::handshake(peer.io).await.unwrap();
         if let Some(Ok((_, respond))) = server.accept().await {
-            answer(respond, "ok");
+            send_body(respond, "ok");
         }
         let serving = async { while server.accept().await.is_some() {} };
         tokio::time::timeout(Duration::from_secs(1), serving).await.ok();

@@ -18,12 +18,12 @@ use crate::support::{Log, Net, Peer, URL, connect, fetch, get, net, post, read, 
 
 pub(crate) const SLOW_URL: &str = "http://host.test/slow";
 
-fn http2<F, Fut>(streams_max: u32, answer: F) -> (Arc<Net>, Builder)
+fn http2<F, Fut>(streams_max: u32, respond: F) -> (Arc<Net>, Builder)
 where
     F: Fn(Request<Incoming>, usize) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    let (net, builder) = net(move |peer| serve_http2(peer.io, peer.index, streams_max, answer.clone()));
+    let (net, builder) = net(move |peer| serve_http2(peer.io, peer.index, streams_max, respond.clone()));
     (net, builder.protocols(Protocols::Http2PriorKnowledge))
 }
 

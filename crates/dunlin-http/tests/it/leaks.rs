@@ -92,7 +92,7 @@ async fn dropping_the_last_handle_closes_idle_connections_and_ends_tasks() {
 }
 
 async fn serve_in_pieces(mut peer: Peer, is_http2: bool) {
-    let answer = |request: Request<Incoming>| async {
+    let respond = |request: Request<Incoming>| async {
         pause().await;
         // The client may have closed the connection, as intended.
         request.into_body().collect().await.ok();
@@ -100,9 +100,9 @@ async fn serve_in_pieces(mut peer: Peer, is_http2: bool) {
         Response::new(pieces(3))
     };
     if is_http2 {
-        serve_http2(peer.io, 100, answer, std::future::pending()).await;
+        serve_http2(peer.io, 100, respond, std::future::pending()).await;
     } else if peer.index.is_multiple_of(2) {
-        serve_http1(peer.io, answer).await;
+        serve_http1(peer.io, respond).await;
     } else {
         // Write the headers in pieces, which hyper can't do.
         while let Some(head) = peer.head().await {

@@ -42,14 +42,14 @@ async fn body_that_does_not_match_its_content_length_fails_the_request() {
             ("12", frames(&["hello", " world"])),
             ("12", replay()),
         ] {
-            let answer = |request: Request<hyper::body::Incoming>, _| async move {
+            let respond = |request: Request<hyper::body::Incoming>, _| async move {
                 text(request.into_body().collect().await.map_or(0, |body| body.to_bytes().len()))
             };
             let (_net, builder) = if is_http2 {
-                let (net, builder) = net(move |peer| serve_http2(peer.io, peer.index, 100, answer));
+                let (net, builder) = net(move |peer| serve_http2(peer.io, peer.index, 100, respond));
                 (net, builder.protocols(Protocols::Http2PriorKnowledge))
             } else {
-                http(answer)
+                http(respond)
             };
             let what = format!("{len} for {body:?}, HTTP/2: {is_http2}");
             let transport = builder.build();

@@ -182,10 +182,10 @@ async fn slot_of_a_connection_closed_by_the_server_goes_to_a_waiting_request() {
 #[tokio::test(start_paused = true)]
 async fn three_hundred_streams_at_a_limit_of_one_free_one_slot_per_connection() {
     let (net, builder) = net(|peer| async move {
-        let answered = AtomicUsize::new(0);
+        let responses = AtomicUsize::new(0);
         let leaves = Notify::new();
-        let answer = |_| {
-            if answered.fetch_add(1, Ordering::SeqCst) == 150 {
+        let respond = |_| {
+            if responses.fetch_add(1, Ordering::SeqCst) == 150 {
                 leaves.notify_one();
             }
             async {
@@ -193,16 +193,16 @@ async fn three_hundred_streams_at_a_limit_of_one_free_one_slot_per_connection() 
                 text("ok")
             }
         };
-        serve_http2(peer.io, 100, answer, leaves.notified()).await;
+        serve_http2(peer.io, 100, respond, leaves.notified()).await;
     });
     let transport = builder.protocols(Protocols::Http2PriorKnowledge).max_conns_per_host(1).build();
     // A GOAWAY arrives while streams are being opened. They are retried, including a POST, because the server
     // has not processed them.
     let requests = (0..300).map(|number| if number % 2 == 0 { get(URL) } else { post(URL, "body") });
-    let answers =
+    let replies =
         join_all(requests.map(|request| async { read(transport.round_trip(request).await?).await }));
-    let answers = timeout(Duration::from_secs(60), answers).await.unwrap();
-    assert!(answers.into_iter().all(|answer| answer.unwrap() == "ok"));
+    let replies = timeout(Duration::from_secs(60), replies).await.unwrap();
+    assert!(replies.into_iter().all(|reply| reply.unwrap() == "ok"));
     settle().await;
     let stats = total(&transport);
     assert_eq!(net.dials() as u64, stats.opened);

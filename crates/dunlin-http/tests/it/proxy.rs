@@ -92,16 +92,16 @@ async fn https_uses_a_tunnel_with_the_password_of_the_proxy() {
 
 #[tokio::test(start_paused = true)]
 async fn refused_tunnel_is_a_proxy_error() {
-    for answer in
+    for response in
         ["HTTP/1.1 407 Proxy Authentication Required\r\n\r\n", "HTTP/1.1 502 Bad Gateway\r\n\r\n", ""]
     {
         let (net, builder) = net(move |mut peer| async move {
             peer.head().await;
-            peer.write(answer).await;
+            peer.write(response).await;
         });
         let transport = builder.proxies(through("http://proxy.test:3128")).build();
         let error = fetch(&transport, TLS_URL).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::Proxy, "{answer}");
+        assert_eq!(error.kind(), ErrorKind::Proxy, "{response}");
         assert!(error.is_connect() && !error.has_sent_bytes());
         assert_eq!((net.dials(), total(&transport).dials_failed), (1, 1));
     }

@@ -30,16 +30,16 @@ async fn ten_requests_at_a_limit_of_one_share_a_dial_and_a_handshake_and_its_los
             async move {
                 let io = acceptor.accept(peer.io).await.unwrap();
                 counted.fetch_add(1, Ordering::SeqCst);
-                let answer = |_| async {
+                let respond = |_| async {
                     sleep(Duration::from_millis(5)).await;
                     text("ok")
                 };
                 tokio::select! {
                     () = async {
                         if protocol == "h2" {
-                            serve_http2(io, 3, answer, std::future::pending()).await;
+                            serve_http2(io, 3, respond, std::future::pending()).await;
                         } else {
-                            serve_http1(io, answer).await;
+                            serve_http1(io, respond).await;
                         }
                     } => {}
                     () = killed.notified() => {}

@@ -18,9 +18,9 @@ enum Death {
     /// No byte of the request is read.
     Unwritten,
     /// The request is read, and the connection is closed.
-    Unanswered,
+    NoResponse,
     /// The same, after a few bytes of a response.
-    HalfAnswered,
+    MidResponse,
 }
 
 /// The first connection serves one request and fails at the second. The others respond with the request body.
@@ -57,7 +57,7 @@ async fn serve_dying(mut peer: Peer, death: Death, breaks: Arc<Breaks>) {
             breaks.break_writes();
         }
         peer.write(OK).await;
-        if peer.head().await.is_some() && death == Death::HalfAnswered {
+        if peer.head().await.is_some() && death == Death::MidResponse {
             peer.write("HTTP/1.1 2").await;
         }
         return;
@@ -140,7 +140,7 @@ async fn written_idempotent_request_is_retried_if_its_body_can_be_sent_again() {
         (request("HEAD", None, ()), ""),
     ] {
         let what = format!("{request:?}");
-        assert_eq!(second(Death::Unanswered, request).await.unwrap(), expected, "{what}");
+        assert_eq!(second(Death::NoResponse, request).await.unwrap(), expected, "{what}");
     }
 }
 
@@ -156,7 +156,7 @@ async fn other_written_requests_are_not_retried_and_report_that_they_were_sent()
         request("POST", Some("idempotency-key"), stream()),
     ] {
         let what = format!("{request:?}");
-        let error = second(Death::Unanswered, request).await.unwrap_err();
+        let error = second(Death::NoResponse, request).await.unwrap_err();
         assert_eq!((error.kind(), error.has_sent_bytes()), (ErrorKind::ClosedByPeer, true), "{what}");
     }
 }
@@ -164,7 +164,7 @@ async fn other_written_requests_are_not_retried_and_report_that_they_were_sent()
 #[tokio::test(start_paused = true)]
 async fn request_with_a_partial_response_is_never_retried() {
     for request in [request("GET", None, ()), request("POST", Some("idempotency-key"), "body")] {
-        let error = second(Death::HalfAnswered, request).await.unwrap_err();
+        let error = second(Death::MidResponse, request).await.unwrap_err();
         assert_eq!((error.kind(), error.has_sent_bytes()), (ErrorKind::ClosedByPeer, true));
     }
 }
@@ -185,7 +185,7 @@ async fn unread_stream_is_used_by_the_next_attempt() {
 #[tokio::test(start_paused = true)]
 async fn replay_function_is_called_exactly_once_per_attempt() {
     let made = Arc::new(AtomicUsize::new(0));
-    for (death, expected) in [(Death::Unanswered, 2), (Death::HalfAnswered, 1)] {
+    for (death, expected) in [(Death::NoResponse, 2), (Death::MidResponse, 1)] {
         made.store(0, Ordering::SeqCst);
         let counted = made.clone();
         let body = RequestBody::replay(move || {

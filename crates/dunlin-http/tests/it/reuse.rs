@@ -164,12 +164,12 @@ async fn close_idle_closes_the_idle_connections_of_all_hosts() {
 
 #[tokio::test(start_paused = true)]
 async fn completely_read_body_returns_its_connection_before_it_is_dropped() {
-    let answers = [
+    let responses = [
         "HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nfoobar",
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nfoo\r\n3\r\nbar\r\n0\r\n\r\n",
     ];
-    for answer in answers {
-        let (net, builder) = scripted(move |_| answer.to_owned());
+    for reply in responses {
+        let (net, builder) = scripted(move |_| reply.to_owned());
         let transport = builder.build();
         let mut held = Vec::new();
         for _ in 0..3 {
@@ -179,13 +179,13 @@ async fn completely_read_body_returns_its_connection_before_it_is_dropped() {
             assert_eq!(total(&transport).idle, 1, "before anything else ran");
             held.push(response);
         }
-        assert_eq!(net.dials(), 1, "{answer}");
+        assert_eq!(net.dials(), 1, "{reply}");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn connection_is_reused_after_responses_with_empty_or_compressed_bodies() {
-    let answers = [
+    let responses = [
         "204 No Content\r\n\r\n",
         "304 Not Modified\r\nContent-Length: 1000\r\n\r\n",
         "200 OK\r\nContent-Length: 0\r\n\r\n",
@@ -193,14 +193,14 @@ async fn connection_is_reused_after_responses_with_empty_or_compressed_bodies() 
         "200 OK\r\nContent-Encoding: gzip\r\nContent-Length: 3\r\n\r\n\u{1f}zz",
         "200 OK\r\nContent-Encoding: gzip\r\nTransfer-Encoding: chunked\r\n\r\n3\r\n\u{1f}zz\r\n0\r\n\r\n",
     ];
-    for answer in answers {
-        let (net, builder) = scripted(move |_| format!("HTTP/1.1 {answer}"));
+    for response in responses {
+        let (net, builder) = scripted(move |_| format!("HTTP/1.1 {response}"));
         let transport = builder.build();
         for _ in 0..3 {
             fetch(&transport, URL).await.unwrap();
-            assert_eq!(total(&transport).idle, 1, "{answer}");
+            assert_eq!(total(&transport).idle, 1, "{response}");
         }
-        assert_eq!(net.dials(), 1, "{answer}");
+        assert_eq!(net.dials(), 1, "{response}");
     }
 }
 
@@ -303,7 +303,7 @@ impl Trace for Puts {
 
 #[tokio::test(start_paused = true)]
 async fn trace_reports_whether_the_connection_is_kept_or_why_not() {
-    for (is_off, answer, expected) in [
+    for (is_off, response, expected) in [
         (false, OK, "Ok(())"),
         (true, OK, "Err(KeepAlivesDisabled)"),
         (false, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 2\r\n\r\nok", "Err(Exchange)"),
@@ -311,13 +311,13 @@ async fn trace_reports_whether_the_connection_is_kept_or_why_not() {
         (false, "HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok", "Err(Exchange)"),
         (false, "HTTP/1.0 200 OK\r\nConnection: keep-alive\r\nContent-Length: 2\r\n\r\nok", "Ok(())"),
     ] {
-        let (_net, builder) = scripted(move |_| answer.to_owned());
+        let (_net, builder) = scripted(move |_| response.to_owned());
         let transport = builder.disable_keep_alives(is_off).build();
         let log = Log::default();
         let mut request = get(URL);
         request.extensions_mut().insert(RequestTrace::new(Arc::new(Puts(log.clone()))));
         read(transport.round_trip(request).await.unwrap()).await.unwrap();
-        assert_eq!(log.all(), [expected], "{answer}");
+        assert_eq!(log.all(), [expected], "{response}");
     }
 }
 

@@ -98,7 +98,7 @@ impl Authority {
 }
 
 /// Serves one connection over TLS, with the protocol selected by ALPN.
-pub(crate) async fn serve_tls<F, Fut>(peer: Peer, acceptor: TlsAcceptor, answer: F)
+pub(crate) async fn serve_tls<F, Fut>(peer: Peer, acceptor: TlsAcceptor, respond: F)
 where
     F: Fn(Request<Incoming>, usize) -> Fut,
     Fut: Future<Output = Response<Full<Bytes>>> + Send + 'static,
@@ -107,11 +107,11 @@ where
     // Some tests check a failed handshake on the client's side.
     let Ok(stream) = acceptor.accept(peer.io).await else { return };
     if stream.get_ref().1.alpn_protocol() == Some(b"h2") {
-        return serve_http2(stream, index, 100, answer).await;
+        return serve_http2(stream, index, 100, respond).await;
     }
     let service = hyper::service::service_fn(|request| {
-        let answering = answer(request, index);
-        async move { Ok::<_, Infallible>(answering.await) }
+        let responding = respond(request, index);
+        async move { Ok::<_, Infallible>(responding.await) }
     });
     hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await.ok();
 }
@@ -121,14 +121,14 @@ pub(crate) async fn serve_http2<F, Fut>(
     io: impl AsyncRead + AsyncWrite + Unpin,
     index: usize,
     streams_max: u32,
-    answer: F,
+    respond: F,
 ) where
     F: Fn(Request<Incoming>, usize) -> Fut,
     Fut: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
     let service = hyper::service::service_fn(|request| {
-        let answering = answer(request, index);
-        async move { Ok::<_, Infallible>(answering.await) }
+        let responding = respond(request, index);
+        async move { Ok::<_, Infallible>(responding.await) }
     });
     let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     builder.timer(TokioTimer::new()).max_concurrent_streams(streams_max);

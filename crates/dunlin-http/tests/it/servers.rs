@@ -38,7 +38,7 @@ pub(crate) fn trust(alpn: &[&str]) -> (Arc<ClientConfig>, TlsAcceptor) {
 }
 
 /// Serves one HTTP/1 connection with hyper.
-pub(crate) async fn serve_http1<I, F, Fut, B>(io: I, answer: F)
+pub(crate) async fn serve_http1<I, F, Fut, B>(io: I, respond: F)
 where
     I: AsyncRead + AsyncWrite + Unpin,
     F: Fn(Request<Incoming>) -> Fut,
@@ -46,8 +46,8 @@ where
     B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + 'static,
 {
     let service = hyper::service::service_fn(|request| {
-        let answering = answer(request);
-        async move { Ok::<_, Infallible>(answering.await) }
+        let responding = respond(request);
+        async move { Ok::<_, Infallible>(responding.await) }
     });
     // The tests check how the connection ends on the client side.
     hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(io), service).await.ok();
@@ -58,7 +58,7 @@ where
 pub(crate) async fn serve_http2<I, F, Fut, B>(
     io: I,
     streams_max: u32,
-    answer: F,
+    respond: F,
     leaves: impl Future<Output = ()>,
 ) where
     I: AsyncRead + AsyncWrite + Unpin,
@@ -67,8 +67,8 @@ pub(crate) async fn serve_http2<I, F, Fut, B>(
     B: Body<Data = Bytes, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {
     let service = hyper::service::service_fn(|request| {
-        let answering = answer(request);
-        async move { Ok::<_, Infallible>(answering.await) }
+        let responding = respond(request);
+        async move { Ok::<_, Infallible>(responding.await) }
     });
     let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     let mut serving = std::pin::pin!(

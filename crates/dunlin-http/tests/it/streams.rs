@@ -23,7 +23,7 @@ use crate::support::{Net, URL, fetch, get, net, read, settle, total};
 fn streaming() -> (std::sync::Arc<Net>, Builder) {
     let (net, builder) = net(|peer| async move {
         let leaves = Notify::new();
-        let answer = |request: http::Request<hyper::body::Incoming>| {
+        let respond = |request: http::Request<hyper::body::Incoming>| {
             let path = request.uri().path().to_owned();
             if path == "/leave" {
                 leaves.notify_one();
@@ -39,7 +39,7 @@ fn streaming() -> (std::sync::Arc<Net>, Builder) {
                 Response::new(StreamBody::new(frames))
             }
         };
-        serve_http2(peer.io, 100, answer, leaves.notified()).await;
+        serve_http2(peer.io, 100, respond, leaves.notified()).await;
     });
     (net, builder.protocols(Protocols::Http2PriorKnowledge).max_conns_per_host(2))
 }

@@ -80,41 +80,41 @@ where
 }
 
 /// Like [`net`], but each server responds with the callback's exact text until the client disconnects.
-pub(crate) fn scripted<F>(answer: F) -> (Arc<Net>, Builder)
+pub(crate) fn scripted<F>(respond: F) -> (Arc<Net>, Builder)
 where
     F: Fn(&str) -> String + Clone + Send + Sync + 'static,
 {
     net(move |mut peer| {
-        let answer = answer.clone();
+        let respond = respond.clone();
         async move {
             while let Some(head) = peer.head().await {
                 let host = format!("\r\nhost: {}", peer.host);
                 assert!(head.to_lowercase().contains(&host), "{head} went to {}", peer.host);
-                peer.write(answer(&head)).await;
+                peer.write(respond(&head)).await;
             }
         }
     })
 }
 
 /// Runs a hyper server for each connection, with the given handler.
-pub(crate) fn http<F, Fut>(answer: F) -> (Arc<Net>, Builder)
+pub(crate) fn http<F, Fut>(respond: F) -> (Arc<Net>, Builder)
 where
     F: Fn(Request<Incoming>, usize) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    net(move |peer| serve_http(peer, answer.clone()))
+    net(move |peer| serve_http(peer, respond.clone()))
 }
 
 /// Serves one connection with hyper.
-pub(crate) async fn serve_http<F, Fut>(peer: Peer, answer: F)
+pub(crate) async fn serve_http<F, Fut>(peer: Peer, respond: F)
 where
     F: Fn(Request<Incoming>, usize) -> Fut,
     Fut: Future<Output = Response<Full<Bytes>>>,
 {
     let index = peer.index;
     let service = hyper::service::service_fn(|request| {
-        let answering = answer(request, index);
-        async move { Ok::<_, Infallible>(answering.await) }
+        let responding = respond(request, index);
+        async move { Ok::<_, Infallible>(responding.await) }
     });
     // The tests check how the connection ends on the client side.
     hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(peer.io), service).await.ok();

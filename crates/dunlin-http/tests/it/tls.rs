@@ -168,9 +168,9 @@ async fn response_may_end_with_its_connection_without_close_notify() {
             let acceptor = acceptor.clone();
             async move {
                 let mut stream = acceptor.accept(peer.io).await.unwrap();
-                let answer = format!("HTTP/1.1 200 OK\r\n{head}\r\n\r\n{body}");
+                let response = format!("HTTP/1.1 200 OK\r\n{head}\r\n\r\n{body}");
                 stream.read_u8().await.unwrap();
-                stream.write_all(answer.as_bytes()).await.unwrap();
+                stream.write_all(response.as_bytes()).await.unwrap();
                 stream.flush().await.unwrap();
                 // Closes the socket without a `close_notify`.
                 drop(stream);

@@ -83,7 +83,7 @@ async fn send(transport: &Transport, request: Request<RequestBody>) -> Log {
     log
 }
 
-fn answering() -> Builder {
+fn responding() -> Builder {
     net(|mut peer| async move {
         while let Some(head) = peer.head().await {
             let len = if head.starts_with("POST") { "4\r\nbody\r\n0\r\n\r\n".len() } else { 0 };
@@ -99,7 +99,7 @@ fn answering() -> Builder {
 
 #[tokio::test(start_paused = true)]
 async fn trace_reports_all_steps_of_a_request_and_the_reuse_of_its_connection() {
-    let transport = answering().build();
+    let transport = responding().build();
     let log = send(&transport, get(URL)).await;
     let get_conn = "get http://host.test";
     let exchange = ["wrote headers", "wrote request true", "first byte", "put Ok(())"];
@@ -112,7 +112,7 @@ async fn trace_reports_all_steps_of_a_request_and_the_reuse_of_its_connection() 
 
 #[tokio::test(start_paused = true)]
 async fn header_of_a_request_with_many_body_frames_is_reported_once() {
-    let transport = answering().build();
+    let transport = responding().build();
     let (log, request) = {
         let (feeder, body, _) = fed();
         let traced = traced(post(URL, RequestBody::stream(body)));
@@ -130,7 +130,7 @@ async fn header_of_a_request_with_many_body_frames_is_reported_once() {
 
 #[tokio::test(start_paused = true)]
 async fn trace_reports_the_100_response_as_an_informational_one_too() {
-    let transport = answering().build();
+    let transport = responding().build();
     let (feeder, body, _) = fed();
     feeder.send(Ok("body".into())).unwrap();
     drop(feeder);
@@ -208,7 +208,7 @@ async fn trace_reports_failures() {
 
 #[tokio::test(start_paused = true)]
 async fn trace_reports_why_a_connection_is_not_kept() {
-    let transport = answering().disable_keep_alives(true).build();
+    let transport = responding().disable_keep_alives(true).build();
     let told = send(&transport, get(URL)).await.all();
     assert!(told.last().unwrap().starts_with("put Err("), "{told:?}");
 }
@@ -232,7 +232,7 @@ async fn trace_reports_each_attempt_of_a_retried_request() {
 #[tokio::test(start_paused = true)]
 async fn trace_of_a_request_takes_precedence_over_that_of_the_transport() {
     let common = Told::default();
-    let transport = answering().trace(Arc::new(common.clone())).build();
+    let transport = responding().trace(Arc::new(common.clone())).build();
     let own = send(&transport, get(URL)).await;
     assert!(own.all().len() == 8 && common.0.all().is_empty());
     fetch(&transport, URL).await.unwrap();
@@ -243,7 +243,7 @@ async fn trace_of_a_request_takes_precedence_over_that_of_the_transport() {
 async fn trace_with_default_hooks_changes_nothing() {
     struct Deaf;
     impl Trace for Deaf {}
-    let transport = answering().trace(Arc::new(Deaf)).build();
+    let transport = responding().trace(Arc::new(Deaf)).build();
     for _ in 0..2 {
         assert_eq!(fetch(&transport, URL).await.unwrap(), "ok");
     }

@@ -11,7 +11,7 @@ use dunlin_cluster_proto::frame::{Frame, Gap, Position, Said};
 use super::QueueError;
 use crate::limits::{
     ACK_LEN, BATCH_LEN_MAX, FRAME_SESSIONS_MAX, LARGE_FRAMES_LEN_MAX, LINK_QUEUE_LEN_MAX, MESSAGE_LEN_MAX,
-    SHORT_ANSWER_LEN_MAX, SMALL_FRAME_LEN_MAX, STALLS_MAX,
+    SHORT_RESPONSE_LEN_MAX, SMALL_FRAME_LEN_MAX, STALLS_MAX,
 };
 
 /// Which frames of one direction are kept until they are acknowledged. Both ends count the same ones.
@@ -112,7 +112,7 @@ impl Backlog {
                 return Err(QueueError::Full);
             }
             Some(Said::Push(_)) => {}
-            Some(Said::Answer(_)) if size <= SHORT_ANSWER_LEN_MAX && len < len_max + len_max / 2 => {}
+            Some(Said::Answer(_)) if size <= SHORT_RESPONSE_LEN_MAX && len < len_max + len_max / 2 => {}
             _ if is_full && !frame.must_arrive() => return Err(QueueError::Full),
             _ if len >= 2 * len_max => {
                 self.is_broken = true;

@@ -79,9 +79,9 @@ async fn ask(channel: Channel, call: Call) -> Result<Outcome, AskError> {
         _ => AskError::Failed(Box::new(status)),
     };
     let mut client = LinkClient::new(channel).max_decoding_message_size(MESSAGE_LEN_MAX);
-    let answer = client.ask(Batch { frames: vec![call.into()] }).await.map_err(failed)?.into_inner();
-    match answer.frames.into_iter().next().and_then(|frame| frame.said) {
-        Some(Said::Answer(answer)) => answer.outcome.ok_or(AskError::Unsupported),
+    let response = client.ask(Batch { frames: vec![call.into()] }).await.map_err(failed)?.into_inner();
+    match response.frames.into_iter().next().and_then(|frame| frame.said) {
+        Some(Said::Answer(response)) => response.outcome.ok_or(AskError::Unsupported),
         _ => Err(AskError::Unsupported),
     }
 }
@@ -101,7 +101,7 @@ pub(crate) async fn ask_built_in(
 }
 
 /// Responds to a request without a link.
-pub(super) async fn answer(links: &IncomingLinks, request: Batch) -> Result<Batch, Status> {
+pub(super) async fn respond(links: &IncomingLinks, request: Batch) -> Result<Batch, Status> {
     let call = request.frames.into_iter().next().and_then(|frame| frame.said);
     let Some(Said::Call(call)) = call else {
         return Err(Status::invalid_argument("the frame is not `Call`"));
@@ -110,16 +110,16 @@ pub(super) async fn answer(links: &IncomingLinks, request: Batch) -> Result<Batc
     let id = call.id;
     let from = NodeId(call.session);
     let time = Duration::from_millis(call.timeout_ms.into());
-    let answering = async {
+    let responding = async {
         let body = match &*call.route {
             RELAY_ROUTE if links.is_member(from).await => links.registry.serve(call.body).await,
             SELF_ROUTE if from == links.node.record.node_id() => Some(Bytes::new()),
-            _ => return Some(links.node.host.answer(call).await),
+            _ => return Some(links.node.host.respond(call).await),
         };
         body.map(|body| Outcome::Reply(Reply { body, is_text: false }))
     };
 
-    let outcome = timeout(time, answering).await;
+    let outcome = timeout(time, responding).await;
     let outcome = outcome.map_err(|_| Status::deadline_exceeded("the request took too long"))?;
     Ok(Batch { frames: vec![Answer { id, outcome }.into()] })
 }

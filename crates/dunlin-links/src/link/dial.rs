@@ -293,7 +293,7 @@ fn handle_frame(local: &LocalNode, peer: &Arc<Peer>, frame: Frame) {
     let host = local.host.clone();
     let peer = peer.clone();
     local.host.defer(Box::new(move || match frame.said {
-        Some(Said::Answer(answer)) => peer.handle_answer(answer),
+        Some(Said::Answer(response)) => peer.handle_response(response),
         _ => host.handle_peer_frame(&peer, frame),
     }));
 }

@@ -68,8 +68,8 @@ impl Writer {
 
 /// Returns the reason if a link's first batch is a rejection.
 pub(super) fn refusal(first: &Batch) -> Option<&str> {
-    let Some(Said::Answer(answer)) = &first.frames.first()?.said else { return None };
-    let Some(Outcome::Refusal(refusal)) = &answer.outcome else { return None };
+    let Some(Said::Answer(response)) = &first.frames.first()?.said else { return None };
+    let Some(Outcome::Refusal(refusal)) = &response.outcome else { return None };
     Some(&refusal.message)
 }
 

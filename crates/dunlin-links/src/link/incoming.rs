@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::ask::answer;
+use super::ask::respond;
 use super::exchange::{Batches, End, Introduction};
 use super::framed;
 use super::generated::link_server::{Link, LinkServer};
@@ -29,7 +29,7 @@ use crate::bridge::LocalNode;
 use crate::core::{Receipt, Replay};
 use crate::error::SendError;
 use crate::host::{LinkHandler, settled};
-use crate::limits::{ANSWER_DELAY, HELLO_TIMEOUT, MESSAGE_LEN_MAX};
+use crate::limits::{HELLO_TIMEOUT, MESSAGE_LEN_MAX, RESPONSE_DELAY};
 use crate::net::Io;
 
 /// A link that another node has dialed. It carries that node's sessions.
@@ -102,9 +102,9 @@ impl IncomingLink {
     /// # Errors
     ///
     /// Same as [`send`](Self::send).
-    pub fn send_patient(&self, answer: Answer) -> Result<(), SendError> {
-        let id = answer.id;
-        self.sequence.send(answer.into(), || id > self.hurried.load(Ordering::Relaxed))
+    pub fn send_patient(&self, response: Answer) -> Result<(), SendError> {
+        let id = response.id;
+        self.sequence.send(response.into(), || id > self.hurried.load(Ordering::Relaxed))
     }
 
     /// Notifies the node that this one is shutting down gracefully, and waits until it has received all
@@ -282,7 +282,7 @@ impl IncomingLinks {
         sender.append(Hello { group: self.group.get(), ..self.me.clone() }.into());
         self.attach(&mut guard, &introduction, &sender).await;
         self.node.tasks.spawn(run(self.clone(), stream, introduction.early, guard));
-        Ok(sender.timed_batches(self.node.started_at, ANSWER_DELAY))
+        Ok(sender.timed_batches(self.node.started_at, RESPONSE_DELAY))
     }
 
     /// Checks that a node may open a link with this one.
@@ -340,7 +340,7 @@ impl Link for Service {
     }
 
     async fn ask(&self, request: Request<Batch>) -> Result<Response<Batch>, Status> {
-        answer(&self.0, request.into_inner()).await.map(Response::new)
+        respond(&self.0, request.into_inner()).await.map(Response::new)
     }
 }
 

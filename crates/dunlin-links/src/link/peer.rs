@@ -65,12 +65,12 @@ struct Link {
     last_session: u64,
     /// The last patient call, unless a [`Hurry`] has followed it.
     last_patient: Option<u64>,
-    pending: HashMap<u64, oneshot::Sender<Result<Outcome, Unanswered>>>,
+    pending: HashMap<u64, oneshot::Sender<Result<Outcome, NoResponse>>>,
 }
 
 /// Why a call gets no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Unanswered {
+enum NoResponse {
     Lost,
     Unsent,
 }
@@ -282,7 +282,7 @@ impl Peer {
     /// # Errors
     ///
     /// [`SendError`].
-    pub fn call(self: &Arc<Self>, mut call: Call) -> Result<PendingAnswer, SendError> {
+    pub fn call(self: &Arc<Self>, mut call: Call) -> Result<PendingResponse, SendError> {
         let (sender, receiver) = oneshot::channel();
         let mut link = self.link.lock();
         if link.pending.len() >= WAITING_CALLS_MAX {
@@ -304,7 +304,7 @@ impl Peer {
         }
         link.pending.insert(id, sender);
         self.in_flight.fetch_add(1, Ordering::Relaxed);
-        Ok(PendingAnswer { peer: self.clone(), id, receiver, is_unsent: false })
+        Ok(PendingResponse { peer: self.clone(), id, receiver, is_unsent: false })
     }
 
     /// Flushes all [patient](Call::is_patient) calls so far, and stops their responses from being delayed.
@@ -324,10 +324,10 @@ impl Peer {
         self.link.lock().sequence.clone()
     }
 
-    pub(crate) fn handle_answer(&self, answer: Answer) {
-        let sender = self.link.lock().pending.remove(&answer.id);
+    pub(crate) fn handle_response(&self, response: Answer) {
+        let sender = self.link.lock().pending.remove(&response.id);
         // A late response no longer has a caller.
-        if let (Some(sender), Some(outcome)) = (sender, answer.outcome) {
+        if let (Some(sender), Some(outcome)) = (sender, response.outcome) {
             sender.send(Ok(outcome)).ok();
         }
     }
@@ -398,7 +398,7 @@ impl Peer {
         for (id, caller) in calls {
             let is_unsent = last_sent.is_some_and(|last| id > last);
             // The caller may have stopped waiting.
-            caller.send(Err(if is_unsent { Unanswered::Unsent } else { Unanswered::Lost })).ok();
+            caller.send(Err(if is_unsent { NoResponse::Unsent } else { NoResponse::Lost })).ok();
         }
     }
 
@@ -409,14 +409,14 @@ impl Peer {
 
 /// A future that resolves to a call's response. Dropping it discards the response.
 #[derive(Debug)]
-pub struct PendingAnswer {
+pub struct PendingResponse {
     peer: Arc<Peer>,
     id: u64,
-    receiver: oneshot::Receiver<Result<Outcome, Unanswered>>,
+    receiver: oneshot::Receiver<Result<Outcome, NoResponse>>,
     is_unsent: bool,
 }
 
-impl PendingAnswer {
+impl PendingResponse {
     /// After [`Lost`]: whether the call never left this node, so that it can safely go to another one.
     #[must_use]
     pub const fn is_unsent(&self) -> bool {
@@ -424,17 +424,17 @@ impl PendingAnswer {
     }
 }
 
-impl Future for PendingAnswer {
+impl Future for PendingResponse {
     type Output = Result<Outcome, Lost>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let received = ready!(Pin::new(&mut self.receiver).poll(cx)).unwrap_or(Err(Unanswered::Lost));
-        self.is_unsent = matches!(received, Err(Unanswered::Unsent));
+        let received = ready!(Pin::new(&mut self.receiver).poll(cx)).unwrap_or(Err(NoResponse::Lost));
+        self.is_unsent = matches!(received, Err(NoResponse::Unsent));
         Poll::Ready(received.map_err(|_| Lost))
     }
 }
 
-impl Drop for PendingAnswer {
+impl Drop for PendingResponse {
     fn drop(&mut self) {
         self.peer.link.lock().pending.remove(&self.id);
         self.peer.in_flight.fetch_sub(1, Ordering::Relaxed);

@@ -297,7 +297,7 @@ async fn the_directory_of_another_voter_and_the_id_of_another_address_are_refuse
 }
 
 #[tokio::test]
-async fn a_voter_with_an_empty_directory_reports_the_voters_that_did_not_answer() {
+async fn a_voter_with_an_empty_directory_reports_the_voters_that_did_not_respond() {
     let dir = tempfile::tempdir().unwrap();
     let timing = Timing { join_timeout: Duration::from_secs(1), ..Timing::default() };
     let config = configs(dir.path(), None)[0].clone().timing(timing);

@@ -21,14 +21,14 @@ fn call(route: &str, n: u64) -> Call {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_arrive_in_order_and_each_has_its_own_answer() {
+async fn calls_arrive_in_order_and_each_has_its_own_response() {
     let rig = Rig::new();
     let (backend, gate) = (rig.node("backend", &["Echo"]).await, rig.node("gate", &[]).await);
     let peer = gate.peer(&backend).await;
     assert_eq!(gate.cluster.peers_with("Echo").len(), 1);
-    let answers: Vec<_> = (0..1_000).map(|n| peer.call(call("Echo.say", n)).unwrap()).collect();
-    for (n, answer) in (0_u64..).zip(answers) {
-        let Outcome::Reply(reply) = answer.await.unwrap() else { panic!() };
+    let responses: Vec<_> = (0..1_000).map(|n| peer.call(call("Echo.say", n)).unwrap()).collect();
+    for (n, response) in (0_u64..).zip(responses) {
+        let Outcome::Reply(reply) = response.await.unwrap() else { panic!() };
         assert_eq!(reply.body, &n.to_be_bytes()[..]);
     }
     let frames = backend.notes.frames.lock().unwrap();

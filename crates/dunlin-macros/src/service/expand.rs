@@ -275,7 +275,7 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
         });
         let first = role.outside.first();
         let before_turn = role.outside.before_turn(names.last());
-        let answer = role.outside.after_turn(quote_spanned! {at(method.span())=>
+        let response = role.outside.after_turn(quote_spanned! {at(method.span())=>
             __dunlin::service::codegen::in_room::<Self, _>(call, target, move |service, room, call| {
                 ::std::boxed::Box::pin(async move {
                     let _ = room;
@@ -293,7 +293,7 @@ fn call_body(method: &Method, role: &CallRole, options: &ServiceOptions, is_gene
                 #(#extracted)*
                 let target = #target;
                 #before_turn
-                #answer
+                #response
             }
         };
     }

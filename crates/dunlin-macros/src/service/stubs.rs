@@ -87,10 +87,10 @@ fn stub(
     visibility: &TokenStream,
 ) -> Option<TokenStream> {
     let route = format!("{}.{}", name.value(), route_name(method, role, options));
-    let answer = response_type(method, role)?;
+    let response = response_type(method, role)?;
     let payload = method.arguments.iter().find_map(payload_type);
     // A stub can't name these types.
-    if ["impl", "Self"].iter().any(|word| names(quote!(#payload #answer), word)) {
+    if ["impl", "Self"].iter().any(|word| names(quote!(#payload #response), word)) {
         return None;
     }
 
@@ -125,9 +125,9 @@ fn stub(
     Some(quote! {
         #(#cfgs)*
         #[doc = #docs]
-        #visibility async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#answer>
+        #visibility async fn #ident(callee: &#krate::#callee #parameter) -> #krate::Result<#response>
         where
-            for<'__a> #answer: #krate::serializer::FromPayload,
+            for<'__a> #response: #krate::serializer::FromPayload,
             #payload_bound
         {
             #call.await

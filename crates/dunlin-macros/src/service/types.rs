@@ -14,9 +14,9 @@ pub(super) fn of_route(method: &Method, role: &CallRole, options: &ServiceOption
     let arguments = role.outside.extracted(method).iter().map(|ty| probed_type("AsArgument", ty));
     let output = match &method.output {
         Some(ty) if role.is_request => {
-            let answer = probed_type("AsOutput", ty);
+            let response = probed_type("AsOutput", ty);
             let errors = probe("AsOutput", ty);
-            Some(quote!(needs.types().add_answer(#answer); #errors.probed_errors(needs);))
+            Some(quote!(needs.types().add_response(#response); #errors.probed_errors(needs);))
         }
         _ => None,
     };

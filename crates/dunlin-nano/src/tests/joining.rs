@@ -17,9 +17,9 @@ async fn a_node_registers_with_its_go_master_sends_heartheartbeats_and_unregiste
     master.set_master(AsMaster { is_old: false, members: vec![master.info(), backend.info()] });
     let node = rig.start(&rig.config("node").nano_master(master.addr()), &["Room"]).await;
     for service in ["Chat", "Game"] {
-        let answer =
+        let response =
             node.peer_with(service).await.call(call(5, &format!("{service}.echo"))).unwrap().await.unwrap();
-        assert_eq!(body(&answer), b"hi");
+        assert_eq!(body(&response), b"hi");
     }
     gate.handle_request(&node, request(&gate, 5, 1, "Room.echo")).await.unwrap();
     until(|| gate.has_received(|message| matches!(message, Received::Response(_))).then_some(())).await;

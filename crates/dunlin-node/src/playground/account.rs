@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn failures_count_only_for_the_clients_of_the_fault_and_each_subscription_once() {
-        let failed = Event::Failed { route: "A.b".into(), cause: "code 503".into(), is_answered: true };
+        let failed = Event::Failed { route: "A.b".into(), cause: "code 503".into(), has_response: true };
         let channel = |is_recovered| Event::Resubscribed { channel: "chat:pond".into(), is_recovered };
         let events = [
             (0, failed.clone()),

@@ -40,7 +40,7 @@ pub(crate) enum Event {
         body: String,
         is_request: bool,
     },
-    Answer {
+    Response {
         route: String,
         body: String,
         is_error: bool,
@@ -50,11 +50,11 @@ pub(crate) enum Event {
         route: String,
         body: String,
     },
-    /// A request failed. If `is_answered` is set, there is also an [`Event::Answer`].
+    /// A request failed. If `has_response` is set, there is also an [`Event::Response`].
     Failed {
         route: String,
         cause: String,
-        is_answered: bool,
+        has_response: bool,
     },
     /// The client resubscribed to a channel.
     Resubscribed {
@@ -97,12 +97,12 @@ impl Event {
             Self::Sent { route, body, is_request } => {
                 line(if is_request { "request" } else { "notify" }, route, body)
             }
-            Self::Answer { route, body, is_error, took_ms } => Line {
+            Self::Response { route, body, is_error, took_ms } => Line {
                 took_ms: Some(took_ms),
                 ..line(if is_error { "error" } else { "response" }, route, body)
             },
             Self::Push { route, body } => line("push", route, body),
-            Self::Failed { route, cause, is_answered: false } => line("error", route, cause),
+            Self::Failed { route, cause, has_response: false } => line("error", route, cause),
             Self::Failed { .. } | Self::Resubscribed { .. } | Self::RoomLost => return None,
         })
     }

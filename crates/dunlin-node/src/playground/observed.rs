@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use dunlin_channels::SERVICE_PREFIX;
 use dunlin_wire::member::{FOLLOW_NEXT_ROUTE, STAY_ROUTE};
-use dunlin_wire::resume::{ResumeAnswer, ResumeOutcome, ResumeReason, Returned, missed_kick};
+use dunlin_wire::resume::{ResumeOutcome, ResumeReason, ResumeResponse, Returned, missed_kick};
 use dunlin_wire::sync::{ACK_METHOD, PATCH_ROUTE, SYNC_METHOD};
 use dunlin_wire::{
     HandshakeResponse, KickReason, MessageHead, PACKET_BODY_LEN_MAX, PacketKind, Route, decode_message,
@@ -123,7 +123,7 @@ impl Observed {
         }
 
         let returned =
-            response.sys.as_mut().and_then(ResumeAnswer::take_from).and_then(|resume| resume.returned);
+            response.sys.as_mut().and_then(ResumeResponse::take_from).and_then(|resume| resume.returned);
         if let Some(routes) = response.sys.and_then(|sys| sys.dict.or(sys.route_to_code)) {
             self.dictionary = routes.into_iter().map(|(route, code)| (code, route)).collect();
         }
@@ -160,7 +160,8 @@ impl Observed {
         self.replicas.handle_new_session();
         self.subscriptions.handle_new_session();
         let routes = std::mem::take(&mut self.pending).into_values().map(|pending| pending.route);
-        let failed = |route| Event::Failed { route, cause: "connection lost".to_owned(), is_answered: false };
+        let failed =
+            |route| Event::Failed { route, cause: "connection lost".to_owned(), has_response: false };
         routes.filter(|route| !route.contains('$')).map(failed).collect()
     }
 
@@ -175,7 +176,7 @@ impl Observed {
                 self.handle_call(now_ms, Some(id), self.name(route), &payload)
             }
             MessageHead::Notify { route } => self.handle_call(now_ms, None, self.name(route), &payload),
-            MessageHead::Response { id, is_error } => self.handle_answer(now_ms, id, is_error, &payload),
+            MessageHead::Response { id, is_error } => self.handle_response(now_ms, id, is_error, &payload),
             MessageHead::Push { route } => self.handle_push(now_ms, self.name(route), &payload),
         }
     }
@@ -216,21 +217,27 @@ impl Observed {
         Some(vec![Event::Sent { route, body: shown(payload), is_request: id.is_some() }])
     }
 
-    fn handle_answer(&mut self, now_ms: u64, id: u64, is_error: bool, payload: &[u8]) -> Option<Vec<Event>> {
+    fn handle_response(
+        &mut self,
+        now_ms: u64,
+        id: u64,
+        is_error: bool,
+        payload: &[u8],
+    ) -> Option<Vec<Event>> {
         let Pending { route, sent_ms, channel } = self.pending.remove(&id)?;
         let took_ms = now_ms - sent_ms;
         let mut events =
-            vec![Event::Answer { route: route.clone(), body: shown(payload), is_error, took_ms }];
+            vec![Event::Response { route: route.clone(), body: shown(payload), is_error, took_ms }];
         if is_error && !route.contains('$') {
             events.push(Event::Failed {
                 route,
                 cause: format!("code {}", json(payload)["code"]),
-                is_answered: true,
+                has_response: true,
             });
         } else if let Some(channel) = channel
             && !is_error
         {
-            let recovered = self.subscriptions.handle_answer(channel.clone(), &json(payload));
+            let recovered = self.subscriptions.handle_response(channel.clone(), &json(payload));
             events.extend(recovered.map(|is_recovered| Event::Resubscribed { channel, is_recovered }));
         }
         Some(events)
@@ -303,7 +310,7 @@ mod tests {
         client
     }
 
-    fn answer(client: &mut Observed, fields: &str) -> Vec<Event> {
+    fn response(client: &mut Observed, fields: &str) -> Vec<Event> {
         let resume = format!(r#"{{"token":"t","grace_ms":1,"ack_ms":1,"received":1,"lost":0,{fields}}}"#);
         down(
             client,
@@ -315,7 +322,7 @@ mod tests {
     #[test]
     fn a_push_that_is_sent_again_after_a_resume_is_shown_once() {
         let mut client = away();
-        let events = answer(&mut client, r#""outcome":"resumed","sent":1,"replayed":2"#);
+        let events = response(&mut client, r#""outcome":"resumed","sent":1,"replayed":2"#);
         assert_eq!(events, [Event::Returned { with: Return::Resumed, away_ms: 800 }]);
         assert_eq!(down(&mut client, PacketKind::Data, b"\x06\x01a2"), []);
         let third = Event::Push { route: "a".into(), body: "3".into() };
@@ -324,9 +331,9 @@ mod tests {
 
     #[test]
     fn a_new_session_fails_the_pending_requests() {
-        let events = answer(&mut away(), r#""outcome":"new","reason":"expired","sent":0,"replayed":0"#);
+        let events = response(&mut away(), r#""outcome":"new","reason":"expired","sent":0,"replayed":0"#);
         let failed =
-            Event::Failed { route: "A.b".into(), cause: "connection lost".into(), is_answered: false };
+            Event::Failed { route: "A.b".into(), cause: "connection lost".into(), has_response: false };
         let with = Return::New { reason: Some("expired") };
         assert_eq!(events, [failed, Event::Returned { with, away_ms: 800 }]);
     }

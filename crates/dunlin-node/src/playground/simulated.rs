@@ -154,14 +154,14 @@ impl Simulated {
                 .map(|()| String::new())
                 .map_err(|error| chain(&error));
         }
-        client.request_raw(route, body.clone()).await.map(|answer| shown(&answer)).map_err(|error| {
+        client.request_raw(route, body.clone()).await.map(|response| shown(&response)).map_err(|error| {
             let cause = match &error {
                 RequestError::Server(error) => format!("code {}", error.shown_code()),
                 RequestError::Disconnected => "connection lost".to_owned(),
                 error => error.to_string(),
             };
-            let is_answered = error.server().is_some();
-            self.world.lock().record(self.id, Event::Failed { route: route.clone(), cause, is_answered });
+            let has_response = error.server().is_some();
+            self.world.lock().record(self.id, Event::Failed { route: route.clone(), cause, has_response });
             describe(&error)
         })
     }
@@ -186,8 +186,8 @@ impl Simulated {
 
         let (sender, first) = oneshot::channel();
         let mut sender = Some(sender);
-        let mut entered = move |answer: Result<&RawValue, &RequestError>| {
-            let outcome = answer.map(|answer| cut(answer.get())).map_err(describe);
+        let mut entered = move |response: Result<&RawValue, &RequestError>| {
+            let outcome = response.map(|response| cut(response.get())).map_err(describe);
             // The caller may have timed out.
             if let Some(sender) = sender.take() {
                 sender.send(outcome).ok();
@@ -195,19 +195,19 @@ impl Simulated {
         };
 
         let kept = if call.mode == Mode::Sync {
-            let entered = move |answer: Result<Box<RawValue>, &RequestError>| {
-                entered(answer.as_deref().map_err(|error| *error));
+            let entered = move |response: Result<Box<RawValue>, &RequestError>| {
+                entered(response.as_deref().map_err(|error| *error));
             };
             // A restart of the server must not end the simulated clients.
             Kept::Sync(client.sync_with(&call.route, &body, call.room.as_deref(), entered).starts_over())
         } else {
-            Kept::Stay(client.stay(&call.route, &body, move |answer: Result<Box<RawValue>, _>| {
-                entered(answer.as_deref());
+            Kept::Stay(client.stay(&call.route, &body, move |response: Result<Box<RawValue>, _>| {
+                entered(response.as_deref());
             }))
         };
 
-        let answer = timeout(ENTER_TIMEOUT, first).await.map_err(|_| "request timed out")?;
-        let outcome = answer.map_err(|_| "client is closed")?;
+        let response = timeout(ENTER_TIMEOUT, first).await.map_err(|_| "request timed out")?;
+        let outcome = response.map_err(|_| "client is closed")?;
         if outcome.is_ok() {
             self.keep(call, kept);
         }

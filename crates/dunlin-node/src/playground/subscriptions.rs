@@ -31,15 +31,15 @@ struct Item {
 impl Subscriptions {
     /// Handles the response to `subscribe`. If the client requested recovery, returns whether all missed
     /// items were recovered.
-    pub(crate) fn handle_answer(&mut self, channel: String, answer: &Value) -> Option<bool> {
-        let is_recovered = answer["recovered"].as_bool();
+    pub(crate) fn handle_response(&mut self, channel: String, response: &Value) -> Option<bool> {
+        let is_recovered = response["recovered"].as_bool();
         if self.0.len() < CHANNELS_MAX || self.0.contains_key(&channel) {
             let subscription = self.0.entry(channel).or_default();
-            subscription.is_live = answer["more"] != true;
+            subscription.is_live = response["more"] != true;
             if is_recovered != Some(true) {
                 subscription.items.clear();
             }
-            for item in answer["items"].as_array().into_iter().flatten() {
+            for item in response["items"].as_array().into_iter().flatten() {
                 subscription.add(item);
             }
         }

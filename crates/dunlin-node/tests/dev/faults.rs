@@ -100,7 +100,7 @@ pub(crate) fn after_a_restart_and_a_crash_all_clients_are_back_with_new_sessions
     }
 }
 
-pub(crate) fn a_paused_node_answers_when_it_continues() {
+pub(crate) fn a_paused_node_responds_when_it_continues() {
     let playground = seated(RESUME, &[]);
     let fault = playground.begin(GATE, &json!({ "kind": "pause", "seconds": 2 }));
     playground.view_when("rooms", |view| {
@@ -131,8 +131,8 @@ pub(crate) fn faults_apply_to_a_real_client_of_a_server_that_runs_already() {
     let builder = builder.reconnect(dunlin_client::Reconnect::full_jitter(pause, pause));
     let client = runtime.block_on(builder.connect()).unwrap();
     // The session begins when the gate has the client's acknowledgment, which any response proves.
-    let answer = runtime.block_on(client.request::<_, Value>("No.route", &()));
-    assert_eq!(answer.unwrap_err().server().map(|error| error.code), Some(404));
+    let response = runtime.block_on(client.request::<_, Value>("No.route", &()));
+    assert_eq!(response.unwrap_err().server().map(|error| error.code), Some(404));
     let sentence = playground.cause(&["real-1"], &json!({ "kind": "drop" }));
     assert_eq!(sentence, "real-1 resumed its session within _ s; no request failed.");
     assert!(client.resumed().is_some());

@@ -29,7 +29,7 @@ fn main() -> ExitCode {
         faults::without_a_network_the_gate_ends_the_session_and_the_channel_is_recovered,
         faults::a_slow_reader_overflows_its_queue_at_the_gate,
         faults::after_a_restart_and_a_crash_all_clients_are_back_with_new_sessions,
-        faults::a_paused_node_answers_when_it_continues,
+        faults::a_paused_node_responds_when_it_continues,
         faults::failed_requests_are_counted_and_their_exchanges_are_listed,
         faults::a_dropped_client_resumes_the_session_that_the_gate_has,
         faults::a_delay_applies_in_both_directions,

@@ -13,7 +13,7 @@ fn replicating() -> Progress {
 }
 
 #[test]
-fn a_probed_member_gets_one_append_with_entries_until_it_answers() {
+fn a_probed_member_gets_one_append_with_entries_until_it_responds() {
     let mut progress = Progress::new(0, 4, LIMITS);
     progress.handle_sent(0, 0, 0);
     assert!(!progress.is_paused(), "an append without entries is cheap");

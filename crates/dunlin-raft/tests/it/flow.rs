@@ -5,7 +5,7 @@ use dunlin_raft::{ProgressState, StepError};
 use dunlin_raftpb::{Entry, Message, MessageType, encoded_len};
 
 use crate::group::Group;
-use crate::messages::answers;
+use crate::messages::responses;
 
 const KIB: usize = 1024;
 
@@ -27,13 +27,13 @@ fn appends_in_flight_are_limited_and_continue_with_acknowledgements() {
     for _ in 0..5 {
         raft.propose(proposal(1)).unwrap();
     }
-    assert_eq!(appends(&answers(raft), 2), [1, 1, 1]);
+    assert_eq!(appends(&responses(raft), 2), [1, 1, 1]);
     let response = |index| Message { index, ..crate::messages::message(MessageType::AppResp, 2, 1) };
     // A heartbeat response acknowledges nothing, so the leader sends one empty append with the commit index.
     raft.handle_message(crate::messages::message(MessageType::HeartbeatResp, 2, 1)).unwrap();
-    assert_eq!(appends(&answers(raft), 2), [0]);
+    assert_eq!(appends(&responses(raft), 2), [0]);
     raft.handle_message(response(3)).unwrap();
-    let sent = appends(&answers(raft), 2);
+    let sent = appends(&responses(raft), 2);
     assert_eq!(sent.iter().sum::<usize>(), 2, "the rest fits into the free places: {sent:?}");
 }
 
@@ -44,15 +44,15 @@ fn an_append_carries_entries_up_to_its_length_and_a_longer_entry_alone() {
     group.cut.insert(2);
     let raft = group.raft(1);
     raft.handle_unreachable(2);
-    answers(raft);
+    responses(raft);
     for len in [900, 900, 900, 5000] {
         raft.propose(proposal(len)).unwrap();
     }
     // The probe has the first entry only; the others follow when it is acknowledged.
-    assert_eq!(appends(&answers(raft), 2), [1]);
+    assert_eq!(appends(&responses(raft), 2), [1]);
     let response = Message { index: 2, ..crate::messages::message(MessageType::AppResp, 2, 1) };
     raft.handle_message(response).unwrap();
-    let sent = appends(&answers(raft), 2);
+    let sent = appends(&responses(raft), 2);
     assert_eq!(sent.into_iter().filter(|count| *count > 0).collect::<Vec<_>>(), [2, 1]);
 }
 
@@ -67,7 +67,7 @@ fn bytes_in_flight_are_limited() {
     for _ in 0..5 {
         raft.propose(proposal(KIB)).unwrap();
     }
-    assert_eq!(appends(&answers(raft), 2), [1, 1]);
+    assert_eq!(appends(&responses(raft), 2), [1, 1]);
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn committed_entries_are_handed_out_up_to_their_limit_until_they_are_applied() {
 }
 
 #[test]
-fn a_member_that_does_not_answer_gets_one_append_and_then_heartbeats() {
+fn a_member_that_does_not_respond_gets_one_append_and_then_heartbeats() {
     let mut group = Group::led(3);
     group.cut.insert(3);
     group.raft(1).handle_unreachable(3);
@@ -121,7 +121,7 @@ fn a_member_that_does_not_answer_gets_one_append_and_then_heartbeats() {
     for _ in 0..3 {
         raft.propose(proposal(1)).unwrap();
     }
-    assert_eq!(appends(&answers(raft), 3), [1]);
+    assert_eq!(appends(&responses(raft), 3), [1]);
     let three = raft.progress().last().unwrap();
     assert_eq!((three.id, three.state, three.is_paused), (3, ProgressState::Probe, true));
 }

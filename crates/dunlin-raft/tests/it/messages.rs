@@ -22,7 +22,7 @@ pub(crate) fn member(terms: &[u64], commit: u64) -> Raft {
 }
 
 /// Returns everything that a member sends once its writes complete.
-pub(crate) fn answers(raft: &mut Raft) -> Vec<Message> {
+pub(crate) fn responses(raft: &mut Raft) -> Vec<Message> {
     let mut sent = Vec::new();
     while let Some(ready) = raft.poll() {
         sent.extend(ready.messages);
@@ -32,22 +32,22 @@ pub(crate) fn answers(raft: &mut Raft) -> Vec<Message> {
     sent
 }
 
-fn answer(raft: &mut Raft, message: Message) -> Option<Message> {
+fn response(raft: &mut Raft, message: Message) -> Option<Message> {
     raft.handle_message(message).unwrap();
-    let mut answers = answers(raft);
-    assert!(answers.len() <= 1, "{answers:?}");
-    answers.pop()
+    let mut responses = responses(raft);
+    assert!(responses.len() <= 1, "{responses:?}");
+    responses.pop()
 }
 
 #[test]
 fn a_forwarded_proposal_names_its_sender() {
     let mut raft = member(&[1], 1);
     raft.handle_message(message(MessageType::Heartbeat, 2, 1)).unwrap();
-    answers(&mut raft);
+    responses(&mut raft);
     // One local proposal, and one from member 3, which mistook this member for the leader.
     for (from, sender) in [(0, 1), (3, 3)] {
         let proposal = Message { entries: vec![Entry::default()], ..message(MessageType::Prop, from, 0) };
-        let forwarded = answer(&mut raft, proposal).unwrap();
+        let forwarded = response(&mut raft, proposal).unwrap();
         assert_eq!((forwarded.from, forwarded.to), (sender, 2));
     }
 }
@@ -69,9 +69,9 @@ fn a_vote_goes_to_one_candidate_of_a_term_whose_log_is_up_to_date() {
         let disk = Recovered { hard_state, entries: entries(1, &[1, 2]), ..disk_of(&[1, 2, 3], &[]) };
         let mut raft = Raft::new(Config::new(1, 1), disk).unwrap();
         let request = Message { log_term, index, ..message(MessageType::Vote, 2, term) };
-        let answer = answer(&mut raft, request).unwrap();
-        assert!(answer.is(MessageType::VoteResp) && answer.term == term);
-        assert_eq!(answer.reject, !is_granted, "term {term}, log {log_term}/{index}, voted for {vote}");
+        let response = response(&mut raft, request).unwrap();
+        assert!(response.is(MessageType::VoteResp) && response.term == term);
+        assert_eq!(response.reject, !is_granted, "term {term}, log {log_term}/{index}, voted for {vote}");
         assert_eq!(
             raft.status().vote,
             if is_granted {
@@ -89,9 +89,9 @@ fn a_vote_goes_to_one_candidate_of_a_term_whose_log_is_up_to_date() {
 fn a_pre_vote_changes_neither_term_nor_vote() {
     let mut raft = member(&[1, 2], 0);
     let request = |term, index| Message { log_term: 2, index, ..message(MessageType::PreVote, 2, term) };
-    let granted = answer(&mut raft, request(9, 2)).unwrap();
+    let granted = response(&mut raft, request(9, 2)).unwrap();
     assert_eq!((granted.msg_type(), granted.term, granted.reject), (Ok(MessageType::PreVoteResp), 9, false));
-    let rejected = answer(&mut raft, request(9, 1)).unwrap();
+    let rejected = response(&mut raft, request(9, 1)).unwrap();
     assert_eq!((rejected.term, rejected.reject), (2, true), "the candidate learns the current term");
     assert_eq!((raft.status().term, raft.status().vote), (2, 0));
 }
@@ -99,24 +99,24 @@ fn a_pre_vote_changes_neither_term_nor_vote() {
 #[test]
 fn members_with_a_leader_ignore_candidates_unless_it_hands_over() {
     let mut raft = member(&[1], 0);
-    answer(&mut raft, message(MessageType::Heartbeat, 3, 1)).unwrap();
+    response(&mut raft, message(MessageType::Heartbeat, 3, 1)).unwrap();
     let request = |msg_type| Message { log_term: 1, index: 1, ..message(msg_type, 2, 2) };
     for msg_type in [MessageType::Vote, MessageType::PreVote] {
-        assert_eq!(answer(&mut raft, request(msg_type)), None);
+        assert_eq!(response(&mut raft, request(msg_type)), None);
         assert_eq!((raft.status().term, raft.status().leader), (1, 3));
     }
     let handed_over = Message { context: "CampaignTransfer".into(), ..request(MessageType::Vote) };
-    assert!(!answer(&mut raft, handed_over).unwrap().reject);
+    assert!(!response(&mut raft, handed_over).unwrap().reject);
 }
 
 #[test]
 fn the_lease_of_a_leader_ends_after_the_shortest_election_timeout() {
     let mut raft = member(&[1], 0);
-    answer(&mut raft, message(MessageType::Heartbeat, 3, 1)).unwrap();
+    response(&mut raft, message(MessageType::Heartbeat, 3, 1)).unwrap();
     (0..10).for_each(|_| raft.handle_tick());
-    answers(&mut raft);
+    responses(&mut raft);
     let request = Message { log_term: 1, index: 1, ..message(MessageType::Vote, 2, 2) };
-    assert!(!answer(&mut raft, request).unwrap().reject);
+    assert!(!response(&mut raft, request).unwrap().reject);
 }
 
 #[test]
@@ -134,26 +134,26 @@ fn an_append_is_taken_where_it_continues_the_log_and_rejected_with_a_hint_elsewh
         let mut raft = member(&[1, 2, 2], 0);
         let append = message(MessageType::App, 2, 2);
         let append = Message { log_term, index, entries: entries(index + 1, &terms), commit, ..append };
-        let answer = answer(&mut raft, append).unwrap();
-        assert_eq!((answer.reject, answer.index), (false, acknowledged));
+        let response = response(&mut raft, append).unwrap();
+        assert_eq!((response.reject, response.index), (false, acknowledged));
         assert_eq!(raft.status().committed, committed);
     }
     // (log term, index; hint, its term)
     for (log_term, index, hint, hint_term) in [(3, 3, 3, 2), (2, 9, 3, 2), (1, 3, 1, 1)] {
         let mut raft = member(&[1, 2, 2], 0);
-        let answer =
-            answer(&mut raft, Message { log_term, index, ..message(MessageType::App, 2, 3) }).unwrap();
-        assert_eq!((answer.reject, answer.index), (true, index));
-        assert_eq!((answer.reject_hint, answer.log_term), (hint, hint_term));
+        let response =
+            response(&mut raft, Message { log_term, index, ..message(MessageType::App, 2, 3) }).unwrap();
+        assert_eq!((response.reject, response.index), (true, index));
+        assert_eq!((response.reject_hint, response.log_term), (hint, hint_term));
     }
 }
 
 #[test]
-fn an_append_from_before_the_commit_is_answered_with_the_commit() {
+fn an_append_from_before_the_commit_gets_the_commit() {
     let mut raft = member(&[1, 1, 1], 2);
     let append =
         Message { log_term: 1, index: 1, entries: entries(2, &[1]), ..message(MessageType::App, 2, 1) };
-    assert_eq!(answer(&mut raft, append).unwrap().index, 2);
+    assert_eq!(response(&mut raft, append).unwrap().index, 2);
 }
 
 #[test]
@@ -161,8 +161,11 @@ fn a_heartbeat_commits_what_the_leader_knows_this_member_to_have() {
     let mut raft = member(&[1, 1, 1], 2);
     for (commit, expected) in [(3, 3), (1, 3)] {
         let heartbeat = Message { commit, context: "read".into(), ..message(MessageType::Heartbeat, 2, 1) };
-        let answer = answer(&mut raft, heartbeat).unwrap();
-        assert_eq!((answer.msg_type(), &answer.context[..]), (Ok(MessageType::HeartbeatResp), &b"read"[..]));
+        let response = response(&mut raft, heartbeat).unwrap();
+        assert_eq!(
+            (response.msg_type(), &response.context[..]),
+            (Ok(MessageType::HeartbeatResp), &b"read"[..])
+        );
         assert_eq!(raft.status().committed, expected);
     }
 }
@@ -195,14 +198,14 @@ fn reach(raft: &mut Raft, role: Role) {
         return;
     }
     raft.campaign();
-    answers(raft);
+    responses(raft);
     for (msg_type, reached) in
         [(MessageType::PreVoteResp, Role::Candidate), (MessageType::VoteResp, Role::Leader)]
     {
         if raft.status().role != role {
             let term = raft.status().term + u64::from(reached == Role::Candidate);
             raft.handle_message(message(msg_type, 2, term)).unwrap();
-            answers(raft);
+            responses(raft);
         }
     }
     assert_eq!(raft.status().role, role);
@@ -235,10 +238,10 @@ fn messages_of_earlier_terms_have_no_effect_but_may_tell_their_sender_the_curren
     for (msg_type, expected) in cases {
         let mut raft = member(&[1, 5], 0);
         let old = Message { log_term: 1, index: 1, entries: entries(2, &[2]), ..message(msg_type, 2, 4) };
-        let answer = answer(&mut raft, old);
-        let found = answer.map(|answer| {
-            assert_eq!(answer.term, 5);
-            (answer.msg_type().unwrap(), answer.reject)
+        let response = response(&mut raft, old);
+        let found = response.map(|response| {
+            assert_eq!(response.term, 5);
+            (response.msg_type().unwrap(), response.reject)
         });
         assert_eq!((found, raft.term_of(2)), (expected, Some(5)), "{msg_type:?}");
     }

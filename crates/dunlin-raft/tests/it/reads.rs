@@ -5,7 +5,7 @@ use dunlin_raft::{ReadMode, ReadState};
 use dunlin_raftpb::{Message, MessageType};
 
 use crate::group::Group;
-use crate::messages::answers;
+use crate::messages::responses;
 
 fn reads(group: &mut Group, id: u64) -> Vec<(u64, Bytes)> {
     let reads = std::mem::take(&mut group.member(id).reads);
@@ -25,7 +25,7 @@ fn a_read_gets_the_commit_of_the_leader_wherever_it_is_asked() {
 }
 
 #[test]
-fn a_leader_that_reaches_no_quorum_answers_no_read() {
+fn a_leader_that_reaches_no_quorum_serves_no_read() {
     let mut group = Group::led(3);
     group.cut = [2, 3].into();
     group.raft(1).read_index(Bytes::from_static(b"read"));
@@ -38,7 +38,7 @@ fn a_leader_that_reaches_no_quorum_answers_no_read() {
 }
 
 #[test]
-fn a_quorum_for_a_later_read_answers_the_earlier_ones() {
+fn a_quorum_for_a_later_read_confirms_the_earlier_ones() {
     let mut group = Group::led(3);
     group.lost.push(MessageType::Heartbeat);
     group.raft(1).read_index(Bytes::from_static(b"a"));
@@ -97,7 +97,7 @@ fn responses_with_a_context_that_the_leader_has_not_sent_confirm_nothing() {
 }
 
 #[test]
-fn a_new_leader_answers_reads_when_it_has_committed_an_entry_of_its_term() {
+fn a_new_leader_serves_reads_when_it_has_committed_an_entry_of_its_term() {
     for voters in [1, 3] {
         let mut group = Group::of(voters);
         group.member(1).has_slow_disk = true;
@@ -133,7 +133,7 @@ fn a_leader_that_was_removed_asks_the_one_voter_that_is_left() {
 }
 
 #[test]
-fn by_its_lease_a_leader_answers_at_once() {
+fn by_its_lease_a_leader_responds_at_once() {
     let mut group = Group::with(&[1, 2, 3], &[], |config| config.read_mode = ReadMode::Lease);
     group.campaign(1);
     group.raft(1).read_index(Bytes::from_static(b"read"));
@@ -149,7 +149,7 @@ fn reads_that_wait_are_limited() {
     let raft = group.raft(1);
     for number in 0..2 * dunlin_raft::limits::READS_MAX as u64 {
         raft.read_index(number.to_be_bytes().to_vec().into());
-        answers(raft);
+        responses(raft);
     }
     group.tick(1);
     assert_eq!(reads(&mut group, 1).len(), dunlin_raft::limits::READS_MAX);

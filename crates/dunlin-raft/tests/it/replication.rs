@@ -5,7 +5,7 @@ use dunlin_raft::{Config, ProgressState, Role};
 use dunlin_raftpb::{Message, MessageType};
 
 use crate::group::{Group, Member};
-use crate::messages::{answers, entries, lead, member, message};
+use crate::messages::{entries, lead, member, message, responses};
 
 #[test]
 fn a_proposal_of_any_member_is_applied_by_all_members_in_order() {
@@ -95,8 +95,8 @@ fn a_long_difference_is_found_in_few_exchanges() {
     let mut raft = member(&[1; 50], 0);
     // The leader probes at index 90 of term 9; nothing of that term can match here.
     raft.handle_message(Message { log_term: 9, index: 90, ..message(MessageType::App, 2, 9) }).unwrap();
-    let answer = answers(&mut raft).pop().unwrap();
-    assert_eq!((answer.reject_hint, answer.log_term), (50, 1));
+    let response = responses(&mut raft).pop().unwrap();
+    assert_eq!((response.reject_hint, response.log_term), (50, 1));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn heartbeats_go_to_all_members_in_their_interval() {
     let raft = group.raft(1);
     for expected in [0, 0, 3, 0] {
         raft.handle_tick();
-        let heartbeats = answers(raft).iter().filter(|sent| sent.is(MessageType::Heartbeat)).count();
+        let heartbeats = responses(raft).iter().filter(|sent| sent.is(MessageType::Heartbeat)).count();
         assert_eq!(heartbeats, expected);
     }
 }

@@ -4,7 +4,7 @@ use dunlin_raft::ProgressState;
 use dunlin_raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
 
 use crate::group::Group;
-use crate::messages::{answers, member, message};
+use crate::messages::{member, message, responses};
 
 /// Member 1 leads and has compacted what member 3 needs.
 fn behind() -> Group {
@@ -54,7 +54,7 @@ fn no_entries_are_sent_while_a_snapshot_is_on_its_way_until_its_outcome_is_repor
 }
 
 #[test]
-fn a_member_that_does_not_answer_gets_no_snapshot() {
+fn a_member_that_does_not_respond_gets_no_snapshot() {
     let mut group = behind();
     group.tick(15);
     assert!(matches!(progress_of(&mut group, 3), ProgressState::Probe | ProgressState::Replicate));
@@ -104,7 +104,7 @@ fn a_member_does_not_campaign_while_it_restores_a_snapshot() {
     raft.handle_message(snapshot(3, 9, &[1, 2, 3], &[])).unwrap();
     (0..30).for_each(|_| raft.handle_tick());
     assert_eq!(raft.status().role, dunlin_raft::Role::Follower);
-    answers(&mut raft);
+    responses(&mut raft);
     (0..30).for_each(|_| raft.handle_tick());
     assert_eq!(raft.status().role, dunlin_raft::Role::PreCandidate);
 }
@@ -123,7 +123,7 @@ fn snapshots_that_a_member_does_not_need_or_is_not_part_of_are_ignored() {
         raft.handle_message(snapshot).unwrap();
         let status = raft.status();
         assert_eq!((status.committed, status.last_index), (committed, last_index));
-        assert_eq!(answers(&mut raft)[0].index, acknowledged);
+        assert_eq!(responses(&mut raft)[0].index, acknowledged);
     }
 }
 

@@ -41,16 +41,16 @@ fn a_candidate_asks_for_votes_when_its_term_is_durable() {
 }
 
 #[test]
-fn votes_and_acknowledgements_wait_for_the_disk_and_answers_to_heartbeats_do_not() {
+fn votes_and_acknowledgements_wait_for_the_disk_and_responses_to_heartbeats_do_not() {
     let mut raft = member(&[1], 0);
     let vote = Message { log_term: 1, index: 1, ..message(MessageType::Vote, 2, 2) };
     let append =
         Message { log_term: 1, index: 1, entries: entries(2, &[2]), ..message(MessageType::App, 2, 2) };
-    for (sent, answer) in [(vote, MessageType::VoteResp), (append, MessageType::AppResp)] {
+    for (sent, response) in [(vote, MessageType::VoteResp), (append, MessageType::AppResp)] {
         raft.handle_message(sent).unwrap();
         let ready = raft.poll().unwrap();
         let write = ready.write.unwrap();
-        assert!(ready.messages.is_empty() && write.must_sync && write.messages[0].is(answer));
+        assert!(ready.messages.is_empty() && write.must_sync && write.messages[0].is(response));
     }
     raft.handle_message(Message { commit: 1, ..message(MessageType::Heartbeat, 2, 2) }).unwrap();
     let ready = raft.poll().unwrap();

@@ -295,8 +295,8 @@ fn with_slow_commits_proposals_are_repeated_at_growing_intervals() {
         // The heartbeat responses keep it from stepping down.
         for from in group.others(leader) {
             let term = group.driver(leader).status().term;
-            let answer = MessageType::HeartbeatResp.into();
-            let alive = Message { msg_type: answer, from, to: leader, term, ..Message::default() };
+            let response = MessageType::HeartbeatResp.into();
+            let alive = Message { msg_type: response, from, to: leader, term, ..Message::default() };
             group.member(leader).receive(alive);
         }
 
@@ -313,7 +313,7 @@ fn with_slow_commits_proposals_are_repeated_at_growing_intervals() {
 }
 
 #[test]
-fn leader_and_followers_answer_reads_and_a_minority_does_not() {
+fn leader_and_followers_serve_reads_and_a_minority_does_not() {
     let (mut group, leader) = Group::led(3);
     for id in [1, 2, 3] {
         for request in [10, 11, 12] {

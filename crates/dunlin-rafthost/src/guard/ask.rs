@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::decide::{Decision, Joined, Newcomer, decide, is_reading};
 use super::directory::Settings;
-use crate::limits::{VOTER_ASK_PAUSE, VOTER_ASK_TIMEOUT, VOTERS_ANSWER_TIME};
+use crate::limits::{VOTER_ASK_PAUSE, VOTER_ASK_TIMEOUT, VOTERS_RESPONSE_TIME};
 use crate::report::Report;
 use crate::roster::Member;
 
@@ -208,7 +208,7 @@ pub async fn ask_until_decided<P: Peers>(
         }
 
         let elapsed = begin.elapsed();
-        let had_waited = std::mem::replace(&mut has_waited, elapsed >= VOTERS_ANSWER_TIME);
+        let had_waited = std::mem::replace(&mut has_waited, elapsed >= VOTERS_RESPONSE_TIME);
         let has_heard_all = elapsed >= patience.listen && survey.is_complete();
         match decide(me, &survey.reports, has_waited) {
             Decision::Wait => {}

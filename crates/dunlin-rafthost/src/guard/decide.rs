@@ -94,9 +94,9 @@ pub(super) fn is_reading(report: &Report) -> bool {
 /// Whether a response proves that this member has run before: the group has recorded its directory, or the
 /// responding voter has received Raft messages from it. A member sends such messages before its directory is
 /// recorded, and may have voted and acknowledged entries by then.
-fn was_started(id: u64, answers: &BTreeMap<u64, Report>) -> bool {
+fn was_started(id: u64, responses: &BTreeMap<u64, Report>) -> bool {
     let is_recorded = |directory: &Directory| directory.member == id && directory.token != 0;
-    answers
+    responses
         .values()
         .any(|status| status.received_from.contains(&id) || status.directories.iter().any(is_recorded))
 }
@@ -104,8 +104,8 @@ fn was_started(id: u64, answers: &BTreeMap<u64, Report>) -> bool {
 /// Decides from the responses so far, keyed by voter ID. `has_waited` means that every reachable voter has
 /// had enough time to respond.
 #[must_use]
-pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: bool) -> Decision {
-    let by = |wanted| answers.values().filter(move |status| state(status) == wanted);
+pub fn decide(me: Newcomer<'_>, responses: &BTreeMap<u64, Report>, has_waited: bool) -> Decision {
+    let by = |wanted| responses.values().filter(move |status| state(status) == wanted);
     let new = by(VoterState::New).count();
     let in_group = by(VoterState::InGroup).count();
     if by(VoterState::Unknown).next().is_some() {
@@ -114,16 +114,16 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: boo
 
     // Other voters may be behind, and not know the newest members.
     let Some(latest) = by(VoterState::InGroup).max_by_key(|status| status.applied) else {
-        return match was_started(me.id, answers) {
+        return match was_started(me.id, responses) {
             true => Decision::Refuse(Refusal::InUse { id: me.id }),
-            false => begin(me, answers),
+            false => begin(me, responses),
         };
     };
 
     // A replacement takes a lost member's place under a new ID.
     let in_place = latest.directories.iter().filter(|directory| directory.place == me.id);
     let id = in_place.map(|directory| directory.member).max().unwrap_or(me.id);
-    if was_started(id, answers) {
+    if was_started(id, responses) {
         return Decision::Refuse(Refusal::InUse { id });
     }
 
@@ -139,9 +139,9 @@ pub fn decide(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>, has_waited: boo
 
     // A quorum of the other members would know if this one had run. If too few respond for that, this one may
     // complete a quorum.
-    let answered = new + in_group;
+    let responded = new + in_group;
     let quorum = voters / 2 + 1;
-    let is_known = answered >= quorum || (has_waited && answered + 1 >= quorum);
+    let is_known = responded >= quorum || (has_waited && responded + 1 >= quorum);
     if !is_known && !me.is_joining && !member.is_learner {
         return Decision::Wait;
     }
@@ -167,17 +167,17 @@ fn has_table(status: &Report, me: Newcomer<'_>) -> bool {
 }
 
 /// Handles the case in which no responding voter has a group.
-fn begin(me: Newcomer<'_>, answers: &BTreeMap<u64, Report>) -> Decision {
+fn begin(me: Newcomer<'_>, responses: &BTreeMap<u64, Report>) -> Decision {
     // A voter that has just joined knows no members yet. Its group has not responded so far.
-    if answers.values().any(|status| !status.is_waiting && status.members.is_empty()) {
+    if responses.values().any(|status| !status.is_waiting && status.members.is_empty()) {
         return Decision::Wait;
     }
 
-    let other = answers.iter().find(|(_, status)| !has_table(status, me));
+    let other = responses.iter().find(|(_, status)| !has_table(status, me));
     if let (Some((other, _)), false) = (other, me.is_joining) {
         return Decision::Refuse(Refusal::OtherTable { other: *other });
     }
 
-    let has_responded = |voter: &Member| voter.id == me.id || answers.contains_key(&voter.id);
+    let has_responded = |voter: &Member| voter.id == me.id || responses.contains_key(&voter.id);
     if !me.is_joining && me.voters.iter().all(has_responded) { Decision::Bootstrap } else { Decision::Wait }
 }

@@ -92,9 +92,9 @@ pub enum Ignored {
     /// It claims to be from this member.
     FromMyself,
     /// It is an unsolicited response from a non-member.
-    AnswerOfStranger,
+    ResponseFromUnknownPeer,
     /// It acknowledges entries that this member does not have. That is possible after a restart, but useless.
-    AnswerBeyondLog,
+    ResponseBeyondLog,
     /// It requests a leadership transfer in a different term.
     TransferOfOtherTerm,
     /// The configuration in the snapshot does not contain this member, so Raft would ignore it.
@@ -110,8 +110,8 @@ impl Ignored {
             Self::LocalType => "local_type",
             Self::LinkHeartbeat => "link_heartbeat",
             Self::FromMyself => "from_myself",
-            Self::AnswerOfStranger => "answer_of_stranger",
-            Self::AnswerBeyondLog => "answer_beyond_log",
+            Self::ResponseFromUnknownPeer => "answer_of_stranger",
+            Self::ResponseBeyondLog => "answer_beyond_log",
             Self::TransferOfOtherTerm => "transfer_of_other_term",
             Self::SnapshotWithoutUs => "snapshot_without_us",
         }
@@ -266,7 +266,7 @@ fn check_stranger(
         | MessageType::HeartbeatResp
         | MessageType::VoteResp
         | MessageType::PreVoteResp
-        | MessageType::ReadIndexResp => return Ok(Some(Ignored::AnswerOfStranger)),
+        | MessageType::ReadIndexResp => return Ok(Some(Ignored::ResponseFromUnknownPeer)),
         // Only up-to-date members start elections and leadership transfers, and they all know each other.
         _ => false,
     };

@@ -5,18 +5,18 @@
 //! logs and metrics. It has no URLs and no connections: the caller picks the next URL after a failure. Probes
 //! do not affect the status of a peer. See section "Probing" of `docs/protocol/raft.md` in the repository.
 //!
-//! - `probe/answer.rs`: [`ProbeAnswer`], the peer's response.
+//! - `probe/response.rs`: [`ProbeResponse`], the peer's response.
 //!
 //! Invariants: the interval between probes is shorter than the lifetime of an idle connection; an observation
 //! is returned once per interval.
 
-mod answer;
+mod response;
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant, SystemTime};
 
-pub use self::answer::{ProbeAnswer, ProbeAnswerError};
+pub use self::response::{ProbeResponse, ProbeResponseError};
 use crate::limits::{
     CLOCK_DRIFT_MAX, PROBE_INTERVAL, PROBE_LOOK_INTERVAL_HEALTHY, PROBE_LOOK_INTERVAL_UNHEALTHY,
 };

@@ -53,7 +53,7 @@ pub(crate) struct Link {
     urls: Mutex<PeerUrls>,
     probed: Mutex<Option<ProbeStatus>>,
     /// The time of the latest successful probe.
-    probe_answered_at: Mutex<Option<Instant>>,
+    probe_response_at: Mutex<Option<Instant>>,
     announced: Mutex<Announced>,
     clashes: LogLimit,
     drops: LogLimit,
@@ -128,7 +128,7 @@ impl Link {
             peer: Mutex::new(Peer::new(node.config.peer)),
             urls: Mutex::new(urls),
             probed: Mutex::default(),
-            probe_answered_at: Mutex::default(),
+            probe_response_at: Mutex::default(),
             announced: Mutex::default(),
             clashes: LogLimit::default(),
             drops: LogLimit::default(),
@@ -276,14 +276,14 @@ impl Link {
             self.traffic.round_trip(round_trip);
         }
         if status.health == ProbeHealth::Healthy {
-            *self.probe_answered_at.lock() = Some(Instant::now());
+            *self.probe_response_at.lock() = Some(Instant::now());
         }
         *self.probed.lock() = Some(status);
     }
 
     /// The time of the latest successful probe.
-    pub(crate) fn probe_answered_at(&self) -> Option<Instant> {
-        *self.probe_answered_at.lock()
+    pub(crate) fn probe_response_at(&self) -> Option<Instant> {
+        *self.probe_response_at.lock()
     }
 
     pub(crate) fn probed(&self) -> Option<ProbeStatus> {

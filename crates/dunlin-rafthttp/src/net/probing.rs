@@ -11,7 +11,7 @@ use tokio::time::{sleep_until, timeout};
 use super::headers;
 use super::link::Link;
 use super::reader::read_body_prefix;
-use crate::core::{ProbeAnswer, ProbeAnswerError, ProbeHealth, Probed, Prober};
+use crate::core::{ProbeHealth, ProbeResponse, ProbeResponseError, Probed, Prober};
 use crate::logged::Logged;
 
 /// Why a probe failed.
@@ -24,7 +24,7 @@ enum ProbeError {
     #[error("the peer responded with status {0}")]
     Status(StatusCode),
     #[error("the peer's response is invalid")]
-    Answer(#[source] ProbeAnswerError),
+    Response(#[source] ProbeResponseError),
     #[error("the peer reports that it is unhealthy")]
     Unhealthy,
 }
@@ -77,24 +77,24 @@ fn status(link: &Link, prober: &mut Prober, logged: &mut Option<String>) {
 async fn probe(link: &Link, client: &Transport) -> Result<Probed, ProbeError> {
     let url = link.url();
     let begin = Instant::now();
-    let answer = async {
+    let reply = async {
         let response = client.round_trip(headers::probe(&url)).await.map_err(ProbeError::Http)?;
         let status = response.status();
         let body = read_body_prefix(response.into_body()).await;
         if status != StatusCode::OK {
             return Err(ProbeError::Status(status));
         }
-        ProbeAnswer::decode(&body).map_err(ProbeError::Answer)
+        ProbeResponse::decode(&body).map_err(ProbeError::Response)
     };
 
-    let answer = timeout(link.node.config.socket_timeout, answer).await.unwrap_or(Err(ProbeError::Timeout));
-    let answer = answer.and_then(|answer| if answer.is_ok { Ok(answer) } else { Err(ProbeError::Unhealthy) });
+    let reply = timeout(link.node.config.socket_timeout, reply).await.unwrap_or(Err(ProbeError::Timeout));
+    let reply = reply.and_then(|reply| if reply.is_ok { Ok(reply) } else { Err(ProbeError::Unhealthy) });
 
-    match answer {
-        Ok(answer) => Ok(Probed {
+    match reply {
+        Ok(reply) => Ok(Probed {
             round_trip: begin.elapsed(),
             local_clock: SystemTime::now(),
-            remote_clock: answer.now,
+            remote_clock: reply.now,
         }),
         Err(error) => {
             link.url_failed(&url);

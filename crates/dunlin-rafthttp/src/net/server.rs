@@ -17,7 +17,7 @@ use super::snapshot::Incoming;
 use super::tls::Identity;
 use crate::codec::{SnapshotDecoder, SnapshotError, SnapshotEvent};
 use crate::core::{
-    Admission, GROUP_MISMATCH_BODY, MemberId, PeerUrls, ProbeAnswer, Refusal, StreamKind, check_compatible,
+    Admission, GROUP_MISMATCH_BODY, MemberId, PeerUrls, ProbeResponse, Refusal, StreamKind, check_compatible,
     check_group,
 };
 use crate::node::{Node, Rejection};
@@ -25,8 +25,8 @@ use crate::raft::ProcessError;
 use crate::raftpb::{self, Message, MessageType};
 
 /// The body of a response.
-pub type AnswerBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
-type PeerResponse = Response<AnswerBody>;
+pub type ResponseBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
+type PeerResponse = Response<ResponseBody>;
 
 /// Handles one request.
 pub(crate) async fn respond(
@@ -94,7 +94,7 @@ fn no_content() -> PeerResponse {
 }
 
 fn handle_probe() -> PeerResponse {
-    let encoded = ProbeAnswer { is_ok: true, now: SystemTime::now() }.encode();
+    let encoded = ProbeResponse { is_ok: true, now: SystemTime::now() }.encode();
     let Ok(encoded) = encoded else {
         return error_response(StatusCode::INTERNAL_SERVER_ERROR, "the clock of this node is out of range");
     };

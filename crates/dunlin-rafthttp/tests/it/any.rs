@@ -61,11 +61,11 @@ pub(crate) fn any_snapshot() -> impl Strategy<Value = Snapshot> {
 
 pub(crate) fn any_message() -> impl Strategy<Value = Message> {
     let numbers = [(); 6].map(|()| any_number());
-    let answer = (any::<bool>(), any_number(), any_payload());
+    let response = (any::<bool>(), any_number(), any_payload());
     let msg_type = prop_oneof![0..24_i32, any::<i32>()];
-    (msg_type, numbers, vec(any_entry(), 0..4), any_snapshot(), answer).prop_map(
-        |(msg_type, [to, from, term, log_term, index, commit], entries, snapshot, answer)| {
-            let (reject, reject_hint, context) = answer;
+    (msg_type, numbers, vec(any_entry(), 0..4), any_snapshot(), response).prop_map(
+        |(msg_type, [to, from, term, log_term, index, commit], entries, snapshot, response)| {
+            let (reject, reject_hint, context) = response;
             Message {
                 msg_type,
                 to,

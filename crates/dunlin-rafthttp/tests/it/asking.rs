@@ -10,7 +10,7 @@ use crate::scripted::{Scripted, with_status, with_version};
 
 #[tokio::test]
 async fn a_post_names_its_sender_and_contains_the_message() {
-    let peer = Scripted::answering(StatusCode::NO_CONTENT).await;
+    let peer = Scripted::responding(StatusCode::NO_CONTENT).await;
     let member = Member::start_with(1, |builder| builder.urls(["http://127.0.0.1:2380"]).unwrap()).await;
     member.transport.add_peer(MemberId(2), [peer.url.as_str()]).unwrap();
     let sent = Message { commit: 3, ..message(MessageType::Heartbeat) };
@@ -34,7 +34,7 @@ async fn a_post_names_its_sender_and_contains_the_message() {
 
 #[tokio::test]
 async fn a_request_for_a_stream_names_reader_and_writer() {
-    let peer = Scripted::answering(StatusCode::NOT_FOUND).await;
+    let peer = Scripted::responding(StatusCode::NOT_FOUND).await;
     let member = Member::start(0x1f).await;
     member.transport.add_peer(MemberId(2), [peer.url.as_str()]).unwrap();
     for kind in ["msgapp", "message"] {
@@ -50,7 +50,7 @@ async fn a_request_for_a_stream_names_reader_and_writer() {
 #[tokio::test]
 async fn each_message_is_posted_after_failures_and_only_status_204_is_a_success() {
     for status in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::OK, StatusCode::CREATED] {
-        let peer = Scripted::answering(status).await;
+        let peer = Scripted::responding(status).await;
         let mut member = Member::start(1).await;
         member.transport.add_peer(MemberId(2), [peer.url.as_str()]).unwrap();
         for _ in 0..50 {
@@ -104,7 +104,7 @@ async fn a_removed_member_learns_of_it_from_posts_and_from_streams() {
 
 #[tokio::test]
 async fn a_stream_without_a_version_is_not_read() {
-    let peer = Scripted::answering(StatusCode::GONE).await;
+    let peer = Scripted::responding(StatusCode::GONE).await;
     let member = Member::start(1).await;
     member.transport.add_peer(MemberId(2), [peer.url.as_str()]).unwrap();
     until(|| peer.asked("/raft/stream").len() >= 4).await;
@@ -113,7 +113,7 @@ async fn a_stream_without_a_version_is_not_read() {
 
 #[tokio::test]
 async fn messages_to_no_member_or_an_unknown_one_are_discarded() {
-    let peer = Scripted::answering(StatusCode::NO_CONTENT).await;
+    let peer = Scripted::responding(StatusCode::NO_CONTENT).await;
     let mut member = Member::start(1).await;
     member.transport.add_peer(MemberId(2), [peer.url.as_str()]).unwrap();
     for to in [0, 9] {

@@ -83,9 +83,9 @@ async fn the_pipeline_accepts_a_message_and_refuses_malformed_ones() {
     let garbage = peer.post("/raft", "garbage").await;
     assert_eq!(garbage, (StatusCode::BAD_REQUEST, "error unmarshalling raft message".into()));
     for method in [Method::GET, Method::PUT, Method::DELETE] {
-        let answer = peer.ask(method, "/raft", RequestBody::empty()).await;
-        assert_eq!(answer.status(), StatusCode::METHOD_NOT_ALLOWED);
-        assert_eq!(answer.headers()["allow"], "POST");
+        let response = peer.ask(method, "/raft", RequestBody::empty()).await;
+        assert_eq!(response.status(), StatusCode::METHOD_NOT_ALLOWED);
+        assert_eq!(response.headers()["allow"], "POST");
     }
 }
 
@@ -94,9 +94,9 @@ async fn the_pipeline_tells_a_removed_sender_that_it_was_removed() {
     let member = Member::start(1).await;
     member.removed.lock().unwrap().push(MemberId(2));
     let sent = Message { to: 1, from: 2, ..message(MessageType::Heartbeat) };
-    let answer = TestPeer::of(&member).post("/raft", encoded(&sent)).await;
+    let response = TestPeer::of(&member).post("/raft", encoded(&sent)).await;
     assert_eq!(
-        answer,
+        response,
         (StatusCode::FORBIDDEN, "member 2 has been permanently removed from the cluster".into())
     );
 }
@@ -106,8 +106,8 @@ async fn a_stopped_raft_is_reported_as_an_internal_error() {
     let member = Member::start(1).await;
     let sent = Message { to: 1, from: 2, ..message(MessageType::Heartbeat) };
     member.is_stopped.store(true, std::sync::atomic::Ordering::SeqCst);
-    let answer = TestPeer::of(&member).post("/raft", encoded(&sent)).await;
-    assert_eq!(answer, (StatusCode::INTERNAL_SERVER_ERROR, "error processing raft message".into()));
+    let response = TestPeer::of(&member).post("/raft", encoded(&sent)).await;
+    assert_eq!(response, (StatusCode::INTERNAL_SERVER_ERROR, "error processing raft message".into()));
 }
 
 #[tokio::test]
@@ -116,8 +116,11 @@ async fn messages_and_snapshots_in_the_name_of_another_member_are_refused() {
     let mut member = Member::start_with(1, |builder| builder.snapshot_dir(dir.path())).await;
     let liar = TestPeer::of(&member);
     let spoken = Message { to: 1, from: 3, ..message(MessageType::Heartbeat) };
-    let answer = liar.post("/raft", encoded(&spoken)).await;
-    assert_eq!(answer, (StatusCode::UNAUTHORIZED, "member 2 sent a message in the name of member 3".into()));
+    let response = liar.post("/raft", encoded(&spoken)).await;
+    assert_eq!(
+        response,
+        (StatusCode::UNAUTHORIZED, "member 2 sent a message in the name of member 3".into())
+    );
     let snapshot = RaftSnapshot { metadata: metadata(7), ..RaftSnapshot::default() };
     for (from, status) in [(3, StatusCode::UNAUTHORIZED), (2, StatusCode::NO_CONTENT)] {
         let sent = Message { to: 1, from, snapshot: snapshot.clone(), ..message(MessageType::Snap) };
@@ -134,8 +137,8 @@ async fn messages_and_snapshots_in_the_name_of_another_member_are_refused() {
 async fn requests_without_a_sender_are_refused() {
     let member = Member::start(1).await;
     let sent = Message { to: 1, from: 2, ..message(MessageType::Heartbeat) };
-    let answer = TestPeer::of(&member).without("x-server-from").post("/raft", encoded(&sent)).await;
-    assert_eq!(answer.0, StatusCode::BAD_REQUEST);
+    let response = TestPeer::of(&member).without("x-server-from").post("/raft", encoded(&sent)).await;
+    assert_eq!(response.0, StatusCode::BAD_REQUEST);
 }
 
 #[tokio::test]
@@ -146,10 +149,10 @@ async fn a_node_of_another_cluster_is_refused_and_does_not_learn_the_cluster_id(
         TestPeer::of(&member).with("x-etcd-cluster-id", "0x1000"),
         TestPeer::of(&member).without("x-etcd-cluster-id"),
     ] {
-        let answer = stranger.ask(Method::POST, "/raft", "").await;
-        assert!(!answer.headers().contains_key("x-etcd-cluster-id"));
+        let response = stranger.ask(Method::POST, "/raft", "").await;
+        assert!(!response.headers().contains_key("x-etcd-cluster-id"));
         let refused = (StatusCode::PRECONDITION_FAILED, "cluster ID mismatch".to_owned());
-        assert_eq!(received(answer).await, refused);
+        assert_eq!(received(response).await, refused);
         assert_eq!(stranger.get("/raft/stream/message/2").await, refused);
     }
 }
@@ -168,9 +171,9 @@ async fn a_member_of_another_group_is_refused_before_the_check_for_removal() {
     assert_eq!(peer(theirs).get("/raft/stream/msgapp/2").await, refused);
     assert_eq!(peer(theirs).post("/raft", "").await, refused);
     for known in [peer(ours), TestPeer::of(&member)] {
-        let answer = known.ask(Method::GET, "/raft/stream/msgapp/2", "").await;
-        assert_eq!(answer.headers()["x-dunlin-group"], ours.to_string());
-        assert_eq!(received(answer).await, gone);
+        let response = known.ask(Method::GET, "/raft/stream/msgapp/2", "").await;
+        assert_eq!(response.headers()["x-dunlin-group"], ours.to_string());
+        assert_eq!(received(response).await, gone);
     }
 }
 
@@ -222,7 +225,7 @@ async fn a_second_stream_of_a_kind_ends_the_first() {
 }
 
 #[tokio::test]
-async fn a_node_that_announces_urls_is_answered_before_it_is_a_member() {
+async fn a_node_that_announces_urls_gets_a_response_before_it_is_a_member() {
     let member = Member::start(1).await;
     let mut newcomer = Member::start(2).await;
     let stranger = TestPeer::of(&member).with("x-peerurls", &newcomer.url);

@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 
 /// The response to a request, or `None` to never respond.
-pub(crate) type Answer = Option<Response<Full<Bytes>>>;
+pub(crate) type ScriptedResponse = Option<Response<Full<Bytes>>>;
 
 /// An HTTP server that follows a script.
 #[derive(Debug, Clone)]
@@ -22,23 +22,25 @@ pub(crate) struct Scripted {
 }
 
 impl Scripted {
-    pub(crate) async fn start(answer: impl Fn(&Parts) -> Answer + Clone + Send + Sync + 'static) -> Self {
+    pub(crate) async fn start(
+        respond: impl Fn(&Parts) -> ScriptedResponse + Clone + Send + Sync + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let scripted = Self { url, asked: Arc::default() };
         let asked = scripted.asked.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (asked, answer) = (asked.clone(), answer.clone());
+                let (asked, respond) = (asked.clone(), respond.clone());
                 let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-                    let (asked, answer) = (asked.clone(), answer.clone());
+                    let (asked, respond) = (asked.clone(), respond.clone());
                     async move {
                         let (head, body) = request.into_parts();
                         let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-                        let answered = answer(&head);
+                        let response = respond(&head);
                         asked.lock().unwrap().push((head, body));
-                        match answered {
-                            Some(answered) => Ok::<_, Infallible>(answered),
+                        match response {
+                            Some(response) => Ok::<_, Infallible>(response),
                             None => std::future::pending().await,
                         }
                     }
@@ -52,7 +54,7 @@ impl Scripted {
     }
 
     /// Starts a peer that responds to every request with `status` and no version.
-    pub(crate) async fn answering(status: StatusCode) -> Self {
+    pub(crate) async fn responding(status: StatusCode) -> Self {
         Self::start(move |_| Some(with_status(status))).await
     }
 

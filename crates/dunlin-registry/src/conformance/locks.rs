@@ -49,9 +49,9 @@ async fn waiting(place: &Place, count: usize) -> Result<Vec<KeyValue>, Violation
     let looking = async {
         loop {
             let range = KeyRange::prefix(place.key("lock/"));
-            let (answer, _) =
+            let (response, _) =
                 place.one.range(range, 0, Consistency::Linearizable).await.done("a read of who waits")?;
-            let mut entries = answer.entries;
+            let mut entries = response.entries;
             if entries.len() == count {
                 entries.sort_unstable_by_key(|entry| entry.create_revision);
                 return Ok(entries);

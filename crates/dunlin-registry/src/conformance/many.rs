@@ -43,7 +43,7 @@ pub(super) async fn commands(place: &Place) -> Result<(), Violation> {
     let taken = try_join_all(takes).await?;
     same(
         "the number of clients that created the key",
-        taken.iter().filter(|answer| answer.has_held).count(),
+        taken.iter().filter(|response| response.has_held).count(),
         1,
     )
 }

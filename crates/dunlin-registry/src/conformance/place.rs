@@ -102,9 +102,9 @@ impl Place {
 
     /// Checks that exactly these keys exist under the claim's prefix.
     pub(super) async fn must_have(&self, what: &'static str, names: &[&str]) -> Result<(), Violation> {
-        let (answer, _) =
+        let (response, _) =
             self.other.range(self.all(), 0, Consistency::Linearizable).await.done("a read of a range")?;
-        let seen: Vec<String> = answer.entries.iter().map(|entry| self.name(&entry.key)).collect();
+        let seen: Vec<String> = response.entries.iter().map(|entry| self.name(&entry.key)).collect();
         same(what, seen, names.iter().map(|&name| name.to_owned()).collect())
     }
 
@@ -126,6 +126,6 @@ pub(super) async fn next(watch: &mut Watch) -> Result<Event, Violation> {
 }
 
 /// Extracts the results of a transaction's steps.
-pub(super) fn answers(steps: Vec<Answered>) -> Vec<Option<Answer>> {
+pub(super) fn responses(steps: Vec<Answered>) -> Vec<Option<Answer>> {
     steps.into_iter().map(|step| step.answer).collect()
 }

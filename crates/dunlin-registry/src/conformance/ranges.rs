@@ -17,8 +17,8 @@ async fn range(place: &Place, range: KeyRange, limit: u64) -> Result<RangeAnswer
     Ok(read.done("a read of a range")?.0)
 }
 
-fn names(place: &Place, answer: &RangeAnswer) -> Vec<String> {
-    answer.entries.iter().map(|entry| place.name(&entry.key)).collect()
+fn names(place: &Place, response: &RangeAnswer) -> Vec<String> {
+    response.entries.iter().map(|entry| place.name(&entry.key)).collect()
 }
 
 fn owned(names: &[&str]) -> Vec<String> {
@@ -27,15 +27,15 @@ fn owned(names: &[&str]) -> Vec<String> {
 
 pub(super) async fn order(place: &Place) -> Result<(), Violation> {
     put_all(place, &["b", "a", "ab", "B", "a/", "aa"]).await?;
-    let answer = range(place, place.all(), 0).await?;
-    same("the order of keys", names(place, &answer), owned(&["B", "a", "a/", "aa", "ab", "b"]))?;
-    holds("a complete answer does not report further keys", !answer.has_more)
+    let response = range(place, place.all(), 0).await?;
+    same("the order of keys", names(place, &response), owned(&["B", "a", "a/", "aa", "ab", "b"]))?;
+    holds("a complete answer does not report further keys", !response.has_more)
 }
 
 pub(super) async fn limit(place: &Place) -> Result<(), Violation> {
     put_all(place, &["1", "2", "3", "4"]).await?;
     for (limit, has_more) in [(1, true), (3, true), (4, false), (5, false), (u64::MAX, false)] {
-        let answer = range(place, place.all(), limit).await?;
+        let response = range(place, place.all(), limit).await?;
         let expected = owned(
             ["1", "2", "3", "4"]
                 .get(..usize::try_from(limit).map_or(4, |limit| limit.min(4)))
@@ -43,7 +43,7 @@ pub(super) async fn limit(place: &Place) -> Result<(), Violation> {
         );
         same(
             "the keys within a limit, and whether more exist",
-            (names(place, &answer), answer.has_more),
+            (names(place, &response), response.has_more),
             (expected, has_more),
         )?;
     }
@@ -52,12 +52,12 @@ pub(super) async fn limit(place: &Place) -> Result<(), Violation> {
 
 pub(super) async fn prefix(place: &Place) -> Result<(), Violation> {
     put_all(place, &["a", "a/1", "a/2", "a0", "b"]).await?;
-    let answer = range(place, KeyRange::prefix(place.key("a/")), 0).await?;
-    same("keys of a prefix", names(place, &answer), owned(&["a/1", "a/2"]))?;
-    let answer = range(place, KeyRange::key(place.key("a")), 0).await?;
-    same("a range of one key", names(place, &answer), owned(&["a"]))?;
-    let answer = range(place, KeyRange::prefix(place.key("none")), 0).await?;
-    same("keys of a prefix that no key has", names(place, &answer), owned(&[]))
+    let response = range(place, KeyRange::prefix(place.key("a/")), 0).await?;
+    same("keys of a prefix", names(place, &response), owned(&["a/1", "a/2"]))?;
+    let response = range(place, KeyRange::key(place.key("a")), 0).await?;
+    same("a range of one key", names(place, &response), owned(&["a"]))?;
+    let response = range(place, KeyRange::prefix(place.key("none")), 0).await?;
+    same("keys of a prefix that no key has", names(place, &response), owned(&[]))
 }
 
 pub(super) async fn ends(place: &Place) -> Result<(), Violation> {
@@ -66,12 +66,12 @@ pub(super) async fn ends(place: &Place) -> Result<(), Violation> {
     for (start, end, expected) in
         [("a", "c", &["a", "b"][..]), ("aa", "cc", &["b", "c"]), ("b", "b", &[]), ("c", "a", &[])]
     {
-        let answer = range(place, between(start, end), 0).await?;
-        same("keys of a range with start and end", names(place, &answer), owned(expected))?;
+        let response = range(place, between(start, end), 0).await?;
+        same("keys of a range with start and end", names(place, &response), owned(expected))?;
     }
     let above = KeyRange { start: place.key("c"), end: Some(Default::default()) };
-    let answer = range(place, above, 1).await?;
-    same("the first key of a range without an end", names(place, &answer), owned(&["c"]))?;
+    let response = range(place, above, 1).await?;
+    same("the first key of a range without an end", names(place, &response), owned(&["c"]))?;
     let before = place.one.delete(between("c", "a")).await.done("a delete of nothing")?;
     same("the number of keys deleted in a range that ends before its start", before, 0)?;
     same("the empty key", range(place, KeyRange::key(""), 0).await?, RangeAnswer::default())

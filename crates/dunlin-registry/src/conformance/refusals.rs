@@ -69,7 +69,7 @@ pub(super) async fn too_many(place: &Place) -> Result<(), Violation> {
     refused("a transaction of too many operations", place.one.txn(long).await, error)?;
     place.must_have("keys after it", &[]).await?;
     let most = Txn { then: puts(TXN_OPERATIONS_MAX), otherwise: puts(TXN_OPERATIONS_MAX), ..Txn::default() };
-    let done = place.one.txn(most).await.map(|answer| answer.steps.len());
+    let done = place.one.txn(most).await.map(|response| response.steps.len());
     super::violation::same("steps of the longest transaction", done, Ok(TXN_OPERATIONS_MAX))
 }
 

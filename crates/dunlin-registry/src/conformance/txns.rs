@@ -1,6 +1,6 @@
 //! Claims about transactions.
 
-use super::place::{Place, answers};
+use super::place::{Place, responses};
 use super::violation::{Done, Violation, holds, same};
 use crate::registry::RegistryExt as _;
 use crate::store::{
@@ -37,13 +37,13 @@ pub(super) async fn branches(place: &Place) -> Result<(), Violation> {
     let first = txn(place, take("first")).await?;
     same(
         "the first of two clients that create a key",
-        (first.has_held, answers(first.steps)),
+        (first.has_held, responses(first.steps)),
         (true, vec![Some(Answer::Put(false))]),
     )?;
 
     let second = txn(place, take("second")).await?;
     holds("the second client does not create the key", !second.has_held)?;
-    let mut steps = answers(second.steps);
+    let mut steps = responses(second.steps);
     same("the second step of the other branch", steps.pop(), Some(Some(Answer::Put(false))))?;
     let Some(Some(Answer::Range(read))) = steps.pop() else {
         return Err(Violation::DoesNotHold { what: "a read in a transaction returns keys" });
@@ -152,16 +152,17 @@ pub(super) async fn one_revision(place: &Place) -> Result<(), Violation> {
         place.put_step("b", "1"),
     ];
 
-    let Answered { revision, answer } = place.execute(Operation::Txn(Txn { then, ..Txn::default() })).await?;
-    let Some(Answer::Txn(answer)) = answer else {
+    let Answered { revision, answer: response } =
+        place.execute(Operation::Txn(Txn { then, ..Txn::default() })).await?;
+    let Some(Answer::Txn(response)) = response else {
         return Err(Violation::DoesNotHold { what: "a transaction is answered as a transaction" });
     };
 
     holds("a transaction has a revision of its own", revision > before)?;
-    let revisions: Vec<u64> = answer.steps.iter().map(|step| step.revision).collect();
+    let revisions: Vec<u64> = response.steps.iter().map(|step| step.revision).collect();
     same("the revision of each step", revisions, vec![revision; 4])?;
     let expected = vec![Some(Answer::Put(false)), None, Some(Answer::Deleted(1)), Some(Answer::Put(false))];
-    same("the answers of the steps", answers(answer.steps), expected)?;
+    same("the answers of the steps", responses(response.steps), expected)?;
     for name in ["a", "b"] {
         let entry = place.must_get(name).await?;
         same("the revision of its keys", (entry.create_revision, entry.mod_revision), (revision, revision))?;
@@ -173,8 +174,8 @@ pub(super) async fn reads_its_own(place: &Place) -> Result<(), Violation> {
     place.put("a", "old").await?;
     let then =
         vec![get(place.all()), place.put_step("a", "new"), place.put_step("b", "new"), get(place.all())];
-    let steps = answers(txn(place, Txn { then, ..Txn::default() }).await?.steps);
-    let values = |answer: Option<&Option<Answer>>| match answer {
+    let steps = responses(txn(place, Txn { then, ..Txn::default() }).await?.steps);
+    let values = |response: Option<&Option<Answer>>| match response {
         Some(Some(Answer::Range(read))) => Some(
             read.entries.iter().map(|entry| String::from_utf8_lossy(&entry.value).into_owned()).collect(),
         ),

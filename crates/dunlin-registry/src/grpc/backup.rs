@@ -144,17 +144,17 @@ impl RemoteRegistry {
     pub async fn backup(&self, consistency: Consistency) -> Result<Backup, BackupError> {
         let is_stale = consistency == Consistency::Stale;
         let request = BackupRequest { is_stale, timeout_ms: self.timeout_ms() };
-        let answers = Answers::default();
+        let responses = Responses::default();
         let begin = |mut voter: Client| {
-            answers.begun.fetch_add(1, Ordering::Relaxed);
-            let answers = &answers;
+            responses.begun.fetch_add(1, Ordering::Relaxed);
+            let responses = &responses;
             let voters = self.voters();
-            async move { voter.backup(request).await.map_err(|status| answers.handle(status, voters)) }
+            async move { voter.backup(request).await.map_err(|status| responses.handle(status, voters)) }
         };
         // On this lane a slow backup does not delay other requests.
         match self.ask(Lane::Watches, begin).await {
             Ok(stream) => Ok(Backup { stream, check: ImageCheck::default(), timeout: self.timeout() }),
-            Err(_) if answers.are_all_old() => Err(BackupError::Unsupported),
+            Err(_) if responses.are_all_old() => Err(BackupError::Unsupported),
             Err(error) => Err(error.into()),
         }
     }
@@ -162,7 +162,7 @@ impl RemoteRegistry {
 
 /// Tallies the voters' responses to a backup request.
 #[derive(Debug, Default)]
-struct Answers {
+struct Responses {
     begun: AtomicUsize,
     /// Requests that failed because the voter doesn't implement the method.
     old: AtomicUsize,
@@ -170,7 +170,7 @@ struct Answers {
     unreached: AtomicUsize,
 }
 
-impl Answers {
+impl Responses {
     /// Counts a failure. The returned status makes the client try the next voter, as long as that voter might
     /// implement the method.
     fn handle(&self, status: Status, voters: usize) -> Status {

@@ -77,7 +77,7 @@ impl Numbered for RemoteRegistry {
         };
 
         match self.ask(lane, execute).await?.executed {
-            Some(Executed::Answered(answered)) => Ok(answered),
+            Some(Executed::Answered(executed)) => Ok(executed),
             Some(Executed::Refused(refusal)) => match StoreError::try_from(refusal) {
                 // An earlier attempt may have been applied before the store dropped the client's record.
                 Ok(StoreError::ClientForgotten { .. }) if uncertain.load(Ordering::Relaxed) > 0 => {

@@ -67,7 +67,7 @@ impl Service for Served {
             operation.ok_or_else(|| Status::invalid_argument("the command contains no operation"))?;
         let done = self.registry(timeout_ms).execute_numbered((client, sequence), operation).await;
         let executed = match done {
-            Ok(answered) => Executed::Answered(answered),
+            Ok(succeeded) => Executed::Answered(succeeded),
             Err(RegistryError::Store(error)) => Executed::Refused(Refusal::of(&error)),
             Err(error) => return Err(status(&error)),
         };

@@ -70,7 +70,7 @@ struct Announcer {
 impl Announced {
     /// Announces a node under a lease with the given `ttl`, and keeps renewing it. If the lease expires
     /// because the registry was unreachable, the node is announced again as soon as possible. A node with the
-    /// [`ANSWERS`](super::features::ANSWERS) feature also responds to [questions](super::Question).
+    /// [`RESPONDS`](super::features::RESPONDS) feature also responds to [questions](super::Question).
     ///
     /// # Errors
     ///
@@ -105,7 +105,7 @@ impl Announced {
         let ended = alive.clone().cancelled_owned();
         let keeper = announcer.clone();
         let id = current.borrow().node_id();
-        let answers = current.borrow().can(features::ANSWERS);
+        let responds = current.borrow().can(features::RESPONDS);
         // Check for shutdown first, since a renewal that found the lease revoked would announce the node
         // again.
         tokio::spawn(async move {
@@ -113,7 +113,7 @@ impl Announced {
                 biased;
                 () = ended => {}
                 () = keeper.keep() => {}
-                () = respond(&keeper.registry, id, || keeper.asked.notify_one()), if answers => {}
+                () = respond(&keeper.registry, id, || keeper.asked.notify_one()), if responds => {}
             }
         });
         Ok(Self { announcer, current, _alive: alive.drop_guard() })
@@ -277,11 +277,11 @@ impl Announcer {
     /// Reserves a free number, preferring the previous one.
     async fn take_number(&self, lease: LeaseId, before: u32) -> Result<u32, AnnounceError> {
         loop {
-            let (answer, _) =
+            let (response, _) =
                 self.registry.range(KeyRange::prefix(NUMBERS), 0, Consistency::Linearizable).await?;
             let is_taken = |number: &u32| {
                 let key = number_key(*number);
-                answer.entries.iter().any(|entry| entry.key == key.as_bytes())
+                response.entries.iter().any(|entry| entry.key == key.as_bytes())
             };
             let mut numbers = std::iter::once(before).chain(0..NODE_NUMBERS_MAX);
             let free = numbers.find(|number| !is_taken(number)).ok_or(AnnounceError::TooManyNodes)?;

@@ -37,7 +37,7 @@ features! {
 
     /// The node responds to a [`Question`](super::Question), and may be removed before its lease expires if
     /// it doesn't. A node with strict rooms or strict logins lacks it.
-    ANSWERS = "answers/1";
+    RESPONDS = "answers/1";
 
     /// The node resumes sessions, so it accepts offered ones.
     OFFERS = "offers/1";

@@ -89,8 +89,8 @@ pub async fn missing_links(
     registry: &impl Registry,
     consistency: Consistency,
 ) -> Result<Vec<(NodeId, MissingLink)>, RegistryError> {
-    let (answer, _) = registry.range(KeyRange::prefix(MISSING), 0, consistency).await?;
-    let reports = answer.entries.iter().filter_map(|entry| {
+    let (response, _) = registry.range(KeyRange::prefix(MISSING), 0, consistency).await?;
+    let reports = response.entries.iter().filter_map(|entry| {
         // An unreadable report comes from a newer version.
         Some((id_of(&entry.key, MISSING)?, Report::decode(&*entry.value).ok()?.links))
     });

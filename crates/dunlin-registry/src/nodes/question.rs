@@ -20,7 +20,7 @@ use crate::store::{Compare, Compared, KeyRange, Put, Relation, Txn, TxnStep};
 /// Delay before a node restarts the watch on its key after a failure. Well below the response deadline.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// A pending liveness probe for a node with the [`ANSWERS`](super::features::ANSWERS) feature.
+/// A pending liveness probe for a node with the [`RESPONDS`](super::features::RESPONDS) feature.
 #[derive(Debug, Clone, Copy)]
 pub struct Question {
     node: NodeId,
@@ -129,7 +129,7 @@ mod tests {
     const ASKED: NodeId = NodeId(2);
 
     async fn announce(registry: &MemoryRegistry, id: NodeId) -> Announced {
-        let features = vec![crate::nodes::features::ANSWERS.to_owned()];
+        let features = vec![crate::nodes::features::RESPONDS.to_owned()];
         let record = NodeRecord { id: id.0, features, ..NodeRecord::default() };
         Announced::announce(registry.clone(), record, TTL).await.unwrap()
     }

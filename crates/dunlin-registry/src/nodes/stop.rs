@@ -49,8 +49,8 @@ pub async fn stop_asked(registry: &impl Registry, id: impl Into<NodeId>) {
 pub(super) async fn wait_for(registry: &impl Registry, key: &str) -> Result<(), RegistryError> {
     let key = KeyRange::key(key.to_owned());
     // Read first, since the request may be older than the watch.
-    let (answer, revision) = registry.range(key.clone(), 1, Consistency::Linearizable).await?;
-    if !answer.entries.is_empty() {
+    let (response, revision) = registry.range(key.clone(), 1, Consistency::Linearizable).await?;
+    if !response.entries.is_empty() {
         return Ok(());
     }
     let mut watch = registry.watch(key, revision + 1).await?;

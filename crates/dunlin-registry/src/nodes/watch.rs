@@ -55,8 +55,8 @@ impl Nodes {
         registry: &impl Registry,
         consistency: Consistency,
     ) -> Result<NodeTable, RegistryError> {
-        let (answer, _) = registry.range(KeyRange::prefix(RECORDS), 0, consistency).await?;
-        Ok(NodeTable::of(&answer.entries))
+        let (response, _) = registry.range(KeyRange::prefix(RECORDS), 0, consistency).await?;
+        Ok(NodeTable::of(&response.entries))
     }
 
     /// The current records.
@@ -78,8 +78,8 @@ async fn read(
     consistency: Consistency,
     tell: &watch::Sender<Arc<NodeTable>>,
 ) -> Result<u64, RegistryError> {
-    let (answer, revision) = registry.range(KeyRange::prefix(RECORDS), 0, consistency).await?;
-    let mut table = NodeTable::of(&answer.entries);
+    let (response, revision) = registry.range(KeyRange::prefix(RECORDS), 0, consistency).await?;
+    let mut table = NodeTable::of(&response.entries);
     table.revision = revision;
     tell.send_replace(Arc::new(table));
     Ok(revision + 1)
@@ -228,8 +228,8 @@ mod tests {
         let one = Announced::announce(registry.clone(), record(1), TTL).await.unwrap();
         one.change(|record| record.set_state(NodeState::Draining)).await.unwrap();
         until(&nodes, |table| table.get(1).is_some_and(|node| node.state() == NodeState::Draining)).await;
-        let (answer, _) = registry.range(KeyRange::prefix(RECORDS), 0, Consistency::Stale).await.unwrap();
-        registry.revoke_lease(answer.entries[0].lease).await.unwrap();
+        let (response, _) = registry.range(KeyRange::prefix(RECORDS), 0, Consistency::Stale).await.unwrap();
+        registry.revoke_lease(response.entries[0].lease).await.unwrap();
         until(&nodes, NodeTable::is_empty).await;
         until(&nodes, |table| table.get(1).is_some_and(|node| node.state() == NodeState::Draining)).await;
     }

@@ -98,9 +98,9 @@ impl Response {
         })
     }
 
-    pub(super) fn into_answered(self) -> Result<Answered, RegistryError> {
-        let Self::Answered(answered) = self else { return Err(RegistryError::NoAnswer) };
-        Ok(answered)
+    pub(super) fn into_executed(self) -> Result<Answered, RegistryError> {
+        let Self::Answered(executed) = self else { return Err(RegistryError::NoAnswer) };
+        Ok(executed)
     }
 
     pub(super) fn into_range(self) -> Result<(RangeAnswer, Revision), RegistryError> {

@@ -29,13 +29,13 @@ use crate::limits::{
 use crate::numbers::begins_client;
 use crate::store::{Answered, Command, LeaseRevoke, LeaseStatus, Operation, Outcome, Store, StoreError};
 
-type Answer = oneshot::Sender<Result<Answered, RegistryError>>;
+type Responder = oneshot::Sender<Result<Answered, RegistryError>>;
 
 /// A command, or a read if there is no proposal.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) proposal: Option<Proposal>,
-    pub(super) answer: Answer,
+    pub(super) responder: Responder,
 }
 
 /// A local command that hasn't been applied yet.
@@ -109,8 +109,8 @@ pub(super) struct Follower {
     /// Whether the next exchange appends nothing, so that it gets a whole page.
     is_poll_due: bool,
     /// Keyed by [`Command::request`].
-    proposals: BTreeMap<u64, (Proposal, Answer)>,
-    reads: Vec<Answer>,
+    proposals: BTreeMap<u64, (Proposal, Responder)>,
+    reads: Vec<Responder>,
     clock: LeaseClock,
     /// Leases that the next exchange revokes.
     expired: Vec<LeaseStatus>,
@@ -176,34 +176,34 @@ impl Follower {
         self.status.halted.cancel();
         self.replica.outdated.cancel();
         self.refuse_waiting(&reason);
-        while let Some(Request { answer, .. }) = inbox.recv().await {
-            answer.send(Err(RegistryError::Refused { reason: reason.clone() })).ok();
+        while let Some(Request { responder, .. }) = inbox.recv().await {
+            responder.send(Err(RegistryError::Refused { reason: reason.clone() })).ok();
         }
     }
 
     fn refuse_waiting(&mut self, reason: &str) {
-        let commands = std::mem::take(&mut self.proposals).into_values().map(|(_, answer)| answer);
-        for answer in commands.chain(self.reads.drain(..)) {
-            answer.send(Err(RegistryError::Refused { reason: reason.to_owned() })).ok();
+        let commands = std::mem::take(&mut self.proposals).into_values().map(|(_, responder)| responder);
+        for responder in commands.chain(self.reads.drain(..)) {
+            responder.send(Err(RegistryError::Refused { reason: reason.to_owned() })).ok();
         }
     }
 
     /// Drops abandoned requests and takes new ones, up to the limits of an exchange.
     fn take(&mut self, mut first: Option<Request>, inbox: &mut mpsc::Receiver<Request>) {
-        self.proposals.retain(|_, (_, answer)| !answer.is_closed());
-        self.reads.retain(|answer| !answer.is_closed());
+        self.proposals.retain(|_, (_, responder)| !responder.is_closed());
+        self.reads.retain(|responder| !responder.is_closed());
         let mut len: usize = self.proposals.values().map(|(proposal, _)| proposal.command.len()).sum();
-        while let Some(Request { proposal, answer }) = first.take().or_else(|| {
+        while let Some(Request { proposal, responder }) = first.take().or_else(|| {
             let has_room = self.proposals.len() + self.reads.len() < LOG_BATCH_MAX && len < LOG_PAGE_LEN_MAX;
             if has_room { inbox.try_recv().ok() } else { None }
         }) {
             match proposal {
-                _ if answer.is_closed() => {}
+                _ if responder.is_closed() => {}
                 Some(proposal) => {
                     len += proposal.command.len();
-                    self.proposals.insert(proposal.request, (proposal, answer));
+                    self.proposals.insert(proposal.request, (proposal, responder));
                 }
-                None => self.reads.push(answer),
+                None => self.reads.push(responder),
             }
         }
     }
@@ -288,7 +288,7 @@ impl Follower {
         };
         self.len_since_image += len;
         let outcome = self.replica.apply(position.number, &command);
-        self.answer(command.request, outcome);
+        self.respond(command.request, outcome);
         if position.number.is_multiple_of(LOG_IMAGE_ENTRIES) || self.len_since_image >= LOG_IMAGE_LEN {
             self.len_since_image = 0;
             if self.tags.contains(&position.tag) {
@@ -298,8 +298,8 @@ impl Follower {
         Ok(())
     }
 
-    fn answer(&mut self, request: u64, outcome: Outcome) {
-        let Some((proposal, answer)) = self.proposals.remove(&request) else { return };
+    fn respond(&mut self, request: u64, outcome: Outcome) {
+        let Some((proposal, responder)) = self.proposals.remove(&request) else { return };
         let outcome = match outcome {
             // The client may have been evicted after a previous attempt was applied.
             Err(StoreError::ClientForgotten { .. }) if proposal.may_be_in_image => {
@@ -307,7 +307,7 @@ impl Follower {
             }
             outcome => outcome.map_err(RegistryError::from),
         };
-        answer.send(outcome).ok();
+        responder.send(outcome).ok();
     }
 
     /// Runs in a separate task so that it doesn't block renewals.
@@ -370,11 +370,11 @@ impl Follower {
     }
 
     fn fail_unrepeatable(&mut self) {
-        for (request, (proposal, answer)) in std::mem::take(&mut self.proposals) {
+        for (request, (proposal, responder)) in std::mem::take(&mut self.proposals) {
             if proposal.is_repeatable {
-                self.proposals.insert(request, (proposal, answer));
+                self.proposals.insert(request, (proposal, responder));
             } else {
-                answer.send(Err(RegistryError::TimedOut)).ok();
+                responder.send(Err(RegistryError::TimedOut)).ok();
             }
         }
     }

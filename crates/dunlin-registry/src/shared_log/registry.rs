@@ -83,12 +83,12 @@ impl LogRegistry {
 
     /// Waits for a command's outcome or, if there is no command, for the store to catch up.
     async fn submit(&self, proposal: Option<Proposal>) -> Result<Answered, RegistryError> {
-        let (answer, answered) = oneshot::channel();
-        self.requests.try_send(Request { proposal, answer }).map_err(|error| match error {
+        let (responder, response) = oneshot::channel();
+        self.requests.try_send(Request { proposal, responder }).map_err(|error| match error {
             TrySendError::Full(_) => RegistryError::Overloaded,
             TrySendError::Closed(_) => RegistryError::Stopped,
         })?;
-        answered.await.map_err(|_| RegistryError::Stopped)?
+        response.await.map_err(|_| RegistryError::Stopped)?
     }
 
     /// Returns the store once it can serve a read.

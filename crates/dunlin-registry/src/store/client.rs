@@ -5,7 +5,7 @@ use prost::Message;
 
 use super::command::{Answered, Command, Outcome};
 use super::{Revision, StoreError};
-use crate::limits::REMEMBERED_ANSWER_LEN_MAX;
+use crate::limits::REMEMBERED_RESPONSE_LEN_MAX;
 
 pub(super) type Clients = clients::Clients<Remembered>;
 pub(super) type Last = clients::Last<Remembered>;
@@ -13,7 +13,7 @@ pub(super) type Last = clients::Last<Remembered>;
 /// The command's cached outcome. Errors are stored unchanged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Remembered {
-    Answered(Answered),
+    Succeeded(Answered),
     /// The response was too large to cache.
     Gone {
         revision: Revision,
@@ -24,18 +24,18 @@ pub(super) enum Remembered {
 impl Remembered {
     pub(super) fn of(outcome: &Outcome) -> Self {
         match outcome {
-            Ok(answered) if answered.encoded_len() > REMEMBERED_ANSWER_LEN_MAX => {
-                Self::Gone { revision: answered.revision }
+            Ok(executed) if executed.encoded_len() > REMEMBERED_RESPONSE_LEN_MAX => {
+                Self::Gone { revision: executed.revision }
             }
-            Ok(answered) => Self::Answered(answered.clone()),
+            Ok(executed) => Self::Succeeded(executed.clone()),
             Err(error) => Self::Refused(error.clone()),
         }
     }
 
     fn again(&self) -> Outcome {
         match self {
-            Self::Answered(answered) => Ok(answered.clone()),
-            Self::Gone { revision } => Err(StoreError::AnswerGone { revision: *revision }),
+            Self::Succeeded(executed) => Ok(executed.clone()),
+            Self::Gone { revision } => Err(StoreError::ResponseGone { revision: *revision }),
             Self::Refused(error) => Err(error.clone()),
         }
     }

@@ -85,7 +85,7 @@ pub enum StoreError {
     #[error(
         "the command was already applied at revision {revision}, but its response is no longer available"
     )]
-    AnswerGone {
+    ResponseGone {
         /// Revision of the store after the command.
         revision: Revision,
     },

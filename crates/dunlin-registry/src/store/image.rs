@@ -195,7 +195,7 @@ impl Image {
 
 fn store_client(client: u64, last: &Last) -> StoredClient {
     let outcome = match &last.outcome {
-        Remembered::Answered(answered) => StoredOutcome::Answered(answered.clone()),
+        Remembered::Succeeded(executed) => StoredOutcome::Answered(executed.clone()),
         Remembered::Gone { revision } => StoredOutcome::Gone(*revision),
         Remembered::Refused(error) => StoredOutcome::Refused(Refusal::of(error)),
     };
@@ -205,7 +205,7 @@ fn store_client(client: u64, last: &Last) -> StoredClient {
 fn restore_client(clients: &mut Clients, stored: StoredClient) -> Option<()> {
     let StoredClient { client, sequence, index, outcome } = stored;
     let outcome = match outcome? {
-        StoredOutcome::Answered(answered) => Remembered::Answered(answered),
+        StoredOutcome::Answered(executed) => Remembered::Succeeded(executed),
         StoredOutcome::Gone(revision) => Remembered::Gone { revision },
         StoredOutcome::Refused(error) => Remembered::Refused(StoreError::try_from(error).ok()?),
     };

@@ -112,18 +112,18 @@ impl Keys {
     }
 
     pub(super) fn range(&self, range: &KeyRange, entries_max: usize, len_max: usize) -> RangeAnswer {
-        let mut answer = RangeAnswer::default();
+        let mut response = RangeAnswer::default();
         let mut len = 0;
         for (key, entry) in self.walk(range) {
             len += entry_len(key, &entry.value);
-            let is_first = answer.entries.is_empty();
-            if answer.entries.len() >= entries_max || (len > len_max && !is_first) {
-                answer.has_more = true;
+            let is_first = response.entries.is_empty();
+            if response.entries.len() >= entries_max || (len > len_max && !is_first) {
+                response.has_more = true;
                 break;
             }
-            answer.entries.push(look(key, entry));
+            response.entries.push(look(key, entry));
         }
-        answer
+        response
     }
 
     /// Returns up to `entries_max` of the newest keys in a range that were created at or before

@@ -31,7 +31,7 @@ impl Refusal {
             StoreError::TooManyLeases => (9, vec![]),
             StoreError::ClientForgotten { client } => (10, vec![client]),
             StoreError::SequenceGap { client, sequence, last } => (11, vec![client, sequence, last]),
-            StoreError::AnswerGone { revision } => (12, vec![revision]),
+            StoreError::ResponseGone { revision } => (12, vec![revision]),
             StoreError::LeaseRenewed { lease } => (13, vec![lease]),
         };
         Self { code, numbers }
@@ -62,7 +62,7 @@ impl TryFrom<Refusal> for StoreError {
             9 => Self::TooManyLeases,
             10 => Self::ClientForgotten { client: number(0) },
             11 => Self::SequenceGap { client: number(0), sequence: number(1), last: number(2) },
-            12 => Self::AnswerGone { revision: number(0) },
+            12 => Self::ResponseGone { revision: number(0) },
             13 => Self::LeaseRenewed { lease: number(0) },
             _ => return Err(UnknownRefusal),
         })

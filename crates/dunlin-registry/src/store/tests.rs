@@ -42,7 +42,7 @@ impl TestStore {
         self.0.apply(index, &Command { operation: Some(operation), ..Command::default() })
     }
 
-    fn answer(&mut self, operation: Operation) -> Answer {
+    fn response(&mut self, operation: Operation) -> Answer {
         self.apply(operation).unwrap().answer.unwrap()
     }
 
@@ -64,14 +64,14 @@ impl TestStore {
 #[test]
 fn each_change_creates_one_revision_and_a_key_has_its_own() {
     let mut store = TestStore::new();
-    assert_eq!(store.answer(put("a", "1")), Answer::Put(false));
+    assert_eq!(store.response(put("a", "1")), Answer::Put(false));
     assert_eq!(store.apply(put("b", "2")).unwrap().revision, 2);
-    assert_eq!(store.answer(put("a", "3")), Answer::Put(true));
+    assert_eq!(store.response(put("a", "3")), Answer::Put(true));
     let entry = store.get("a").unwrap();
     assert_eq!((entry.create_revision, entry.mod_revision, entry.version), (1, 3, 2));
-    assert_eq!(store.answer(delete(KeyRange::key("c"))), Answer::Deleted(0));
+    assert_eq!(store.response(delete(KeyRange::key("c"))), Answer::Deleted(0));
     assert_eq!(store.0.revision(), 3, "no key was deleted");
-    assert_eq!(store.answer(delete(KeyRange::all())), Answer::Deleted(2));
+    assert_eq!(store.response(delete(KeyRange::all())), Answer::Deleted(2));
     assert_eq!((store.0.revision(), store.0.len()), (4, 0));
     store.apply(put("a", "4")).unwrap();
     assert_eq!(store.get("a").map(|entry| (entry.create_revision, entry.version)), Some((5, 1)));
@@ -91,8 +91,8 @@ fn ranges_are_a_key_a_prefix_or_all_up_to_another() {
     assert_eq!(store.keys(&KeyRange::all()).len(), 6);
     assert_eq!(KeyRange::prefix(&[0xFF, 0xFF][..]).end.unwrap(), "", "the prefix has no upper bound");
     assert!(KeyRange::prefix(&[1, 0xFF][..]).contains(&[1, 0xFF, 3]));
-    let answer = store.0.range(&KeyRange::all(), 2);
-    assert_eq!((answer.entries.len(), answer.has_more), (2, true));
+    let response = store.0.range(&KeyRange::all(), 2);
+    assert_eq!((response.entries.len(), response.has_more), (2, true));
 }
 
 #[test]
@@ -134,15 +134,19 @@ fn a_transaction_executes_one_branch_completely_at_one_revision_or_not_at_all() 
     let mut then: Vec<TxnOperation> = puts(&["b1", "b2"]);
     then.push(get);
     then.push(TxnStep::Delete(KeyRange::key("a")).into());
-    let Answer::Txn(answer) = store.answer(txn(vec![held.clone()], then, puts(&["no"]))) else { panic!() };
-    assert!(answer.has_held);
-    let Some(Answer::Range(read)) = &answer.steps[2].answer else { panic!("{answer:?}") };
+    let Answer::Txn(response) = store.response(txn(vec![held.clone()], then, puts(&["no"]))) else {
+        panic!()
+    };
+    assert!(response.has_held);
+    let Some(Answer::Range(read)) = &response.steps[2].answer else { panic!("{response:?}") };
     assert!(read.entries.iter().all(|entry| entry.mod_revision == 2), "it sees the puts before it");
-    assert_eq!(answer.steps[3], Answered { revision: 2, answer: Some(Answer::Deleted(1)) });
+    assert_eq!(response.steps[3], Answered { revision: 2, answer: Some(Answer::Deleted(1)) });
     assert_eq!(store.keys(&KeyRange::all()), ["b1", "b2"]);
 
-    let Answer::Txn(answer) = store.answer(txn(vec![held], puts(&["no"]), puts(&["c"]))) else { panic!() };
-    assert!(!answer.has_held);
+    let Answer::Txn(response) = store.response(txn(vec![held], puts(&["no"]), puts(&["c"]))) else {
+        panic!()
+    };
+    assert!(!response.has_held);
     let bad = vec![
         TxnStep::Put(Put { key: "d".into(), ..Put::default() }).into(),
         TxnStep::Put(Put::default()).into(),
@@ -183,8 +187,8 @@ fn comparisons_match_their_names() {
 #[test]
 fn keys_are_deleted_with_their_latest_lease() {
     let mut store = TestStore::new();
-    assert_eq!(store.answer(grant(7, 2000)), Answer::Lease(7));
-    assert_eq!(store.answer(grant(0, 2000)), Answer::Lease(2), "the index of the entry");
+    assert_eq!(store.response(grant(7, 2000)), Answer::Lease(7));
+    assert_eq!(store.response(grant(0, 2000)), Answer::Lease(2), "the index of the entry");
     for (key, lease) in [("a", 7), ("b", 7), ("c", 2), ("a", 2)] {
         store.apply(put_under(key, "", lease)).unwrap();
     }
@@ -204,10 +208,10 @@ fn a_lease_kept_alive_in_the_meantime_does_not_expire() {
     store.apply(grant(7, 2000)).unwrap();
     let expire =
         |if_renewed_at| Operation::LeaseRevoke(LeaseRevoke { lease: 7, if_renewed_at: Some(if_renewed_at) });
-    assert_eq!(store.answer(Operation::LeaseKeepAlive(7)), Answer::Lease(7));
+    assert_eq!(store.response(Operation::LeaseKeepAlive(7)), Answer::Lease(7));
     assert_eq!(store.0.lease(7).unwrap().renewed_at, 2);
     assert_eq!(store.apply(expire(1)), Err(StoreError::LeaseRenewed { lease: 7 }));
-    assert_eq!(store.answer(expire(2)), Answer::Lease(7));
+    assert_eq!(store.response(expire(2)), Answer::Lease(7));
     assert_eq!(store.apply(Operation::LeaseKeepAlive(7)), Err(StoreError::LeaseUnknown { lease: 7 }));
 }
 
@@ -216,7 +220,7 @@ fn leases_are_bounded_and_ids_are_taken_once() {
     let mut store = TestStore::new();
     store.apply(grant(3, 2000)).unwrap();
     assert_eq!(store.apply(grant(3, 2000)), Err(StoreError::LeaseExists { lease: 3 }));
-    assert_eq!(store.answer(grant(0, 2000)), Answer::Lease(4), "3 is taken");
+    assert_eq!(store.response(grant(0, 2000)), Answer::Lease(4), "3 is taken");
     for _ in 2..LEASES_MAX {
         store.apply(grant(0, 2000)).unwrap();
     }
@@ -224,7 +228,7 @@ fn leases_are_bounded_and_ids_are_taken_once() {
 }
 
 #[test]
-fn a_repeated_command_gets_the_first_answer_and_is_applied_once() {
+fn a_repeated_command_gets_the_first_response_and_is_applied_once() {
     let mut store = TestStore::new();
     let first = store.apply_for(9, 1, put("a", "1"));
     store.apply(put("a", "2")).unwrap();
@@ -254,14 +258,14 @@ fn the_longest_inactive_client_is_forgotten_and_its_commands_are_not_repeated() 
 }
 
 #[test]
-fn a_long_answer_is_not_kept_and_a_retry_reports_this() {
+fn a_long_response_is_not_kept_and_a_retry_reports_this() {
     let mut store = TestStore::new();
     store.apply(put("a", &"x".repeat(100_000))).unwrap();
     let get = TxnStep::Get(Get { range: KeyRange::all(), limit: 0 }).into();
     let read = || Operation::Txn(Txn { then: vec![get], ..Txn::default() });
     let txn = read();
     assert!(store.apply_for(5, 1, txn.clone()).unwrap().encoded_len() > 100_000);
-    assert_eq!(store.apply_for(5, 1, txn), Err(StoreError::AnswerGone { revision: 1 }));
+    assert_eq!(store.apply_for(5, 1, txn), Err(StoreError::ResponseGone { revision: 1 }));
 }
 
 #[test]

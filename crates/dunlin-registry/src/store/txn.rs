@@ -31,7 +31,7 @@ impl Store {
     fn step(&mut self, revision: Revision, operation: &TxnOperation, room: &mut usize) -> Answered {
         let Some(step) = &operation.step else { return Answered { revision, answer: None } };
 
-        let answer = match step {
+        let response = match step {
             TxnStep::Put(put) => {
                 let was_there = self.put(revision, put);
                 self.revision = revision;
@@ -45,12 +45,12 @@ impl Store {
                 Answer::Deleted(deleted)
             }
             TxnStep::Get(get) => {
-                let answer = self.range_within(&get.range, get.limit, *room);
-                *room = room.saturating_sub(answer.entries.iter().map(KeyValue::len).sum());
-                Answer::Range(answer)
+                let response = self.range_within(&get.range, get.limit, *room);
+                *room = room.saturating_sub(response.entries.iter().map(KeyValue::len).sum());
+                Answer::Range(response)
             }
         };
-        Answered { revision, answer: Some(answer) }
+        Answered { revision, answer: Some(response) }
     }
 
     pub(super) fn holds(&self, compare: &Compare) -> bool {

@@ -102,10 +102,10 @@ async fn changes_over_grpc_are_visible_at_the_members() {
     let served = Served::of(3).await;
     let client = served.client();
     assert_eq!(client.execute(put("key", "value")).await.unwrap().answer, Some(Answer::Put(false)));
-    let (answer, revision) = client.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
-    assert_eq!((answer.entries[0].value.as_ref(), revision), (&b"value"[..], 1));
+    let (response, revision) = client.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
+    assert_eq!((response.entries[0].value.as_ref(), revision), (&b"value"[..], 1));
     let near = served.group.registry(3).get("key", Consistency::Linearizable).await.unwrap();
-    assert_eq!(near, answer.entries.into_iter().next());
+    assert_eq!(near, response.entries.into_iter().next());
     let status = client.status().await.unwrap();
     assert_eq!((status.members.len(), status.leader), (3, served.group.leader().await));
 }

@@ -44,9 +44,9 @@ async fn clients_get_a_lock_in_order_and_cancelled_ones_are_skipped() {
     let first = lock(&group, 1).acquire().await.unwrap();
     let waiting = async |n: usize| {
         until(async || {
-            let (answer, _) =
+            let (response, _) =
                 group.registry(1).range(KeyRange::prefix("locks/one/"), 0, Consistency::Stale).await.unwrap();
-            (answer.entries.len() == n).then_some(())
+            (response.entries.len() == n).then_some(())
         })
         .await;
     };

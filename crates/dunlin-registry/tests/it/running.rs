@@ -25,9 +25,9 @@ async fn a_change_at_one_member_is_visible_at_all() {
     }
     for id in 1..=3 {
         let registry = group.registry(id);
-        let (answer, revision) =
+        let (response, revision) =
             registry.range(KeyRange::prefix("key-"), 0, Consistency::Linearizable).await.unwrap();
-        assert_eq!((answer.entries.len(), revision), (3, 3), "member {id}, and {leader} leads");
+        assert_eq!((response.entries.len(), revision), (3, 3), "member {id}, and {leader} leads");
         assert_eq!(registry.members(), group.members);
     }
 }
@@ -40,13 +40,13 @@ async fn a_group_survives_the_loss_of_its_leader_without_data_loss() {
     group.registry(leader).put("before", "1", 0).await.unwrap();
     group.kill(leader).await;
     group.registry(alive).put("after", "2", 0).await.unwrap();
-    let (answer, _) =
+    let (response, _) =
         group.registry(alive).range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
-    assert_eq!(answer.entries.len(), 2);
+    assert_eq!(response.entries.len(), 2);
     group.restart(leader).await;
     let back = group.registry(leader);
-    let (answer, _) = back.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
-    assert_eq!(answer.entries.len(), 2, "it has caught up");
+    let (response, _) = back.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
+    assert_eq!(response.entries.len(), 2, "it has caught up");
 }
 
 #[tokio::test]
@@ -78,8 +78,8 @@ async fn all_members_restart_at_once_without_data_loss() {
     for id in 1..=3 {
         group.restart(id).await;
     }
-    let (answer, _) = group.registry(2).range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
-    assert_eq!(answer.entries.len(), 20);
+    let (response, _) = group.registry(2).range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
+    assert_eq!(response.entries.len(), 20);
 }
 
 #[tokio::test]
@@ -232,9 +232,9 @@ async fn a_new_member_gets_a_snapshot_of_a_compacted_log_and_restarts_from_it() 
     let behind = group.others(leader)[0];
     group.kill(behind).await;
     group.restart(behind).await;
-    let (answer, _) =
+    let (response, _) =
         group.registry(behind).range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
-    assert_eq!(answer.entries.len(), 40);
+    assert_eq!(response.entries.len(), 40);
 }
 
 #[tokio::test]
@@ -255,7 +255,7 @@ async fn any_member_can_be_asked_to_transfer_leadership() {
 }
 
 #[tokio::test]
-async fn a_follower_answers_configuration_changes_after_it_has_applied_them() {
+async fn a_follower_responds_to_configuration_changes_after_it_has_applied_them() {
     let mut group = Group::of(3).await;
     let leader = group.leader().await;
     let [asked, other] = group.others(leader)[..] else { panic!() };
@@ -294,7 +294,7 @@ async fn a_follower_reports_a_configuration_change_that_the_leader_refused() {
 
 #[tokio::test]
 #[ignore = "real time: runs alone"]
-async fn a_leader_takes_a_forwarded_change_before_any_voter_has_answered_it() {
+async fn a_leader_takes_a_forwarded_change_before_any_voter_has_responded_to_it() {
     // Use long ticks so that a busy machine doesn't trigger another election.
     let group = Group::with(3, |config| config.tick = Duration::from_millis(200)).await;
     let old = group.leader().await;
@@ -352,7 +352,7 @@ async fn a_single_member_is_a_group() {
 }
 
 #[tokio::test]
-async fn a_stopped_member_answers_all_waiting_requests() {
+async fn a_stopped_member_responds_to_all_waiting_requests() {
     let mut group = Group::of(3).await;
     group.kill(1).await;
     group.kill(2).await;

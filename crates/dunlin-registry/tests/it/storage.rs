@@ -62,6 +62,6 @@ async fn a_failed_snapshot_does_not_stop_writes_and_is_reported_until_one_succee
     std::fs::create_dir(&snapshots).unwrap();
     state.wait_for(|state| state.snapshot_failure.is_none()).await.unwrap();
     until(async || std::fs::read_dir(&snapshots).unwrap().next()).await.unwrap();
-    let (answer, _) = registry.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
-    assert_eq!(answer.entries.len(), 100);
+    let (response, _) = registry.range(KeyRange::all(), 0, Consistency::Linearizable).await.unwrap();
+    assert_eq!(response.entries.len(), 100);
 }

@@ -102,8 +102,8 @@ impl Stored {
         let (key, value) = (text(command, "key").to_owned().into(), text(command, "value").to_owned().into());
         let again = Operation::Put(Put { key, value, lease: 0 });
         let numbers = (number(command, "client"), number(command, "sequence"));
-        let answered = registry.execute_numbered(numbers, again).await.unwrap();
-        assert_eq!(answered.revision, number(command, "revision"));
+        let executed = registry.execute_numbered(numbers, again).await.unwrap();
+        assert_eq!(executed.revision, number(command, "revision"));
         let revision = registry.put("new", "value", 0).await.unwrap();
         assert!(revision > number(&self.expected, "revision"));
     }

@@ -110,8 +110,8 @@ impl FaultyRegistry {
                 execute(Operation::LeaseGrant(grant)).await
             }
             (KeepsKeysOfEndedLeases, Operation::LeaseRevoke(revoke)) => {
-                let answer = Some(Answer::Lease(revoke.lease));
-                Ok(Answered { revision: 1, answer })
+                let response = Some(Answer::Lease(revoke.lease));
+                Ok(Answered { revision: 1, answer: response })
             }
             (IgnoresKeepAlive, Operation::LeaseKeepAlive(lease)) => {
                 Ok(Answered { revision: 1, answer: Some(Answer::Lease(lease)) })
@@ -151,12 +151,12 @@ impl FaultyRegistry {
             let done = self.right.execute(operation).await?;
             revision = done.revision;
             steps.push(match done.answer {
-                Some(Answer::Txn(mut answer)) => answer.steps.remove(0),
+                Some(Answer::Txn(mut response)) => response.steps.remove(0),
                 _ => done,
             });
         }
-        let answer = Some(Answer::Txn(TxnAnswer { has_held: true, steps }));
-        Ok(Answered { revision, answer })
+        let response = Some(Answer::Txn(TxnAnswer { has_held: true, steps }));
+        Ok(Answered { revision, answer: response })
     }
 
     async fn range_faulty(
@@ -166,14 +166,14 @@ impl FaultyRegistry {
         consistency: Consistency,
     ) -> Result<(RangeAnswer, u64), RegistryError> {
         let limit = if self.fault == IgnoresLimits { 0 } else { limit };
-        let (mut answer, revision) = self.right.range(range, limit, consistency).await?;
+        let (mut response, revision) = self.right.range(range, limit, consistency).await?;
         match self.fault {
-            HidesTruncation => answer.has_more = false,
-            ReversesRanges => answer.entries.reverse(),
-            ReadsStaleEntries if self.is_due(3) => answer.entries.clear(),
+            HidesTruncation => response.has_more = false,
+            ReversesRanges => response.entries.reverse(),
+            ReadsStaleEntries if self.is_due(3) => response.entries.clear(),
             _ => {}
         }
-        Ok((answer, revision))
+        Ok((response, revision))
     }
 }
 
@@ -198,18 +198,18 @@ impl Registry for FaultyRegistry {
         limit: u64,
     ) -> BoxFuture<'_, Result<(RangeAnswer, u64), RegistryError>> {
         Box::pin(async move {
-            let (mut answer, revision) = self.right.newest(range, created_max, limit).await?;
+            let (mut response, revision) = self.right.newest(range, created_max, limit).await?;
             if self.fault == ShowsDeletedEntries {
                 let mut read = self.read.lock().unwrap();
                 let is_own = |entry: &KeyValue| entry.create_revision == created_max;
-                if !answer.entries.iter().any(is_own)
+                if !response.entries.iter().any(is_own)
                     && let Some(own) = read.iter().find(|entry| is_own(entry))
                 {
-                    answer.entries.insert(0, own.clone());
+                    response.entries.insert(0, own.clone());
                 }
-                read.extend(answer.entries.iter().cloned());
+                read.extend(response.entries.iter().cloned());
             }
-            Ok((answer, revision))
+            Ok((response, revision))
         })
     }
 

@@ -67,7 +67,7 @@ fn a_retry_gets_the_first_output_also_after_a_snapshot() {
 #[test]
 fn a_large_output_reaches_its_proposer_but_not_a_retry() {
     let mut machine = Replicated::default();
-    let large = envelope((7, 1), &"x".repeat(REMEMBERED_ANSWER_LEN_MAX), 0);
+    let large = envelope((7, 1), &"x".repeat(REMEMBERED_RESPONSE_LEN_MAX), 0);
     assert!(matches!(apply(&mut machine, &large).unwrap(), Outcome::Output(_)));
     assert_eq!(apply(&mut machine, &large).unwrap(), Outcome::NoOutput);
     assert_eq!(machine.state().0.len(), 1);

@@ -24,7 +24,7 @@ pub(super) struct Remote {
     roster: Roster,
     last_reply: u32,
     /// The jobs that may still be running.
-    unanswered: u32,
+    outstanding: u32,
 }
 
 struct Line {
@@ -61,7 +61,7 @@ impl Remote {
         let tenant = process.add_tenant(|id| Tenant::new(id, embedder)).ok_or_else(Thrown::unavailable)?;
         let line = Line { process, tenant };
         line.stage(&Job::new(Kind::Open));
-        Ok(Self { line, roster: Roster::default(), last_reply: 0, unanswered: 0 })
+        Ok(Self { line, roster: Roster::default(), last_reply: 0, outstanding: 0 })
     }
 
     pub(super) fn tenant(&self) -> &Tenant {
@@ -85,7 +85,7 @@ impl Remote {
 
     /// Whether the room may have changed since the last reply.
     pub(super) fn is_behind(&self) -> bool {
-        self.unanswered > 0 || self.tenant().has_changed.load(Ordering::Relaxed)
+        self.outstanding > 0 || self.tenant().has_changed.load(Ordering::Relaxed)
     }
 
     pub(super) fn introduce(&mut self, session: &Session) -> Slot {
@@ -94,12 +94,12 @@ impl Remote {
 
     /// Sends a job without waiting for it. Returns `false` if it has to be awaited instead.
     pub(super) fn post(&mut self, job: Job<'_>) -> bool {
-        if self.unanswered >= POSTED_MAX || self.tenant().awaiting.contains(&job) {
+        if self.outstanding >= POSTED_MAX || self.tenant().awaiting.contains(&job) {
             return false;
         }
 
         if !self.send(job, Due::Soon) {
-            self.unanswered = POSTED_MAX;
+            self.outstanding = POSTED_MAX;
         }
         true
     }
@@ -124,7 +124,7 @@ impl Remote {
         let result = receiver.await;
         awaited.reply = None;
 
-        self.unanswered = 0;
+        self.outstanding = 0;
         result.map_err(|_| Thrown::unavailable())?
     }
 
@@ -179,7 +179,7 @@ impl Remote {
     fn send(&mut self, job: Job<'_>, due: Due) -> bool {
         let Self { line, roster, .. } = self;
         let tenant = &line.tenant;
-        if self.unanswered == 0 {
+        if self.outstanding == 0 {
             roster.release(&tenant.embedder, |job| line.stage(job));
         }
         if let Some(room) = tenant.room()
@@ -188,7 +188,7 @@ impl Remote {
             roster.list(&tenant.embedder, &room.members(), |job| line.stage(job));
         }
 
-        self.unanswered += 1;
+        self.outstanding += 1;
         line.push(&Job { time: tenant.room().map(Room::time), ..job }, due)
     }
 }

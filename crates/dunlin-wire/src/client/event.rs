@@ -30,7 +30,7 @@ pub enum ClientEvent {
         /// Why the session is lost. `None` for a reason that this version does not know.
         reason: Option<ResumeReason>,
         /// IDs of the requests that will never receive a response.
-        unanswered: Vec<u64>,
+        outstanding: Vec<u64>,
     },
     /// The server rejected the client. The connection has ended.
     Refused {

@@ -9,13 +9,13 @@ pub(super) struct Heartbeat {
     interval_ms: Option<u64>,
     last_life: Millis,
     next_at: Millis,
-    unanswered_since: Option<Millis>,
+    waiting_since: Option<Millis>,
     round_trip_ms: Option<u64>,
 }
 
 impl Heartbeat {
     pub(super) const fn new(now: Millis) -> Self {
-        Self { interval_ms: None, last_life: now, next_at: now, unanswered_since: None, round_trip_ms: None }
+        Self { interval_ms: None, last_life: now, next_at: now, waiting_since: None, round_trip_ms: None }
     }
 
     /// Sets the interval from the server's handshake.
@@ -56,12 +56,12 @@ impl Heartbeat {
     /// Records that a heartbeat is sent now. The next one is due after a period.
     pub(super) fn handle_sent(&mut self, now: Millis) {
         self.next_at = now.plus(self.period_ms());
-        self.unanswered_since = Some(now);
+        self.waiting_since = Some(now);
     }
 
     /// Records a heartbeat from the server. If the client has one outstanding, this is its response.
     pub(super) fn handle_heartbeat(&mut self, now: Millis) {
-        if let Some(sent_at) = self.unanswered_since.take() {
+        if let Some(sent_at) = self.waiting_since.take() {
             self.round_trip_ms = Some(now.since(sent_at));
         }
     }
@@ -72,7 +72,7 @@ impl Heartbeat {
     }
 
     pub(super) const fn is_awaited(&self) -> bool {
-        self.unanswered_since.is_some()
+        self.waiting_since.is_some()
     }
 
     pub(super) const fn round_trip_ms(&self) -> Option<u64> {

@@ -79,7 +79,7 @@ impl ClientProtocol {
 
         let returned = match &mut self.resumption {
             Some(resumption) => {
-                resumption.handle_answer(&mut response).map_err(|source| ClientError::Resume { source })?
+                resumption.handle_response(&mut response).map_err(|source| ClientError::Resume { source })?
             }
             None => None,
         };
@@ -102,8 +102,8 @@ impl ClientProtocol {
             }
             (returned, _) => {
                 if let Some(returned) = returned {
-                    let unanswered = self.in_flight.drain();
-                    self.events.push_back(ClientEvent::SessionLost { reason: returned.reason, unanswered });
+                    let outstanding = self.in_flight.drain();
+                    self.events.push_back(ClientEvent::SessionLost { reason: returned.reason, outstanding });
                 }
                 self.events.push_back(ClientEvent::Connected { response });
             }

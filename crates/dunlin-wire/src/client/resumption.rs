@@ -11,8 +11,8 @@ use crate::limits::PACKET_HEADER_LEN;
 use crate::message::{Message, MessageHead, decode_message};
 use crate::packet::{PacketDecoder, PacketKind};
 use crate::resume::{
-    AckDecoder, AckError, ReceivedPackets, ReplayError, ResumeAnswer, ResumeOutcome, ResumeReason,
-    ResumeRequest, Returned, SentPackets, SentState, client_of, encode_ack,
+    AckDecoder, AckError, ReceivedPackets, ReplayError, ResumeOutcome, ResumeReason, ResumeRequest,
+    ResumeResponse, Returned, SentPackets, SentState, client_of, encode_ack,
 };
 use crate::time::Millis;
 
@@ -112,21 +112,21 @@ impl Resumption {
     }
 
     /// Processes the server's handshake. `None` for the client's first session.
-    pub(super) fn handle_answer(
+    pub(super) fn handle_response(
         &mut self,
         response: &mut HandshakeResponse,
     ) -> Result<Option<Returned>, ReplayError> {
-        let answer = response.sys.as_mut().and_then(ResumeAnswer::take_from);
+        let reply = response.sys.as_mut().and_then(ResumeResponse::take_from);
         let is_return = self.has_session();
-        self.is_granted = answer.is_some() && response.is_ok();
-        let answer = answer.unwrap_or_default();
+        self.is_granted = reply.is_some() && response.is_ok();
+        let reply = reply.unwrap_or_default();
 
-        self.ack_ms = answer.ack_ms;
-        self.url = answer.url;
-        self.gate = answer.gate;
+        self.ack_ms = reply.ack_ms;
+        self.url = reply.url;
+        self.gate = reply.gate;
 
         let unsupported = || Returned::without_session(ResumeOutcome::New, ResumeReason::Unsupported);
-        let returned = if is_return { Some(answer.returned.unwrap_or_else(unsupported)) } else { None };
+        let returned = if is_return { Some(reply.returned.unwrap_or_else(unsupported)) } else { None };
         match returned {
             Some(returned) if returned.continues() => {
                 let Returned { received, sent, .. } = returned;
@@ -144,7 +144,7 @@ impl Resumption {
             }
         }
 
-        self.request.token = if answer.token.is_empty() { None } else { Some(answer.token) };
+        self.request.token = if reply.token.is_empty() { None } else { Some(reply.token) };
         Ok(returned)
     }
 

@@ -5,7 +5,7 @@ use crate::limits::REQUEST_ID_MAX;
 use crate::message::encode_message;
 use crate::packet::ACK_PACKET;
 
-const ANSWER: &[u8] = br#"{"code":200,"sys":{"dict":{"Room.Echo":1,"onLine":7},"heartbeat":2}}"#;
+const RESPONSE: &[u8] = br#"{"code":200,"sys":{"dict":{"Room.Echo":1,"onLine":7},"heartbeat":2}}"#;
 
 fn packet(kind: PacketKind, body: &[u8]) -> Vec<u8> {
     let mut out = Vec::new();
@@ -39,8 +39,8 @@ fn fresh() -> ClientProtocol {
 /// A client that was accepted at time 0.
 fn connected_with(config: ClientConfig) -> ClientProtocol {
     let mut client = ClientProtocol::new(config, Millis::ZERO).expect("it fits");
-    let answer = packet(PacketKind::Handshake, ANSWER);
-    client.handle_bytes(Millis::ZERO, &answer).expect("a good server");
+    let response = packet(PacketKind::Handshake, RESPONSE);
+    client.handle_bytes(Millis::ZERO, &response).expect("a good server");
     assert!(matches!(events(&mut client)[..], [ClientEvent::Connected { .. }]));
     transmits(&mut client);
     client
@@ -63,7 +63,7 @@ fn ping_is_a_heartbeat_ahead_of_time() {
 }
 
 #[test]
-fn handshake_goes_out_first_and_the_ack_after_the_answer() {
+fn handshake_goes_out_first_and_the_ack_after_the_response() {
     let mut client = fresh();
     let sent = transmits(&mut client);
     let [handshake] = sent.as_slice() else {
@@ -73,17 +73,17 @@ fn handshake_goes_out_first_and_the_ack_after_the_answer() {
     assert_eq!(sys.caps, ["away/1", "err/1", "member/1", "stay/1", "utf8/1", "zlib/1"]);
     let refused = client.request(Millis::ZERO, "a", b"", 1);
     assert_eq!(refused, Err(SendError::NotConnected));
-    let answer = packet(PacketKind::Handshake, ANSWER);
-    client.handle_bytes(Millis::ZERO, &answer).expect("a good server");
+    let response = packet(PacketKind::Handshake, RESPONSE);
+    client.handle_bytes(Millis::ZERO, &response).expect("a good server");
     assert_eq!(transmits(&mut client), [ACK_PACKET]);
     assert_eq!(client.state(), ClientState::Working);
 }
 
 #[test]
-fn refusal_and_late_answer_end_the_connection() {
+fn refusal_and_late_response_end_the_connection() {
     let mut client = fresh();
-    let answer = packet(PacketKind::Handshake, br#"{"code":501,"message":"old"}"#);
-    client.handle_bytes(Millis::ZERO, &answer).expect("a good server");
+    let response = packet(PacketKind::Handshake, br#"{"code":501,"message":"old"}"#);
+    client.handle_bytes(Millis::ZERO, &response).expect("a good server");
     assert!(matches!(events(&mut client)[..], [ClientEvent::Refused { code: 501, .. }]));
     assert_eq!((client.state(), client.poll_deadline()), (ClientState::Closed, None));
 
@@ -145,7 +145,7 @@ fn request_ids_wrap_below_two_to_the_31_and_skip_those_in_flight() {
 }
 
 #[test]
-fn close_gives_every_unanswered_request_once() {
+fn close_gives_every_outstanding_request_once() {
     let mut client = connected();
     for _ in 0..3 {
         client.request(Millis::ZERO, "a", b"", 100).expect("sent");
@@ -209,8 +209,8 @@ fn server_silent_for_more_than_two_intervals_is_dead() {
 #[test]
 fn server_without_heartbeats_is_never_dead() {
     let mut client = fresh();
-    let answer = packet(PacketKind::Handshake, br#"{"code":200,"sys":{}}"#);
-    client.handle_bytes(Millis::ZERO, &answer).expect("a good server");
+    let response = packet(PacketKind::Handshake, br#"{"code":200,"sys":{}}"#);
+    client.handle_bytes(Millis::ZERO, &response).expect("a good server");
     assert_eq!(client.poll_deadline(), None);
     client.handle_timeout(Millis::MAX);
     assert_eq!(client.state(), ClientState::Working);
@@ -247,7 +247,7 @@ fn zlib_bomb_from_a_server_is_capped() {
 
 #[test]
 fn server_that_breaks_the_protocol_ends_the_connection() {
-    let answer = packet(PacketKind::Handshake, ANSWER);
+    let response = packet(PacketKind::Handshake, RESPONSE);
     let route = || Route::from("a");
     let unknown_code = message(&MessageHead::Push { route: Route::Code(9) }, false, b"");
     let push = message(&MessageHead::Push { route: route() }, false, b"");
@@ -256,7 +256,7 @@ fn server_that_breaks_the_protocol_ends_the_connection() {
         (false, ACK_PACKET.to_vec()),
         (false, packet(PacketKind::Handshake, b"[]")),
         (false, b"HTTP/1.1 400 Bad Request".to_vec()),
-        (true, answer),
+        (true, response),
         (true, ACK_PACKET.to_vec()),
         (true, packet(PacketKind::Data, b"\x0F\x01")),
         (true, unknown_code),
@@ -272,7 +272,7 @@ fn server_that_breaks_the_protocol_ends_the_connection() {
 }
 
 #[test]
-fn heartbeat_and_kick_are_round_before_the_handshake_is_answered() {
+fn heartbeat_and_kick_are_round_before_the_handshake_response() {
     let mut client = fresh();
     client.handle_bytes(Millis(1), &HEARTBEAT_PACKET).expect("a good server");
     let kick = packet(PacketKind::Kick, b"");
@@ -297,7 +297,7 @@ fn being_sent_away_ends_the_connection_of_an_owner_that_does_not_keep_it() {
 }
 
 #[test]
-fn client_that_was_sent_away_asks_nothing_more_and_still_gets_its_answers() {
+fn client_that_was_sent_away_asks_nothing_more_and_still_gets_its_responses() {
     let mut client = connected();
     client.keep_when_sent_away();
     let id = client.request(Millis::ZERO, "a", b"", 100).expect("sent");
@@ -307,8 +307,8 @@ fn client_that_was_sent_away_asks_nothing_more_and_still_gets_its_answers() {
     assert!(client.is_sent_away && client.in_flight() == 1);
     assert_eq!(client.request(Millis(2), "a", b"", 100), Err(SendError::NotConnected));
     assert_eq!(client.notify("a", b""), Err(SendError::NotConnected));
-    let answer = message(&MessageHead::Response { id, is_error: false }, false, b"x");
-    client.handle_bytes(Millis(3), &answer).expect("a good server");
+    let response = message(&MessageHead::Response { id, is_error: false }, false, b"x");
+    client.handle_bytes(Millis(3), &response).expect("a good server");
     assert_eq!(events(&mut client), [ClientEvent::Response { id, result: Ok(b"x".to_vec()) }]);
     assert_eq!((client.in_flight(), client.state()), (0, ClientState::Working));
     client.handle_bytes(Millis(4), &packet(PacketKind::Kick, b"")).expect("a kick is a kick");

@@ -104,8 +104,8 @@ fn each_family_is_recognized_with_its_capabilities() {
 }
 
 #[test]
-fn answer_has_sorted_keys_and_an_integer_heartbeat() {
-    let answer = HandshakeResponse {
+fn response_has_sorted_keys_and_an_integer_heartbeat() {
+    let response = HandshakeResponse {
         code: 200,
         sys: Some(ServerSys {
             heartbeat: Some(30),
@@ -117,7 +117,7 @@ fn answer_has_sorted_keys_and_an_integer_heartbeat() {
         message: None,
     };
     let expected = r#"{"code":200,"sys":{"dict":{"Room.Echo":1,"onPush":7},"heartbeat":30,"servertime":1795175989},"user":"\uD83D\uDE00é"}"#;
-    assert_eq!(encoded(&answer), expected);
+    assert_eq!(encoded(&response), expected);
     let refusal = HandshakeResponse { code: 500, ..HandshakeResponse::default() };
     assert_eq!(encoded(&refusal), r#"{"code":500}"#);
 }
@@ -131,28 +131,28 @@ fn fields_that_were_encoded_before_stand_among_the_others() {
         ..ServerSys::default()
     };
     let own = ServerSys { heartbeat: Some(30), caps: vec!["x/1".to_owned()], ..ServerSys::default() };
-    let answer = |sys| HandshakeResponse { code: 200, sys, user: Some(json!(1)), message: None };
-    let encoded_with = |answer: &HandshakeResponse| {
+    let response = |sys| HandshakeResponse { code: 200, sys, user: Some(json!(1)), message: None };
+    let encoded_with = |response: &HandshakeResponse| {
         let mut body = Vec::new();
-        answer.encode_with(&EncodedSys::from(&dictionary), &mut body, &mut |out, field| {
+        response.encode_with(&EncodedSys::from(&dictionary), &mut body, &mut |out, field| {
             out.extend_from_slice(field);
         });
         String::from_utf8(body).unwrap()
     };
     let whole = ServerSys { heartbeat: Some(30), caps: own.caps.clone(), ..dictionary.clone() };
-    assert_eq!(encoded_with(&answer(Some(own))), encoded(&answer(Some(whole))));
-    assert_eq!(encoded_with(&answer(None)), encoded(&answer(None)));
+    assert_eq!(encoded_with(&response(Some(own))), encoded(&response(Some(whole))));
+    assert_eq!(encoded_with(&response(None)), encoded(&response(None)));
 }
 
 #[test]
 fn heartbeat_below_one_second_is_never_written() {
     let sys = ServerSys { heartbeat: Some(0), ..ServerSys::default() };
-    let answer = HandshakeResponse { code: 200, sys: Some(sys), ..HandshakeResponse::default() };
-    assert_eq!(encoded(&answer), r#"{"code":200,"sys":{"heartbeat":1}}"#);
+    let response = HandshakeResponse { code: 200, sys: Some(sys), ..HandshakeResponse::default() };
+    assert_eq!(encoded(&response), r#"{"code":200,"sys":{"heartbeat":1}}"#);
 }
 
 #[test]
-fn every_field_of_an_answer_is_read_and_written_again() {
+fn every_field_of_a_response_is_read_and_written_again() {
     let body = r#"{"code":200,"message":"hi","sys":{"caps":["x/1"],"codeToRoute":{"1":"a"},"dict":{"a":1},"dictVersion":"v","extra":null,"heartbeat":3,"protos":{"client":{}},"routeToCode":{"a":1},"serializer":"json","servertime":5,"useDict":true,"useProto":false},"user":{"b":1}}"#;
     assert_eq!(encoded(&response(body)), body);
 }
@@ -183,17 +183,17 @@ fn dictionary_pairs_that_cannot_be_codes_are_left_out() {
 }
 
 #[test]
-fn compressed_answer_is_read() {
+fn compressed_response_is_read() {
     let body = format!("{{\"code\":200,\"message\":\"{}\"}}", "a".repeat(100));
     let compressed = crate::deflate_if_smaller(body.as_bytes()).expect("smaller");
-    let answer = HandshakeResponse::parse(&compressed).expect("an answer");
-    assert_eq!((answer.code, answer.is_ok()), (200, true));
+    let response = HandshakeResponse::parse(&compressed).expect("an answer");
+    assert_eq!((response.code, response.is_ok()), (200, true));
     let broken = HandshakeResponse::parse(&[0x78, 1, 2]);
     assert!(matches!(broken, Err(HandshakeError::Inflate { .. })));
 }
 
 #[test]
-fn answer_without_a_valid_code_is_an_error() {
+fn response_without_a_valid_code_is_an_error() {
     for body in ["", "{}", "{\"code\":\"x\"}", "{\"code\":70000}", "{\"code\":-1}"] {
         let result = HandshakeResponse::parse(body.as_bytes());
         assert!(matches!(result, Err(HandshakeError::NoCode)), "{body:?}");

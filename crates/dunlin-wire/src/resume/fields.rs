@@ -32,7 +32,7 @@ pub struct ResumeRequest {
 /// The `sys.resume` field in the handshake response of a gate that supports resumption.
 #[derive(Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub struct ResumeAnswer {
+pub struct ResumeResponse {
     /// The secret for the next resumption. Empty if there is no session to resume.
     pub token: String,
     /// How long the session outlives its connection.
@@ -233,7 +233,7 @@ impl ResumeRequest {
     }
 }
 
-impl ResumeAnswer {
+impl ResumeResponse {
     /// Removes the fields from a server's handshake. `None` if the server does not support resuming.
     pub fn take_from(sys: &mut ServerSys) -> Option<Self> {
         let Some(Value::Object(fields)) = sys.other.remove(RESUME) else { return None };
@@ -330,9 +330,9 @@ impl fmt::Debug for ResumeRequest {
 }
 
 /// Omits the secret token.
-impl fmt::Debug for ResumeAnswer {
+impl fmt::Debug for ResumeResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ResumeAnswer")
+        f.debug_struct("ResumeResponse")
             .field("grace_ms", &self.grace_ms)
             .field("ack_ms", &self.ack_ms)
             .field("returned", &self.returned)

@@ -96,7 +96,7 @@ fn number_of(packet: &[u8]) -> u32 {
 }
 
 #[test]
-fn dropped_answer_keeps_the_session_from_continuing_until_it_is_acknowledged() {
+fn dropped_response_keeps_the_session_from_continuing_until_it_is_acknowledged() {
     let mut buffer = SentPackets::<Vec<u8>>::default();
     buffer.record(vec![0; 100], false, 300);
     buffer.record(vec![1; 100], true, 300);
@@ -152,9 +152,9 @@ fn return_is_written_as_documented() {
 }
 
 #[test]
-fn answer_to_a_return_is_written_as_documented() {
+fn response_to_a_return_is_written_as_documented() {
     let replay = Replay { sent: 1841, lost: 0, replayed: 17 };
-    let answer = ResumeAnswer {
+    let reply = ResumeResponse {
         token: "XyZ".to_owned(),
         grace_ms: 60_000,
         ack_ms: 5000,
@@ -165,24 +165,24 @@ fn answer_to_a_return_is_written_as_documented() {
     };
     let mut response =
         HandshakeResponse { code: 200, sys: Some(ServerSys::default()), ..HandshakeResponse::default() };
-    answer.put_into(response.sys.as_mut().expect("it was set"));
+    reply.put_into(response.sys.as_mut().expect("it was set"));
     let mut out = Vec::new();
     response.encode(&mut out);
     let expected = r#"{"code":200,"sys":{"resume":{"ack_ms":5000,"grace_ms":60000,"lost":0,"outcome":"resumed","received":212,"replayed":17,"sent":1841,"token":"XyZ"}}}"#;
     assert_eq!(std::str::from_utf8(&out), Ok(expected));
     let mut sys = HandshakeResponse::parse(&out).expect("an answer").sys.expect("it has one");
-    assert_eq!(ResumeAnswer::take_from(&mut sys), Some(answer));
+    assert_eq!(ResumeResponse::take_from(&mut sys), Some(reply));
 }
 
 #[test]
 fn gate_with_an_address_of_its_own_names_it() {
     let url = Some("wss://gate-2.game.example/".to_owned());
-    let answer = ResumeAnswer { token: "XyZ".to_owned(), url, ..ResumeAnswer::default() };
+    let response = ResumeResponse { token: "XyZ".to_owned(), url, ..ResumeResponse::default() };
     let mut sys = ServerSys::default();
-    answer.put_into(&mut sys);
+    response.put_into(&mut sys);
     let expected = json!({ "ack_ms": 0, "grace_ms": 0, "token": "XyZ", "url": "wss://gate-2.game.example/" });
     assert_eq!(sys.other["resume"], expected);
-    assert_eq!(ResumeAnswer::take_from(&mut sys), Some(answer));
+    assert_eq!(ResumeResponse::take_from(&mut sys), Some(response));
 }
 
 #[test]
@@ -204,9 +204,9 @@ fn no_debug_text_contains_a_token() {
     let mut response = HandshakeResponse::parse(body.as_bytes()).expect("an answer");
     let mut texts = format!("{request:?}{response:?}");
     let asked = ResumeRequest::take_from(&mut request.sys).expect("it is offered");
-    let answer = ResumeAnswer::take_from(response.sys.as_mut().expect("it has one")).expect("it is granted");
-    texts += &format!("{asked:?}{answer:?}");
-    assert_eq!((asked.token.as_deref(), &*answer.token), (Some("secret"), "secret"));
+    let reply = ResumeResponse::take_from(response.sys.as_mut().expect("it has one")).expect("it is granted");
+    texts += &format!("{asked:?}{reply:?}");
+    assert_eq!((asked.token.as_deref(), &*reply.token), (Some("secret"), "secret"));
     assert!(texts.contains("resume/1") && !texts.contains("secret"), "{texts}");
 }
 
@@ -230,10 +230,10 @@ fn missed_kick_arrives_with_its_code_and_its_reason() {
     for kick in [None, Some(KickReason::new(None, "é 😀")), Some(KickReason::new(Some("replaced"), "why"))]
     {
         let (mut sys, mut body) = (ServerSys::default(), Vec::new());
-        ResumeAnswer { kick: kick.clone(), ..Default::default() }.put_into(&mut sys);
+        ResumeResponse { kick: kick.clone(), ..Default::default() }.put_into(&mut sys);
         HandshakeResponse { code: 410, sys: Some(sys), ..HandshakeResponse::default() }.encode(&mut body);
         let response = HandshakeResponse::parse(&body).unwrap();
         assert_eq!(missed_kick(&response), kick);
-        assert_eq!(ResumeAnswer::take_from(&mut response.sys.unwrap()).unwrap().kick, kick);
+        assert_eq!(ResumeResponse::take_from(&mut response.sys.unwrap()).unwrap().kick, kick);
     }
 }

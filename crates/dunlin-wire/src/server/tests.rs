@@ -52,7 +52,7 @@ fn data_before_ack_is_an_error_in_every_state() {
 }
 
 #[test]
-fn ack_without_handshake_or_before_its_answer_is_an_error() {
+fn ack_without_handshake_or_before_its_response_is_an_error() {
     use PacketKind::{Handshake, HandshakeAck};
     let error = error_after(&[HandshakeAck], true);
     let state = ServerState::Start;
@@ -117,7 +117,7 @@ fn first_heartbeat_is_due_an_interval_after_the_ack_and_then_one_each() {
 }
 
 #[test]
-fn an_answered_heartbeat_puts_the_next_one_off() {
+fn a_reply_to_a_heartbeat_puts_the_next_one_off() {
     let mut protocol = working(Millis::ZERO);
     let event = protocol.handle_packet(Millis(900), packet(PacketKind::Heartbeat));
     assert_eq!(event, Ok(Some(ServerEvent::Heartbeat)));

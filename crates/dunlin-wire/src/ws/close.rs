@@ -70,7 +70,7 @@ impl CloseFrame {
 /// assert_eq!(ours.receive(None), CloseStep::Finished);
 ///
 /// let mut theirs = CloseState::Open;
-/// assert_eq!(theirs.receive(None), CloseStep::Answer { code: code::NONE });
+/// assert_eq!(theirs.receive(None), CloseStep::Response { code: code::NONE });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum CloseState {
@@ -88,7 +88,7 @@ pub enum CloseState {
 pub enum CloseStep {
     /// Send a Close frame with this status code using [`encode_close`](super::encode_close), flush, and close
     /// the connection.
-    Answer {
+    Response {
         /// The peer's status code, or 1005 if it sent none.
         code: u16,
     },
@@ -112,7 +112,7 @@ impl CloseState {
     pub fn receive(&mut self, frame: Option<&CloseFrame>) -> CloseStep {
         let before = std::mem::replace(self, Self::Finished);
         match before {
-            Self::Open => CloseStep::Answer { code: frame.map_or(code::NONE, |frame| frame.code) },
+            Self::Open => CloseStep::Response { code: frame.map_or(code::NONE, |frame| frame.code) },
             Self::Sent | Self::Finished => CloseStep::Finished,
         }
     }

@@ -31,20 +31,20 @@ impl Echo {
     fn handle_bytes(&mut self, now: Millis, mut input: &[u8]) {
         while let Some(packet) = self.decoder.decode(&mut input, LIMIT).expect("a packet") {
             match self.protocol.handle_packet(now, packet).expect("in order") {
-                Some(ServerEvent::HandshakeRequested(body)) => self.answer_handshake(now, &body),
+                Some(ServerEvent::HandshakeRequested(body)) => self.respond_to_handshake(now, &body),
                 Some(ServerEvent::Heartbeat) => {
                     self.protocol.handle_heartbeat_sent(now);
                     self.out.extend(dunlin_wire::HEARTBEAT_PACKET);
                 }
                 Some(ServerEvent::Message(body)) => {
-                    self.answer(decode_message(&body).expect("a message"));
+                    self.respond(decode_message(&body).expect("a message"));
                 }
                 Some(ServerEvent::Established) | None => {}
             }
         }
     }
 
-    fn answer_handshake(&mut self, now: Millis, body: &[u8]) {
+    fn respond_to_handshake(&mut self, now: Millis, body: &[u8]) {
         let request = HandshakeRequest::parse(body).expect("a handshake");
         self.protocol.set_abilities(ClientAbilities::from(&request.sys));
         let dict = self.dictionary.iter().map(|(route, code)| (route.to_owned(), code));
@@ -60,7 +60,7 @@ impl Echo {
         self.protocol.accept(now);
     }
 
-    fn answer(&mut self, message: Message<'_>) {
+    fn respond(&mut self, message: Message<'_>) {
         let MessageHead::Request { id, route } = message.head else {
             return;
         };

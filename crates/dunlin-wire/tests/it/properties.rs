@@ -308,12 +308,12 @@ proptest! {
 
     #[test]
     fn a_client_survives_any_server(
-        answer in any::<bool>(),
+        response in any::<bool>(),
         packets in vec((1..=6_u8, vec(any::<u8>(), 0..30)), 0..20),
     ) {
         let mut client = ClientProtocol::new(ClientConfig::default(), Millis::ZERO).expect("it fits");
         let mut stream = Vec::new();
-        if answer {
+        if response {
             let body = br#"{"code":200,"sys":{"heartbeat":1,"dict":{"a":0,"b":1}}}"#;
             encode_packet(PacketKind::Handshake, body, &mut stream).expect("it fits");
         }

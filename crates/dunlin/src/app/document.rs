@@ -122,9 +122,9 @@ impl Writer {
         }
 
         if info.kind == RouteKind::Request {
-            let answer = types.answer.unwrap_or(Type { name: "Reply", schema: None });
+            let response = types.response.unwrap_or(Type { name: "Reply", schema: None });
             if let Some(schema) =
-                self.schema(service, Direction::Out, answer, format!("the answer of {name}"))
+                self.schema(service, Direction::Out, response, format!("the answer of {name}"))
             {
                 route["out"] = schema;
             }

@@ -37,9 +37,9 @@ impl Node {
             return Ok(());
         }
         let echoes: FuturesUnordered<_> =
-            self.shared().inboxes.iter().map(|inbox| inbox.ask().answered()).collect();
-        let has_answer = timeout(time.min(ECHO_TIME_MAX), echoes.any(std::future::ready)).await;
-        if has_answer == Ok(true) { Ok(()) } else { Err(NotReady::Deaf { shard: 0 }) }
+            self.shared().inboxes.iter().map(|inbox| inbox.ask().wait()).collect();
+        let has_response = timeout(time.min(ECHO_TIME_MAX), echoes.any(std::future::ready)).await;
+        if has_response == Ok(true) { Ok(()) } else { Err(NotReady::Deaf { shard: 0 }) }
     }
 
     /// Undoes [`App::defer_readiness`](crate::App::defer_readiness). The other checks still apply.
@@ -71,7 +71,7 @@ impl Node {
         let deadline = Instant::now() + time.min(ECHO_TIME_MAX);
         let echoes: Vec<_> = self.shared().inboxes.iter().map(|inbox| inbox.ask()).collect();
         for (shard, echo) in echoes.into_iter().enumerate() {
-            if timeout_at(deadline, echo.answered()).await != Ok(true) {
+            if timeout_at(deadline, echo.wait()).await != Ok(true) {
                 return Err(NotReady::Deaf { shard });
             }
         }

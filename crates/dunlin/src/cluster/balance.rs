@@ -186,7 +186,7 @@ impl Subsystem for Arc<Balance> {
         self.mesh.links.spawn(rebalancer::run(self.clone()));
     }
 
-    fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
+    fn respond_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         // Only nodes may call this route.
         if call.route == LOAD && call.is_from_server() { Some(reply(&self.compared_load())) } else { None }
     }

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use dunlin_cluster_proto::frame;
 use dunlin_cluster_proto::keys::CallKey;
 use dunlin_ids::NodeId;
-use dunlin_links::{Lost, Peer, PendingAnswer, SendError};
+use dunlin_links::{Lost, Peer, PendingResponse, SendError};
 
 use self::order::{Destination, Login, Position, Stage};
 use super::keys::Keys;
@@ -243,7 +243,7 @@ impl Calls {
                 count_forwarded(&call);
             }
             let fields = frame::Call { waited_ms, ..routing_fields(key, destination, &position) };
-            let Some(mut answering) = self.send(&call, &peer, fields, &mut position)? else {
+            let Some(mut pending_response) = self.send(&call, &peer, fields, &mut position)? else {
                 failover.handle_unsent(&peer);
                 continue;
             };
@@ -251,7 +251,7 @@ impl Calls {
             // Wait for its response.
             let running =
                 ordered.as_ref().and_then(|streamed| position.begin_running(&streamed.service, destination));
-            match (&mut answering).await {
+            match (&mut pending_response).await {
                 Ok(outcome) => {
                     let reply = result_of(outcome, &call, &position)?;
                     let is_misrouted = login.is_some() && reply.host().is_some();
@@ -260,7 +260,7 @@ impl Calls {
                         return Ok(reply);
                     }
                 }
-                Err(Lost) if answering.is_unsent() => failover.handle_unsent(&peer),
+                Err(Lost) if pending_response.is_unsent() => failover.handle_unsent(&peer),
                 Err(Lost) => {
                     failover.handle_lost(&peer, call.route())?;
                     report_hidden_loss(&call);
@@ -288,14 +288,14 @@ impl Calls {
         peer: &Arc<Peer>,
         fields: frame::Call,
         position: &mut Position<'_>,
-    ) -> Result<Option<PendingAnswer>> {
+    ) -> Result<Option<PendingResponse>> {
         // Read this before sending, so that `handle_sent` notices if the link is replaced meanwhile.
         let generation = peer.generation();
 
         match self.mesh.send_with(call, peer, fields)? {
-            Ok(answering) => {
+            Ok(pending_response) => {
                 position.handle_sent(peer, generation);
-                Ok(Some(answering))
+                Ok(Some(pending_response))
             }
             Err(SendError::Unreachable) => Ok(None),
             Err(_) => Err(overloaded()),
@@ -331,7 +331,7 @@ impl Calls {
 
             let frame = frame::Call { key: key.map_or(0, CallKey::number), ..own::frame_of(call) };
             match own::send(&peer, frame, call.deadline()).await {
-                Sent::Answered(result) => {
+                Sent::Responded(result) => {
                     let reply = result?;
                     if !self.forget_moved_key(&reply, key) {
                         return Ok(reply);

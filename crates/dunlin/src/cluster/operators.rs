@@ -27,7 +27,7 @@ const ROUTE: &str = "$operator.rooms";
 /// Rooms per response, which adds up to a few megabytes.
 const PAGE_LEN: usize = 10_000;
 /// The part of a request's timeout that is reserved for sending the response.
-const ANSWER_TIME: Duration = Duration::from_millis(500);
+const RESPONSE_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -238,7 +238,7 @@ impl Operator {
     }
 }
 
-pub(super) async fn answer(
+pub(super) async fn respond(
     mesh: &Arc<Mesh>,
     rooms: &DistributedRooms,
     balance: &Balance,
@@ -263,7 +263,7 @@ pub(super) async fn answer(
         Request::Release { service, key } => reply(&mesh.router.parts().rooms.release(&service, &key).await?),
         Request::Move => {
             tracing::info!("moving this node's rooms to other nodes at an operator's request");
-            let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(ANSWER_TIME);
+            let time_max = Duration::from_millis(call.timeout_ms.into()).saturating_sub(RESPONSE_TIME);
             let count = rooms_here().len();
             let deadline = Instant::now() + time_max;
             let moved = rooms.move_rooms_away(time_max).await;

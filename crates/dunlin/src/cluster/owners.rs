@@ -81,9 +81,9 @@ struct List<D> {
 
 impl<D: HasOwners> List<D> {
     async fn read(&mut self) -> Result<Watch, RegistryError> {
-        let (answer, revision) =
+        let (response, revision) =
             self.registry.range(KeyRange::key(D::KEY), 1, Consistency::Linearizable).await?;
-        self.take_entry(answer.entries.first());
+        self.take_entry(response.entries.first());
         self.registry.watch(KeyRange::key(D::KEY), revision + 1).await
     }
 

@@ -146,7 +146,7 @@ impl Subsystem for Arc<ClusterReach> {
                 self.state.lock().subscribers.handle_catch_up(gate, &frame);
             }
             (Sender::Gate(_), Said::ReachAnswer(frame)) => {
-                self.state.lock().subscribers.handle_answer(sender.node(), frame);
+                self.state.lock().subscribers.handle_response(sender.node(), frame);
             }
             (Sender::Peer(peer), Said::Subscribed(frame)) => self.handle_subscribed(peer.node_id(), &frame),
             (Sender::Peer(peer), Said::Broadcast(frame)) => self.handle_broadcast(peer, frame),

@@ -159,7 +159,7 @@ impl Subsystem for Arc<SharedRevocations> {
         }
     }
 
-    fn answer_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
+    fn respond_at_once(&self, _: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         if call.route == ROUTE && call.is_from_server() { Some(self.receive(&call.body)) } else { None }
     }
 }

@@ -59,7 +59,7 @@ pub(super) trait Subsystem: Sync {
     }
 
     /// Handles a built-in route immediately, in order with the link's frames instead of the session's calls.
-    fn answer_at_once(&self, _gate: &Arc<GateLink>, _call: &frame::Call) -> Option<Result<Reply>> {
+    fn respond_at_once(&self, _gate: &Arc<GateLink>, _call: &frame::Call) -> Option<Result<Reply>> {
         None
     }
 }

@@ -161,7 +161,7 @@ impl Cluster {
         let serializer = app.find_serializer(route, declared).unwrap_or_else(|| app.serializer.clone());
 
         let call = app.own_call(route, body.to_payload(&serializer)?, options);
-        decode_reply(&serializer, app.answer(&call).await)
+        decode_reply(&serializer, app.respond(&call).await)
     }
 
     /// Same as [`call_with`](Self::call_with), but sends and returns raw bytes.
@@ -181,7 +181,7 @@ impl Cluster {
     ) -> Result<Bytes> {
         let app = self.app()?;
         let call = app.own_call(route, body.into(), options);
-        Ok(app.answer(&call).await?.into_body())
+        Ok(app.respond(&call).await?.into_body())
     }
 
     /// Calls a route concurrently on all nodes that serve it.
@@ -205,10 +205,12 @@ impl Cluster {
         let options = CallOptions::default();
         let serializer = app.serializer_of(route);
         let call = app.own_call(route, body.to_payload(&serializer)?, &options);
-        let answers = app.answer_on_all(&call).await;
-        let decoded =
-            |NodeAnswer { node, answer }| NodeAnswer { node, answer: decode_reply(&serializer, answer) };
-        Ok(answers.into_iter().map(decoded).collect())
+        let responses = app.respond_on_all(&call).await;
+        let decoded = |NodeAnswer { node, answer: response }| NodeAnswer {
+            node,
+            answer: decode_reply(&serializer, response),
+        };
+        Ok(responses.into_iter().map(decoded).collect())
     }
 
     /// Calls a route concurrently on all other nodes that serve it, with raw bytes. The timeout applies per
@@ -230,9 +232,12 @@ impl Cluster {
     ) -> Result<Vec<NodeAnswer<Bytes>>> {
         let app = self.app()?;
         let Some(cluster) = app.joined_cluster() else { return Ok(Vec::new()) };
-        let answers = cluster.call_others(&app.own_call(route, body.into(), options)).await;
-        let raw = |NodeAnswer { node, answer }| NodeAnswer { node, answer: answer.map(Reply::into_body) };
-        Ok(answers.into_iter().map(raw).collect())
+        let responses = cluster.call_others(&app.own_call(route, body.into(), options)).await;
+        let raw = |NodeAnswer { node, answer: response }| NodeAnswer {
+            node,
+            answer: response.map(Reply::into_body),
+        };
+        Ok(responses.into_iter().map(raw).collect())
     }
 
     /// Same as [`call_others_raw`](Self::call_others_raw), but calls a single node that runs services.
@@ -304,7 +309,7 @@ impl AppContext {
     }
 
     /// Sends a server-side call to any node that runs its service.
-    fn answer<'a>(self: &'a Arc<Self>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>> {
+    fn respond<'a>(self: &'a Arc<Self>, call: &'a OwnCall<'_>) -> BoxFuture<'a, Result<Reply>> {
         if let Some(cluster) = self.joined_cluster() {
             return cluster.call(self, call);
         }
@@ -322,7 +327,7 @@ impl AppContext {
         })
     }
 
-    fn answer_on_all<'a>(
+    fn respond_on_all<'a>(
         self: &'a Arc<Self>,
         call: &'a OwnCall<'_>,
     ) -> BoxFuture<'a, Vec<NodeAnswer<Reply>>> {
@@ -333,7 +338,7 @@ impl AppContext {
             let others = OptionFuture::from(cluster.map(|cluster| cluster.call_others(call)));
             let (here, others) = join(here, others).await;
             let node = cluster.map_or(0, |cluster| cluster.id().0);
-            let here = here.map(|answer| NodeAnswer { node, answer });
+            let here = here.map(|response| NodeAnswer { node, answer: response });
             here.into_iter().chain(others.into_iter().flatten()).collect()
         })
     }

@@ -97,7 +97,7 @@ pub(crate) struct GateClaim {
     pub(crate) abilities: ClientAbilities,
     /// Whether route codes in packets mean the same at both gates.
     pub(crate) has_same_dictionary: bool,
-    pub(crate) answer: ClaimAnswer,
+    pub(crate) responder: ClaimReply,
 }
 
 impl GateClaim {
@@ -151,7 +151,7 @@ pub(crate) enum ClaimResponse<'a> {
 }
 
 /// Sends the response to a claim. If dropped without responding, it asks the client to retry.
-pub(crate) struct ClaimAnswer {
+pub(crate) struct ClaimReply {
     /// The claiming gate.
     pub(crate) gate: NodeId,
     /// `None` once the response is sent.
@@ -160,7 +160,7 @@ pub(crate) struct ClaimAnswer {
 
 type SendResponse = Box<dyn FnOnce(ClaimResponse<'_>) + Send>;
 
-impl ClaimAnswer {
+impl ClaimReply {
     pub(crate) fn send(mut self, response: ClaimResponse<'_>) {
         if let Some(send) = self.send.take() {
             send(response);
@@ -172,7 +172,7 @@ impl ClaimAnswer {
     }
 }
 
-impl Drop for ClaimAnswer {
+impl Drop for ClaimReply {
     fn drop(&mut self) {
         if let Some(send) = self.send.take() {
             send(ClaimResponse::Busy);

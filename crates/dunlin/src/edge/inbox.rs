@@ -69,7 +69,7 @@ struct Contents {
     messages: Vec<ShardMessage>,
     shutdown: ShutdownRequest,
     echoes_asked: u64,
-    echoes_answered: u64,
+    echoes_returned: u64,
 }
 
 /// A pending echo request, which checks that the shard is responsive.
@@ -81,8 +81,8 @@ pub(crate) struct Echo {
 
 impl Echo {
     /// Waits until the shard has taken a turn after the request. Returns `false` if the inbox was dropped.
-    pub(crate) async fn answered(mut self) -> bool {
-        self.echoed.wait_for(|answered| *answered >= self.number).await.is_ok()
+    pub(crate) async fn wait(mut self) -> bool {
+        self.echoed.wait_for(|responded| *responded >= self.number).await.is_ok()
     }
 }
 
@@ -160,8 +160,8 @@ impl Inbox {
         let mut contents = self.contents.lock();
         std::mem::swap(&mut contents.slots, slots);
         let asked = contents.echoes_asked;
-        if asked != contents.echoes_answered {
-            contents.echoes_answered = asked;
+        if asked != contents.echoes_returned {
+            contents.echoes_returned = asked;
             self.echoed.send_replace(asked);
         }
         (contents.shutdown, std::mem::take(&mut contents.messages))
@@ -179,15 +179,15 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn every_echo_request_before_a_turn_is_answered_by_it_and_later_ones_are_not() {
+    async fn every_echo_request_before_a_turn_gets_its_response_in_it_and_later_ones_do_not() {
         let inbox = Inbox::default();
         let before: Vec<Echo> = (0..2_000).map(|_| inbox.ask()).collect();
         inbox.take(&mut Vec::new());
         let after = inbox.ask();
         for echo in before {
-            assert!(echo.answered().await);
+            assert!(echo.wait().await);
         }
-        let waiting = tokio::time::timeout(std::time::Duration::from_secs(60), after.answered());
+        let waiting = tokio::time::timeout(std::time::Duration::from_secs(60), after.wait());
         assert!(waiting.await.is_err(), "the shard took no turn since");
     }
 }

@@ -44,7 +44,7 @@ pub(crate) use adapter_clients::AdapterClients;
 pub(crate) use agent::{FloodLimit, MoveEvent, ResumeClaim};
 pub(crate) use api_versions::ApiVersions;
 pub(crate) use cluster::{
-    Arrival, ArrivalOrigin, ClaimAnswer, ClaimDecision, ClaimOutcome, ClaimResponse, Departure, GateClaim,
+    Arrival, ArrivalOrigin, ClaimDecision, ClaimOutcome, ClaimReply, ClaimResponse, Departure, GateClaim,
     GateCluster, MovedCall, SessionGate, WaitingCalls,
 };
 pub(crate) use context::EdgeContext;

@@ -287,8 +287,8 @@ mod tests {
     async fn a_call_whose_deadline_passed_during_a_pause_can_still_finish() {
         let key = SlotKey { index: 0, generation: 0 };
         let mut pending = PendingSet::<u32, u32>::new(Duration::from_secs(10));
-        let (answer, answered) = tokio::sync::oneshot::channel();
-        let served = async { answered.await.unwrap() };
+        let (responder, response) = tokio::sync::oneshot::channel();
+        let served = async { response.await.unwrap() };
         assert!(pending.submit(key, || 1, Started::polled(Box::pin(served))).is_pending());
         assert!(pending.submit(key, || 2, Started::polled(Box::pin(std::future::pending()))).is_pending());
         let mut cx = Context::from_waker(std::task::Waker::noop());
@@ -296,7 +296,7 @@ mod tests {
         tokio::time::advance(Duration::from_secs(60)).await;
         // The shard takes its next turn before the task that sends the response.
         assert!(pending.poll_completed(&mut cx).is_none());
-        answer.send(7).unwrap();
+        responder.send(7).unwrap();
         let done = pending.poll_completed(&mut cx).unwrap();
         assert!(matches!((done.label, done.outcome), (1, RunResult::Returned(7))));
         tokio::time::advance(Duration::from_millis(1_100)).await;
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn over_the_limit_a_pending_call_is_refused_and_one_that_is_ready_is_answered() {
+    async fn over_the_limit_a_pending_call_is_refused_and_one_that_is_ready_gets_a_response() {
         let key = SlotKey { index: 0, generation: 0 };
         let mut pending = PendingSet::<u32, u32>::new(Duration::from_secs(10));
         for label in 0..u32::try_from(PENDING_MAX).unwrap() {

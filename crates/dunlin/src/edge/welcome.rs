@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use dunlin_wire::api::{put_outdated, version_of};
 use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, Renewal, put_user_tag};
 use dunlin_wire::member::{CAP_MEMBER, CAP_STAY};
-use dunlin_wire::resume::ResumeAnswer;
+use dunlin_wire::resume::ResumeResponse;
 use dunlin_wire::{
     CAP_AWAY, CAP_ERROR, CAP_RENEW, CAP_RESUME, CAP_UTF8, CAP_ZLIB, ClientSys, EncodedSys, HandshakeResponse,
     RouteDictionary, ServerSys,
@@ -117,7 +117,7 @@ impl ShardHandle {
         session: &Session,
         wanted: Wanted,
         user: Option<Value>,
-        resume: Option<ResumeAnswer>,
+        resume: Option<ResumeResponse>,
     ) -> Output {
         let is_pitaya = session.is_pitaya();
         let Wanted { caps, has_dictionary, has_protos, api_version } = wanted;

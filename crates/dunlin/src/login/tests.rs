@@ -186,15 +186,15 @@ impl Tab {
         let body = json!({ "sys": sys, "user": user }).to_string();
         dunlin_wire::encode_packet(PacketKind::Handshake, body.as_bytes(), &mut packet).unwrap();
         self.send(&packet).await;
-        let answer: Value = serde_json::from_slice(&self.packet().await.unwrap().1).unwrap();
-        if answer["code"] == 200 {
-            let resume = &answer["sys"]["resume"];
+        let response: Value = serde_json::from_slice(&self.packet().await.unwrap().1).unwrap();
+        if response["code"] == 200 {
+            let resume = &response["sys"]["resume"];
             (self.token, self.was_admitted) = (resume["token"].clone(), true);
             self.received = resume["sent"].as_u64().unwrap_or(0);
             self.send(&dunlin_wire::ACK_PACKET).await;
             sleep(Duration::from_millis(10)).await;
         }
-        answer
+        response
     }
 
     async fn send(&mut self, bytes: &[u8]) {
@@ -276,8 +276,8 @@ impl Tab {
 }
 
 /// Outcome and reason of a return.
-fn outcome(answer: &Value) -> [&str; 2] {
-    ["outcome", "reason"].map(|field| answer["sys"]["resume"][field].as_str().unwrap_or_default())
+fn outcome(response: &Value) -> [&str; 2] {
+    ["outcome", "reason"].map(|field| response["sys"]["resume"][field].as_str().unwrap_or_default())
 }
 
 fn tag(response: &Value) -> Option<&str> {

@@ -61,7 +61,7 @@ impl Kick {
 
 impl Request for Kick {
     const KIND: &'static str = "kick";
-    type Answer = BTreeSet<u64>;
+    type Response = BTreeSet<u64>;
 
     fn run(&self, app: &AppContext) -> BTreeSet<u64> {
         self.end(app, None)
@@ -81,7 +81,7 @@ pub(crate) struct KickOthers {
 
 impl Request for KickOthers {
     const KIND: &'static str = "kick_others";
-    type Answer = BTreeSet<u64>;
+    type Response = BTreeSet<u64>;
 
     fn run(&self, app: &AppContext) -> BTreeSet<u64> {
         self.kick.end(app, Some(self.spared))
@@ -146,7 +146,7 @@ fn replace(session: &Session, values: &Map<String, Value>) -> Result<(), ShareEr
 
 impl Request for Attributes {
     const KIND: &'static str = "attributes";
-    type Answer = AttributesSet;
+    type Response = AttributesSet;
 
     fn run(&self, app: &AppContext) -> AttributesSet {
         let mut set = AttributesSet::default();

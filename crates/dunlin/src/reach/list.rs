@@ -16,9 +16,9 @@ pub struct Online(pub Vec<String>);
 
 impl Request for Online {
     const KIND: &'static str = "online";
-    type Answer = BTreeMap<String, BTreeSet<u64>>;
+    type Response = BTreeMap<String, BTreeSet<u64>>;
 
-    fn run(&self, app: &AppContext) -> Self::Answer {
+    fn run(&self, app: &AppContext) -> Self::Response {
         let open_sessions = |uid: &String| {
             let sessions = Client::User(uid.clone()).sessions(app);
             sessions.iter().filter(|session| !session.is_closed()).map(|session| session.id().get()).collect()
@@ -26,7 +26,7 @@ impl Request for Online {
         self.0.iter().map(|uid| (uid.clone(), open_sessions(uid))).collect()
     }
 
-    fn merge(&self, sum: &mut Self::Answer, other: Self::Answer) {
+    fn merge(&self, sum: &mut Self::Response, other: Self::Response) {
         for (uid, sessions) in other {
             sum.entry(uid).or_default().extend(sessions);
         }
@@ -39,7 +39,7 @@ pub struct GroupCounts(pub Vec<String>);
 
 impl Request for GroupCounts {
     const KIND: &'static str = "counts";
-    type Answer = Vec<usize>;
+    type Response = Vec<usize>;
 
     fn run(&self, app: &AppContext) -> Vec<usize> {
         self.0.iter().map(|name| app.groups.find(name).map_or(0, |group| group.open_count())).collect()
@@ -74,9 +74,9 @@ impl GroupList {
 
 impl Request for GroupList {
     const KIND: &'static str = "groups";
-    type Answer = BTreeMap<String, usize>;
+    type Response = BTreeMap<String, usize>;
 
-    fn run(&self, app: &AppContext) -> Self::Answer {
+    fn run(&self, app: &AppContext) -> Self::Response {
         let mut groups = app.groups.largest(usize::MAX);
         groups.retain(|group| group.name().starts_with(&self.prefix) && *group.name() > *self.after);
         groups.sort_unstable_by(|one, other| one.name().cmp(other.name()));
@@ -84,7 +84,7 @@ impl Request for GroupList {
         counts.filter(|(_, count)| *count > 0).take(self.limit).collect()
     }
 
-    fn merge(&self, sum: &mut Self::Answer, other: Self::Answer) {
+    fn merge(&self, sum: &mut Self::Response, other: Self::Response) {
         for (name, count) in other {
             *sum.entry(name).or_default() += count;
         }
@@ -107,7 +107,7 @@ pub struct GroupMembers {
 
 impl Request for GroupMembers {
     const KIND: &'static str = "members";
-    type Answer = BTreeSet<String>;
+    type Response = BTreeSet<String>;
 
     fn run(&self, app: &AppContext) -> BTreeSet<String> {
         let members = app.groups.find(&self.group).map(|group| group.members()).unwrap_or_default();
@@ -169,9 +169,9 @@ pub struct ListedSession {
 
 impl Request for SessionList {
     const KIND: &'static str = "sessions";
-    type Answer = BTreeMap<u64, ListedSession>;
+    type Response = BTreeMap<u64, ListedSession>;
 
-    fn run(&self, app: &AppContext) -> Self::Answer {
+    fn run(&self, app: &AppContext) -> Self::Response {
         let mut sessions = match &self.filter {
             SessionFilter::All => app.open_sessions.after(self.after, self.limit),
             SessionFilter::User(uid) => Client::User(uid.clone()).sessions(app),
@@ -185,7 +185,7 @@ impl Request for SessionList {
         sessions.iter().map(|session| (session.id().get(), listed(session, app))).collect()
     }
 
-    fn merge(&self, sum: &mut Self::Answer, other: Self::Answer) {
+    fn merge(&self, sum: &mut Self::Response, other: Self::Response) {
         sum.extend(other);
         while sum.len() > self.limit {
             sum.pop_last();

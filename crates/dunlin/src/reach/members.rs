@@ -33,7 +33,7 @@ impl Membership {
 
 impl Request for Membership {
     const KIND: &'static str = "membership";
-    type Answer = usize;
+    type Response = usize;
 
     fn run(&self, app: &AppContext) -> usize {
         let group = app.groups.group(&self.group);
@@ -82,7 +82,7 @@ impl HasMember {
 
 impl Request for HasMember {
     const KIND: &'static str = "has_member";
-    type Answer = bool;
+    type Response = bool;
 
     fn run(&self, app: &AppContext) -> bool {
         let member = app.groups.find(&self.group).and_then(|group| group.member(SessionId::of(self.session)));
@@ -118,7 +118,7 @@ impl Removal {
 
 impl Request for Removal {
     const KIND: &'static str = "removal";
-    type Answer = ();
+    type Response = ();
 
     fn run(&self, app: &AppContext) {
         let id = SessionId::of(self.session);
@@ -152,7 +152,7 @@ pub(crate) struct CloseGroup(pub(crate) String);
 
 impl Request for CloseGroup {
     const KIND: &'static str = "close_group";
-    type Answer = ();
+    type Response = ();
 
     fn run(&self, app: &AppContext) {
         if let Some(group) = app.groups.find(&self.0) {

@@ -40,7 +40,7 @@ use crate::service::{AppParts, Call, Extract, FromApp};
 use crate::session::{Session, UserAction, ask_directory, has_directory};
 
 /// Timeout for other nodes' responses.
-pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The combined result from several nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,8 +52,8 @@ pub struct Reached<T> {
 }
 
 impl<T> Reached<T> {
-    pub(crate) const fn everywhere(answer: T) -> Self {
-        Self { answer, missing: Vec::new() }
+    pub(crate) const fn everywhere(response: T) -> Self {
+        Self { answer: response, missing: Vec::new() }
     }
 
     /// Returns the result if no node is missing.
@@ -164,8 +164,8 @@ impl Reach {
     pub async fn online(&self, online: &Online) -> Result<Reached<BTreeMap<String, usize>>> {
         let app = &self.app()?;
         if !has_directory(app) {
-            let Reached { answer, missing } = ask_all(app, Scope::Gates, online).await?;
-            let counts = answer.into_iter().map(|(uid, sessions)| (uid, sessions.len()));
+            let Reached { answer: response, missing } = ask_all(app, Scope::Gates, online).await?;
+            let counts = response.into_iter().map(|(uid, sessions)| (uid, sessions.len()));
             return Ok(Reached { answer: counts.collect(), missing });
         }
 

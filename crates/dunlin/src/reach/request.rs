@@ -20,10 +20,10 @@ pub(crate) trait Request: Serialize + DeserializeOwned + Sync {
     const KIND: &'static str;
 
     /// One node's result, or the merged results of several.
-    type Answer: Serialize + DeserializeOwned + Send;
+    type Response: Serialize + DeserializeOwned + Send;
 
     /// Executes the request on this node.
-    fn run(&self, app: &AppContext) -> Self::Answer;
+    fn run(&self, app: &AppContext) -> Self::Response;
 
     /// Returns the sessions whose pending changes of membership the result waits for.
     fn changed_sessions(&self, _app: &AppContext) -> Vec<SessionId> {
@@ -31,7 +31,7 @@ pub(crate) trait Request: Serialize + DeserializeOwned + Sync {
     }
 
     /// Merges in another node's result.
-    fn merge(&self, sum: &mut Self::Answer, other: Self::Answer);
+    fn merge(&self, sum: &mut Self::Response, other: Self::Response);
 }
 
 /// Selects the other nodes that receive a request.
@@ -48,7 +48,7 @@ pub(crate) enum Scope<'a> {
 
 /// This node's result for another node's request.
 pub(crate) struct Served {
-    pub(crate) answer: Bytes,
+    pub(crate) response: Bytes,
     /// See [`Request::changed_sessions`].
     pub(crate) changed: Vec<SessionId>,
 }
@@ -58,7 +58,7 @@ pub(crate) fn ask_all<'a, R: Request>(
     app: &'a AppContext,
     scope: Scope<'a>,
     request: &'a R,
-) -> BoxFuture<'a, Result<Reached<R::Answer>>> {
+) -> BoxFuture<'a, Result<Reached<R::Response>>> {
     Box::pin(async move {
         wait_for_cluster(app).await?;
         let mut sum = request.run(app);
@@ -123,8 +123,8 @@ pub(crate) fn serve(app: &AppContext, kind: &str, body: &[u8]) -> Result<Served>
 
 fn run<R: Request>(app: &AppContext, body: &[u8]) -> Result<Served> {
     let request: R = decode(body)?;
-    let answer = encode(&request.run(app));
-    Ok(Served { answer, changed: request.changed_sessions(app) })
+    let response = encode(&request.run(app));
+    Ok(Served { response, changed: request.changed_sessions(app) })
 }
 
 fn encode(value: &impl Serialize) -> Bytes {

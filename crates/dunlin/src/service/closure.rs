@@ -68,7 +68,7 @@ impl RouteOptions {
     pub fn schema<In: schemars::JsonSchema, Out: schemars::JsonSchema>(mut self) -> Self {
         self.schema = Some(|needs| {
             needs.types.payload::<In>();
-            needs.types.answer::<Out>();
+            needs.types.response::<Out>();
         });
         self
     }

@@ -168,7 +168,7 @@ impl Needs {
             (_, Some(_)) => Some(Type::of::<serde_json::Value>()),
         };
         let payload = of(self.types.payload, self.payload).or(Some(Type::of::<()>()));
-        super::Types { payload, answer: of(self.types.answer, self.reply), ..self.types.clone() }
+        super::Types { payload, response: of(self.types.response, self.reply), ..self.types.clone() }
     }
 
     /// Requires the application to have shared state of type `T`.

@@ -171,7 +171,7 @@ impl<S> dyn Job<S> {
 struct Ask<R, F> {
     work: F,
     wait: Option<MailboxWait>,
-    answer: oneshot::Sender<Result<R>>,
+    responder: oneshot::Sender<Result<R>>,
     _output: PhantomData<fn() -> R>,
 }
 
@@ -182,7 +182,7 @@ where
     F: for<'a> FnOnce(&'a mut S) -> BoxFuture<'a, R> + Send + 'static,
 {
     fn is_abandoned(&self) -> bool {
-        self.answer.is_closed()
+        self.responder.is_closed()
     }
 
     fn take_wait(&mut self) -> Option<MailboxWait> {
@@ -192,7 +192,7 @@ where
     fn refuse(self: Box<Self>, error: Option<&Error>) {
         // Without an error, dropping the sender tells the caller that the service has stopped.
         if let Some(error) = error {
-            drop(self.answer.send(Err(error.copied())));
+            drop(self.responder.send(Err(error.copied())));
         }
     }
 
@@ -200,11 +200,11 @@ where
     where
         Self: 'a,
     {
-        let Self { work, answer, .. } = *self;
+        let Self { work, responder, .. } = *self;
         Box::pin(async move {
             let outcome = run_limited("serial handler", None, parts, async { work(service).await }).await;
             // The caller may have given up while the handler ran, so a failed send is not an error.
-            drop(answer.send(outcome));
+            drop(responder.send(outcome));
         })
     }
 }
@@ -264,8 +264,8 @@ impl<S: Send + 'static> Mailbox<S> {
         R: Send + 'static,
         F: for<'a> FnOnce(&'a mut S) -> BoxFuture<'a, R> + Send + 'static,
     {
-        let (answer, outcome) = oneshot::channel();
-        self.send(Box::new(Ask { work, wait, answer, _output: PhantomData }))?;
+        let (responder, outcome) = oneshot::channel();
+        self.send(Box::new(Ask { work, wait, responder, _output: PhantomData }))?;
         Ok(async { outcome.await.unwrap_or_else(|_| Err(Error::unavailable("the service has stopped"))) })
     }
 }

@@ -64,7 +64,7 @@ pub(crate) struct TargetType {
 #[derive(Debug, Clone, Default)]
 pub struct Types {
     pub(crate) payload: Option<Type>,
-    pub(crate) answer: Option<Type>,
+    pub(crate) response: Option<Type>,
     pub(crate) errors: BTreeMap<u32, ErrorType>,
     pub(crate) room: Option<TargetType>,
     pub(crate) events: Vec<(&'static str, Type)>,
@@ -82,9 +82,8 @@ impl Types {
     }
 
     /// Declares a route's response type.
-    #[doc(alias = "response")]
-    pub fn answer<T: JsonSchema>(&mut self) {
-        self.answer = Some(Type::of_body::<T>());
+    pub fn response<T: JsonSchema>(&mut self) {
+        self.response = Some(Type::of_body::<T>());
     }
 
     /// Declares an event.
@@ -106,8 +105,8 @@ impl Types {
         self.payload = argument.schema.map(|_| argument).or(self.payload);
     }
 
-    pub fn add_answer(&mut self, answer: Type) {
-        self.answer = Some(answer);
+    pub fn add_response(&mut self, response: Type) {
+        self.response = Some(response);
     }
 
     pub fn add_error(

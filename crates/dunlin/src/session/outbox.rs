@@ -101,7 +101,7 @@ pub(crate) struct Queued {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueuedKind {
     /// A response. An overflow never drops it.
-    Answer,
+    Response,
     /// A push. Newer ones with the same key may replace it.
     Push { key: Option<u64> },
 }
@@ -181,11 +181,11 @@ impl Outbox {
 
     /// Drops all pushes, and returns their number.
     pub(crate) fn drop_pushes(&mut self) -> u32 {
-        self.keep(|kind| kind == QueuedKind::Answer)
+        self.keep(|kind| kind == QueuedKind::Response)
     }
 
-    pub(crate) fn drop_answers(&mut self) {
-        self.keep(|kind| kind != QueuedKind::Answer);
+    pub(crate) fn drop_responses(&mut self) {
+        self.keep(|kind| kind != QueuedKind::Response);
     }
 
     fn keep(&mut self, is_kept: impl Fn(QueuedKind) -> bool) -> u32 {
@@ -204,12 +204,12 @@ impl Outbox {
 
     /// Queues a response. Open requests are already limited, so only the byte limit applies. Beyond it, the
     /// client must be disconnected under every policy, because a response must never be lost silently.
-    pub(crate) fn answer(&mut self, packet: Bytes, limits: &SendQueue) -> Result<(), Refused> {
+    pub(crate) fn queue_response(&mut self, packet: Bytes, limits: &SendQueue) -> Result<(), Refused> {
         let len = packet_len(&packet);
         if !self.has_bytes_for(len, limits) {
             return Err(Refused::Disconnect);
         }
-        self.append(Queued { packet, kind: QueuedKind::Answer }, len);
+        self.append(Queued { packet, kind: QueuedKind::Response }, len);
         Ok(())
     }
 

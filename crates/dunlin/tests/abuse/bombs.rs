@@ -22,7 +22,7 @@ fn zip(victim: &Victim) -> Row {
     for _ in 0..100 {
         client.send(&request(0x10, 1, "Echo.ping", &bomb));
         refused +=
-            usize::from(client.answer().is_some_and(|body| String::from_utf8_lossy(&body).contains("400")));
+            usize::from(client.response().is_some_and(|body| String::from_utf8_lossy(&body).contains("400")));
     }
     let (took, grown) = (start.elapsed(), (resident() - before).max(0) / 1024);
     let is_served = client.ping().is_some();
@@ -41,8 +41,8 @@ fn json(victim: &Victim) -> Row {
     let deepest = "[".repeat(100_000);
     let mut client = victim.connect();
     client.come_in();
-    let answer = client.send(&request(0, 1, "Json.len", deep.as_bytes())).answer().unwrap_or_default();
-    let is_refused = String::from_utf8_lossy(&answer).contains("400");
+    let response = client.send(&request(0, 1, "Json.len", deep.as_bytes())).response().unwrap_or_default();
+    let is_refused = String::from_utf8_lossy(&response).contains("400");
     let is_served = client.ping().is_some();
     let over = |bytes: &[u8]| {
         let mut client = victim.connect();

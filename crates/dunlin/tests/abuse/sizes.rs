@@ -104,9 +104,9 @@ fn routes(victim: &Victim) -> Row {
         let route = format!("{n:x}.{}", "r".repeat(240));
         client.send(&request(0, 1, &route, b"{}"));
         refused +=
-            u64::from(client.answer().is_some_and(|body| String::from_utf8_lossy(&body).contains("404")));
+            u64::from(client.response().is_some_and(|body| String::from_utf8_lossy(&body).contains("404")));
     }
-    let inner = client.send(&request(0, 1, "Inner.secret", b"{}")).answer().unwrap_or_default();
+    let inner = client.send(&request(0, 1, "Inner.secret", b"{}")).response().unwrap_or_default();
     let is_inner_hidden = String::from_utf8_lossy(&inner).contains("404");
     let grown = (resident() - before.1).max(0) / 1024;
     let counted = victim.stats().unknown_routes - before.0;

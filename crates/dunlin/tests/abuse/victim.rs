@@ -138,11 +138,11 @@ impl Client {
     pub(crate) fn ping(&mut self) -> Option<Duration> {
         let start = Instant::now();
         self.send(&request(0, 1, "Echo.ping", b"x"));
-        self.answer().filter(|body| body.last() == Some(&b'x')).map(|_| start.elapsed())
+        self.response().filter(|body| body.last() == Some(&b'x')).map(|_| start.elapsed())
     }
 
     /// The next data packet's body.
-    pub(crate) fn answer(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn response(&mut self) -> Option<Vec<u8>> {
         loop {
             let (kind, body) = self.packet()?;
             if kind == 4 {

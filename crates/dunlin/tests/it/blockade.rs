@@ -41,9 +41,9 @@ pub(crate) async fn client(node: &Node) -> Wire {
 }
 
 pub(crate) async fn call(wire: &mut Wire, route: &str, body: Value) -> Value {
-    let (flag, answer) = wire.request(1, route, body.to_string().as_bytes()).await;
-    assert_eq!(flag, 0x04, "{route}: {}", String::from_utf8_lossy(&answer));
-    serde_json::from_slice(&answer).unwrap_or_default()
+    let (flag, response) = wire.request(1, route, body.to_string().as_bytes()).await;
+    assert_eq!(flag, 0x04, "{route}: {}", String::from_utf8_lossy(&response));
+    serde_json::from_slice(&response).unwrap_or_default()
 }
 
 /// Sends a request with the ID 9, and waits until its handler blocks.

@@ -69,14 +69,14 @@ impl Player {
 
     async fn connect(node: &Node) -> Self {
         loop {
-            let (mut wire, answer) = shake_hands(node, 1, json!({})).await;
+            let (mut wire, response) = shake_hands(node, 1, json!({})).await;
             if call(&mut wire, "Shard.index", json!(null)).await == 0 {
                 let text = |value: &Value| value.as_str().unwrap().to_owned();
                 let session = text(&call(&mut wire, "Session.id", json!(null)).await);
                 return Self {
                     wire,
                     session,
-                    token: text(&answer["sys"]["resume"]["token"]),
+                    token: text(&response["sys"]["resume"]["token"]),
                     connections: 1,
                 };
             }
@@ -101,7 +101,7 @@ impl Player {
         let resume = json!({ "token": self.altered_token(self.token.len() - 5), "received": 0 });
         let attempt = || timeout(PROBE_TIME, shake_hands(node, 1, resume.clone()));
         let probing = async {
-            while !attempt().await.is_ok_and(|(_, answer)| answer["code"] == code) {
+            while !attempt().await.is_ok_and(|(_, response)| response["code"] == code) {
                 // Without a pause, a fast machine exceeds `accepts_per_second_max`.
                 sleep(Duration::from_millis(5)).await;
             }
@@ -116,8 +116,8 @@ async fn shake_hands(node: &Node, connection: u64, resume: Value) -> (Wire, Valu
         sys["resume"] = resume;
     }
     let mut wire = Wire::tcp(node.addrs()[0]).await;
-    let answer = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
-    (wire, answer)
+    let response = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
+    (wire, response)
 }
 
 /// Checks that `other` asks a player on a blocked shard of `home` to retry, and that these attempts don't
@@ -135,8 +135,8 @@ async fn assert_session_waits_for_its_shard(home: &Node, other: &Node, gate: &Ga
     for _ in 0..2 {
         home.echo(ECHO_TIME).await.unwrap();
     }
-    let (mut wire, answer) = player.come_back(other).await;
-    assert_eq!(answer["sys"]["resume"]["outcome"], "resumed", "{answer}");
+    let (mut wire, response) = player.come_back(other).await;
+    assert_eq!(response["sys"]["resume"]["outcome"], "resumed", "{response}");
     assert_eq!(call(&mut wire, "Session.id", json!(null)).await, player.session);
 }
 
@@ -148,9 +148,9 @@ async fn assert_session_is_replaced(home: &Node, other: &Node, gate: &Gate, jour
     let _blocker = block_shard(home, 0, gate).await;
     player.wire.send_message(b"\x00\x0a\x08Shop.buynull").await;
     patient.probe(home, 200).await;
-    let (mut wire, answer) = player.come_back(other).await;
-    let resume = &answer["sys"]["resume"];
-    assert_eq!((&resume["outcome"], &resume["reason"]), (&json!("new"), &json!("gate_lost")), "{answer}");
+    let (mut wire, response) = player.come_back(other).await;
+    let resume = &response["sys"]["resume"];
+    assert_eq!((&resume["outcome"], &resume["reason"]), (&json!("new"), &json!("gate_lost")), "{response}");
     assert_ne!(call(&mut wire, "Session.id", json!(null)).await, player.session);
     drop(opener);
     eventually("the old session ends", || journal.entries().contains(&player.session)).await;

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::support::{Wire, echo, eventually, serve};
 
 #[tokio::test]
-async fn a_packet_in_a_text_frame_is_answered_whatever_bytes_it_has() {
+async fn a_packet_in_a_text_frame_gets_a_response_whatever_bytes_it_has() {
     let (node, addr) = serve(echo()).await;
     let mut wire = Wire::ws(addr).await;
     wire.sends_text = true;
@@ -14,8 +14,8 @@ async fn a_packet_in_a_text_frame_is_answered_whatever_bytes_it_has() {
     // The length of the packet, 0x80 or more, is not valid UTF-8.
     for len in [10, 150, 1000] {
         let payload = vec![0xc8; len];
-        let (_, answer) = wire.request(1, "Echo.ping", &payload).await;
-        assert_eq!(answer, payload);
+        let (_, response) = wire.request(1, "Echo.ping", &payload).await;
+        assert_eq!(response, payload);
     }
     node.stop().await;
 }
@@ -90,8 +90,8 @@ async fn text_that_javascript_cut_within_a_character_is_read_as_go_reads_it() {
     let (node, addr) = serve(app).await;
     let mut wire = Wire::tcp(addr).await;
     assert_eq!(wire.shake_hands(r#"{"user":{"name":"ann \ud83d"}}"#).await["code"], 200);
-    let (_, answer) = wire.request(1, "Chat.echo", br#""nice \ud83d""#).await;
-    assert_eq!(String::from_utf8(answer).unwrap(), "\"nice \u{fffd}\"");
+    let (_, response) = wire.request(1, "Chat.echo", br#""nice \ud83d""#).await;
+    assert_eq!(String::from_utf8(response).unwrap(), "\"nice \u{fffd}\"");
     wire.send_message(b"\x02\x08Chat.say\"\\ude00 nice\"").await;
     let push = loop {
         let (kind, body) = wire.recv().await.expect("a push");
@@ -153,12 +153,12 @@ async fn an_application_says_what_its_pages_may_load() {
         let (node, addr) = serve(app.page("/", "text/html", "<script>hello()</script>")).await;
         let mut wire = Wire::tcp(addr).await;
         wire.send(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
-        let answer = wire.read_to_end().await;
+        let response = wire.read_to_end().await;
         node.stop().await;
-        String::from_utf8(answer).unwrap()
+        String::from_utf8(response).unwrap()
     };
-    let policy = |answer: &str| {
-        let line = answer.lines().find_map(|line| line.strip_prefix("Content-Security-Policy: "));
+    let policy = |response: &str| {
+        let line = response.lines().find_map(|line| line.strip_prefix("Content-Security-Policy: "));
         line.map(str::to_owned)
     };
     assert_eq!(policy(&page(App::for_tests()).await), None);

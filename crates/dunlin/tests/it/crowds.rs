@@ -59,7 +59,7 @@ fn packet(message: &[u8]) -> Vec<u8> {
 /// Each client repeatedly sends `depth` requests and reads the responses.
 fn flood(addr: SocketAddr, clients: usize, depth: usize, is_over: &AtomicBool) -> usize {
     let batch = packet(b"\x00\x01\x09Echo.ping0123456789abcdef0123456789abcdef").repeat(depth);
-    let mut answers = vec![0; packet(b"\x04\x010123456789abcdef0123456789abcdef").len() * depth];
+    let mut responses = vec![0; packet(b"\x04\x010123456789abcdef0123456789abcdef").len() * depth];
     let mut streams: Vec<_> = (0..clients).map(|_| blocking_client(addr)).collect();
     let mut count = 0;
     while !is_over.load(Ordering::Relaxed) {
@@ -67,7 +67,7 @@ fn flood(addr: SocketAddr, clients: usize, depth: usize, is_over: &AtomicBool) -
             stream.write_all(&batch).unwrap();
         }
         for stream in &mut streams {
-            stream.read_exact(&mut answers).unwrap();
+            stream.read_exact(&mut responses).unwrap();
             count += depth;
         }
     }

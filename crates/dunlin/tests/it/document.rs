@@ -70,7 +70,7 @@ fn equal_types_with_one_name_are_one() {
 }
 
 #[test]
-fn an_option_may_be_left_out_of_a_payload_and_is_always_in_an_answer() {
+fn an_option_may_be_left_out_of_a_payload_and_is_always_in_a_response() {
     let document = document(&App::for_tests().service(lax::Service));
     assert_eq!(names(&document), ["Join", "JoinInput", "Wrapper"]);
     assert_eq!(document["$defs"]["Join"]["required"], json!(["note"]));

@@ -151,7 +151,7 @@ async fn a_response_or_push_from_a_client_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn an_unknown_dictionary_code_is_answered_with_not_found() {
+async fn an_unknown_dictionary_code_gets_not_found() {
     let gate = Gate::new().await;
     let mut wire = gate.working().await;
     wire.send_message(b"\x01\x05\x12\x34{}").await;
@@ -165,7 +165,7 @@ async fn an_unknown_dictionary_code_is_answered_with_not_found() {
 
 #[tokio::test]
 #[ignore = "real time: runs alone"]
-async fn ten_thousand_unknown_routes_are_answered_and_leave_nothing_behind() {
+async fn ten_thousand_unknown_routes_get_responses_and_leave_nothing_behind() {
     let gate = Gate::new().await;
     let mut wire = gate.working().await;
     for round in 0..100_u32 {
@@ -188,7 +188,7 @@ async fn ten_thousand_unknown_routes_are_answered_and_leave_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_zlib_bomb_is_answered_with_an_error_and_never_inflated() {
+async fn a_zlib_bomb_gets_an_error_and_is_never_inflated() {
     let bomb = dunlin_wire::deflate_if_smaller(&vec![0; 20 << 20]).unwrap();
     assert!(bomb.len() < 60_000);
     let gate = Gate::new().await;
@@ -315,7 +315,7 @@ async fn a_connection_that_stays_silent_is_closed_by_the_deadline() {
 
 #[tokio::test]
 #[ignore = "measures: runs alone"]
-async fn half_an_upgrade_is_answered_with_a_timeout() {
+async fn half_an_upgrade_gets_a_timeout() {
     let (node, addr) = serve(impatient(echo())).await;
     let mut wire = Wire::tcp(addr).await;
     wire.send(b"GET / HTTP/1.1\r\nHost: x\r\nUpgr").await;

@@ -13,7 +13,7 @@ use crate::support::{echo, eventually, serve};
 pub(crate) const ECHO_TIME: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn thousands_of_probes_at_the_same_time_are_all_answered() {
+async fn thousands_of_probes_at_the_same_time_all_get_responses() {
     let (node, _) = serve(echo()).await;
     let node = Arc::new(node);
     let probes: Vec<_> = (0..2_000)

@@ -56,7 +56,7 @@ async fn a_second_uid_for_a_bound_session_is_a_typed_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_validator_sees_the_handshake_answers_it_and_may_refuse() {
+async fn a_validator_sees_the_handshake_responds_to_it_and_may_refuse_it() {
     let app = App::for_tests()
         .route("Who.ami", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) })
         .validate(|session, handshake| async move {
@@ -131,8 +131,8 @@ async fn a_stop_finishes_running_requests_then_disconnects_all_clients() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         node.stop().await
     };
-    let (answer, stopped) = tokio::join!(busy.request::<String>("Slow.work", ()), stopping);
-    assert_eq!(answer.unwrap(), "done");
+    let (response, stopped) = tokio::join!(busy.request::<String>("Slow.work", ()), stopping);
+    assert_eq!(response.unwrap(), "done");
     assert!(stopped.is_clean);
     assert_eq!((busy.closed().await, idle.closed().await), (LocalEnd::Closed, LocalEnd::Closed));
     assert_eq!(app.connect().await.unwrap_err(), ConnectError::Closed);
@@ -154,11 +154,11 @@ async fn a_stop_does_not_wait_longer_than_its_deadline() {
     let node = app.local().await.unwrap();
     let start = Instant::now();
     let call = client.request::<Value>("Stuck.call", ());
-    let (answer, _) = tokio::join!(call, async {
+    let (response, _) = tokio::join!(call, async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         node.stop().await
     });
-    assert_eq!(answer.unwrap_err(), CallError::Closed);
+    assert_eq!(response.unwrap_err(), CallError::Closed);
     assert!(start.elapsed() < Duration::from_secs(5), "{:?}", start.elapsed());
 }
 

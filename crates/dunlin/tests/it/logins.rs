@@ -46,8 +46,8 @@ async fn login(client: &LocalClient, uid: &str) -> Result<Option<String>, CallEr
     client.request("Chat.login", uid).await
 }
 
-fn code_of<T: std::fmt::Debug>(answer: Result<T, CallError>) -> u32 {
-    match answer {
+fn code_of<T: std::fmt::Debug>(response: Result<T, CallError>) -> u32 {
+    match response {
         Err(CallError::Server { code, .. }) => code,
         other => panic!("{other:?}"),
     }

@@ -175,8 +175,8 @@ async fn a_room_with_more_calls_than_it_can_handle_is_named_once_a_minute() {
         clients.push(app.connect().await.unwrap());
     }
     let joins = clients.iter().map(|client| client.request::<()>("Slow.join", "pond"));
-    let answers = futures_util::future::join_all(joins).await;
-    assert!(answers.iter().filter(|answer| answer.is_err()).count() > 5);
+    let responses = futures_util::future::join_all(joins).await;
+    assert!(responses.iter().filter(|response| response.is_err()).count() > 5);
     let [line] = &lines.with("a room is overloaded")[..] else { panic!("{:?}", lines.with("")) };
     assert!(line.contains("pond") && line.contains("Slow"), "{line}");
 }

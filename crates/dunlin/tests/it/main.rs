@@ -7,7 +7,6 @@
     reason = "a test that meets what it rules out fails"
 )]
 
-mod answers;
 mod api;
 mod api_versions;
 mod blockade;
@@ -34,6 +33,7 @@ mod proxies;
 mod proxy_headers;
 #[cfg(feature = "cluster")]
 mod request_ids;
+mod responses;
 mod restarts;
 mod resuming;
 mod rooms;

@@ -85,7 +85,7 @@ async fn one_sessions_stalled_handler_does_not_delay_another_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pushes_before_an_answer_arrive_before_it_and_in_order() {
+async fn pushes_before_a_response_arrive_before_it_and_in_order() {
     let app = App::for_tests().route("Push.three", |session: Session| async move {
         for number in 0..3 {
             session.push(&Step { number })?;

@@ -115,9 +115,9 @@ async fn no_request_of_distant_clients_is_lost_or_handled_twice_when_gates_resta
             asking.push(tokio::spawn(async move { connection.request::<_, u64>(route, &(client, n)).await }));
             sleep(Duration::from_millis(60 + client as u64)).await;
         }
-        let answers = join_all(asking).await;
-        let asked = u64::try_from(answers.len()).unwrap();
-        let lost = answers.into_iter().filter_map(|answer| answer.unwrap().err());
+        let responses = join_all(asking).await;
+        let asked = u64::try_from(responses.len()).unwrap();
+        let lost = responses.into_iter().filter_map(|response| response.unwrap().err());
         (asked, lost.map(|error| format!("client {client}: {error:?}")).collect::<Vec<_>>())
     });
     let asked = asked.await;
@@ -134,18 +134,18 @@ async fn clients_that_cannot_be_sent_away_and_ask_one_thing_at_a_time_lose_no_re
     let asked = restart_under_load(&handled, 24, async |client, url, is_over| {
         let nano = ClientSys { kind: Some("js-websocket".to_owned()), ..ClientSys::default() };
         let connection = Client::builder(&url).sys(nano).reconnect(policy()).connect().await.unwrap();
-        let (mut answered, mut lost) = (0, 0);
+        let (mut response, mut lost) = (0, 0);
         while !*is_over.borrow() {
-            match connection.request::<_, u64>("Count.quick", &(client, answered)).await {
-                Ok(_) => answered += 1,
+            match connection.request::<_, u64>("Count.quick", &(client, response)).await {
+                Ok(_) => response += 1,
                 Err(error @ RequestError::NotConnected) if error.is_unsent() => {}
                 Err(_) => lost += 1,
             }
             sleep(Duration::from_millis(50)).await;
         }
-        (answered, lost)
+        (response, lost)
     });
     let asked = asked.await;
     assert_eq!(asked.iter().map(|(_, lost)| lost).sum::<u32>(), 0);
-    assert_handled_once(&handled, asked.iter().map(|(answered, _)| answered).sum());
+    assert_handled_once(&handled, asked.iter().map(|(response, _)| response).sum());
 }

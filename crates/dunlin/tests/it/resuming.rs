@@ -284,8 +284,8 @@ pub(crate) async fn load_page(addr: SocketAddr, token: &Value) -> (Wire, Value) 
     let sys =
         json!({ "caps": ["resume/1"], "client": client, "connection": 1, "resume": { "token": token } });
     let mut wire = Wire::tcp(addr).await;
-    let answer = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
-    (wire, answer)
+    let response = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
+    (wire, response)
 }
 
 #[tokio::test]
@@ -306,11 +306,11 @@ async fn a_page_whose_ticket_works_once_continues_only_if_reloads_are_trusted() 
         let app = app
             .route("Me.uid", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) });
         let (_node, addr) = serve(app).await;
-        let (mut first, answer) = load_page(addr, &Value::Null).await;
+        let (mut first, response) = load_page(addr, &Value::Null).await;
         assert_eq!(first.request(1, "Me.uid", b"null").await.1, br#""ann""#);
         assert_eq!(load_page(addr, &json!("guessed")).await.1["code"], 401);
-        let (_second, answer) = load_page(addr, &answer["sys"]["resume"]["token"]).await;
-        assert_eq!(answer["code"], code);
-        assert_eq!(answer["sys"]["resume"]["reason"] == "reloaded", code == 200, "{answer}");
+        let (_second, response) = load_page(addr, &response["sys"]["resume"]["token"]).await;
+        assert_eq!(response["code"], code);
+        assert_eq!(response["sys"]["resume"]["reason"] == "reloaded", code == 200, "{response}");
     }
 }

@@ -123,8 +123,8 @@ pub(crate) fn tables() -> (App, Journal) {
 }
 
 pub(crate) async fn join(client: &LocalClient, table: &str, name: &str) -> Result<usize, (u32, String)> {
-    let answer = client.request::<Vec<String>>("Table.join", json!({ "table": table, "name": name })).await;
-    answer.map(|players| players.len()).map_err(|error| refusal(&error))
+    let response = client.request::<Vec<String>>("Table.join", json!({ "table": table, "name": name })).await;
+    response.map(|players| players.len()).map_err(|error| refusal(&error))
 }
 
 /// A rejected call's code and reason.

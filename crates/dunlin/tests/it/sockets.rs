@@ -21,9 +21,12 @@ async fn tcp_websocket_and_pages_share_one_address() {
 
     let mut page = TcpStream::connect(addr).await.unwrap();
     page.write_all(b"GET /?x=1 HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.unwrap();
-    let mut answer = String::new();
-    page.read_to_string(&mut answer).await.unwrap();
-    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with("<h1>hello</h1>"), "{answer}");
+    let mut response = String::new();
+    page.read_to_string(&mut response).await.unwrap();
+    assert!(
+        response.starts_with("HTTP/1.1 200 OK\r\n") && response.ends_with("<h1>hello</h1>"),
+        "{response}"
+    );
     let mut missing = Wire::tcp(addr).await;
     missing.send(b"GET /none HTTP/1.1\r\nHost: x\r\n\r\n").await;
     assert_eq!(missing.read_http_status().await, 404);
@@ -43,7 +46,7 @@ async fn ipv6_is_served() {
 }
 
 #[tokio::test]
-async fn the_handshake_answers_with_an_integer_heartbeat_and_the_dictionary() {
+async fn the_handshake_responds_with_an_integer_heartbeat_and_the_dictionary() {
     let (node, addr) = serve(echo().dictionary([("Echo.ping", 1_u16), ("onLine", 7)])).await;
     let mut wire = Wire::tcp(addr).await;
     let mut welcome = wire.shake_hands(r#"{"sys":{"type":"js-websocket","version":"0.0.1","rsa":{}}}"#).await;
@@ -176,10 +179,10 @@ fn tls_echo(addr: std::net::SocketAddr, trusted: rustls_pki_types::CertificateDe
     dunlin_wire::encode_packet(dunlin_wire::PacketKind::Data, &message, &mut packets).unwrap();
     stream.write_all(&packets).unwrap();
     // The first heartbeat, which follows the acknowledgment, then the response.
-    let mut answer = vec![0; 4 + 4 + 2 + payload.len()];
-    stream.read_exact(&mut answer).unwrap();
-    assert_eq!(answer[..4], dunlin_wire::HEARTBEAT_PACKET);
-    answer.split_off(10)
+    let mut response = vec![0; 4 + 4 + 2 + payload.len()];
+    stream.read_exact(&mut response).unwrap();
+    assert_eq!(response[..4], dunlin_wire::HEARTBEAT_PACKET);
+    response.split_off(10)
 }
 
 #[tokio::test]
@@ -286,12 +289,12 @@ async fn returns_and_renewals_are_validated_with_the_cookie_and_the_address_of_t
         assert_eq!(wire.upgrade(&format!("Cookie: {cookie}\r\n")).await, 101);
         let resume = json!({ "token": token });
         let sys = json!({ "caps": ["resume/1"], "client": "0".repeat(16), "connection": connection, "resume": resume });
-        let answer = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
-        assert_eq!(answer["sys"]["resume"]["outcome"].as_str(), outcome);
+        let response = wire.shake_hands(&json!({ "sys": sys }).to_string()).await;
+        assert_eq!(response["sys"]["resume"]["outcome"].as_str(), outcome);
         let seen = json!([cookie, wire.stream.local_addr().unwrap()]);
-        assert_eq!(answer["user"], seen);
+        assert_eq!(response["user"], seen);
         assert_eq!(wire.request(1, "$login.refresh", b"{}").await.1, seen.to_string().as_bytes());
-        token = answer["sys"]["resume"]["token"].clone();
+        token = response["sys"]["resume"]["token"].clone();
         wires.push(wire);
     }
     drop(wires);

@@ -52,12 +52,12 @@ async fn a_second_stop_waits_for_the_first_and_changes_nothing() {
         tokio::time::sleep(Duration::from_millis(100)).await;
         node.stop().await
     };
-    let (answer, first, second) =
+    let (response, first, second) =
         tokio::join!(client.request::<String>("Slow.work", ()), stop_later, async {
             tokio::time::sleep(Duration::from_millis(200)).await;
             node.stop().await
         });
-    assert_eq!(answer.unwrap(), "done");
+    assert_eq!(response.unwrap(), "done");
     assert!(first.is_clean && second.is_clean);
     assert_eq!(journal.entries(), ["told", "worked", "shut down"]);
     assert!(start.elapsed() < Duration::from_secs(6), "{:?}", start.elapsed());
@@ -84,11 +84,11 @@ async fn a_stop_that_cut_a_request_short_says_that_it_was_not_clean() {
         .configure(|gate| gate.stop_timeout = Duration::from_secs(2));
     let client = app.connect().await.unwrap();
     let node = app.local().await.unwrap();
-    let (answer, stopped) = tokio::join!(client.request::<String>("Slow.work", ()), async {
+    let (response, stopped) = tokio::join!(client.request::<String>("Slow.work", ()), async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         node.stop().await
     });
-    assert_eq!(answer.unwrap_err(), CallError::Closed);
+    assert_eq!(response.unwrap_err(), CallError::Closed);
     assert!(!stopped.is_clean);
     assert_eq!(journal.entries(), ["told", "shut down"], "the hooks still run");
 }
@@ -156,7 +156,7 @@ async fn times_too_long_for_the_clock_mean_never() {
 
 #[tokio::test]
 #[ignore = "measures: runs alone"]
-async fn a_stop_under_load_answers_every_request_that_was_started() {
+async fn a_stop_under_load_responds_to_every_request_that_was_started() {
     let (started, finished) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
     let (begin, end) = (started.clone(), finished.clone());
     let app = App::for_tests().route("Work.hard", move || {
@@ -174,7 +174,7 @@ async fn a_stop_under_load_answers_every_request_that_was_started() {
         loads.push(tokio::spawn(async move {
             let mut wire = Wire::ws(addr).await;
             wire.shake_hands("{}").await;
-            let (mut answers, mut id) = (0, 0);
+            let (mut responses, mut id) = (0, 0);
             // Two requests at a time, until the server asks the client to leave.
             loop {
                 for _ in 0..2 {
@@ -186,26 +186,26 @@ async fn a_stop_under_load_answers_every_request_that_was_started() {
                 for _ in 0..2 {
                     loop {
                         match wire.recv().await {
-                            None => return (answers, wire.close_code),
+                            None => return (responses, wire.close_code),
                             Some((PacketKind::Data, _)) => break,
                             Some(_) => {}
                         }
                     }
-                    answers += 1;
+                    responses += 1;
                 }
             }
         }));
     }
     eventually("the load is on", || finished.load(Ordering::SeqCst) > 200).await;
     assert!(node.stop().await.is_clean);
-    let mut answers = 0;
+    let mut responses = 0;
     for load in loads {
         let (count, code) = load.await.unwrap();
-        answers += count;
+        responses += count;
         assert_eq!(code, Some(1001));
     }
     let (started, finished) = (started.load(Ordering::SeqCst), finished.load(Ordering::SeqCst));
-    assert_eq!((started, finished), (answers, answers));
+    assert_eq!((started, finished), (responses, responses));
 }
 
 #[tokio::test(start_paused = true)]
@@ -258,7 +258,7 @@ async fn two_clients_that_connect_first_at_once_start_one_application() {
 }
 
 #[tokio::test]
-async fn an_error_body_is_readable_by_a_client_that_takes_compressed_answers() {
+async fn an_error_body_is_readable_by_a_client_that_takes_compressed_responses() {
     let app = App::for_tests()
         .route("Fail.long", || async { Err::<(), _>(dunlin::Error::new(7, "x".repeat(2000))) })
         .configure(|gate| gate.compress_from = Some(100));
@@ -273,7 +273,7 @@ async fn an_error_body_is_readable_by_a_client_that_takes_compressed_answers() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn many_clients_are_drained_in_batches_after_their_requests_are_answered() {
+async fn many_clients_are_drained_in_batches_after_their_requests_get_responses() {
     let gone: Arc<std::sync::Mutex<Vec<Instant>>> = Arc::default();
     let noted = gone.clone();
     let app = App::for_tests()
@@ -292,8 +292,8 @@ async fn many_clients_are_drained_in_batches_after_their_requests_are_answered()
         tokio::time::sleep(Duration::from_millis(100)).await;
         node.stop().await
     };
-    let (answer, stopped) = tokio::join!(busy.request::<String>("Slow.work", ()), stop_later);
-    assert_eq!(answer.unwrap(), "done");
+    let (response, stopped) = tokio::join!(busy.request::<String>("Slow.work", ()), stop_later);
+    assert_eq!(response.unwrap(), "done");
     assert!(stopped.is_clean);
     let gone = gone.lock().unwrap();
     assert_eq!(gone.len(), 2_000);

@@ -100,9 +100,9 @@ async fn the_header_of_a_proxy_comes_before_the_tls_handshake() {
         socket.write_all(&crate::proxies::header([203, 0, 113, 7], 40_000)).unwrap();
         let mut stream = connect_over(socket, trusted);
         stream.write_all(&message(b"\x00\x01\x08Who.am_i{}")).unwrap();
-        let mut answer = [0; 4 + 2 + "\"203.0.113.7:40000\"".len()];
-        stream.read_exact(&mut answer).unwrap();
-        String::from_utf8_lossy(&answer).into_owned()
+        let mut response = [0; 4 + 2 + "\"203.0.113.7:40000\"".len()];
+        stream.read_exact(&mut response).unwrap();
+        String::from_utf8_lossy(&response).into_owned()
     });
     assert!(heard.await.unwrap().ends_with("\"203.0.113.7:40000\""));
     node.stop().await;

@@ -101,16 +101,16 @@ mod tests {
     use super::play;
     use crate::interop::clients::golden::Script;
 
-    /// Runs a script with one claim. The server reads a heartbeat packet, sends `answer` and closes the
+    /// Runs a script with one claim. The server reads a heartbeat packet, sends `response` and closes the
     /// connection.
-    fn played(script: &str, answer: &'static [u8]) -> Result<(), String> {
+    fn played(script: &str, response: &'static [u8]) -> Result<(), String> {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap();
         let server = thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
             let mut heartbeat = [0; 4];
             socket.read_exact(&mut heartbeat).unwrap();
-            socket.write_all(answer).unwrap();
+            socket.write_all(response).unwrap();
         });
         let script = Script::parse(script).unwrap();
         let result = play(&script.claims[0], addr).map_err(|error| format!("{error:#}"));

@@ -25,14 +25,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let urls: Vec<String> = std::env::args().skip(1).collect();
     let client = || EtcdRegistry::new(urls.iter().map(String::as_str));
     let (one, other) = (client()?, client()?);
-    until_it_answers(&one).await?;
+    until_it_responds(&one).await?;
     let mut watch = other.watch(KeyRange::key("conform"), 0).await?;
 
     let (mut rounds, mut out) = (BufReader::new(tokio::io::stdin()).lines(), tokio::io::stdout());
     while rounds.next_line().await?.is_some() {
         // Proposals are lost when a leader crashes, so wait for a new leader first.
-        until_it_answers(&one).await?;
-        until_it_answers(&other).await?;
+        until_it_responds(&one).await?;
+        until_it_responds(&other).await?;
 
         let findings = conformance::run(Arc::new(one.clone()), Arc::new(other.clone())).await;
         let mut lines: Vec<_> = findings
@@ -53,13 +53,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-async fn until_it_answers(registry: &EtcdRegistry) -> Result<(), Box<dyn Error>> {
-    let answering = async {
+async fn until_it_responds(registry: &EtcdRegistry) -> Result<(), Box<dyn Error>> {
+    let responding = async {
         while registry.get("conform", Consistency::Linearizable).await.is_err() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, answering).await.map_err(|_| "the cluster does not answer".into())
+    timeout(PATIENCE, responding).await.map_err(|_| "the cluster does not answer".into())
 }
 
 /// Checks that the watch from a previous round reports the next put and nothing else.

@@ -66,7 +66,7 @@ pub(super) struct ChannelHistory {
     /// The line of each received item, and the position before it if a user has shown that.
     items: BTreeMap<(u64, u64), (u64, Option<ChannelPosition>)>,
     /// The position in the first response for each line.
-    answers: BTreeMap<u64, ChannelPosition>,
+    responses: BTreeMap<u64, ChannelPosition>,
     /// The position of the channel after the last item.
     newest: Option<ChannelPosition>,
     has_reader: bool,
@@ -95,7 +95,7 @@ impl ChannelHistory {
             members: plan.users.iter().map(|_| Member::default()).collect(),
             lines: Lines::new(plan.chat.is_stored),
             items: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             newest: None,
             has_reader: plan.has_kiosk,
             read: None,
@@ -169,8 +169,10 @@ impl ChannelHistory {
             }
             InChannel::Publishing(line) => self.handle_new_line(user, *line),
             InChannel::Sending(line) => self.handle_send(user, *line),
-            InChannel::Published { line, answer: Ok(position) } => self.handle_answer(*line, *position)?,
-            InChannel::Published { line, answer: Err(error) } => {
+            InChannel::Published { line, response: Ok(position) } => {
+                self.handle_response(*line, *position)?
+            }
+            InChannel::Published { line, response: Err(error) } => {
                 let may_fail = !self.is_deployment || self.lines.may_fail(*line);
                 ensure!(may_fail, "line {line} has failed in a deployment: {error}");
             }
@@ -250,9 +252,9 @@ impl ChannelHistory {
         self.handle_new_line(user, line);
     }
 
-    fn handle_answer(&mut self, line: u64, position: ChannelPosition) -> Result<(), String> {
+    fn handle_response(&mut self, line: u64, position: ChannelPosition) -> Result<(), String> {
         if self.is_deployment {
-            let first = *self.answers.entry(line).or_insert(position);
+            let first = *self.responses.entry(line).or_insert(position);
             ensure!(first == position, "line {line} was published as {first} and as {position}");
         }
         self.lines.handle_position(line, position)
@@ -357,7 +359,7 @@ impl ChannelHistory {
             }
         }
 
-        for (line, position) in &self.answers {
+        for (line, position) in &self.responses {
             let received = self.items.get(&(position.number, position.time_us));
             ensure!(
                 received.is_some_and(|(known, _)| known == line),

@@ -46,7 +46,7 @@ impl RoomHistory {
     }
 
     /// Checks a response against `before`, the latest one when its call was made.
-    pub(super) fn handle_answer(
+    pub(super) fn handle_response(
         &mut self,
         room: RoomId,
         scenario: Scenario,

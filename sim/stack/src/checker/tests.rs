@@ -30,8 +30,8 @@ fn pushed(call: u64, count: u64) -> Seen {
     Seen::Pushed(GUILD, snapshot(Cause::Call(call), count))
 }
 
-fn answered(call: u64, snapshot: Snapshot) -> Seen {
-    Seen::Answered { call, answer: Ok(Receipt { snapshot, uid: Some(uid(0)) }) }
+fn responded(call: u64, snapshot: Snapshot) -> Seen {
+    Seen::Responded { call, response: Ok(Receipt { snapshot, uid: Some(uid(0)) }) }
 }
 
 /// Checks the history of one user who has entered a room and made the calls 1 and 2.
@@ -71,13 +71,13 @@ fn a_call_with_two_effects_is_an_error() {
 #[test]
 fn a_member_without_a_seat_is_an_error() {
     let unseated = Snapshot { players: Vec::new(), ..snapshot(Cause::Call(1), 1) };
-    assert!(check(Scenario::Faults, [answered(1, unseated)]).unwrap_err().contains("without a seat"));
+    assert!(check(Scenario::Faults, [responded(1, unseated)]).unwrap_err().contains("without a seat"));
 }
 
 #[test]
-fn a_stored_room_may_lose_answered_calls_only_in_a_run_with_faults() {
+fn a_stored_room_may_lose_acknowledged_calls_only_in_a_run_with_faults() {
     let history =
-        || [answered(1, snapshot(Cause::Call(1), 5)), called(3), answered(3, snapshot(Cause::Call(3), 2))];
+        || [responded(1, snapshot(Cause::Call(1), 5)), called(3), responded(3, snapshot(Cause::Call(3), 2))];
     assert_eq!(check(Scenario::Faults, history()), Ok(()));
     assert!(check(Scenario::Restore, history()).unwrap_err().contains("has lost answered calls"));
 }
@@ -125,8 +125,8 @@ fn a_sent_line_has_its_user_and_one_position_and_is_refused_after_a_removal() {
     assert_eq!(check(Scenario::Faults, [sending(), item(1)]), Ok(()));
     assert!(check(Scenario::Faults, [sending(), line(1)]).unwrap_err().contains("has the sender None"));
     assert!(check(Scenario::Faults, [sending(), item(1), item(2)]).unwrap_err().contains("was sent once"));
-    let answer = InChannel::Published { line: 1, answer: Ok(ChannelPosition { number: 1, time_us: 1 }) };
-    let history = [InChannel::Banned, InChannel::Sending(1), answer].map(Seen::InChannel);
+    let response = InChannel::Published { line: 1, response: Ok(ChannelPosition { number: 1, time_us: 1 }) };
+    let history = [InChannel::Banned, InChannel::Sending(1), response].map(Seen::InChannel);
     assert!(check(Scenario::Faults, history).unwrap_err().contains("has sent line 1 after the removal"));
 }
 

@@ -57,7 +57,7 @@ pub(crate) enum Event {
     /// The client begins this trip to a new zone.
     Departed(u64),
     /// The client's first call to a trip's zone ran in the zone of the trip `ran_in`.
-    Answered {
+    Responded {
         trip: u64,
         ran_in: u64,
     },

@@ -200,10 +200,10 @@ pub(super) fn check_trips(events: &[Event]) -> Verdict {
     let mut zone = None;
     for (at, event) in events.iter().enumerate() {
         match *event {
-            Event::Answered { trip, ran_in } if ran_in != trip && !is_excused(ran_in) => {
+            Event::Responded { trip, ran_in } if ran_in != trip && !is_excused(ran_in) => {
                 return Err(format!("the answer of trip {trip} ran in the zone of trip {ran_in}"));
             }
-            Event::Answered { ran_in, .. } => zone = Some(ran_in),
+            Event::Responded { ran_in, .. } => zone = Some(ran_in),
             Event::LeaveConfirmed | Event::Entering(_) => {
                 if let Some(trip) = zone.take()
                     && !events[..at].contains(&Event::LeaveHookFinished(trip))

@@ -274,7 +274,7 @@ impl Scene {
             Work::Calls(_) => events[rest_at..].iter().any(|event| matches!(event, Event::Switched { .. })),
             Work::Change(_) => true,
             Work::Trip(_) => {
-                events.contains(&Event::Answered { trip: self.round.get(), ran_in: self.round.get() })
+                events.contains(&Event::Responded { trip: self.round.get(), ran_in: self.round.get() })
             }
         };
         if !has_worked {

@@ -113,7 +113,7 @@ pub(super) async fn travel(client: &GridClient, way: Way, trip: u64) {
 
     client.history.record(Event::Departed(trip));
     client.history.record(match timeout(TRIP_TIMEOUT, make_trip(client, way, trip)).await {
-        Ok(Ok(ran_in)) => Event::Answered { trip, ran_in },
+        Ok(Ok(ran_in)) => Event::Responded { trip, ran_in },
         Ok(Err(error)) => Event::TripFailed(format!("{error:?}")),
         Err(_) => Event::TripFailed("timed out".to_owned()),
     });
@@ -127,7 +127,7 @@ async fn make_trip(client: &GridClient, way: Way, trip: u64) -> std::result::Res
     match way {
         Way::Seated => {
             let mut welcomes = connection.subscribe(Welcome::ROUTE);
-            let answering = async {
+            let responding = async {
                 while let Some(push) = welcomes.recv().await {
                     if push.json::<Welcome>().is_ok_and(|welcome| welcome.trip == trip) {
                         break;
@@ -139,12 +139,12 @@ async fn make_trip(client: &GridClient, way: Way, trip: u64) -> std::result::Res
             let request =
                 Request { server: client.server().0.to_owned(), room, call: 0, action: Action::Seat };
             let seating = connection.request::<_, ()>("There.seat", &request);
-            tokio::try_join!(biased; seating, answering).map(|((), ran_in)| ran_in)
+            tokio::try_join!(biased; seating, responding).map(|((), ran_in)| ran_in)
         }
         Way::Switching => {
             let entering = connection.request::<_, ()>("Zone.enter", &room);
-            let answering = connection.request("Zone.answer", &());
-            tokio::try_join!(biased; entering, answering).map(|((), ran_in)| ran_in)
+            let responding = connection.request("Zone.answer", &());
+            tokio::try_join!(biased; entering, responding).map(|((), ran_in)| ran_in)
         }
         Way::LeavingFirst => {
             if client.sabotage != Some(Sabotage::LeaveNotAwaited) {

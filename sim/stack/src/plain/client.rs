@@ -129,7 +129,7 @@ async fn connect(gate: &Gate) -> Option<(Client, Pushes)> {
 /// The latest trips that have reached each stage.
 #[derive(Default)]
 struct Progress {
-    answered: u64,
+    responses: u64,
     confirmed: u64,
 }
 
@@ -192,7 +192,7 @@ impl Connection<'_> {
         self.request(&route, note).await?;
 
         let is_over = |progress: &Progress| {
-            progress.answered == note.number && (is_awaited || progress.confirmed == note.number)
+            progress.responses == note.number && (is_awaited || progress.confirmed == note.number)
         };
         let mut progress = self.progress.subscribe();
         timeout(PATIENCE, progress.wait_for(is_over)).await.map(drop).map_err(|_| format!("{route}: no push"))
@@ -214,18 +214,18 @@ impl Connection<'_> {
         match note.topic() {
             Topic::Gossip => {}
             Topic::Welcome => {
-                let ran_in = self.answer(note).await;
+                let ran_in = self.respond(note).await;
                 // A gate that shuts down rejects calls, and then closes the connection.
                 if ran_in.is_ok() || !self.gate.is_stopping() {
-                    self.client.record(Event::Answered { trip: number, ran_in });
+                    self.client.record(Event::Responded { trip: number, ran_in });
                 }
-                self.progress.send_modify(|progress| progress.answered = progress.answered.max(number));
+                self.progress.send_modify(|progress| progress.responses = progress.responses.max(number));
             }
             Topic::Seated => {
                 self.progress.send_modify(|progress| progress.confirmed = progress.confirmed.max(number));
             }
             Topic::RoomRollCall => {
-                let ran_in = self.answer(note).await;
+                let ran_in = self.respond(note).await;
                 self.client.record(Event::HeardRoom { roll_call: number, room: note.room.clone(), ran_in });
             }
             Topic::GroupRollCall => self.client.record(Event::HeardGroup { roll_call: number }),
@@ -233,7 +233,7 @@ impl Connection<'_> {
     }
 
     /// Returns the room in which the reply ran.
-    async fn answer(&self, note: &Note) -> Result<String, String> {
+    async fn respond(&self, note: &Note) -> Result<String, String> {
         Ok(self.request(&self.client.route("answer"), note).await?.room)
     }
 

@@ -14,7 +14,7 @@ pub(super) enum Event {
         room: String,
     },
     /// The reply to a trip's welcome ran in this room, or failed.
-    Answered {
+    Responded {
         trip: u64,
         ran_in: Result<String, String>,
     },
@@ -49,10 +49,10 @@ pub(super) fn check_readable(events: &[Event]) -> Result<(), String> {
 }
 
 /// If an entering call succeeds, the reply to its welcome runs in no other room.
-pub(super) fn check_answers(events: &[Event]) -> Result<(), String> {
+pub(super) fn check_responses(events: &[Event]) -> Result<(), String> {
     for connection in connections(events) {
         for (at, event) in connection.iter().enumerate() {
-            if let Event::Answered { trip, ran_in: Ok(ran_in) } = event
+            if let Event::Responded { trip, ran_in: Ok(ran_in) } = event
                 && let Some(room) = destination(connection, *trip)
                 && ran_in != room
                 && !may_be_seated_late(&connection[..at], ran_in)
@@ -69,7 +69,7 @@ pub(super) fn check_undisturbed(events: &[Event]) -> Result<(), String> {
     for connection in connections(events) {
         let is_disturbance = |event: &&Event| match event {
             Event::Disconnected(_) | Event::Recovering { .. } => true,
-            Event::Answered { trip, ran_in: Err(_) } => destination(connection, *trip).is_some(),
+            Event::Responded { trip, ran_in: Err(_) } => destination(connection, *trip).is_some(),
             _ => false,
         };
         if let Some(event) = connection.iter().find(is_disturbance) {

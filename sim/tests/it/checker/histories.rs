@@ -13,7 +13,7 @@ const OPERATIONS: u64 = 15;
 const KEYS: u64 = 2;
 
 /// One of this many puts has no response. Half of those never take effect.
-const UNANSWERED: u64 = 6;
+const ONE_LOST_IN: u64 = 6;
 
 /// The change to a history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,14 +68,14 @@ fn requests(rng: &mut Rng) -> Vec<Operation> {
             let (called, is_put) = (now, rng.bool());
             let done = called + rng.u64(..20);
             let returned = done + rng.u64(..20);
-            let is_answered = !is_put || rng.u64(..UNANSWERED) != 0;
+            let has_response = !is_put || rng.u64(..ONE_LOST_IN) != 0;
             operations.push(Operation {
                 key: rng.u64(..KEYS),
                 client,
                 called,
-                returned: is_answered.then_some(returned),
+                returned: has_response.then_some(returned),
                 // Without a response it may take effect much later.
-                done: match is_answered {
+                done: match has_response {
                     true => Some(done),
                     false => rng.bool().then(|| done + rng.u64(..200)),
                 },

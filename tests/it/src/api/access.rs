@@ -64,8 +64,8 @@ async fn malformed_request_is_explained() {
             "field `commands[0]`: expected exactly one",
         ),
     ] {
-        let (status, answer) = rig.post(0, method, body).await;
-        assert!(status == 400 && answer["message"].as_str().unwrap().contains(words), "{answer}");
+        let (status, response) = rig.post(0, method, body).await;
+        assert!(status == 400 && response["message"].as_str().unwrap().contains(words), "{response}");
     }
     assert_eq!(rig.post(0, "broadcast", json!({})).await.0, 404);
     let long = rig.post(0, "push", json!({ "event": "x".repeat(1 << 20), "user": "a" })).await;

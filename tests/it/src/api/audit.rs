@@ -43,7 +43,7 @@ async fn each_change_has_a_line_even_if_its_caller_gives_up_and_requests_without
     rig.post(0, "erase", json!({ "channel": "chat:pond", "all": true })).await;
     rig.post(0, "erase", json!({ "user": "ann", "all_channels": true })).await;
     tokio::select! {
-        answer = rig.post(0, "call", json!({ "route": "Shop.hang" })) => panic!("{answer:?}"),
+        response = rig.post(0, "call", json!({ "route": "Shop.hang" })) => panic!("{response:?}"),
         () = began.notified() => {}
     }
     let written = || std::fs::read_to_string(log.path()).unwrap();

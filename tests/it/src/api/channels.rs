@@ -32,9 +32,9 @@ async fn member(rig: &Rig, node: &str, name: &str) -> LocalClient {
 /// Runs a command for `chat:pond` that has to succeed.
 async fn on_pond(rig: &Rig, api: usize, method: &str, mut parameters: Value) -> Value {
     parameters["channel"] = json!("chat:pond");
-    let (status, answer) = rig.post(api, method, parameters).await;
-    assert_eq!(status, 200, "{answer}");
-    answer
+    let (status, response) = rig.post(api, method, parameters).await;
+    assert_eq!(status, 200, "{response}");
+    response
 }
 
 async fn next_item(client: &LocalClient) -> Value {
@@ -77,21 +77,21 @@ async fn client_that_subscribes_with_the_position_of_a_new_channel_misses_no_ite
     let rig = Rig::start(&GATES, app).await;
     let since = on_pond(&rig, 0, "position", json!({})).await;
     on_pond(&rig, 1, "publish", json!({ "event": "e", "body": "between" })).await;
-    let answer = subscribe(&rig.client("three", "ann").await.0, &since["position"]).await;
-    assert_eq!(json!([answer["recovered"], bodies(&answer)]), json!([true, ["between"]]));
+    let response = subscribe(&rig.client("three", "ann").await.0, &since["position"]).await;
+    assert_eq!(json!([response["recovered"], bodies(&response)]), json!([true, ["between"]]));
 }
 
 #[tokio::test]
 async fn repetition_on_another_node_is_one_item_by_its_id_or_by_the_header() {
     let rig = Rig::start(&GATES, app).await;
     let key = format!("Bearer {}", rig.key);
-    let (headers, mut answers) = ([("authorization", &*key), ("idempotency-key", "7")], Vec::new());
+    let (headers, mut responses) = ([("authorization", &*key), ("idempotency-key", "7")], Vec::new());
     for api in 0..GATES.len() {
         let by_id = on_pond(&rig, api, "publish", json!({ "event": "e", "body": "id", "id": 7 })).await;
         let item = json!({ "channel": "chat:pond", "event": "e", "body": "header" });
-        answers.push((by_id, rig.post_with(api, "publish", &headers, item).await));
+        responses.push((by_id, rig.post_with(api, "publish", &headers, item).await));
     }
-    assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
+    assert!(responses.iter().all(|response| *response == responses[0]), "{responses:?}");
     assert_eq!(bodies(&on_pond(&rig, 0, "history", json!({})).await), json!(["id", "header"]));
     let elsewhere = rig.post(0, "publish", json!({ "channel": "chat:lake", "event": "e", "id": 7 })).await;
     assert!(elsewhere.1["position"].as_str().unwrap().starts_with("1-"), "{elsewhere:?}");
@@ -105,8 +105,8 @@ async fn batch_keeps_the_order_of_each_channel_and_a_failure_affects_no_other_co
     let history = |channel| json!({ "history": { "channel": channel }, "publish": null });
     let commands =
         channels.into_iter().enumerate().map(publish).chain(["chat:pond", "chat:lake"].map(history));
-    let (_, answer) = rig.post(0, "batch", json!({ "commands": commands.collect::<Value>() })).await;
-    let results = &answer["details"]["results"];
+    let (_, response) = rig.post(0, "batch", json!({ "commands": commands.collect::<Value>() })).await;
+    let results = &response["details"]["results"];
     assert_eq!(json!([bodies(&results[6]), bodies(&results[7])]), json!([[0, 3, 4], [1, 5]]));
     assert_eq!(results[2]["error"]["details"]["reason"], "no_namespace");
     assert_eq!(results[4]["position"], results[6]["items"][2]["position"]);
@@ -191,10 +191,10 @@ async fn command_that_cannot_run_is_explained() {
             "field `commands[0]`: expected either",
         ),
     ] {
-        let (status, answer) = rig.post(0, method, body).await;
+        let (status, response) = rig.post(0, method, body).await;
         assert!(
-            status == expected && answer["message"].as_str().unwrap().contains(words),
-            "{method}: {answer}"
+            status == expected && response["message"].as_str().unwrap().contains(words),
+            "{method}: {response}"
         );
     }
     assert_eq!(bodies(&on_pond(&rig, 0, "history", json!({})).await), json!([]));
@@ -256,18 +256,18 @@ async fn one_command_reaches_5000_channels_and_names_each_that_has_failed() {
     let others = ["chat:pond", "news:a", "pond", "chat:pond"].map(str::to_owned);
     let names: Vec<String> = (1..5_000).map(|user| format!("chat:{user}")).chain(others.clone()).collect();
     let (status, error) = rig.post(0, "publish", json!({ "channels": names, "event": "kept" })).await;
-    let answer = &error["details"];
+    let response = &error["details"];
     assert_eq!(
-        (status, answer["positions"].as_object().unwrap().len()),
+        (status, response["positions"].as_object().unwrap().len()),
         (424, 5_000),
         "{}",
-        answer["failed"]
+        response["failed"]
     );
-    assert_eq!([&answer["failed"]["news:a"]["code"], &answer["failed"]["pond"]["code"]], [404, 400]);
-    assert_eq!(next_item(&ann).await["position"], answer["positions"]["chat:pond"]);
+    assert_eq!([&response["failed"]["news:a"]["code"], &response["failed"]["pond"]["code"]], [404, 400]);
+    assert_eq!(next_item(&ann).await["position"], response["positions"]["chat:pond"]);
 
     let (status, passed) = rig.post(0, "pass", json!({ "channels": others, "event": "typing" })).await;
-    assert_eq!((status, &passed["details"]["failed"]), (424, &answer["failed"]));
+    assert_eq!((status, &passed["details"]["failed"]), (424, &response["failed"]));
     assert_eq!(on_pond(&rig, 2, "pass", json!({ "event": "idle" })).await, json!({ "failed": {} }));
     assert_eq!([&next_item(&ann).await["event"], &next_item(&ann).await["event"]], ["typing", "idle"]);
     assert_eq!(bodies(&on_pond(&rig, 1, "history", json!({})).await), json!([null]));

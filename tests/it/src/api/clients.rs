@@ -210,9 +210,10 @@ async fn every_method_and_a_batch_fail_with_424_if_a_node_is_missing() {
 
     let check = async |(method, body): (&str, Value)| {
         let batch = json!({ "commands": [{ method: body }] });
-        let ((status, answer), batch) = tokio::join!(rig.post(0, method, body), rig.post(0, "batch", batch));
-        assert_eq!((status, &answer["details"]["missing"]), (424, &json!(["far"])), "{method}: {answer}");
-        assert_eq!((batch.0, &batch.1["details"]["results"][0]["error"]), (424, &answer), "{method}");
+        let ((status, response), batch) =
+            tokio::join!(rig.post(0, method, body), rig.post(0, "batch", batch));
+        assert_eq!((status, &response["details"]["missing"]), (424, &json!(["far"])), "{method}: {response}");
+        assert_eq!((batch.0, &batch.1["details"]["results"][0]["error"]), (424, &response), "{method}");
     };
     let commands = [
         ("push", json!({ "event": "e", "group": "pond" })),
@@ -250,8 +251,8 @@ async fn the_api_reaches_the_clients_of_a_gate_without_it() {
         ("groups", json!({}), "groups", json!({ "pond": 1 })),
         ("kick", json!({ "user": "ann" }), "count", json!(1)),
     ] {
-        let (status, answer) = rig.post(0, method, body).await;
-        assert_eq!((status, &answer[field]), (200, &expected), "{method}");
+        let (status, response) = rig.post(0, method, body).await;
+        assert_eq!((status, &response[field]), (200, &expected), "{method}");
     }
 }
 

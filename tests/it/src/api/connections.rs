@@ -62,7 +62,7 @@ async fn connection_without_a_request_or_key_or_whole_body_is_closed() {
 }
 
 #[tokio::test]
-async fn stop_of_a_node_answers_running_requests_and_closes_the_port_before_the_node_leaves() {
+async fn stop_of_a_node_responds_to_running_requests_and_closes_the_port_before_the_node_leaves() {
     let rig = Rig::start(&["one", "two"], gate).await;
     let (_ann, _) = rig.client("two", "ann").await;
     let (mut idle, mut running) = (connect(&rig).await, connect(&rig).await);
@@ -83,7 +83,7 @@ async fn stop_of_a_node_answers_running_requests_and_closes_the_port_before_the_
 }
 
 #[tokio::test]
-async fn request_on_a_shard_is_answered_after_the_clients_of_the_shard_have_gone() {
+async fn request_on_a_shard_gets_a_response_after_the_clients_of_the_shard_have_gone() {
     let rig = Rig::start(&[], gate).await;
     let node = gate().server_api().listen("127.0.0.1:0").start().await.unwrap();
     let api = Api::start(rig.config(), &node).await.unwrap();

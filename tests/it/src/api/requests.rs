@@ -23,8 +23,8 @@ async fn null_and_empty_values_are_unset_and_whole_numbers_are_ids() {
         (json!({ "event": "twice", "users": [42, "42"] }), 1),
         (json!({ "event": "none", "users": [] }), 0),
     ] {
-        let answer = rig.post(0, "push", push.clone()).await;
-        assert_eq!(answer, (200, json!({ "queued": queued, "refused": 0 })), "{push}");
+        let response = rig.post(0, "push", push.clone()).await;
+        assert_eq!(response, (200, json!({ "queued": queued, "refused": 0 })), "{push}");
     }
     assert_eq!(rig.events(&[&client]).await, [["number", "go", "java", "twice"]]);
     rig.post(0, "push", json!({ "event": "e", "user": 42, "body": [1], "body_base64": "" })).await;
@@ -41,9 +41,9 @@ async fn empty_idempotency_key_is_no_id() {
     let key = format!("Bearer {}", rig.key);
     for number in [1, 2] {
         let call = json!({ "route": "Shop.twice", "body": number });
-        let answer =
+        let response =
             rig.post_with(0, "call", &[("authorization", &key), ("idempotency-key", "")], call).await;
-        assert_eq!(answer, (200, json!(2 * number)));
+        assert_eq!(response, (200, json!(2 * number)));
     }
 }
 
@@ -54,7 +54,7 @@ async fn empty_receiver_or_filter_that_stands_alone_selects_no_session() {
     let _guest = rig.cluster.connect("one").await.unwrap();
     let (unlisted, unchanged) = (json!({ "sessions": [] }), json!({ "count": 0 }));
     let unsent = json!({ "queued": 0, "refused": 0 });
-    for (method, body, answer) in [
+    for (method, body, response) in [
         ("sessions", json!({ "user": "" }), &unlisted),
         ("sessions", json!({ "group": "", "limit": 5 }), &unlisted),
         ("sessions", json!({ "user": "", "group": null, "after": "1" }), &unlisted),
@@ -65,9 +65,9 @@ async fn empty_receiver_or_filter_that_stands_alone_selects_no_session() {
         ("leave", json!({ "user": "", "group": "pond" }), &unchanged),
         ("online", json!({ "users": ["", "ann"] }), &json!({ "users": { "": 0, "ann": 1 } })),
     ] {
-        assert_eq!(rig.post(0, method, body.clone()).await, (200, answer.clone()), "{method} {body}");
+        assert_eq!(rig.post(0, method, body.clone()).await, (200, response.clone()), "{method} {body}");
         let batch = rig.post(0, "batch", json!({ "commands": [{ method: body }] })).await;
-        assert_eq!(batch, (200, json!({ "results": [answer] })), "{method} {body}");
+        assert_eq!(batch, (200, json!({ "results": [response] })), "{method} {body}");
     }
     assert_eq!(rig.events(&[&ann]).await, [[""; 0]]);
     let (_, all) = rig.post(0, "sessions", json!({ "user": "", "group": "" })).await;

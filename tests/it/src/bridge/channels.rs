@@ -71,8 +71,8 @@ async fn next_item(client: &LocalClient) -> Value {
     }
 }
 
-fn events_of(answer: &Value) -> Value {
-    answer["items"].as_array().unwrap().iter().map(|item| item["event"].clone()).collect()
+fn events_of(response: &Value) -> Value {
+    response["items"].as_array().unwrap().iter().map(|item| item["event"].clone()).collect()
 }
 
 #[tokio::test]
@@ -200,7 +200,7 @@ async fn items_of_replies_reach_subscribers_of_all_gates_in_order_and_an_id_once
 }
 
 #[tokio::test]
-async fn failed_item_is_the_answer_and_later_entries_are_not_sent() {
+async fn failed_item_is_the_response_and_later_entries_are_not_sent() {
     let (app, log) = (application().await, Log::begin());
     let gate = gate(&app);
     let client = gate.connect().await.unwrap();

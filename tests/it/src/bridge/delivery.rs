@@ -60,15 +60,16 @@ async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused
         let client = gate.connect().await.unwrap();
         calls.spawn(async move {
             let begin = Instant::now();
-            let answer = client.request::<u32>("Chat.say", 1).await;
-            (answer.map_err(|error| code(&error)), begin.elapsed())
+            let response = client.request::<u32>("Chat.say", 1).await;
+            (response.map_err(|error| code(&error)), begin.elapsed())
         });
     }
-    let answers = calls.join_all().await;
-    let refused: Vec<_> = answers.iter().filter(|(answer, _)| *answer == Err(Error::OVERLOADED)).collect();
-    assert_eq!(refused.len(), 4, "{answers:?}");
+    let responses = calls.join_all().await;
+    let refused: Vec<_> =
+        responses.iter().filter(|(response, _)| *response == Err(Error::OVERLOADED)).collect();
+    assert_eq!(refused.len(), 4, "{responses:?}");
     assert!(refused.iter().all(|(_, time)| *time < Duration::from_millis(100)), "{refused:?}");
-    assert_eq!(answers.iter().filter(|(answer, _)| answer.is_ok()).count(), 8);
+    assert_eq!(responses.iter().filter(|(response, _)| response.is_ok()).count(), 8);
     assert_eq!(most.load(Ordering::SeqCst), 4);
 }
 
@@ -79,10 +80,10 @@ async fn a_request_that_gets_no_place_within_the_timeout_of_its_service_is_marke
         HttpService { requests_max: 1, timeout: Time(Duration::from_secs(3)), ..app.on_paused_clock() };
     let gate = App::for_tests().http_service("Chat", service).unwrap();
     let (first, second) = (gate.connect().await.unwrap(), gate.connect().await.unwrap());
-    let answers =
+    let responses =
         tokio::join!(biased; first.request::<u32>("Chat.say", 1), second.request::<u32>("Chat.say", 2));
-    let is_expired = |answer| format!("{answer:?}").contains("expired");
-    assert_eq!([answers.0, answers.1].map(is_expired), [false, true]);
+    let is_expired = |response| format!("{response:?}").contains("expired");
+    assert_eq!([responses.0, responses.1].map(is_expired), [false, true]);
 }
 
 #[tokio::test]
@@ -168,9 +169,9 @@ async fn call_whose_connection_is_cut_at_any_byte_of_the_response_arrives_once()
     for cut in 0..=RESPONSE.len() {
         let gate = app.gate();
         let client = gate.connect().await.unwrap();
-        let answer = client.request::<bool>("Chat.say", 1).await;
-        assert_eq!(answer.is_ok(), cut == RESPONSE.len(), "{cut}: {answer:?}");
-        assert_ne!(answer.err().as_ref().map(code), Some(Error::UNAVAILABLE), "it has been handled");
+        let response = client.request::<bool>("Chat.say", 1).await;
+        assert_eq!(response.is_ok(), cut == RESPONSE.len(), "{cut}: {response:?}");
+        assert_ne!(response.err().as_ref().map(code), Some(Error::UNAVAILABLE), "it has been handled");
         assert_eq!(arrived.load(Ordering::SeqCst), cut + 1);
     }
 }

@@ -41,7 +41,7 @@ async fn application_receives_the_session_and_the_payload_as_it_came() {
 }
 
 #[tokio::test]
-async fn member_of_a_group_hears_what_another_member_says_and_the_caller_gets_pushes_before_the_answer() {
+async fn member_of_a_group_hears_what_another_member_says_and_the_caller_gets_pushes_before_the_response() {
     let app = WebApp::start(|request| async move {
         Json(match &*request.path {
             "/chat/join" => json!({ "uid": request.call["body"], "join": ["pond"] }),
@@ -132,10 +132,10 @@ async fn payloads_that_are_not_json_are_base64_on_their_way_to_the_application_a
 }
 
 #[tokio::test]
-async fn body_of_null_is_the_answer_unless_the_serializer_is_not_json() {
+async fn body_of_null_is_the_response_unless_the_serializer_is_not_json() {
     let app = WebApp::start(|_| async { Json(json!({ "body": null, "body_base64": null })) }).await;
-    for (gate, answer) in [(app.gate(), "null"), (app.gate().serializer(Protobuf), "")] {
-        assert_eq!(gate.connect().await.unwrap().request_raw("Chat.look", "").await.unwrap(), answer);
+    for (gate, response) in [(app.gate(), "null"), (app.gate().serializer(Protobuf), "")] {
+        assert_eq!(gate.connect().await.unwrap().request_raw("Chat.look", "").await.unwrap(), response);
     }
 }
 
@@ -196,7 +196,7 @@ async fn attributes_and_names_that_are_too_long_change_nothing() {
 }
 
 #[tokio::test]
-async fn kicked_client_gets_its_answer_first() {
+async fn kicked_client_gets_its_response_first() {
     let app = WebApp::start(|_| async { Json(json!({ "body": "bye", "kick": "spam" })) }).await;
     let gate = app.gate();
     let client = gate.connect().await.unwrap();

@@ -169,7 +169,7 @@ async fn serve((mut stream, _open): (TcpStream, Open), arrived: Arrived) {
 
 #[tokio::test]
 #[ignore = "real time: runs alone"]
-async fn each_of_10000_calls_has_one_answer_whatever_the_application_does() {
+async fn each_of_10000_calls_has_one_response_whatever_the_application_does() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let app = WebApp::own(listener.local_addr().unwrap());
     let arrived = Arrived::default();
@@ -196,10 +196,10 @@ async fn each_of_10000_calls_has_one_answer_whatever_the_application_does() {
             for number in (session..CALLS).step_by(usize::try_from(SESSIONS).unwrap()) {
                 let is_idempotent = number % 4 == 0;
                 let route = if is_idempotent { "Chat.look" } else { "Chat.say" };
-                let answer = client.request::<u64>(route, number).await.map_err(|error| code(&error));
+                let response = client.request::<u64>(route, number).await.map_err(|error| code(&error));
                 let ids = arrived.lock().unwrap().remove(&number).unwrap_or_default();
                 let fault = Fault::of(number, ids.len() as u64);
-                assert_eq!(answer, fault.code().map_or(Ok(number), Err), "{number}: {fault:?}, {ids:?}");
+                assert_eq!(response, fault.code().map_or(Ok(number), Err), "{number}: {fault:?}, {ids:?}");
                 assert!(ids.len() == 1 || is_idempotent, "{number}: {fault:?}, {ids:?}");
                 assert!(ids.iter().all(|id| *id == ids[0]), "{number}: {ids:?}");
             }

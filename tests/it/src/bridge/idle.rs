@@ -93,15 +93,15 @@ async fn arrive(calls: u64, settings: impl Fn(HttpService) -> HttpService) -> bo
         let near = limit - Duration::from_millis(2) + Duration::from_millis(random.u64(..5));
         pass(if random.bool() { near } else { Duration::from_millis(random.u64(..=10_000)) }).await;
         let numbers = first..calls.min(first + random.u64(1..=SESSIONS));
-        let answers = clients.iter().zip(numbers.clone()).map(|(client, number)| {
+        let responses = clients.iter().zip(numbers.clone()).map(|(client, number)| {
             let route = if random.bool() { "Node.say" } else { "Gunicorn.say" };
             client.request::<u64>(route, number)
         });
         tokio::select! {
             biased;
             () = seen.meets_close.notified() => return false,
-            answers = try_join_all(answers.collect::<Vec<_>>()) => {
-                assert_eq!(answers.unwrap(), numbers.clone().collect::<Vec<_>>());
+            responses = try_join_all(responses.collect::<Vec<_>>()) => {
+                assert_eq!(responses.unwrap(), numbers.clone().collect::<Vec<_>>());
             }
         }
         first = numbers.end;

@@ -63,7 +63,7 @@ pub(crate) fn webhook_at(service: HttpService) -> Webhook {
 
 impl WebApp {
     /// Starts an application that responds to each request with the closure's result.
-    pub(crate) async fn start<F, Fut, R>(answer: F) -> Self
+    pub(crate) async fn start<F, Fut, R>(respond: F) -> Self
     where
         F: Fn(Received) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = R> + Send,
@@ -75,7 +75,7 @@ impl WebApp {
             let request =
                 Received { path: uri.to_string(), headers, call: serde_json::from_slice(&body).unwrap() };
             log.lock().unwrap().push(request.clone());
-            answer(request).await.into_response() as Response
+            respond(request).await.into_response() as Response
         };
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = listener.local_addr().unwrap();

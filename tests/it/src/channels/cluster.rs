@@ -89,10 +89,13 @@ async fn after_a_death_no_client_is_wrongly_recovered_and_presence_becomes_right
             last = channels(&nodes[1]).publish(&name, &Line(number)).await.unwrap();
         }
         for member in &members[..2] {
-            let answer =
+            let response =
                 member.call("subscribe", json!({"key": key.to_string(), "since": since})).await.unwrap();
             let expected = if last.number == 3 { (true, vec![1, 2]) } else { (false, vec![]) };
-            assert_eq!((answer["recovered"] == true, crate::channels::support::bodies(&answer)), expected);
+            assert_eq!(
+                (response["recovered"] == true, crate::channels::support::bodies(&response)),
+                expected
+            );
         }
         resets += usize::from(last.number != 3);
     }
@@ -192,11 +195,11 @@ async fn a_page_that_is_loaded_again_loses_the_subscriptions_of_the_earlier_one(
             .write_all(&packet(1, json!({"sys": sys, "user": {"uid": "ann"}}).to_string().as_bytes()))
             .await
             .unwrap();
-        let mut answer = vec![0; (stream.read_u32().await.unwrap() & 0xff_ffff) as usize];
-        stream.read_exact(&mut answer).await.unwrap();
-        let answer = &serde_json::from_slice::<serde_json::Value>(&answer).unwrap()["sys"]["resume"];
-        assert_eq!(answer["reason"].as_str(), (page > 0).then_some("reloaded"));
-        resume = answer["token"].as_str().map(str::to_owned);
+        let mut response = vec![0; (stream.read_u32().await.unwrap() & 0xff_ffff) as usize];
+        stream.read_exact(&mut response).await.unwrap();
+        let response = &serde_json::from_slice::<serde_json::Value>(&response).unwrap()["sys"]["resume"];
+        assert_eq!(response["reason"].as_str(), (page > 0).then_some("reloaded"));
+        resume = response["token"].as_str().map(str::to_owned);
         stream
             .write_all(&[&packet(2, b"")[..], if page < 4 { &subscribe } else { b"" }].concat())
             .await

@@ -20,7 +20,7 @@ async fn texts(node: &Node, channel: &str) -> serde_json::Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_erased_item_is_in_no_answer_and_all_subscribers_get_a_notice() {
+async fn an_erased_item_is_in_no_response_and_all_subscribers_get_a_notice() {
     let (_cluster, nodes) = three(|| chat(ChannelRules::users().history(99, HOUR).may_send())).await;
     let (mut ann, bob) =
         (Member::subscribed(&nodes[0], "ann").await, Member::subscribed(&nodes[1], "bob").await);

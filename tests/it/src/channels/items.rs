@@ -13,10 +13,10 @@ use crate::channels::support::{HOUR, Line, Member, bodies, channels, chat, pause
 async fn a_client_gets_items_as_json_with_every_serializer_and_the_position_after_a_burst() {
     let node = chat(ChannelRules::anyone()).serializer(Protobuf).local().await.unwrap();
     let mut ann = Member::connect(&node, "", false).await;
-    let answer = ann.call("subscribe", json!({})).await.unwrap();
+    let response = ann.call("subscribe", json!({})).await.unwrap();
     assert!(
-        answer["position"].as_str().unwrap().starts_with("0-") && answer.get("recovered").is_none(),
-        "{answer}"
+        response["position"].as_str().unwrap().starts_with("0-") && response.get("recovered").is_none(),
+        "{response}"
     );
     let first = publish(&node, [7]).await;
     let bytes = Item::new("onBytes", Body::Bytes(vec![0, 255].into())).id("secret");
@@ -46,8 +46,8 @@ async fn from_each_position_a_client_gets_exactly_the_rest_or_is_not_recovered()
         assert_eq!(ann.recover(*position).await, expected);
         assert_eq!(ann.recover(Position { time_us: 1, ..*position }).await, (false, vec![]));
     }
-    let answer = ann.call("subscribe", json!({"since": "9-9", "last": 2})).await.unwrap();
-    assert_eq!((&answer["recovered"], bodies(&answer)), (&json!(false), vec![4, 5]));
+    let response = ann.call("subscribe", json!({"since": "9-9", "last": 2})).await.unwrap();
+    assert_eq!((&response["recovered"], bodies(&response)), (&json!(false), vec![4, 5]));
     for since in [json!(""), json!("5"), json!("1--1"), json!("18446744073709551615-1"), json!(5)] {
         assert_eq!(ann.call("subscribe", json!({ "since": since })).await, Err(400));
     }

@@ -73,16 +73,16 @@ async fn items_for_two_channels_are_published_in_the_order_in_which_they_were_se
     store.lock().append_time = 0.04;
     let test = async |gate: &Arc<Node>, _: &Arc<Node>| {
         let member = subscriber(gate, &["pond", "lake"]).await;
-        let answers = join_all(["pond", "pond", "pond", "lake"].map(|key| send(&member, key))).await;
-        let time_of = |answer: Result<Value, u32>| {
-            answer.unwrap()["position"]
+        let responses = join_all(["pond", "pond", "pond", "lake"].map(|key| send(&member, key))).await;
+        let time_of = |response: Result<Value, u32>| {
+            response.unwrap()["position"]
                 .as_str()
                 .unwrap()
                 .parse::<dunlin_channels::Position>()
                 .unwrap()
                 .time_us
         };
-        assert!(answers.into_iter().map(time_of).is_sorted());
+        assert!(responses.into_iter().map(time_of).is_sorted());
     };
     in_each_layout(|| app(Some(&store)), test).await;
 }

@@ -198,7 +198,7 @@ async fn the_limit_on_subscriptions_counts_calls_in_the_order_in_which_they_were
 }
 
 #[tokio::test(start_paused = true)]
-async fn subscriptions_that_run_or_wait_when_their_session_moves_get_answers_and_items() {
+async fn subscriptions_that_run_or_wait_when_their_session_moves_get_responses_and_items() {
     let (_cluster, nodes) = three(|| app(rules(&Arc::default()))).await;
     let mut member = ann(&nodes[0]).await;
     let moving = async {
@@ -218,7 +218,7 @@ async fn subscriptions_that_run_or_wait_when_their_session_moves_get_answers_and
 }
 
 #[tokio::test(start_paused = true)]
-async fn long_answers_that_end_together_do_not_disconnect_their_client() {
+async fn long_responses_that_end_together_do_not_disconnect_their_client() {
     let node = app(rules(&Arc::default())).local().await.unwrap();
     for key in (0..20).flat_map(|key| [key; 4]) {
         channels(&node).publish(&format!("chat:{key}"), &Line("x".repeat(50_000))).await.unwrap();
@@ -227,7 +227,7 @@ async fn long_answers_that_end_together_do_not_disconnect_their_client() {
     let subscribe = async |key: u32| loop {
         match member.call("subscribe", json!({"key": key.to_string(), "last": 4, "data": 0.1})).await {
             Err(529) => {}
-            answer => break answer.unwrap()["items"].as_array().unwrap().len(),
+            response => break response.unwrap()["items"].as_array().unwrap().len(),
         }
     };
     assert_eq!(join_all((0..20).map(subscribe)).await, [4; 20]);

@@ -28,9 +28,9 @@ async fn fifteen_thousand_pieces_are_recovered_after_their_node_has_stopped() {
     // A client without pagination gets one page ending with the newest item, and a flag that others are
     // missing.
     assert_eq!(ann.recover(start).await, (false, vec![]));
-    let answer = ann.call("subscribe", json!({"last": 20_000})).await.unwrap();
-    let items = answer["items"].as_array().unwrap();
-    assert_eq!((&answer["cut"], answer.get("more")), (&json!(true), None));
+    let response = ann.call("subscribe", json!({"last": 20_000})).await.unwrap();
+    let items = response["items"].as_array().unwrap();
+    assert_eq!((&response["cut"], response.get("more")), (&json!(true), None));
     assert_eq!(bodies_of(items), json!(pieces[pieces.len() - items.len()..]));
 }
 
@@ -78,8 +78,8 @@ async fn an_empty_channel_keeps_its_position_for_the_age_of_its_history() {
     pause(300.0).await;
     for (key, since) in positions {
         channels(&nodes[1]).publish(&format!("chat:{key}"), &Line(1)).await.unwrap();
-        let answer = ann.call("subscribe", json!({"key": key, "since": since})).await.unwrap();
-        assert_eq!((&answer["recovered"], bodies(&answer)), (&json!(true), vec![1]), "{key}");
+        let response = ann.call("subscribe", json!({"key": key, "since": since})).await.unwrap();
+        assert_eq!((&response["recovered"], bodies(&response)), (&json!(true), vec![1]), "{key}");
     }
 }
 

@@ -79,8 +79,8 @@ async fn a_slow_check_delays_no_member_and_does_not_outlast_a_removal() {
         assert!(ann.items().await == [1] && began.elapsed().as_secs() == 0);
         channels(&node).remove("chat:pond", "bob").await.unwrap();
     };
-    let (answer, ()) = tokio::join!(bob.call("subscribe", json!({"data": {"wait": 4}})), meanwhile);
-    assert_eq!(answer, Err(503));
+    let (response, ()) = tokio::join!(bob.call("subscribe", json!({"data": {"wait": 4}})), meanwhile);
+    assert_eq!(response, Err(503));
     bob.call("subscribe", json!({})).await.unwrap();
 }
 

@@ -44,8 +44,8 @@ pub(crate) async fn pause(seconds: f64) {
 }
 
 /// The bodies of the items in a response.
-pub(crate) fn bodies(answer: &Value) -> Vec<u64> {
-    answer["items"].as_array().unwrap().iter().map(|item| item["body"].as_u64().unwrap()).collect()
+pub(crate) fn bodies(response: &Value) -> Vec<u64> {
+    response["items"].as_array().unwrap().iter().map(|item| item["body"].as_u64().unwrap()).collect()
 }
 
 /// The bodies of these items.
@@ -142,8 +142,8 @@ impl Member {
     /// Calls a method on `chat:pond`, or on the key in the payload. Errors are returned as their code.
     pub(crate) async fn call(&self, method: &str, mut payload: Value) -> Result<Value, u32> {
         payload.as_object_mut().unwrap().entry("key").or_insert("pond".into());
-        let answer = self.client.request(&format!("$channel:chat.{method}"), &payload).await;
-        answer.map_err(|error| match error {
+        let response = self.client.request(&format!("$channel:chat.{method}"), &payload).await;
+        response.map_err(|error| match error {
             RequestError::Server(error) => error.code,
             other => panic!("{other:?}"),
         })
@@ -151,25 +151,25 @@ impl Member {
 
     /// Subscribes with a position. Returns `recovered` and the bodies.
     pub(crate) async fn recover(&self, since: Position) -> (bool, Vec<u64>) {
-        let answer = self.call("subscribe", json!({ "since": since })).await.unwrap();
-        (answer["recovered"].as_bool().unwrap(), bodies(&answer))
+        let response = self.call("subscribe", json!({ "since": since })).await.unwrap();
+        (response["recovered"].as_bool().unwrap(), bodies(&response))
     }
 
     /// Subscribes page by page. Returns all items, and the flags `recovered: false` and `cut` in their order.
     pub(crate) async fn read_pages(&self, since: Option<Position>, last: usize) -> (Vec<Value>, Vec<&str>) {
         let (mut since, mut items, mut flags) = (json!(since), Vec::new(), Vec::new());
         for _ in 0..100 {
-            let mut answer =
+            let mut response =
                 self.call("subscribe", json!({"since": since, "last": last, "pages": true})).await.unwrap();
             flags.extend([
-                (answer["recovered"] == false).then_some("reset"),
-                answer.get("cut").map(|_| "cut"),
+                (response["recovered"] == false).then_some("reset"),
+                response.get("cut").map(|_| "cut"),
             ]);
-            items.append(answer["items"].as_array_mut().unwrap());
-            if answer.get("more").is_none() {
+            items.append(response["items"].as_array_mut().unwrap());
+            if response.get("more").is_none() {
                 return (items, flags.into_iter().flatten().collect());
             }
-            since = answer["position"].take();
+            since = response["position"].take();
         }
         panic!("the pages do not end");
     }

@@ -102,7 +102,7 @@ async fn the_signature_is_checked_before_the_body_is_asked_for_and_the_body_has_
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn requests_in_pieces_of_any_size_are_answered_in_order_and_an_upgrade_may_follow() {
+async fn requests_in_pieces_of_any_size_get_responses_in_order_and_an_upgrade_may_follow() {
     let nodes = Nodes::start(app).await;
     let mut socket = Socket::connect(&nodes.node("a")).await;
     socket.subscribe("a", None).await;
@@ -129,7 +129,7 @@ async fn requests_in_pieces_of_any_size_are_answered_in_order_and_an_upgrade_may
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_crosses_a_stop_is_answered_and_its_connection_closed() {
+async fn a_request_that_crosses_a_stop_gets_a_response_and_its_connection_is_closed() {
     let mut nodes = Nodes::start(app).await;
     let (mut socket, mut wire) =
         (Socket::connect(&nodes.node("b")).await, Wire::open(&nodes.node("a")).unwrap());
@@ -152,7 +152,7 @@ async fn a_request_that_crosses_a_stop_is_answered_and_its_connection_closed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_from_just_before_a_stop_gets_its_first_request_answered_but_no_session() {
+async fn a_connection_from_just_before_a_stop_gets_its_first_response_but_no_session() {
     let mut nodes = Nodes::start(app).await;
     let wires = [(); 4].map(|()| Wire::open(&nodes.node("a")).unwrap());
     let ask = async {

@@ -31,7 +31,7 @@ async fn a_connection_is_refused_after_its_upgrade_with_the_code_of_the_cause() 
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn a_client_that_only_answers_pings_stays_and_a_silent_one_is_closed() {
+async fn a_client_that_only_replies_to_pings_stays_and_a_silent_one_is_closed() {
     let app = app();
     let node = app.local().await.unwrap();
     let (mut quiet, mut silent) = (Socket::connect(&node).await, Socket::connect(&node).await);
@@ -198,10 +198,10 @@ async fn a_user_who_has_signed_in_gets_own_events_and_can_be_disconnected_from_a
     let (mut sockets, user) = (Vec::new(), r#"{"id":7,"user_info":true}"#);
     for name in ["a", "b"] {
         let mut socket = Socket::connect(&nodes.node(name)).await;
-        for (signed, answer) in [("{}", "pusher:error"), (user, "pusher:signin_success")] {
+        for (signed, response) in [("{}", "pusher:error"), (user, "pusher:signin_success")] {
             let auth = format!("key:{}", sign(&format!("{}::user::{signed}", socket.id)));
             socket.send(json!({"event": "pusher:signin", "data": {"auth": auth, "user_data": user}})).await;
-            assert_eq!(socket.take().await[0]["event"], answer);
+            assert_eq!(socket.take().await[0]["event"], response);
         }
         socket.subscribe("#server-to-user-7", None).await;
         socket.ask("presence-room", None).await;
@@ -256,7 +256,7 @@ async fn a_ban_fails_if_it_misses_a_gate_and_still_closes_the_other_connections(
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_message_gets_an_answer_of_the_protocol_and_only_a_long_one_ends_the_connection() {
+async fn any_message_gets_a_response_of_the_protocol_and_only_a_long_one_ends_the_connection() {
     let app = app();
     let node = app.local().await.unwrap();
     let (mut socket, mut random) = (Socket::connect(&node).await, fastrand::Rng::with_seed(1));

@@ -180,7 +180,7 @@ async fn a_stream_that_is_cut_at_any_byte_continues_with_the_rest_or_a_reset() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
-async fn a_long_answer_is_read_from_its_start_and_ends_for_good() {
+async fn a_long_response_is_read_from_its_start_and_ends_for_good() {
     let app = app();
     let node = app.local().await.unwrap();
     let piece = |number| json!({"type": "text-delta", "id": "0", "delta": format!("word{number} ")});

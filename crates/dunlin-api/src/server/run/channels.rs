@@ -7,7 +7,7 @@ use dunlin::{Error, Result};
 use dunlin_channels::{HistoryPage, Item, MembersPage};
 use futures_util::future::join_all;
 
-use super::{Answer, Done, Runner, changed, revoked};
+use super::{CommandResponse, Done, Runner, changed, revoked};
 use crate::server::audit::AuditLine;
 use crate::server::command::Command;
 use crate::server::parameters::{
@@ -36,7 +36,7 @@ impl Runner {
     }
 
     /// Runs a batch's consecutive publishes: concurrently across channels, and in order within each.
-    pub(super) async fn publish_wave(&self, key: &str, wave: Vec<Command>) -> Vec<Answer> {
+    pub(super) async fn publish_wave(&self, key: &str, wave: Vec<Command>) -> Vec<CommandResponse> {
         let mut by_channel = BTreeMap::<String, (Vec<_>, Vec<Item>)>::new();
         for (index, command) in wave.into_iter().enumerate() {
             let line = AuditLine::begin(key, &command);
@@ -54,7 +54,7 @@ impl Runner {
             let mut results = Vec::with_capacity(positions.len());
             for ((index, line), position) in commands.into_iter().zip(positions) {
                 let done = position.map(|position| Done::new(&ChannelPosition::from(position), 0));
-                results.push((index, Answer::of("publish", line, done)));
+                results.push((index, CommandResponse::of("publish", line, done)));
             }
             results
         });

@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::{Answer, ROUTE, Runner, raw};
+use super::{CommandResponse, ROUTE, Runner, raw};
 use crate::server::command::{Command, Task};
 use crate::server::idempotency::Id;
 
@@ -22,21 +22,21 @@ struct Once {
 }
 
 impl Runner {
-    pub(super) async fn run_once(&self, key: &str, id: &str, task: Task) -> Answer {
+    pub(super) async fn run_once(&self, key: &str, id: &str, task: Task) -> CommandResponse {
         let options = CallOptions::default().key(format!("{key}/{id}"));
         let once = Once { key: key.to_owned(), id: id.to_owned(), task };
-        let answer = async {
+        let response = async {
             let body = self.cluster.call_raw(ROUTE, encode(&once)?, &options).await.map_err(unread)?;
             serde_json::from_slice(&body).map_err(internal)
         };
-        answer.await.unwrap_or_else(|error| Answer::failed(&error))
+        response.await.unwrap_or_else(|error| CommandResponse::failed(&error))
     }
 
     /// Handles a task that was routed here by its ID, from this node or another.
-    pub(crate) async fn answer_node(&self, body: &[u8]) -> Result<Bytes> {
+    pub(crate) async fn respond_to_node(&self, body: &[u8]) -> Result<Bytes> {
         let Once { key, id, task } = serde_json::from_slice(body).map_err(internal)?;
         let task_digest = digest(&SHA256, &encode(&task)?);
-        let answer = match task {
+        let response = match task {
             Task::One(Command::History(_)) => self.run_here(&key, task).await,
             Task::One(_) => {
                 let runner = self.clone();
@@ -46,11 +46,16 @@ impl Runner {
             }
             Task::Batch(commands) => self.run_batch_once((key, id), task_digest.as_ref(), commands).await?,
         };
-        encode(&answer).map(Bytes::from)
+        encode(&response).map(Bytes::from)
     }
 
     /// A retried batch receives the original results, except that its history reads run again.
-    async fn run_batch_once(&self, id: Id, task_digest: &[u8], commands: Vec<Command>) -> Result<Answer> {
+    async fn run_batch_once(
+        &self,
+        id: Id,
+        task_digest: &[u8],
+        commands: Vec<Command>,
+    ) -> Result<CommandResponse> {
         let reads: Vec<Option<Command>> = commands
             .iter()
             .map(|command| if matches!(command, Command::History(_)) { Some(command.clone()) } else { None })
@@ -61,33 +66,33 @@ impl Runner {
         let runner = self.clone();
         let (to_first, mut first) = oneshot::channel();
         let running = async move {
-            let answers = runner.run_batch(&name, commands).await;
+            let responses = runner.run_batch(&name, commands).await;
             // The cache holds the list of the commands' responses, without those of the reads.
-            let others = answers.iter().zip(is_read).filter(|(_, is_read)| !is_read);
-            let body = raw(&others.map(|(answer, _)| answer).collect::<Vec<_>>());
+            let others = responses.iter().zip(is_read).filter(|(_, is_read)| !is_read);
+            let body = raw(&others.map(|(response, _)| response).collect::<Vec<_>>());
             // The caller may have given up.
-            to_first.send(answers).ok();
-            Answer { status: 200, body }
+            to_first.send(responses).ok();
+            CommandResponse { status: 200, body }
         };
 
         let cached = self.repetitions.once(id, task_digest, running).await;
-        if let Ok(answers) = first.try_recv() {
-            return Ok(Answer::of_batch(answers));
+        if let Ok(responses) = first.try_recv() {
+            return Ok(CommandResponse::of_batch(responses));
         }
         if cached.status != 200 {
             return Ok(cached);
         }
 
-        let others: Vec<Answer> = serde_json::from_str(cached.body.get()).map_err(internal)?;
+        let others: Vec<CommandResponse> = serde_json::from_str(cached.body.get()).map_err(internal)?;
         let mut others = others.into_iter();
-        let mut answers = Vec::with_capacity(reads.len());
+        let mut responses = Vec::with_capacity(reads.len());
         for read in reads {
             match read {
-                Some(read) => answers.push(self.result_of(&key, read).await),
-                None => answers.extend(others.next()),
+                Some(read) => responses.push(self.result_of(&key, read).await),
+                None => responses.extend(others.next()),
             }
         }
-        Ok(Answer::of_batch(answers))
+        Ok(CommandResponse::of_batch(responses))
     }
 }
 

@@ -5,7 +5,7 @@
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{Answer, Done, raw};
+use super::{CommandResponse, Done, raw};
 use crate::server::responses::{Failed, Results};
 
 /// Failed Dependency. Unlike 503, it makes no library or proxy retry, which would repeat the parts that
@@ -20,12 +20,12 @@ struct PartialFailure<'a> {
     details: &'a RawValue,
 }
 
-impl Answer {
+impl CommandResponse {
     /// Builds a batch's response from those of its commands.
-    pub(super) fn of_batch(answers: Vec<Self>) -> Self {
-        let command_count = answers.len();
-        let failed_count = answers.iter().filter(|answer| answer.status != 200).count();
-        let results = answers.into_iter().map(Self::into_batch_result).collect();
+    pub(super) fn of_batch(responses: Vec<Self>) -> Self {
+        let command_count = responses.len();
+        let failed_count = responses.iter().filter(|response| response.status != 200).count();
+        let results = responses.into_iter().map(Self::into_batch_result).collect();
         let failure = if failed_count > 0 {
             Some(format!("{failed_count} of {command_count} commands failed"))
         } else {

@@ -82,8 +82,8 @@ impl Hosts {
     pub(super) async fn end_room(&self, service: &str, key: &str) -> Result<bool> {
         match self {
             Self::Cluster { operator, nodes } => {
-                let answers = ask_all(nodes, async |url| operator.end_room(url, service, key).await).await;
-                Ok(answers.iter().any(|(_, has_ended)| *has_ended))
+                let responses = ask_all(nodes, async |url| operator.end_room(url, service, key).await).await;
+                Ok(responses.iter().any(|(_, has_ended)| *has_ended))
             }
             Self::Single { operator, .. } => {
                 operator.end_room(service, key).await.context("cannot end the room")
@@ -99,15 +99,15 @@ async fn ask_all<'a, T>(
 ) -> Vec<(Host, T)> {
     let host = |node: &NodeRecord| Host { name: node.name.clone(), url: url(nodes, node).to_owned() };
     let hosts = nodes.iter().filter(|node| !node.rooms.is_empty());
-    let answers = join_all(hosts.map(async |node| (node, ask(url(nodes, node)).await))).await;
-    let answered = answers.into_iter().filter_map(|(node, answer)| match answer {
-        Ok(answer) => Some((host(node), answer)),
+    let responses = join_all(hosts.map(async |node| (node, ask(url(nodes, node)).await))).await;
+    let responded = responses.into_iter().filter_map(|(node, response)| match response {
+        Ok(response) => Some((host(node), response)),
         Err(error) => {
             writeln!(stderr(), "warning: cannot list the rooms on {}: {}", node.name, chain(&error)).ok();
             None
         }
     });
-    answered.collect()
+    responded.collect()
 }
 
 fn of_single<T>(lists: Result<RoomsByNode<T>, ProbeError>) -> Result<Vec<(T, Host)>> {

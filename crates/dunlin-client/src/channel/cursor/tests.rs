@@ -8,7 +8,7 @@ use super::*;
 /// A message in flight to the client.
 enum Message {
     Push(ChannelPosition, bool),
-    Answer(Answer),
+    Response(ChannelResponse),
     /// The call has failed with a transient error.
     Failed,
     /// A gap, a new session, or the loss of the room.
@@ -106,9 +106,13 @@ impl Run {
         let end = kept.len().min(first + self.rng.usize(1..6));
         let items = kept[first..end].iter().copied().map(item).collect();
         let (recovered, has_more) = (since.map(|_| known.is_some()), end < kept.len());
-        let answer = Answer { position: kept[end - 1], items, recovered, has_more, is_cut: false };
+        let response = ChannelResponse { position: kept[end - 1], items, recovered, has_more, is_cut: false };
         self.is_member = true;
-        self.wire.push_back(if self.rng.u8(..8) == 0 { Message::Failed } else { Message::Answer(answer) });
+        self.wire.push_back(if self.rng.u8(..8) == 0 {
+            Message::Failed
+        } else {
+            Message::Response(response)
+        });
     }
 
     /// Models `stay`: one call at a time, and no pushes while one is due or in flight.
@@ -118,9 +122,9 @@ impl Run {
                 let item = has_item.then(|| item(position));
                 self.is_due = self.cursor.handle_push(position, item) == Next::Subscribe;
             }
-            Some(Message::Answer(answer)) => {
+            Some(Message::Response(response)) => {
                 self.is_calling = false;
-                self.is_due |= self.cursor.handle_answer(answer) == Next::Subscribe;
+                self.is_due |= self.cursor.handle_response(response) == Next::Subscribe;
             }
             Some(Message::Failed) => (self.is_calling, self.is_due) = (false, true),
             Some(Message::Notice) => self.is_due = true,

@@ -20,7 +20,7 @@ pub(crate) enum Fault {
     /// The old gate starts calls that the new one may have started.
     CallsRepeated,
     /// The new gate doesn't respond to requests that were running at a lost gate.
-    AnswersMissing,
+    ResponsesMissing,
     /// A backend sends pushes to the new gate before its confirmation has arrived there.
     PushesNotHeld,
     /// A backend sends its confirmation straight to the new gate.
@@ -49,7 +49,7 @@ impl Fault {
         Self::CallsNotHeld,
         Self::LateDropped,
         Self::CallsRepeated,
-        Self::AnswersMissing,
+        Self::ResponsesMissing,
         Self::PushesNotHeld,
         Self::ConfirmedDirectly,
         Self::ConfirmationDropped,
@@ -73,7 +73,7 @@ impl Fault {
             _ => true,
         });
         output.effects.retain(|effect| match effect {
-            Effect::ContinueWithout(_) => self != Self::AnswersMissing,
+            Effect::ContinueWithout(_) => self != Self::ResponsesMissing,
             Effect::ReportGap(_) => self != Self::GapMissing,
             _ => true,
         });
@@ -85,7 +85,7 @@ impl Fault {
             Self::InstalledLost
             | Self::RevokeMissing
             | Self::CallsRepeated
-            | Self::AnswersMissing
+            | Self::ResponsesMissing
             | Self::AnnouncementLost
             | Self::TimerMissing
             | Self::GapMissing => Trouble::LostLinks,

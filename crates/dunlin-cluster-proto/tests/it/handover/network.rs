@@ -18,7 +18,7 @@ pub(crate) enum Packet {
     /// The notice that pushes may be missing.
     Gap,
     /// The response to a message, possibly an error.
-    Answer(u32),
+    Response(u32),
 }
 
 /// One direction between two nodes.
@@ -40,7 +40,7 @@ pub(crate) struct Claim {
 #[derive(Debug, Clone)]
 pub(crate) enum Frame {
     Claim(Claim),
-    Claimed { id: u64, answer: Answer },
+    Claimed { id: u64, response: ClaimResponse },
     Installed { session: usize, epoch: Epoch },
     Push { session: usize, packet: Packet },
     Late { session: usize, packet: Packet },
@@ -52,7 +52,7 @@ pub(crate) enum Frame {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum Answer {
+pub(crate) enum ClaimResponse {
     Granted {
         epoch: Epoch,
         state: Box<State>,

@@ -14,7 +14,7 @@ use fastrand::Rng;
 use self::pushes::{Outlet, PUSHERS};
 use super::fault::Fault;
 use super::gate::{Copies, Copy, State, Token};
-use super::network::{Answer, Claim, Event, Frame, Network, Packet, Way};
+use super::network::{Claim, ClaimResponse, Event, Frame, Network, Packet, Way};
 use crate::Verdict;
 
 const GATES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -235,8 +235,8 @@ impl World {
         let copy = self.copies.get_mut(&(gate, session)).unwrap();
         let client = &mut self.clients[session];
         client.received.extend(copy.state.packets.iter().skip(client.received.len()));
-        let answered = client.received.iter().filter(|packet| matches!(packet, Packet::Answer(_))).count();
-        if is_busy && (client.sent as usize) < answered + 4 && self.rng.u8(..) < 40 {
+        let responses = client.received.iter().filter(|packet| matches!(packet, Packet::Response(_))).count();
+        if is_busy && (client.sent as usize) < responses + 4 && self.rng.u8(..) < 40 {
             client.sent += 1;
             copy.state.waiting.push_back(client.sent);
             self.start_next(gate, session)?;
@@ -313,7 +313,7 @@ impl World {
         let Reclaim::Here { revoked } = copy.residence.reclaim(now) else { return false };
         if !has_waiting_calls {
             let waiting = std::mem::take(&mut copy.state.waiting);
-            copy.state.packets.extend(waiting.into_iter().map(Packet::Answer));
+            copy.state.packets.extend(waiting.into_iter().map(Packet::Response));
         }
         self.revoke(gate, session, revoked);
         if let Some(revoked) = revoked {
@@ -339,10 +339,10 @@ impl World {
         let Way { from, to: gate } = way;
         match frame {
             Frame::Claim(claim) => {
-                let answer = self.answer_claim(way, &claim);
-                self.send(way.back(), Frame::Claimed { id: claim.id, answer });
+                let response = self.respond_to_claim(way, &claim);
+                self.send(way.back(), Frame::Claimed { id: claim.id, response });
             }
-            Frame::Claimed { id, answer } => self.handle_answer(way, id, answer)?,
+            Frame::Claimed { id, response } => self.handle_response(way, id, response)?,
             Frame::Installed { session, epoch } => self.handle(gate, session, Move::Installed(from, epoch)),
             Frame::Push { session, packet } => self.handle_push(way, session, packet),
             Frame::Late { session, packet } => self.handle_packet(gate, session, packet),
@@ -359,51 +359,51 @@ impl World {
         Ok(())
     }
 
-    fn answer_claim(&mut self, way: Way, claim: &Claim) -> Answer {
+    fn respond_to_claim(&mut self, way: Way, claim: &Claim) -> ClaimResponse {
         let (gate, Claim { session, connection, token, .. }) = (way.to, *claim);
-        let Some(copy) = self.copies.get(&(gate, session)) else { return Answer::Busy };
+        let Some(copy) = self.copies.get(&(gate, session)) else { return ClaimResponse::Busy };
         if copy.is_discarded {
-            return Answer::Refused;
+            return ClaimResponse::Refused;
         }
         if let Some(to) = copy.residence.gate_for(copy.state.tokens.contains(&token)) {
-            return Answer::Moved(to);
+            return ClaimResponse::Moved(to);
         }
         if !copy.state.tokens.contains(&token) {
-            return Answer::Refused;
+            return ClaimResponse::Refused;
         }
         if connection <= copy.state.connection || !self.reclaim(gate, session) {
-            return Answer::Busy;
+            return ClaimResponse::Busy;
         }
         let now = self.time();
         let copy = self.copies.get_mut(&(gate, session)).unwrap();
         let state = Box::new(copy.export());
         copy.state.connection = connection;
         match copy.residence.handle_claim(now, way.from) {
-            ClaimDecision::Granted { epoch, .. } => Answer::Granted { epoch, state },
-            ClaimDecision::Moved { .. } | ClaimDecision::Busy => Answer::Busy,
+            ClaimDecision::Granted { epoch, .. } => ClaimResponse::Granted { epoch, state },
+            ClaimDecision::Moved { .. } | ClaimDecision::Busy => ClaimResponse::Busy,
         }
     }
 
-    fn handle_answer(&mut self, way: Way, id: u64, answer: Answer) -> Verdict {
+    fn handle_response(&mut self, way: Way, id: u64, response: ClaimResponse) -> Verdict {
         let Way { from, to: gate } = way;
         let is_asked = |claim: &PendingClaim| claim.id == id && claim.search.gate() == from;
         let asked = self.clients.iter().position(|client| client.claim.as_ref().is_some_and(is_asked));
         let Some(session) = asked else { return Ok(()) };
         let client = &mut self.clients[session];
         let Some(mut claim) = client.claim.take() else { return Ok(()) };
-        match answer {
-            Answer::Busy => client.retry_at = self.now + 50,
-            Answer::Refused if self.trouble == Trouble::Delays => {
+        match response {
+            ClaimResponse::Busy => client.retry_at = self.now + 50,
+            ClaimResponse::Refused if self.trouble == Trouble::Delays => {
                 return Err(format!("gate {from} refused client {session}"));
             }
-            Answer::Refused => client.has_ended = true,
-            Answer::Moved(to) => {
+            ClaimResponse::Refused => client.has_ended = true,
+            ClaimResponse::Moved(to) => {
                 if claim.search.handle_moved(to) {
                     client.claim = Some(claim);
                     self.ask(session, claim);
                 }
             }
-            Answer::Granted { epoch, state } => {
+            ClaimResponse::Granted { epoch, state } => {
                 self.moves += 1;
                 self.install(way, session, epoch, *state);
                 if self.trouble == Trouble::LostLinks && self.now < BUSY_MS && self.rng.u8(..) < 16 {
@@ -437,7 +437,7 @@ impl World {
         let copy = self.copy(gate, session);
         let is_expected = match packet {
             Packet::Push(..) | Packet::Gap => true,
-            Packet::Answer(message) => copy.state.elsewhere.remove(&message),
+            Packet::Response(message) => copy.state.elsewhere.remove(&message),
         };
         if is_expected {
             copy.state.packets.push(packet);
@@ -473,9 +473,9 @@ impl World {
             let Some((message, _)) = copy.running.take() else { continue };
             self.clients[session].running.remove(&message);
             if copy.is_here() {
-                copy.state.packets.push(Packet::Answer(message));
+                copy.state.packets.push(Packet::Response(message));
             } else {
-                self.handle_packet(gate, session, Packet::Answer(message));
+                self.handle_packet(gate, session, Packet::Response(message));
                 self.report_idle(gate, session);
             }
         }
@@ -506,8 +506,8 @@ impl World {
             if let Some(pair) = received.windows(2).find(|pair| pair[0] == pair[1]) {
                 return Err(format!("client {session} got {:?} twice", pair[0]));
             }
-            let mut answers = (1..=client.sent).map(Packet::Answer);
-            if let Some(missing) = answers.find(|answer| !client.received.contains(answer)) {
+            let mut responses = (1..=client.sent).map(Packet::Response);
+            if let Some(missing) = responses.find(|response| !client.received.contains(response)) {
                 return Err(format!("client {session} did not get {missing:?}"));
             }
             self.check_pushes(session)?;

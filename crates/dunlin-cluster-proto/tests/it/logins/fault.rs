@@ -15,7 +15,7 @@ pub(crate) enum Fault {
     /// The sessions of a dead gate stay in the table.
     DeadGateKept,
     /// A gate accepts a stale response from an older view's owner.
-    OldAnswerTaken,
+    OldResponseTaken,
     /// A gate reports the end of a session before its handlers are done.
     EndedEarly,
     /// The request to end a displaced session is lost.
@@ -30,7 +30,7 @@ impl Fault {
         Self::LogoutLost,
         Self::OrderLost,
         Self::DeadGateKept,
-        Self::OldAnswerTaken,
+        Self::OldResponseTaken,
         Self::EndedEarly,
         Self::DisplaceLost,
         Self::NotReported,

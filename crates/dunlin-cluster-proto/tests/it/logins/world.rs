@@ -199,7 +199,7 @@ impl World {
                 let holder = sessions.find(|(key, _)| **key == id.key).map(|(_, place)| place.session);
                 Message::Logout(LoginId { session: holder.unwrap_or(id.session), ..id })
             }
-            Message::LoginResult(mut result) if self.has(Fault::OldAnswerTaken) => {
+            Message::LoginResult(mut result) if self.has(Fault::OldResponseTaken) => {
                 let session = self.requests.get(&(to, result.id));
                 result.id = session
                     .and_then(|session| self.newest_requests.get(session))

@@ -79,7 +79,7 @@ impl World {
         let own = self.node(host).rooms.get_mut(&room.key).unwrap();
         own.calls += 1;
         let calls = own.calls;
-        let before = self.answered.insert(room.key.clone(), calls).unwrap_or_default();
+        let before = self.responses.insert(room.key.clone(), calls).unwrap_or_default();
         if calls == 1 || calls == before + 1 || self.has_stalls() {
             return Ok(());
         }

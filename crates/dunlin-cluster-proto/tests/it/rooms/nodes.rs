@@ -97,7 +97,7 @@ impl Node {
     }
 
     /// Whether its links work.
-    pub(crate) fn answers(&self, now: u64) -> bool {
+    pub(crate) fn responds(&self, now: u64) -> bool {
         !self.stall.is_some_and(|(since, until)| now < until && now > since + PATIENCE_MS)
     }
 

@@ -97,7 +97,7 @@ pub(crate) struct World {
     calls: Vec<Call>,
     pub(super) tally: Tally,
     /// The last call number assigned by each key's room.
-    pub(super) answered: BTreeMap<RoomKey, u64>,
+    pub(super) responses: BTreeMap<RoomKey, u64>,
     /// The token in each move request, by host and request ID.
     claims: BTreeMap<(NodeId, u64), RoomToken>,
     last_key: u64,
@@ -123,7 +123,7 @@ impl World {
             visits: BTreeMap::new(),
             calls: Vec::new(),
             tally: Tally::default(),
-            answered: BTreeMap::new(),
+            responses: BTreeMap::new(),
             claims: BTreeMap::new(),
             last_key: 0,
             renamed: BTreeMap::new(),
@@ -188,9 +188,9 @@ impl World {
     fn step(&mut self) -> Verdict {
         let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
         let (nodes, apart, now) = (&self.nodes, &self.apart, self.now);
-        let answers = |id: NodeId| nodes.get(&id).is_some_and(|node| node.answers(now));
+        let responses = |id: NodeId| nodes.get(&id).is_some_and(|node| node.responds(now));
         let reach = |one: NodeId, other: NodeId| {
-            answers(one) && answers(other) && apart.contains(&one) == apart.contains(&other)
+            responses(one) && responses(other) && apart.contains(&one) == apart.contains(&other)
         };
         for news in self.network.advance(&ids, now, &mut self.rng, reach) {
             let (News::Message { to: node, .. }

@@ -54,8 +54,8 @@ async fn items_of_a_stored_namespace_outlive_their_node() {
 
     let node = started(&config, with_login()).await.unwrap();
     let client = ann(&node).await;
-    let answer = call(&client, "chat.subscribe", json!({ "key": "pond", "since": since })).await.unwrap();
-    assert_eq!((&answer["recovered"], &answer["items"][0]["body"]), (&json!(true), &json!("hi")));
+    let response = call(&client, "chat.subscribe", json!({ "key": "pond", "since": since })).await.unwrap();
+    assert_eq!((&response["recovered"], &response["items"][0]["body"]), (&json!(true), &json!("hi")));
 }
 
 #[tokio::test]

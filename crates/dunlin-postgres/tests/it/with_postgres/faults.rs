@@ -47,7 +47,7 @@ async fn expect_503(cluster: &TestCluster, reader: &Reader, number: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs PostgreSQL: runs alone"]
-async fn a_killed_host_loses_no_answered_item_and_a_rolled_back_item_reaches_no_client() {
+async fn a_killed_host_loses_no_acknowledged_item_and_a_rolled_back_item_reaches_no_client() {
     let server = Server::new(Way::Direct);
     let (mut cluster, mut reader) = cluster(&server).await;
     publish_all(&cluster, "gate", 1..=5).await;

@@ -42,14 +42,17 @@ async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can
     }
     let named = "SELECT dunlin.publish(channel => 'chat:pond' COLLATE \"POSIX\", event => 'onLine', body => to_jsonb(6))";
     let last: String = web.query_one(named, &[]).await.unwrap().get(0);
-    let answer = subscribe(
+    let response = subscribe(
         &node.connect_with(ClientConfig::default()).await.unwrap(),
         "pond",
         Some(since.parse().unwrap()),
     )
     .await
     .unwrap();
-    assert_eq!((recovery(&answer), answer["position"].as_str()), ((true, (1..=6).collect()), Some(&*last)));
+    assert_eq!(
+        (recovery(&response), response["position"].as_str()),
+        ((true, (1..=6).collect()), Some(&*last))
+    );
 
     let analyst = server.connect("analyst").await;
     for (client, statement) in [

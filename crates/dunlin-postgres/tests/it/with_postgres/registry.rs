@@ -38,10 +38,10 @@ async fn behind_proxy(server: &Server, traffic: &watch::Sender<Traffic>) -> LogR
     let url = server.url().replace(&host, &listener.local_addr().unwrap().to_string());
     let traffic = traffic.subscribe();
     tokio::spawn(async move {
-        for cuts_answer in [false, true].into_iter().cycle() {
+        for cuts_response in [false, true].into_iter().cycle() {
             let (node, database) =
                 (listener.accept().await.unwrap().0, TcpStream::connect(&host).await.unwrap());
-            tokio::spawn(forward([node, database], traffic.clone(), cuts_answer));
+            tokio::spawn(forward([node, database], traffic.clone(), cuts_response));
         }
     });
     Postgres::new(&url).unwrap().registry("dunlin").with_timeout(PATIENCE)
@@ -50,20 +50,20 @@ async fn behind_proxy(server: &Server, traffic: &watch::Sender<Traffic>) -> LogR
 async fn forward(
     [mut node, mut database]: [TcpStream; 2],
     mut traffic: watch::Receiver<Traffic>,
-    cuts_answer: bool,
+    cuts_response: bool,
 ) -> Option<()> {
-    let (mut request, mut answer, mut exchanges) = (vec![0; 1 << 16], vec![0; 1 << 16], 0);
+    let (mut request, mut response, mut exchanges) = (vec![0; 1 << 16], vec![0; 1 << 16], 0);
     loop {
-        let (is_answer, bytes) = tokio::select! {
+        let (is_response, bytes) = tokio::select! {
             len = node.read(&mut request) => (false, &request[..len.ok().filter(|len| *len > 0)?]),
-            len = database.read(&mut answer) => (true, &answer[..len.ok().filter(|len| *len > 0)?]),
+            len = database.read(&mut response) => (true, &response[..len.ok().filter(|len| *len > 0)?]),
         };
         let now = *traffic.wait_for(|traffic| *traffic != Traffic::Waits).await.ok()?;
         exchanges += usize::from(String::from_utf8_lossy(bytes).contains("registry_exchange"));
-        if now == Traffic::IsCut && exchanges >= 7 && is_answer == cuts_answer {
+        if now == Traffic::IsCut && exchanges >= 7 && is_response == cuts_response {
             return None;
         }
-        if is_answer { &mut node } else { &mut database }.write_all(bytes).await.ok()?;
+        if is_response { &mut node } else { &mut database }.write_all(bytes).await.ok()?;
     }
 }
 

@@ -63,23 +63,23 @@ pub(crate) async fn read_pages(client: &LocalClient, since: Option<Position>, la
     let (mut since, mut is_reset, mut bodies) = (json!(since), false, Vec::new());
     loop {
         let ask = json!({"key": "pond", "since": since, "last": last, "pages": true});
-        let mut answer: Value =
+        let mut response: Value =
             eventually(async || client.request("$channel:chat.subscribe", &ask).await).await;
-        if answer["recovered"] == false {
+        if response["recovered"] == false {
             (is_reset, bodies) = (true, Vec::new());
         }
-        bodies.extend(answer["items"].as_array().unwrap().iter().map(|item| item["body"].clone()));
-        if answer.get("more").is_none() {
+        bodies.extend(response["items"].as_array().unwrap().iter().map(|item| item["body"].clone()));
+        if response.get("more").is_none() {
             return (is_reset, bodies.into());
         }
-        since = answer["position"].take();
+        since = response["position"].take();
     }
 }
 
 /// `recovered` and the bodies of a response.
-pub(crate) fn recovery(answer: &Value) -> (bool, Vec<u64>) {
-    let bodies = answer["items"].as_array().unwrap().iter().map(|item| item["body"].as_u64().unwrap());
-    (answer["recovered"].as_bool().unwrap(), bodies.collect())
+pub(crate) fn recovery(response: &Value) -> (bool, Vec<u64>) {
+    let bodies = response["items"].as_array().unwrap().iter().map(|item| item["body"].as_u64().unwrap());
+    (response["recovered"].as_bool().unwrap(), bodies.collect())
 }
 
 /// A subscriber of `chat:pond` that subscribes again when its channel has ended.
@@ -95,8 +95,8 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub(crate) async fn new(client: LocalClient) -> Self {
-        let answer = eventually(async || subscribe(&client, "pond", None).await).await;
-        Self { client, position: position_of(&answer), bodies: Vec::new(), resets: 0, recovered: 0..0 }
+        let response = eventually(async || subscribe(&client, "pond", None).await).await;
+        Self { client, position: position_of(&response), bodies: Vec::new(), resets: 0, recovered: 0..0 }
     }
 
     pub(crate) async fn read_until(&mut self, is_done: impl Fn(&Self) -> bool) {
@@ -115,10 +115,10 @@ impl Reader {
                     self.bodies.push(body);
                 }
                 ("$room.lost" | "$room.ended", _) => {
-                    let answer =
+                    let response =
                         eventually(async || subscribe(&self.client, "pond", Some(self.position)).await).await;
-                    let (is_recovered, bodies) = recovery(&answer);
-                    self.position = position_of(&answer);
+                    let (is_recovered, bodies) = recovery(&response);
+                    self.position = position_of(&response);
                     let end = self.position.number + 1;
                     self.recovered = end - bodies.len() as u64..end;
                     self.resets += usize::from(!is_recovered);

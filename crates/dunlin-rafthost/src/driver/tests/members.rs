@@ -119,7 +119,7 @@ fn a_removed_member_does_not_count_for_the_quorum_and_causes_no_election() {
 }
 
 #[test]
-fn a_leader_without_a_vote_steps_down_and_answers_no_reads() {
+fn a_leader_without_a_vote_steps_down_and_serves_no_reads() {
     let (mut group, leader) = Group::led(3);
     let [learner, voter] = group.others(leader)[..] else { panic!() };
     group.change(leader, ConfChangeType::AddLearnerNode, learner).unwrap();

@@ -39,7 +39,7 @@ fn copied() -> (Group, [u64; 3], Recovered) {
 }
 
 #[test]
-fn an_old_copy_stops_at_the_first_heartbeat_of_the_leader_that_it_has_answered_before() {
+fn an_old_copy_stops_at_the_first_heartbeat_of_the_leader_that_it_has_responded_to_before() {
     let (mut group, [leader, copied, _], copy) = copied();
     group.write(leader, "acknowledged");
     group.start_from(copied, copy);

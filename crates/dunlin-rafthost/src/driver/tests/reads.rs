@@ -75,11 +75,11 @@ fn requests_for_a_read_index_during_a_round_share_the_next_round() {
 fn the_next_request_is_sent_when_half_of_the_clients_have_asked_again() {
     // One read goes to the leader immediately. Nine more arrive in the meantime and are sent as a batch.
     let (mut reads, first) = asked_by(0..10);
-    let answered = reads.handle_confirmed(first, 1, 1);
-    assert_eq!(answered.ready, [0]);
-    let second = answered.ask.expect("nine of ten wait");
-    let answered = reads.handle_confirmed(second, 1, 1);
-    assert_eq!((answered.ready.len(), answered.ask), (9, None));
+    let confirmed = reads.handle_confirmed(first, 1, 1);
+    assert_eq!(confirmed.ready, [0]);
+    let second = confirmed.ask.expect("nine of ten wait");
+    let confirmed = reads.handle_confirmed(second, 1, 1);
+    assert_eq!((confirmed.ready.len(), confirmed.ask), (9, None));
     for request in 10..13 {
         assert_eq!(reads.insert(request), Ok(None), "{request} waits for the other reads");
     }
@@ -113,7 +113,7 @@ fn a_tick_sends_the_request_for_waiting_reads() {
 }
 
 #[test]
-fn a_response_after_the_timeout_answers_the_reads_before_its_request_and_no_others() {
+fn a_response_after_the_timeout_confirms_the_reads_before_its_request_and_no_others() {
     let mut reads = Reads::new(READS_MAX, u64::MAX - 1);
     let first = reads.insert(0).unwrap().unwrap();
     assert_eq!(reads.insert(1), Ok(None));
@@ -135,21 +135,21 @@ fn a_response_after_the_timeout_answers_the_reads_before_its_request_and_no_othe
 fn the_response_to_another_member_has_its_context_and_waits_for_no_apply() {
     let mut reads = Reads::new(READS_MAX, 0);
     let question = reads.insert_forwarded(question_of(2, 8)).unwrap();
-    let answered = reads.handle_confirmed(question, 9, NOT_APPLIED);
-    let [answer] = &answered.messages[..] else { panic!("{answered:?}") };
-    assert!(answer.is(MessageType::ReadIndexResp));
-    assert_eq!((answer.to, answer.index, &answer.entries[0].data[..]), (2, 9, &[2; 8][..]));
+    let confirmed = reads.handle_confirmed(question, 9, NOT_APPLIED);
+    let [response] = &confirmed.messages[..] else { panic!("{confirmed:?}") };
+    assert!(response.is(MessageType::ReadIndexResp));
+    assert_eq!((response.to, response.index, &response.entries[0].data[..]), (2, 9, &[2; 8][..]));
 }
 
 #[test]
-fn requests_of_other_members_from_another_term_are_not_answered() {
+fn requests_of_other_members_from_another_term_get_no_response() {
     let mut reads = Reads::new(READS_MAX, 0);
     let question = reads.insert_forwarded(question_of(2, 8)).unwrap();
     assert_eq!(reads.insert_forwarded(question_of(3, 8)), None);
     reads.forget_forwarded();
-    let answered = reads.handle_confirmed(question, 9, 9);
-    assert!(answered.messages.is_empty());
-    assert_eq!(answered.ask, None);
+    let confirmed = reads.handle_confirmed(question, 9, 9);
+    assert!(confirmed.messages.is_empty());
+    assert_eq!(confirmed.ask, None);
 }
 
 #[test]
@@ -193,6 +193,6 @@ fn heartbeats_and_reads_do_not_wait_for_a_disk_that_is_writing() {
     let beat = MessageType::Heartbeat.into();
     let beat = Message { msg_type: beat, from: leader, to: follower, term, commit, ..Message::default() };
     driver.handle_message(beat, |_| Ok(())).unwrap();
-    let answers = driver.poll().unwrap();
-    assert!(answers.messages[0].is(MessageType::HeartbeatResp), "{answers:?}");
+    let responses = driver.poll().unwrap();
+    assert!(responses.messages[0].is(MessageType::HeartbeatResp), "{responses:?}");
 }

@@ -37,11 +37,11 @@ fn running(started: &[u64]) -> Report {
     }
 }
 
-fn decide_for(id: u64, answers: &[(u64, Report)], has_waited: bool) -> Decision {
+fn decide_for(id: u64, responses: &[(u64, Report)], has_waited: bool) -> Decision {
     let voters = members(&[1, 2, 3]);
     decide(
         Newcomer { id, voters: &voters, is_joining: false, compares_urls: true },
-        &answers.iter().cloned().collect(),
+        &responses.iter().cloned().collect(),
         has_waited,
     )
 }
@@ -72,7 +72,7 @@ fn a_new_group_begins_only_when_all_voters_have_responded() {
 }
 
 #[test]
-fn a_voter_that_was_started_before_is_refused_if_any_answer_proves_it() {
+fn a_voter_that_was_started_before_is_refused_if_any_response_proves_it() {
     let refused = Decision::Refuse(Refusal::InUse { id: 2 });
     assert_eq!(decide_for(2, &[(3, running(&[1, 2, 3]))], false), refused);
     let later = Report { applied: 90, ..running(&[1, 3]) };

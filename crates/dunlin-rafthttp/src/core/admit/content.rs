@@ -31,7 +31,7 @@ pub(super) fn check(
         MessageType::AppResp
             if !message.reject && message.term >= view.term && message.index > view.last_index =>
         {
-            Ok(Some(Ignored::AnswerBeyondLog))
+            Ok(Some(Ignored::ResponseBeyondLog))
         }
         // The context is the data of the only entry, which implementations read without checking that it
         // exists.

@@ -87,7 +87,7 @@ impl Node {
         for msg_type in BETWEEN_NODES {
             match self.admit(Message { from, ..message(msg_type) }) {
                 Ok(Outcome::Deliver(_)) => delivered.push(msg_type),
-                Ok(Outcome::Ignore(Ignored::AnswerOfStranger)) => ignored.push(msg_type),
+                Ok(Outcome::Ignore(Ignored::ResponseFromUnknownPeer)) => ignored.push(msg_type),
                 Ok(Outcome::Ignore(ignored)) => panic!("{msg_type:?}: {ignored}"),
                 Err(refusal) => {
                     assert_eq!(refusal, Refusal::Stranger { from: MemberId(from), msg_type });
@@ -329,12 +329,12 @@ fn a_heartbeat_commits_no_entry_beyond_the_log() {
 #[test]
 fn responses_beyond_the_log_are_ignored_unless_of_an_earlier_term() {
     let node = Node::member();
-    let answer = |term, index| Message { term, index, ..message(MessageType::AppResp) };
-    assert_eq!(node.admit(answer(TERM, LAST_INDEX + 1)), ignored(Ignored::AnswerBeyondLog));
+    let response = |term, index| Message { term, index, ..message(MessageType::AppResp) };
+    assert_eq!(node.admit(response(TERM, LAST_INDEX + 1)), ignored(Ignored::ResponseBeyondLog));
     for fine in [
-        answer(TERM, LAST_INDEX),
-        answer(TERM - 1, LAST_INDEX + 1),
-        Message { reject: true, reject_hint: LAST_INDEX + 9, ..answer(TERM, LAST_INDEX + 1) },
+        response(TERM, LAST_INDEX),
+        response(TERM - 1, LAST_INDEX + 1),
+        Message { reject: true, reject_hint: LAST_INDEX + 9, ..response(TERM, LAST_INDEX + 1) },
     ] {
         assert_eq!(node.admit(fine.clone()), Ok(Outcome::Deliver(fine)));
     }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::limits::PROBE_ANSWER_LEN_MAX;
+use crate::limits::PROBE_RESPONSE_LEN_MAX;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -124,7 +124,7 @@ fn clocks_at_the_ends_of_time_have_a_drift() {
 }
 
 #[test]
-fn answers_are_read_in_every_form_of_time() {
+fn responses_are_read_in_every_form_of_time() {
     let second = SystemTime::UNIX_EPOCH + Duration::from_secs(1_795_174_755);
     for (now, nanos) in [
         ("2026-11-20T11:39:15.543386706Z", 543_386_706),
@@ -132,24 +132,24 @@ fn answers_are_read_in_every_form_of_time() {
         ("2026-11-20T13:39:15.5+02:00", 500_000_000),
         ("2026-11-20T06:09:15.000000001-05:30", 1),
     ] {
-        let answer = format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n");
+        let response = format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n");
         let now = second + Duration::from_nanos(nanos);
-        assert_eq!(ProbeAnswer::decode(answer.as_bytes()).unwrap(), ProbeAnswer { is_ok: true, now });
+        assert_eq!(ProbeResponse::decode(response.as_bytes()).unwrap(), ProbeResponse { is_ok: true, now });
     }
 }
 
 #[test]
-fn an_answer_is_written_as_etcd_writes_it() {
+fn a_response_is_written_as_etcd_writes_it() {
     let now = SystemTime::UNIX_EPOCH + Duration::new(1_795_174_755, 543_386_706);
-    let answer = ProbeAnswer { is_ok: true, now }.encode().unwrap();
-    assert_eq!(answer, "{\"OK\":true,\"Now\":\"2026-11-20T11:39:15.543386706Z\"}\n");
-    assert_eq!(answer.len(), 51, "as captured");
+    let response = ProbeResponse { is_ok: true, now }.encode().unwrap();
+    assert_eq!(response, "{\"OK\":true,\"Now\":\"2026-11-20T11:39:15.543386706Z\"}\n");
+    assert_eq!(response.len(), 51, "as captured");
 }
 
 #[test]
-fn malformed_answers_are_errors_and_reports_of_bad_health_are_not() {
+fn malformed_responses_are_errors_and_reports_of_bad_health_are_not() {
     let long =
-        format!("{{\"OK\":true,\"Now\":\"2026-11-20T11:39:15Z\"}}{}", " ".repeat(PROBE_ANSWER_LEN_MAX));
+        format!("{{\"OK\":true,\"Now\":\"2026-11-20T11:39:15Z\"}}{}", " ".repeat(PROBE_RESPONSE_LEN_MAX));
     for bad in [
         "",
         "null",
@@ -165,29 +165,29 @@ fn malformed_answers_are_errors_and_reports_of_bad_health_are_not() {
         "{\"OK\":true,\"Now\":\"2026-11-20T11:39:15Z\"} {}",
         &long,
     ] {
-        assert!(ProbeAnswer::decode(bad.as_bytes()).is_err(), "{bad}");
+        assert!(ProbeResponse::decode(bad.as_bytes()).is_err(), "{bad}");
     }
     for unwell in ["{\"OK\":false,\"Now\":\"2026-11-20T11:39:15Z\"}", "{\"Now\":\"2026-11-20T11:39:15Z\"}"] {
-        assert!(!ProbeAnswer::decode(unwell.as_bytes()).unwrap().is_ok);
+        assert!(!ProbeResponse::decode(unwell.as_bytes()).unwrap().is_ok);
     }
 }
 
 proptest! {
     #[test]
-    fn answers_survive_a_round_trip(is_ok in any::<bool>(), seconds in -62_167_219_200_i64..253_402_300_800, nanos in 0..1_000_000_000_u32) {
+    fn responses_survive_a_round_trip(is_ok in any::<bool>(), seconds in -62_167_219_200_i64..253_402_300_800, nanos in 0..1_000_000_000_u32) {
         let distance = Duration::new(seconds.unsigned_abs(), nanos);
         let now = if seconds < 0 { SystemTime::UNIX_EPOCH - distance } else { SystemTime::UNIX_EPOCH + distance };
-        let answer = ProbeAnswer { is_ok, now };
+        let response = ProbeResponse { is_ok, now };
         // The fractional seconds may push the time before the year 0.
-        if let Ok(written) = answer.encode() {
-            prop_assert!(written.len() <= PROBE_ANSWER_LEN_MAX);
-            prop_assert_eq!(ProbeAnswer::decode(written.as_bytes()).unwrap(), answer);
+        if let Ok(written) = response.encode() {
+            prop_assert!(written.len() <= PROBE_RESPONSE_LEN_MAX);
+            prop_assert_eq!(ProbeResponse::decode(written.as_bytes()).unwrap(), response);
         }
     }
 
     #[test]
-    fn arbitrary_answers_never_panic(text in "\\PC{0,60}", bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
-        drop(ProbeAnswer::decode(&bytes));
-        drop(ProbeAnswer::decode(format!("{{\"OK\":true,\"Now\":{text:?}}}").as_bytes()));
+    fn arbitrary_responses_never_panic(text in "\\PC{0,60}", bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        drop(ProbeResponse::decode(&bytes));
+        drop(ProbeResponse::decode(format!("{{\"OK\":true,\"Now\":{text:?}}}").as_bytes()));
     }
 }

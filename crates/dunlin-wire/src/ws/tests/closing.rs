@@ -77,11 +77,11 @@ fn code_that_must_not_travel_is_encoded_as_none() {
 }
 
 #[test]
-fn their_close_is_answered_once_with_their_code() {
+fn their_close_gets_one_reply_with_their_code() {
     let mut state = CloseState::Open;
     assert!(state.may_send());
     let frame = CloseFrame { code: 4000, reason: String::new() };
-    assert_eq!(state.receive(Some(&frame)), CloseStep::Answer { code: 4000 });
+    assert_eq!(state.receive(Some(&frame)), CloseStep::Response { code: 4000 });
     assert!(state.is_finished() && !state.may_send() && !state.send());
     assert_eq!(state.receive(Some(&frame)), CloseStep::Finished);
 }

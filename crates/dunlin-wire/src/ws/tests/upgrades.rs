@@ -93,8 +93,8 @@ fn head_over_8_kib_is_refused_whether_it_ends_or_not() {
     let ended = format!("{endless}\r\n\r\n");
     assert_eq!(parse_request(ended.as_bytes()), Err(HttpError::HeadTooLong));
     assert_eq!(HttpError::HeadTooLong.status(), 431);
-    let answer = format!("HTTP/1.1 200 OK\r\nCookie: {}", "x".repeat(HEAD_LEN_MAX));
-    assert_eq!(parse_response(answer.as_bytes()), Err(HttpError::HeadTooLong));
+    let response = format!("HTTP/1.1 200 OK\r\nCookie: {}", "x".repeat(HEAD_LEN_MAX));
+    assert_eq!(parse_response(response.as_bytes()), Err(HttpError::HeadTooLong));
 }
 
 #[test]

@@ -193,7 +193,7 @@ impl ClusterSettings {
         // expires.
         let has_strict_logins = shared.logins.as_ref().is_some_and(|logins| logins.is_strict());
         if !has_strict_logins && !offer.rooms.iter().any(|service| service.is_strict) {
-            offer.features.push(features::ANSWERS.to_owned());
+            offer.features.push(features::RESPONDS.to_owned());
         }
 
         let waits = config.timing.waits();

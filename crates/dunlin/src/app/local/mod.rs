@@ -139,8 +139,8 @@ impl LocalClient {
     pub async fn request<T: FromPayload>(&self, route: &str, body: impl ToPayload) -> Result<T, CallError> {
         let serializer = self.serializer_of(route);
         let bytes = body.to_payload(&serializer)?;
-        let answer = self.request_raw(route, bytes).await?;
-        Ok(T::from_payload(&answer, &serializer)?)
+        let response = self.request_raw(route, bytes).await?;
+        Ok(T::from_payload(&response, &serializer)?)
     }
 
     /// Sends a request with a serialized body, and returns the serialized response.

@@ -280,9 +280,9 @@ async fn shed_sessions(mesh: &Mesh, count: usize) -> usize {
     while let Some(inbox) = inboxes.pop()
         && asked < count
     {
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         inbox.send(ShardMessage::Shed((count - asked).div_ceil(inboxes.len() + 1), sender));
-        asked += timeout(SHARD_TIME, answer).await.ok().and_then(Result::ok).unwrap_or_default();
+        asked += timeout(SHARD_TIME, response).await.ok().and_then(Result::ok).unwrap_or_default();
     }
     asked
 }

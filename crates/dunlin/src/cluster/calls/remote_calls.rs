@@ -102,15 +102,15 @@ impl Runner {
         };
 
         if origin != CallOrigin::Server && session.is_outdated() {
-            return self.gate.answer(call.id, Err(Error::conflict("the user has logged in elsewhere")));
+            return self.gate.respond(call.id, Err(Error::conflict("the user has logged in elsewhere")));
         }
         // A stalled call can arrive after a later login, which the session's previous gate has relayed.
         let logouts = call.logouts.unwrap_or_else(|| session.logouts());
         if session.has_next_user_since(logouts) {
-            return self.gate.answer(call.id, Err(user_changed()));
+            return self.gate.respond(call.id, Err(user_changed()));
         }
         if is_misrouted(&session, logouts, call.is_for_guest) || !self.keys.keeps(call.key, session.id()) {
-            return self.gate.answer(call.id, Ok(Reply::address(NodeId::default())));
+            return self.gate.respond(call.id, Ok(Reply::address(NodeId::default())));
         }
 
         let announcement = convert::announcement(&call);
@@ -166,7 +166,7 @@ impl Runner {
         } else {
             app.call_log.unknown_route(RouteBytes::Name(route), || session.map_or((call.session, None), who));
         }
-        self.gate.answer(call.id, Err(Error::unknown_client_route(route)));
+        self.gate.respond(call.id, Err(Error::unknown_client_route(route)));
     }
 
     fn reject_without_copy(&self, call: &frame::Call, entry: &RouteEntry, error: Error) {
@@ -175,7 +175,7 @@ impl Runner {
         if !entry.is_concurrent() || !self.handovers.has_left(session, None) {
             self.gate.send_state_lost([session]);
         }
-        self.gate.answer(call.id, Err(error));
+        self.gate.respond(call.id, Err(error));
     }
 
     /// Starts a job if the call order allows it. Otherwise queues it, or rejects it if the queue is full.
@@ -207,7 +207,7 @@ impl Runner {
             drop(sessions);
             self.gate.app().stats.overloads.add(1);
             self.gate
-                .answer(job.reply_to.id, Err(Error::overloaded("the session has too many queued calls")));
+                .respond(job.reply_to.id, Err(Error::overloaded("the session has too many queued calls")));
         }
     }
 
@@ -260,11 +260,11 @@ impl Runner {
             }
 
             if let Err(error) = call.end_wait(waited) {
-                self.gate.answer(label.reply_to.id, Err(error));
+                self.gate.respond(label.reply_to.id, Err(error));
             } else if has_next_user {
-                self.gate.answer(label.reply_to.id, Err(user_changed()));
+                self.gate.respond(label.reply_to.id, Err(user_changed()));
             } else if is_misrouted {
-                self.gate.answer(label.reply_to.id, Ok(Reply::address(NodeId::default())));
+                self.gate.respond(label.reply_to.id, Ok(Reply::address(NodeId::default())));
             } else {
                 if let Some(per_room) = label.per_room {
                     session.begin_room_call(per_room, &label.entry);
@@ -386,7 +386,7 @@ impl Runner {
             if per_room.role == CallRole::Enter && result.as_ref().is_ok_and(|reply| reply.host().is_none()) {
                 self.gate.send_subscribed(session, per_room.strand, reply_to.id);
             }
-            self.gate.answer(reply_to.id, result);
+            self.gate.respond(reply_to.id, result);
             return session.end_room_call(per_room);
         }
 
@@ -409,9 +409,9 @@ impl Runner {
         match result {
             // Don't delay a response that releases buffered pushes, or a redirect, which causes a new call.
             Ok(reply) if label.is_patient && !session.is_buffering() && reply.host().is_none() => {
-                self.gate.answer_patiently(reply_to.id, reply);
+                self.gate.respond_patiently(reply_to.id, reply);
             }
-            result => self.gate.answer(reply_to.id, result),
+            result => self.gate.respond(reply_to.id, result),
         }
         if is_ordered {
             session.release_pushes();

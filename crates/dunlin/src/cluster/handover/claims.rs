@@ -20,7 +20,7 @@ use super::{Entry, Handovers};
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::mesh::{Mesh, is_gate};
 use crate::context::ShardBlocked;
-use crate::edge::{ClaimAnswer, ClaimOutcome, ClaimResponse, Ending, GateClaim, ShardMessage, Token};
+use crate::edge::{ClaimOutcome, ClaimReply, ClaimResponse, Ending, GateClaim, ShardMessage, Token};
 use crate::session::{RemoteGate as _, SessionId};
 
 /// A gate's response to a claim, decoded from its frame.
@@ -102,7 +102,7 @@ impl Handovers {
         (&mut request.response).await.ok()
     }
 
-    fn responder(self: &Arc<Self>, link: Arc<GateLink>, claim: &Claim) -> ClaimAnswer {
+    fn responder(self: &Arc<Self>, link: Arc<GateLink>, claim: &Claim) -> ClaimReply {
         let handovers = self.clone();
         let gate = link.node();
         let id = claim.id;
@@ -123,25 +123,25 @@ impl Handovers {
             // If the link is down, the other gate has given up.
             link.send(claimed).ok();
         };
-        ClaimAnswer { gate, send: Some(Box::new(send)) }
+        ClaimReply { gate, send: Some(Box::new(send)) }
     }
 
     /// Passes another gate's claim to the session's shard.
     pub(super) fn handle_claim(self: &Arc<Self>, gate: &Arc<GateLink>, claim: &Claim) {
-        let answer = self.responder(gate.clone(), claim);
+        let responder = self.responder(gate.clone(), claim);
         let token = token_of(&claim.resume_token);
         let (Some(mut token), Some(app)) = (token, self.mesh.app.upgrade()) else {
-            return answer.refuse(ResumeReason::Unknown);
+            return responder.refuse(ResumeReason::Unknown);
         };
 
         if gate.queued_len() > LINK_QUEUE_LEN_MAX {
-            return answer.send(ClaimResponse::Busy);
+            return responder.send(ClaimResponse::Busy);
         }
 
         let mut may_be_here = token.process == self.mesh.id().0;
         if let Some(Entry { residence, agent, .. }) = self.sessions.lock().get(&token.session) {
             if let Some(to) = residence.moved_to() {
-                return answer.send(ClaimResponse::Moved(to));
+                return responder.send(ClaimResponse::Moved(to));
             }
             agent.put_into(&mut token);
             may_be_here = true;
@@ -150,9 +150,9 @@ impl Handovers {
         match app.check_shard(&token) {
             Ok(()) => {}
             // When a gate is gone, claims go to all gates. A blocked shard here must not stall those clients.
-            Err(_) if !may_be_here => return answer.refuse(ResumeReason::Unknown),
-            Err(ShardBlocked::TryAgain) => return answer.send(ClaimResponse::Busy),
-            Err(ShardBlocked::Abandoned) => return answer.refuse(ResumeReason::GateLost),
+            Err(_) if !may_be_here => return responder.refuse(ResumeReason::Unknown),
+            Err(ShardBlocked::TryAgain) => return responder.send(ClaimResponse::Busy),
+            Err(ShardBlocked::Abandoned) => return responder.refuse(ResumeReason::GateLost),
         }
 
         let mut request = ResumeRequest::new(claim.client, claim.connection);
@@ -162,12 +162,12 @@ impl Handovers {
             request: if claim.is_offered { None } else { Some(request) },
             abilities: ClientAbilities::from_bits(u8::try_from(claim.abilities).unwrap_or_default()),
             has_same_dictionary: claim.dictionary == app.dictionary_fingerprint,
-            answer,
+            responder,
         };
 
         match app.inboxes.get(usize::from(token.shard)) {
             Some(inbox) => inbox.send(ShardMessage::Claim(Box::new(claim))),
-            None => claim.answer.refuse(ResumeReason::Unknown),
+            None => claim.responder.refuse(ResumeReason::Unknown),
         }
     }
 

@@ -62,11 +62,11 @@ impl Handovers {
         };
 
         let queued = |queued: &Queued| {
-            let (coalesce_key, is_answer) = match queued.kind {
-                QueuedKind::Answer => (None, true),
+            let (coalesce_key, is_response) = match queued.kind {
+                QueuedKind::Response => (None, true),
                 QueuedKind::Push { key } => (key, false),
             };
-            QueuedPacket { packet: queued.packet.clone(), coalesce_key, is_answer, number: 0 }
+            QueuedPacket { packet: queued.packet.clone(), coalesce_key, is_answer: is_response, number: 0 }
         };
 
         if let Some(entry) = self.sessions.lock().get(&session.id()) {
@@ -118,8 +118,8 @@ pub(super) fn read_arrival(
     };
 
     let queued = |packet: QueuedPacket| {
-        let QueuedPacket { packet, coalesce_key: key, is_answer, .. } = packet;
-        Queued { packet, kind: if is_answer { QueuedKind::Answer } else { QueuedKind::Push { key } } }
+        let QueuedPacket { packet, coalesce_key: key, is_answer: is_response, .. } = packet;
+        Queued { packet, kind: if is_response { QueuedKind::Response } else { QueuedKind::Push { key } } }
     };
 
     let sent = SentState {

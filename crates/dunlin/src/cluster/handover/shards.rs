@@ -67,7 +67,7 @@ impl GateCluster for Handovers {
             .or_insert_with(|| Entry::new(session.clone(), Residence::default(), agent));
         // Read this first, because the claim replaces the state that it depends on.
         let waiting = entry.waiting_calls();
-        let decision = entry.residence.handle_claim(self.now(), claim.answer.gate);
+        let decision = entry.residence.handle_claim(self.now(), claim.responder.gate);
         if matches!(decision, Decision::Granted { .. }) {
             entry.granted = Some(session.description());
         }
@@ -198,7 +198,7 @@ impl GateCluster for Handovers {
         let session =
             take_copy(&self.mesh, id, Home::Shard { shard: shard.clone(), slot }, *abilities, state);
         session.make_resumable();
-        session.expect_answers(state.running.clone(), state.dropped);
+        session.expect_responses(state.running.clone(), state.dropped);
         let replaced = session.replace_copies(Copies::moved(state.bound.clone()));
         reset_copies(&self.mesh, &session, replaced.iter().flat_map(|copies| copies.peers()), from);
 

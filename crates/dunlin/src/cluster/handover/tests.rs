@@ -86,7 +86,7 @@ async fn a_session_continues_on_another_gate_with_every_push_once_and_in_order()
 }
 
 #[tokio::test(start_paused = true)]
-async fn pushes_and_answers_do_not_overtake_a_push_that_is_on_its_way_to_the_old_gate() {
+async fn pushes_and_responses_do_not_overtake_a_push_that_is_on_its_way_to_the_old_gate() {
     let (cluster, kept) = two_gates().await;
     let mut player = Player::connect(cluster.node("one")).await;
     player.request("Keep.me", "hi").await;
@@ -102,7 +102,7 @@ async fn pushes_and_answers_do_not_overtake_a_push_that_is_on_its_way_to_the_old
     sleep(Duration::from_millis(100)).await;
     cluster.heal();
     assert_eq!(
-        [player.push().await, player.push().await, player.answer().await],
+        [player.push().await, player.push().await, player.response().await],
         ["first", "second", "third"]
     );
 }
@@ -120,7 +120,7 @@ async fn a_session_stops_waiting_for_pushes_through_its_old_gate_and_is_notified
     let asked = Instant::now();
     player.ask("Keep.me", "hi");
     assert_eq!(player.push().await, r#"{"reason":"link"}"#);
-    assert_eq!([player.push().await, player.answer().await], ["held", "hi"]);
+    assert_eq!([player.push().await, player.response().await], ["held", "hi"]);
     assert!(asked.elapsed() < Duration::from_secs(4), "{:?}", asked.elapsed());
 }
 
@@ -171,8 +171,8 @@ async fn a_purchase_does_not_overtake_the_sale_that_runs_at_the_old_gate() {
     sleep(Duration::from_secs(1)).await;
     assert!(log.lock().unwrap().is_empty(), "the purchases wait for the sale");
     sold.notify_one();
-    let answers = [player.answer().await, player.answer().await, player.answer().await];
-    assert_eq!(answers, ["fish", "rod", "boat"]);
+    let responses = [player.response().await, player.response().await, player.response().await];
+    assert_eq!(responses, ["fish", "rod", "boat"]);
     assert_eq!(*log.lock().unwrap(), ["sold at one", "bought rod at two", "bought boat at two"]);
 }
 
@@ -188,7 +188,7 @@ async fn a_stopping_gate_keeps_its_sessions_until_other_gates_have_them() {
     player.ask("Keep.me", "still here");
     player.flush().await;
     player.resume_at(&two).await;
-    assert_eq!(player.answer().await, "still here");
+    assert_eq!(player.response().await, "still here");
     assert!(stopping.await.unwrap().is_clean);
     session.push_raw("onNote", "later").unwrap();
     assert_eq!(player.push().await, "later");
@@ -370,8 +370,8 @@ async fn a_client_tries_again_while_more_than_8_mib_wait_between_the_gates() {
         sleep(Duration::from_millis(100)).await;
         cluster.heal();
     };
-    let (answer, ()) = tokio::join!(returning, healing);
-    assert!(matches!(answer, ClientEvent::Refused { code: 503, .. }), "{answer:?}");
+    let (response, ()) = tokio::join!(returning, healing);
+    assert!(matches!(response, ClientEvent::Refused { code: 503, .. }), "{response:?}");
     player.resume_at(cluster.node("two")).await;
 }
 
@@ -382,15 +382,15 @@ async fn play(gates: Arc<Mutex<Vec<Arc<Node>>>>, is_over: Arc<AtomicBool>) -> u3
         gates[fastrand::usize(..gates.len())].clone()
     };
     let mut player = Player::connect(&next_gate()).await;
-    let (mut asked, mut answered, mut pushed) = (0, 0, 0);
+    let (mut asked, mut response, mut pushed) = (0, 0, 0);
     while !is_over.load(Ordering::Relaxed) {
         player.ask("Count.next", &asked.to_string());
         asked += 1;
-        while answered < asked || pushed < asked {
+        while response < asked || pushed < asked {
             match player.event().await {
                 ClientEvent::Response { result, .. } => {
-                    assert_eq!(String::from_utf8(result.unwrap()).unwrap(), answered.to_string());
-                    answered += 1;
+                    assert_eq!(String::from_utf8(result.unwrap()).unwrap(), response.to_string());
+                    response += 1;
                 }
                 ClientEvent::Push { payload, .. } => {
                     assert_eq!(String::from_utf8(payload).unwrap(), pushed.to_string());

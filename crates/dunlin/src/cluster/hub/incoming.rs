@@ -129,9 +129,9 @@ impl Incoming {
         let mut starters = starters.unwrap_or_else(|| self.runner.router.starters());
 
         if call.route.starts_with('$')
-            && let Some(result) = self.hub.answer_at_once(gate, &call)
+            && let Some(result) = self.hub.respond_at_once(gate, &call)
         {
-            gate.answer(call.id, result);
+            gate.respond(call.id, result);
         } else {
             let router = &self.runner.router;
             let built_in =
@@ -163,13 +163,13 @@ impl ClusterHub {
         }
     }
 
-    fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
+    fn respond_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         if call.route == FOLLOW {
             return Some(
                 self.rooms.follow(call, |id| self.handovers.copy_for(gate, id, call.client.as_ref())),
             );
         }
-        self.subsystems().find_map(|subsystem| subsystem.answer_at_once(gate, call))
+        self.subsystems().find_map(|subsystem| subsystem.respond_at_once(gate, call))
     }
 
     /// Closes the copies of a gate's sessions, because its link is lost or this node is shutting down.

@@ -140,12 +140,12 @@ impl Host for LinkEvents {
         }
     }
 
-    fn answer(&self, call: Call) -> BoxFuture<'static, Outcome> {
+    fn respond(&self, call: Call) -> BoxFuture<'static, Outcome> {
         // An operator needs no link, so its request can precede `attach`.
         let hub = self.hub.get().map(Weak::upgrade);
         Box::pin(async move {
             convert::outcome(match hub {
-                Some(Some(hub)) => operators::answer(&hub.mesh, &hub.rooms, &hub.balance, call).await,
+                Some(Some(hub)) => operators::respond(&hub.mesh, &hub.rooms, &hub.balance, call).await,
                 Some(None) => Err(Error::unavailable("the node is stopping")),
                 None => Err(Error::unavailable("the node is starting")),
             })

@@ -157,8 +157,8 @@ async fn ask_owner(
     };
 
     let reply = match own::send(&peer, call, deadline).await {
-        Sent::Answered(Err(error)) if error.code() == Error::TIMEOUT => return Err(owner_unreachable()),
-        Sent::Answered(result) => result?,
+        Sent::Responded(Err(error)) if error.code() == Error::TIMEOUT => return Err(owner_unreachable()),
+        Sent::Responded(result) => result?,
         Sent::Lost => return Err(forward::lost()),
         Sent::Unreachable => return Ok(None),
     };

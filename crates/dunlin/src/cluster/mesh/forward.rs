@@ -5,7 +5,7 @@ use std::sync::Arc;
 use dunlin_cluster_proto::frame;
 use dunlin_ids::NodeId;
 use dunlin_links::core::Policy;
-use dunlin_links::{Peer, PendingAnswer, SendError};
+use dunlin_links::{Peer, PendingResponse, SendError};
 
 use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};
@@ -62,7 +62,7 @@ impl Mesh {
         &self,
         call: &Call,
         peer: &Arc<Peer>,
-    ) -> Result<Result<PendingAnswer, SendError>> {
+    ) -> Result<Result<PendingResponse, SendError>> {
         self.send_with(call, peer, frame::Call::default())
     }
 
@@ -72,7 +72,7 @@ impl Mesh {
         call: &Call,
         peer: &Arc<Peer>,
         fields: frame::Call,
-    ) -> Result<Result<PendingAnswer, SendError>> {
+    ) -> Result<Result<PendingResponse, SendError>> {
         let session = call.session();
         let timeout = session.app().gate.request_timeout;
         let logouts = fields.logouts.or_else(|| Some(session.logouts()));

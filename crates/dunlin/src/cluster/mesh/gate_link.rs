@@ -149,7 +149,7 @@ impl GateLink {
     }
 
     /// Sends a call's result. Does nothing for ID 0, which expects no response.
-    pub(in crate::cluster) fn answer(&self, id: u64, result: Result<Reply>) {
+    pub(in crate::cluster) fn respond(&self, id: u64, result: Result<Reply>) {
         if id == 0 {
             return;
         }
@@ -182,7 +182,7 @@ impl GateLink {
     }
 
     /// Sends a notification's result, batched with later frames.
-    pub(in crate::cluster) fn answer_patiently(&self, id: u64, reply: Reply) {
+    pub(in crate::cluster) fn respond_patiently(&self, id: u64, reply: Reply) {
         // This reply is empty, so a 529 wouldn't fit a full queue either. The gate logs a timeout.
         self.link().send_patient(Answer { id, outcome: Some(convert::outcome(Ok(reply))) }).ok();
     }
@@ -227,7 +227,7 @@ impl GateLink {
         let mut removed = self.sessions.lock().remove(&id)?;
         for job in removed.waiting.take_where(|_| true) {
             // A gate that handed the session over waits for this response, even during shutdown.
-            self.answer(job.reply_to.id, Err(copy_lost()));
+            self.respond(job.reply_to.id, Err(copy_lost()));
             self.end_call();
         }
         Some(removed.session)

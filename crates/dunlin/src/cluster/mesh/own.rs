@@ -17,7 +17,7 @@ use crate::error::{Error, Result};
 use crate::service::{Reply, is_application_name, service_name, traceparent};
 
 pub(in crate::cluster) enum Sent {
-    Answered(Result<Reply>),
+    Responded(Result<Reply>),
     /// Nothing was sent.
     Unreachable,
     /// The link closed before the response arrived. The call may have run.
@@ -50,12 +50,12 @@ impl Mesh {
 }
 
 pub(in crate::cluster) async fn call_peer(peer: &Arc<Peer>, call: &OwnCall<'_>) -> NodeAnswer<Reply> {
-    let answer = match send(peer, frame_of(call), call.deadline()).await {
-        Sent::Answered(result) => result,
+    let response = match send(peer, frame_of(call), call.deadline()).await {
+        Sent::Responded(result) => result,
         Sent::Unreachable => Err(Error::unavailable("the node cannot be reached")),
         Sent::Lost => Err(lost()),
     };
-    NodeAnswer { node: peer.node_id().0, answer }
+    NodeAnswer { node: peer.node_id().0, answer: response }
 }
 
 pub(in crate::cluster) fn frame_of(call: &OwnCall<'_>) -> frame::Call {
@@ -72,16 +72,16 @@ pub(in crate::cluster) async fn send(peer: &Arc<Peer>, call: frame::Call, deadli
     let timeout = deadline.saturating_duration_since(Instant::now());
     let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
     let targets_application = is_application_name(&call.route);
-    let mut answering = match peer.call(frame::Call { timeout_ms, trace: traceparent(), ..call }) {
-        Ok(answering) => answering,
-        Err(SendError::Overloaded) => return Sent::Answered(Err(overloaded())),
+    let mut pending_response = match peer.call(frame::Call { timeout_ms, trace: traceparent(), ..call }) {
+        Ok(pending_response) => pending_response,
+        Err(SendError::Overloaded) => return Sent::Responded(Err(overloaded())),
         Err(_) => return Sent::Unreachable,
     };
-    match timeout_at(deadline, &mut answering).await {
-        Ok(Ok(outcome)) => Sent::Answered(convert::attributed_result(outcome, targets_application)),
-        Ok(Err(_)) if answering.is_unsent() => Sent::Unreachable,
+    match timeout_at(deadline, &mut pending_response).await {
+        Ok(Ok(outcome)) => Sent::Responded(convert::attributed_result(outcome, targets_application)),
+        Ok(Err(_)) if pending_response.is_unsent() => Sent::Unreachable,
         Ok(Err(_)) => Sent::Lost,
-        Err(_) => Sent::Answered(Err(Error::timeout("the node did not respond in time"))),
+        Err(_) => Sent::Responded(Err(Error::timeout("the node did not respond in time"))),
     }
 }
 
@@ -93,5 +93,5 @@ pub(in crate::cluster) async fn ask(
     deadline: Instant,
 ) -> Option<Reply> {
     let call = frame::Call { route: route.to_owned(), body: body.into(), ..frame::Call::default() };
-    if let Sent::Answered(result) = send(peer, call, deadline).await { result.ok() } else { None }
+    if let Sent::Responded(result) = send(peer, call, deadline).await { result.ok() } else { None }
 }

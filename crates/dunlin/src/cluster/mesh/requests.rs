@@ -32,10 +32,10 @@ impl<T> Requests<T> {
     }
 
     /// Delivers a response to the caller, which may have stopped waiting.
-    pub(in crate::cluster) fn finish(&self, id: u64, answer: T) {
+    pub(in crate::cluster) fn finish(&self, id: u64, response: T) {
         let sender = self.0.lock().by_id.remove(&id);
         if let Some(sender) = sender {
-            sender.send(answer).ok();
+            sender.send(response).ok();
         }
     }
 

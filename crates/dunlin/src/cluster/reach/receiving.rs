@@ -11,7 +11,7 @@ use dunlin_registry::nodes::NodeState;
 use tokio::time::Instant;
 
 use super::flushes::{FLUSH, FLUSH_TO_GATES};
-use super::frames::{answer_of, push_of};
+use super::frames::{push_of, response_of};
 use super::joins::TAKEOVER;
 use super::keys::{self, Key};
 use super::{ClusterReach, report_gaps};
@@ -34,7 +34,7 @@ impl ClusterReach {
         let mut delivery = push.send_counted(&app, &sessions, &skipped.sessions);
         if request != 0 {
             delivery.queued += skipped.deferred;
-            respond(peer, request, answer_of(delivery));
+            respond(peer, request, response_of(delivery));
         }
     }
 
@@ -68,15 +68,15 @@ impl ClusterReach {
         };
 
         match served {
-            Ok(Served { answer, changed }) if changed.is_empty() => respond(peer, id, answer),
-            Ok(Served { answer, changed }) => {
+            Ok(Served { response, changed }) if changed.is_empty() => respond(peer, id, response),
+            Ok(Served { response, changed }) => {
                 let Some(runtime) = app.runtime() else { return };
                 let changing = app.groups.pending().confirm_since(&changed, since);
                 let peer = peer.clone();
                 runtime.spawn(async move {
                     // Without a response, the sender knows that the change is unconfirmed.
                     if changing.await.is_ok() {
-                        respond(&peer, id, answer);
+                        respond(&peer, id, response);
                     }
                 });
             }

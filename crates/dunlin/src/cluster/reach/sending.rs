@@ -17,7 +17,7 @@ use super::subscribers::Response;
 use super::{ClusterReach, is_same_place, keys};
 use crate::context::AppContext;
 use crate::group::{BroadcastError, Delivery};
-use crate::reach::{ANSWER_TIMEOUT, Push, Reached, Scope};
+use crate::reach::{Push, RESPONSE_TIMEOUT, Reached, Scope};
 use crate::service::BoxFuture;
 use crate::session::{PushError, Session, SessionId};
 
@@ -129,14 +129,14 @@ impl ClusterReach {
     }
 
     fn collect(&self, responses: Vec<Response>) -> BoxFuture<'static, Reached<Vec<Bytes>>> {
-        let deadline = Instant::now() + ANSWER_TIMEOUT * self.mesh.waits.slowness;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT * self.mesh.waits.slowness;
         let reach = self.weak.clone();
         Box::pin(async move {
-            let mut answers = Vec::with_capacity(responses.len());
+            let mut replies = Vec::with_capacity(responses.len());
             let mut silent = Vec::new();
             for (node, response) in responses {
                 match timeout_at(deadline, response).await {
-                    Ok(Ok(answer)) => answers.push(answer),
+                    Ok(Ok(reply)) => replies.push(reply),
                     Ok(Err(_)) | Err(_) => silent.push(node),
                 }
             }
@@ -145,7 +145,7 @@ impl ClusterReach {
                 Some(reach) => silent.into_iter().filter_map(|node| reach.name_if_running(node)).collect(),
                 None => silent.iter().map(NodeId::to_string).collect(),
             };
-            Reached { answer: answers, missing }
+            Reached { answer: replies, missing }
         })
     }
 

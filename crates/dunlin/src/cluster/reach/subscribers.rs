@@ -51,7 +51,7 @@ struct Subscriber {
 }
 
 struct WaitingCaller {
-    answer: oneshot::Sender<Bytes>,
+    responder: oneshot::Sender<Bytes>,
     /// A request that awaits the first link. Pushes do that in the journal.
     unsent: Option<ReachRequest>,
 }
@@ -115,7 +115,7 @@ impl Subscribers {
         self.journal.handle_time(now);
         for subscriber in self.by_node.values_mut() {
             let waiting_count = subscriber.waiting.len();
-            subscriber.waiting.retain(|_, caller| !caller.answer.is_closed());
+            subscriber.waiting.retain(|_, caller| !caller.responder.is_closed());
             subscriber.is_stalled |= subscriber.waiting.len() < waiting_count;
             if let Some(subscription) = subscriber.ready_mut()
                 && subscription.rejected_after.is_some()
@@ -159,7 +159,7 @@ impl Subscribers {
                 None => subscriber.is_expected(now),
             };
             if is_counted {
-                responses.push((*node, subscriber.await_answer(frame.request, may_respond, None)));
+                responses.push((*node, subscriber.await_response(frame.request, may_respond, None)));
             }
         }
 
@@ -196,7 +196,7 @@ impl Subscribers {
                 Some(subscription) => (subscription.send(request.clone()), None),
                 None => (subscriber.is_expected(now), Some(request.clone())),
             };
-            responses.push((*node, subscriber.await_answer(request.id, may_respond, unsent)));
+            responses.push((*node, subscriber.await_response(request.id, may_respond, unsent)));
         }
         responses
     }
@@ -221,18 +221,18 @@ impl Subscribers {
             // A stalled node is asked too, because its response ends the stall.
             let is_sent = subscription.send(ReachRequest { id, kind: kind.to_owned(), body: Bytes::new() });
             if is_sent && !subscriber.is_stalled {
-                responses.push(subscriber.await_answer(id, true, None));
+                responses.push(subscriber.await_response(id, true, None));
             }
         }
         responses
     }
 
-    pub(super) fn handle_answer(&mut self, node: NodeId, ReachAnswer { id, body }: ReachAnswer) {
+    pub(super) fn handle_response(&mut self, node: NodeId, ReachAnswer { id, body }: ReachAnswer) {
         let Some(subscriber) = self.by_node.get_mut(&node) else { return };
         subscriber.is_stalled = false;
         if let Some(caller) = subscriber.waiting.remove(&id) {
             // The caller may have stopped waiting.
-            caller.answer.send(body).ok();
+            caller.responder.send(body).ok();
         }
     }
 
@@ -311,17 +311,17 @@ impl Subscriber {
         }
     }
 
-    fn await_answer(
+    fn await_response(
         &mut self,
         request: u64,
         may_respond: bool,
         unsent: Option<ReachRequest>,
     ) -> oneshot::Receiver<Bytes> {
-        let (answer, answered) = oneshot::channel();
+        let (responder, response) = oneshot::channel();
         if may_respond {
-            self.waiting.insert(request, WaitingCaller { answer, unsent });
+            self.waiting.insert(request, WaitingCaller { responder, unsent });
         }
-        answered
+        response
     }
 
     /// Completes a link's first list of keys, and makes up for the time without a link.
@@ -351,7 +351,7 @@ impl Subscriber {
                 Some(request) => subscription.send(request),
                 None if frame.after.is_none() && !resent.contains(&id) => {
                     // The node has no recipients for this push.
-                    caller.answer.send(Bytes::new()).ok();
+                    caller.responder.send(Bytes::new()).ok();
                     continue;
                 }
                 None => resent.contains(&id),

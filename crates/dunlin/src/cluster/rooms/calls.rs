@@ -107,22 +107,22 @@ impl DistributedRooms {
             _ => any()?,
         };
 
-        let mut answered = call_from(&self.mesh, app, call, first).await.transpose();
-        if answered.is_none() {
+        let mut response = call_from(&self.mesh, app, call, first).await.transpose();
+        if response.is_none() {
             sleep(SEARCH_PAUSE).await;
             let next = any().map_err(|_| room_refusal::lost())?;
-            answered = call_from(&self.mesh, app, call, next).await.transpose();
+            response = call_from(&self.mesh, app, call, next).await.transpose();
         }
-        let answered = answered.unwrap_or_else(|| Err(room_refusal::lost()));
+        let response = response.unwrap_or_else(|| Err(room_refusal::lost()));
 
         if let Some(cached) = cached {
-            let host = match &answered {
+            let host = match &response {
                 Ok((_, node)) if *node != self.mesh.id() => Some(*node),
                 _ => None,
             };
             cached.set(host);
         }
-        answered.map(|(reply, _)| reply)
+        response.map(|(reply, _)| reply)
     }
 
     /// Runs a session's call on its room's host. `here` is the local handler, if this node runs the service.
@@ -228,9 +228,9 @@ async fn call_host(mesh: &Mesh, call: &Call, node: NodeId) -> Result<Option<Repl
 
     let is_unseated = call.info().may_seat && is_unseated(session, call.info().service());
     match mesh.send_with(call, &peer, frame::Call { is_unseated, ..frame::Call::default() })? {
-        Ok(mut answering) => match (&mut answering).await {
+        Ok(mut pending_response) => match (&mut pending_response).await {
             Ok(outcome) => convert::result(outcome).map(Some),
-            Err(_) if answering.is_unsent() => Ok(None),
+            Err(_) if pending_response.is_unsent() => Ok(None),
             Err(_) => Err(forward::lost()),
         },
         Err(SendError::Unreachable) => Ok(None),
@@ -305,7 +305,7 @@ fn any_node(mesh: &Mesh, call: &Call) -> Result<NodeId> {
 /// Sends one of this node's own calls. Returns `None` if nothing was sent.
 async fn send_own(peer: &Arc<Peer>, call: frame::Call, deadline: Instant) -> Result<Option<Reply>> {
     match own::send(peer, frame::Call { takes_address: true, ..call }, deadline).await {
-        Sent::Answered(result) => result.map(Some),
+        Sent::Responded(result) => result.map(Some),
         Sent::Unreachable => Ok(None),
         Sent::Lost => Err(forward::lost()),
     }

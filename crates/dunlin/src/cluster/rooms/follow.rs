@@ -127,13 +127,15 @@ impl DistributedRooms {
         let entry = self.mesh.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
         let call = Call::new(CallOrigin::Client, session.clone(), entry, CallKind::Request, call_body(next));
         let sent = reached_by(&self.mesh, session, next.host).map(|peer| self.mesh.send(&call, &peer));
-        let Some(Ok(Ok(answering))) = sent else { return give_up_following(&self.mesh, session, next) };
+        let Some(Ok(Ok(pending_response))) = sent else {
+            return give_up_following(&self.mesh, session, next);
+        };
 
         let pin = self.pin_rooms(session);
         let session = session.clone();
         let next = next.clone();
         tokio::spawn(async move {
-            let has_followed = answering.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
+            let has_followed = pending_response.await.is_ok_and(|outcome| convert::result(outcome).is_ok());
             if !has_followed {
                 lose_room(&session, &next);
             }

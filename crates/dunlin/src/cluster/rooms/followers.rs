@@ -33,11 +33,11 @@ pub(super) const FOLLOWED: &str = "$room.followed";
 /// Time between polls.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Minimum response timeout, even past the deadline: one round trip on a busy machine.
-const ANSWER_TIME_MIN: Duration = Duration::from_millis(250);
+const RESPONSE_TIME_MIN: Duration = Duration::from_millis(250);
 
 impl DistributedRooms {
     /// Handles [`FOLLOWED`]. Each expelled member is reported once.
-    pub(super) fn answer_followed(&self, from: NodeId, call: &frame::Call) -> Result<Reply> {
+    pub(super) fn respond_to_followed(&self, from: NodeId, call: &frame::Call) -> Result<Reply> {
         if !call.is_from_server() {
             return Err(Error::unknown_route());
         }
@@ -126,6 +126,6 @@ async fn followers_at(mesh: &Mesh, host: NodeId, deadline: Instant) -> usize {
 }
 
 async fn ask(peer: &Arc<dunlin_links::Peer>, deadline: Instant) -> Option<FollowerCounts> {
-    let deadline = deadline.max(Instant::now() + ANSWER_TIME_MIN);
+    let deadline = deadline.max(Instant::now() + RESPONSE_TIME_MIN);
     serde_json::from_slice(own::ask(peer, FOLLOWED, Vec::new(), deadline).await?.body()).ok()
 }

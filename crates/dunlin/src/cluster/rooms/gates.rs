@@ -27,7 +27,7 @@ pub(super) async fn wait_for_gate(mesh: &Mesh, gate: NodeId) {
         Ok(None) | Err(_) => Sent::Unreachable,
     };
     let has_responded = match sent {
-        Sent::Answered(result) => result.err().is_none_or(|error| error.code() == Error::NOT_FOUND),
+        Sent::Responded(result) => result.err().is_none_or(|error| error.code() == Error::NOT_FOUND),
         Sent::Unreachable | Sent::Lost => false,
     };
     if !has_responded {

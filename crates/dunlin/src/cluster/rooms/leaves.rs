@@ -47,13 +47,13 @@ struct Cause {
 /// Pending [`LEAVE`] calls.
 #[derive(Default, Clone)]
 pub(in crate::cluster) struct Leaves {
-    unanswered: Arc<Mutex<Unanswered>>,
-    /// Whether `Unanswered::orders` is in use. Without it, pushes don't take the lock.
+    outstanding: Arc<Mutex<Outstanding>>,
+    /// Whether `Outstanding::orders` is in use. Without it, pushes don't take the lock.
     has_orders: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
-struct Unanswered {
+struct Outstanding {
     last_number: u64,
     by_number: BTreeMap<u64, (SessionId, RemoteRoom)>,
     /// How the pushes of these rooms name them, once for each service. Pushes read it outside the lock.
@@ -62,10 +62,10 @@ struct Unanswered {
 
 impl Leaves {
     fn remove(&self, number: u64) {
-        let mut unanswered = self.unanswered.lock();
-        unanswered.by_number.remove(&number);
-        if unanswered.by_number.is_empty() {
-            unanswered.orders = Arc::default();
+        let mut outstanding = self.outstanding.lock();
+        outstanding.by_number.remove(&number);
+        if outstanding.by_number.is_empty() {
+            outstanding.orders = Arc::default();
             self.has_orders.store(false, Ordering::Release);
         }
     }
@@ -76,7 +76,7 @@ impl Leaves {
         if !self.has_orders.load(Ordering::Acquire) {
             return;
         }
-        let orders = self.unanswered.lock().orders.clone();
+        let orders = self.outstanding.lock().orders.clone();
         let Some((service, key)) = RoomOrder::room_of_push(orders.iter(), &push.route, &push.body) else {
             return;
         };
@@ -84,7 +84,7 @@ impl Leaves {
         let leaver = |(session, room): &(SessionId, RemoteRoom)| {
             if *room.key == *key && *room.service == *service { Some(*session) } else { None }
         };
-        let leavers: HashSet<_> = self.unanswered.lock().by_number.values().filter_map(leaver).collect();
+        let leavers: HashSet<_> = self.outstanding.lock().by_number.values().filter_map(leaver).collect();
         let is_back = |session: &Session| {
             with_session_rooms(session, |rooms| rooms.find(service, Some(&key)).is_some()) == Some(true)
         };
@@ -106,16 +106,16 @@ impl DistributedRooms {
 
         let order = self.orders.get(&self.mesh, &room.service);
         let number = {
-            let mut unanswered = self.leaves.unanswered.lock();
+            let mut outstanding = self.leaves.outstanding.lock();
             if let Some(order) = order
-                && !unanswered.orders.contains(&order)
+                && !outstanding.orders.contains(&order)
             {
-                unanswered.orders = unanswered.orders.iter().cloned().chain([order]).collect();
+                outstanding.orders = outstanding.orders.iter().cloned().chain([order]).collect();
                 self.leaves.has_orders.store(true, Ordering::Release);
             }
-            unanswered.last_number += 1;
-            let number = unanswered.last_number;
-            unanswered.by_number.insert(number, (session.id(), room.clone()));
+            outstanding.last_number += 1;
+            let number = outstanding.last_number;
+            outstanding.by_number.insert(number, (session.id(), room.clone()));
             number
         };
 
@@ -130,8 +130,8 @@ impl DistributedRooms {
 
         let leaves = self.leaves.clone();
         let waiting = async move {
-            if let Ok(Ok(answering)) = sent {
-                answering.await.ok();
+            if let Ok(Ok(pending_response)) = sent {
+                pending_response.await.ok();
             }
             leaves.remove(number);
             drop(pin);
@@ -156,13 +156,13 @@ impl DistributedRooms {
 
         let peer = reached_by(&self.mesh, session, room.host).ok_or_else(refusal::lost)?;
         let cause = Cause { is_released: why == Left::Released, is_awaited: true, entry: None };
-        let answering = match self.mesh.send(&self.leave_call(session, room, origin, cause), &peer)? {
-            Ok(answering) => answering,
+        let pending_response = match self.mesh.send(&self.leave_call(session, room, origin, cause), &peer)? {
+            Ok(pending_response) => pending_response,
             Err(SendError::Unreachable) => return Err(refusal::lost()),
             Err(_) => return Err(overloaded()),
         };
 
-        let outcome = answering.await.map_err(|_| refusal::lost())?;
+        let outcome = pending_response.await.map_err(|_| refusal::lost())?;
         convert::result(outcome).map(drop)
     }
 

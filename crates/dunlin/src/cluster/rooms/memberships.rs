@@ -123,7 +123,7 @@ impl DistributedRooms {
         let _pin = self.pin_rooms(&session);
         if let Some(gate) = self.gate_after_move(&session) {
             gate.send(RoomState { from: host.0, call: 0, ..state.clone() }).ok();
-            return self.buffer_until_answered(&session, peer, state);
+            return self.buffer_until_response(&session, peer, state);
         }
 
         match StayState::try_from(state.state) {
@@ -177,7 +177,7 @@ impl DistributedRooms {
         if !state.keeps_others {
             entries::record(session, &room.service, room.token, state.entry);
         }
-        self.buffer_until_answered(session, peer, state);
+        self.buffer_until_response(session, peer, state);
     }
 
     /// Stores the next address of a room that has moved, and makes the session follow it.
@@ -201,7 +201,7 @@ impl DistributedRooms {
     }
 
     /// Buffers pushes until the response that enters a room is written. It is the host's next message.
-    fn buffer_until_answered(&self, session: &Session, peer: &Peer, state: &RoomState) {
+    fn buffer_until_response(&self, session: &Session, peer: &Peer, state: &RoomState) {
         if state.call == 0 {
             return;
         }

@@ -34,8 +34,8 @@ impl DistributedRooms {
             sleep(SETTLE_RETRY_PAUSE).await;
             sent = self.mesh.send(&call, &peer);
         }
-        if let Ok(Ok(answering)) = sent {
-            answering.await.ok();
+        if let Ok(Ok(pending_response)) = sent {
+            pending_response.await.ok();
         }
     }
 }

@@ -92,13 +92,13 @@ impl Subsystem for Arc<DistributedRooms> {
         }
     }
 
-    fn answer_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
+    fn respond_at_once(&self, gate: &Arc<GateLink>, call: &frame::Call) -> Option<Result<Reply>> {
         match &*call.route {
             // Forwarded client calls always have an ID, so clients can't reach this route.
             ABSENT if call.id == 0 => Some(handle_absent(&self.mesh, call)),
             CUT_OFF if call.id == 0 => Some(handle_cut_off(&self.mesh, call)),
             PING if call.is_from_server() => Some(Ok(handle_ping(&self.mesh, call))),
-            FOLLOWED => Some(self.answer_followed(Sender::Gate(gate).node(), call)),
+            FOLLOWED => Some(self.respond_to_followed(Sender::Gate(gate).node(), call)),
             _ => None,
         }
     }

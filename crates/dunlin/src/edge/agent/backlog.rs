@@ -99,7 +99,7 @@ impl Agent {
 
     #[inline(never)]
     pub(super) fn enqueue(&mut self, call: ClientCall, ctx: &mut AgentContext<'_>) {
-        self.unanswered = self.unanswered.saturating_add(1);
+        self.outstanding = self.outstanding.saturating_add(1);
         if let Some(expiry) = expiry(&call) {
             ctx.wake_by(expiry);
         }
@@ -122,7 +122,7 @@ impl Agent {
         let Some(backlog) = self.backlog.as_mut() else { return Vec::new() };
         let calls = backlog.calls.take_where(predicate);
 
-        self.unanswered = self.unanswered.saturating_sub(u16::try_from(calls.len()).unwrap_or(u16::MAX));
+        self.outstanding = self.outstanding.saturating_sub(u16::try_from(calls.len()).unwrap_or(u16::MAX));
         self.free_empty_backlog();
         calls
     }
@@ -140,7 +140,7 @@ impl Agent {
             patience,
             take_announcement,
         )?;
-        self.unanswered = self.unanswered.saturating_sub(1);
+        self.outstanding = self.outstanding.saturating_sub(1);
         Some(call)
     }
 
@@ -247,13 +247,13 @@ impl Agent {
     /// Drops queued calls and unprocessed input.
     pub(super) fn drop_backlog(&mut self) {
         let waiting = self.backlog.take().map_or(0, |backlog| backlog.calls.load().waiting());
-        self.unanswered = self.unanswered.saturating_sub(u16::try_from(waiting).unwrap_or(u16::MAX));
+        self.outstanding = self.outstanding.saturating_sub(u16::try_from(waiting).unwrap_or(u16::MAX));
     }
 
     /// Drops and logs the queued calls of a closing session. During a shutdown, dropped notifications count
     /// as losses, because only a request's sender notices a missing result.
     pub(super) fn give_up_backlog(&mut self, ctx: &AgentContext<'_>) {
-        let unanswered = self.unanswered;
+        let outstanding = self.outstanding;
         let losses = &ctx.shard.router.parts().losses;
         if let Some(backlog) = &self.backlog
             && losses.is_stopping()
@@ -263,9 +263,9 @@ impl Agent {
 
         self.drop_backlog();
         if let Some(session) = &self.session
-            && self.unanswered < unanswered
+            && self.outstanding < outstanding
         {
-            ctx.app().client_log.unhandled_calls(unanswered - self.unanswered, session);
+            ctx.app().client_log.unhandled_calls(outstanding - self.outstanding, session);
         }
     }
 

@@ -37,7 +37,7 @@ impl Agent {
     #[inline]
     pub(super) fn is_within_limits(&self, app: &AppContext) -> bool {
         if self.backlog.is_none() {
-            return self.unanswered < app.gate.unanswered_max;
+            return self.outstanding < app.gate.unanswered_max;
         }
         self.is_backlog_within_limits(app)
     }
@@ -54,12 +54,12 @@ impl Agent {
     #[inline]
     pub(super) fn may_run_more(&self, app: &AppContext) -> bool {
         let max = app.gate.unanswered_max;
-        self.unanswered < max || self.running_in_application() < max.into()
+        self.outstanding < max || self.running_in_application() < max.into()
     }
 
     fn running_in_application(&self) -> usize {
         let load = self.load();
-        usize::from(self.unanswered).saturating_sub(load.waiting() + load.running_per_room)
+        usize::from(self.outstanding).saturating_sub(load.waiting() + load.running_per_room)
     }
 
     fn is_full(&self, app: &AppContext) -> bool {
@@ -70,7 +70,7 @@ impl Agent {
 
     fn is_at_hard_limit(&self, app: &AppContext) -> bool {
         let load = self.load();
-        self.unanswered >= app.gate.unanswered_max.saturating_mul(READ_AHEAD_FACTOR)
+        self.outstanding >= app.gate.unanswered_max.saturating_mul(READ_AHEAD_FACTOR)
             || load.application.len + load.per_room.len >= QUEUED_BYTES_MAX
     }
 
@@ -92,7 +92,7 @@ impl Agent {
     /// Records whether input is waiting. Called after each step; `has_unread_input` refers to the socket.
     #[inline]
     pub(crate) fn track_input(&mut self, has_unread_input: bool, ctx: &mut AgentContext<'_>) {
-        if self.backlog.is_some() || self.unanswered >= ctx.app().gate.unanswered_max {
+        if self.backlog.is_some() || self.outstanding >= ctx.app().gate.unanswered_max {
             self.track_unread(has_unread_input || self.has_unprocessed_input(), ctx);
         }
     }

@@ -251,7 +251,7 @@ impl Agent {
         }
 
         // `handle_completed` undoes each of these counts.
-        self.unanswered += 1;
+        self.outstanding += 1;
         self.running_notifies += u16::from(label.reply_to.kind == CallKind::Notify);
         self.hurry_notifies();
         if let Some(running) = self.running_calls() {
@@ -285,7 +285,7 @@ impl Agent {
             label.reply_to.kind = CallKind::Notify;
         }
 
-        self.unanswered = self.unanswered.saturating_sub(1);
+        self.outstanding = self.outstanding.saturating_sub(1);
         if let Some(running) = self.running_calls() {
             running.end(label.reply_to, label.entry.may_overlap_move());
         }

@@ -6,8 +6,8 @@
 //! closes the connection or the linger time ends:
 //!
 //! ```text
-//! AwaitingAnswers ─ no pending calls left ─▶ AwaySent ─ linger time is over ─▶ AwaySentReadsStopped ─ last reply ──▶ closed
-//!        └─ busy for too long ─▶ AwayAtNextMessage ─▲
+//! AwaitingResponses ─ no pending calls left ─▶ AwaySent ─ linger time is over ─▶ AwaySentReadsStopped ─ last reply ──▶ closed
+//!          └─ busy for too long ─▶ AwayAtNextMessage ─▲
 //! ```
 //!
 //! A client that can resume on another gate keeps its session, and uses the connection until it leaves
@@ -18,7 +18,7 @@
 //! likely to have a new request in flight:
 //!
 //! ```text
-//! AwaitingMessage ─ a message ─▶ AwaitingAnswers ─ no pending calls left ─▶ closed
+//! AwaitingMessage ─ a message ─▶ AwaitingResponses ─ no pending calls left ─▶ closed
 //!                                      └─ busy for too long ─▶ ReadsStopped ─ last reply ──▶ closed
 //! ```
 
@@ -38,7 +38,7 @@ pub(super) enum DrainPhase {
     /// gate waits for its next message until the deadline.
     AwaitingMessage,
     /// The drain continues once no call is outstanding. The gate keeps reading until the deadline.
-    AwaitingAnswers,
+    AwaitingResponses,
     /// The away packet goes out once no call is outstanding, or on the client's next message. This drains a
     /// client that is always busy, while one that only waits for a slow response receives it first.
     AwayAtNextMessage,
@@ -68,7 +68,7 @@ impl DrainPhase {
 
     /// Whether the phase ends at the agent's deadline.
     pub(super) const fn has_deadline(self) -> bool {
-        matches!(self, Self::AwaitingMessage | Self::AwaitingAnswers | Self::AwaySent)
+        matches!(self, Self::AwaitingMessage | Self::AwaitingResponses | Self::AwaySent)
     }
 }
 
@@ -116,8 +116,8 @@ impl Agent {
         }
 
         let is_silent = self.is_opened && !self.is_active;
-        if self.unanswered > 0 || is_silent || self.protocol.abilities().takes_away() {
-            self.enter_drain_phase(DrainPhase::AwaitingAnswers, patience_ms, ctx);
+        if self.outstanding > 0 || is_silent || self.protocol.abilities().takes_away() {
+            self.enter_drain_phase(DrainPhase::AwaitingResponses, patience_ms, ctx);
         } else {
             self.enter_drain_phase(DrainPhase::AwaitingMessage, patience_ms.min(NEXT_MESSAGE_WAIT_MS), ctx);
         }
@@ -125,7 +125,7 @@ impl Agent {
 
     /// Ends a detached session during a shutdown, unless it has outstanding calls.
     pub(crate) fn end_waiting(&mut self, ctx: &mut AgentContext<'_>) {
-        if self.is_detached() && self.unanswered == 0 {
+        if self.is_detached() && self.outstanding == 0 {
             self.abort(&CloseReason::Shutdown, ctx);
         }
     }
@@ -134,13 +134,13 @@ impl Agent {
     #[cold]
     pub(super) fn continue_drain(&mut self, ctx: &mut AgentContext<'_>) {
         let has_output = self.session.as_ref().is_some_and(Session::has_output);
-        if self.unanswered > 0 || self.has_unprocessed_input() || has_output || self.is_closing() {
+        if self.outstanding > 0 || self.has_unprocessed_input() || has_output || self.is_closing() {
             return;
         }
         match self.drain_phase {
-            DrainPhase::AwaitingAnswers if self.protocol.abilities().takes_away() => self.send_away(ctx),
+            DrainPhase::AwaitingResponses if self.protocol.abilities().takes_away() => self.send_away(ctx),
             DrainPhase::AwayAtNextMessage => self.send_away(ctx),
-            DrainPhase::AwaitingAnswers | DrainPhase::ReadsStopped | DrainPhase::AwaySentReadsStopped => {
+            DrainPhase::AwaitingResponses | DrainPhase::ReadsStopped | DrainPhase::AwaySentReadsStopped => {
                 self.close(&CloseReason::Shutdown, ctx);
             }
             DrainPhase::Inactive
@@ -164,7 +164,7 @@ impl Agent {
     #[cold]
     pub(super) fn handle_message_while_draining(&mut self, ctx: &mut AgentContext<'_>) {
         match self.drain_phase {
-            DrainPhase::AwaitingMessage => self.drain_phase = DrainPhase::AwaitingAnswers,
+            DrainPhase::AwaitingMessage => self.drain_phase = DrainPhase::AwaitingResponses,
             DrainPhase::AwayAtNextMessage if !self.is_closing() => self.send_away(ctx),
             _ => {}
         }
@@ -172,10 +172,10 @@ impl Agent {
 
     pub(super) fn handle_drain_deadline(&mut self) {
         self.drain_phase = match self.drain_phase {
-            DrainPhase::AwaitingAnswers if self.protocol.abilities().takes_away() => {
+            DrainPhase::AwaitingResponses if self.protocol.abilities().takes_away() => {
                 DrainPhase::AwayAtNextMessage
             }
-            DrainPhase::AwaitingMessage | DrainPhase::AwaitingAnswers => DrainPhase::ReadsStopped,
+            DrainPhase::AwaitingMessage | DrainPhase::AwaitingResponses => DrainPhase::ReadsStopped,
             DrainPhase::AwaySent => DrainPhase::AwaySentReadsStopped,
             other => other,
         };

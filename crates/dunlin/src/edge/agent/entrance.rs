@@ -58,7 +58,7 @@ impl Entered {
         let message = dunlin_wire::decode_message(packet.get(PACKET_HEADER_LEN..).unwrap_or_default());
         let Ok(Message { head, payload, .. }) = message else { return };
         let MessageHead::Push { route: Route::Name(route) } = &head else {
-            return self.handle_answer(&head, payload, ctx);
+            return self.handle_response(&head, payload, ctx);
         };
         let AgentContext { now, out, wake_at, user, .. } = ctx;
         let mut effects = Effects { now: *now, out: &mut out.bytes, actions: &mut self.actions, wake_at };
@@ -66,10 +66,15 @@ impl Entered {
         self.entrance.handle_push(push, &mut effects);
     }
 
-    pub(super) fn handle_answer(&mut self, head: &MessageHead<'_>, body: &[u8], ctx: &mut AgentContext<'_>) {
+    pub(super) fn handle_response(
+        &mut self,
+        head: &MessageHead<'_>,
+        body: &[u8],
+        ctx: &mut AgentContext<'_>,
+    ) {
         let MessageHead::Response { id, is_error } = *head else { return };
-        let answer = if is_error { Err(decode_error(body)) } else { Ok(body) };
-        self.run(ctx, |entrance, effects| entrance.handle_answer(id, answer, effects));
+        let response = if is_error { Err(decode_error(body)) } else { Ok(body) };
+        self.run(ctx, |entrance, effects| entrance.handle_response(id, response, effects));
     }
 }
 
@@ -365,10 +370,10 @@ impl Agent {
             // A request may be in flight. If we closed now, its sender wouldn't know whether it took effect.
             self.enter_drain_phase(DrainPhase::AwaitingMessage, patience_ms.min(NEXT_MESSAGE_WAIT_MS), ctx);
         } else if self.session.is_some() {
-            self.enter_drain_phase(DrainPhase::AwaitingAnswers, patience_ms, ctx);
+            self.enter_drain_phase(DrainPhase::AwaitingResponses, patience_ms, ctx);
         } else {
             // The request's call has its own deadline.
-            self.drain_phase = DrainPhase::AwaitingAnswers;
+            self.drain_phase = DrainPhase::AwaitingResponses;
         }
         self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
     }

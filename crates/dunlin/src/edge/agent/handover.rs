@@ -94,7 +94,7 @@ impl Agent {
         if !self.can_move(ctx) {
             // The other gates are shutting down too, or the session now has state that can't move. Close it
             // as if that had been true when the drain began.
-            if self.unanswered == 0 && !self.is_frozen() {
+            if self.outstanding == 0 && !self.is_frozen() {
                 self.close(&CloseReason::Shutdown, ctx);
             }
             return;
@@ -148,7 +148,7 @@ impl Agent {
     pub(crate) fn hand_over(&mut self, claim: GateClaim, epoch: u64, ctx: &mut AgentContext<'_>) {
         // Detach first, so that no more packets are read or written and the counters we send are final.
         if !self.detach(&CloseReason::ByClient, ctx) {
-            return claim.answer.send(ClaimResponse::Busy);
+            return claim.responder.send(ClaimResponse::Busy);
         }
         let Some(session) = self.session.clone() else { return };
 
@@ -168,7 +168,7 @@ impl Agent {
         let dropped = resumable.unreported(session.dropped_while_away());
 
         // The grant only borrows the state. It may never arrive, so `Frozen` retains everything for `thaw`.
-        claim.answer.send(ClaimResponse::Granted(&Departure {
+        claim.responder.send(ClaimResponse::Granted(&Departure {
             session: &session,
             epoch,
             moved: &moved,

@@ -141,7 +141,7 @@ impl Agent {
                     self.handle_message_while_draining(ctx);
                 }
             }
-            ServerEvent::Heartbeat => self.answer_heartbeat(ctx),
+            ServerEvent::Heartbeat => self.reply_to_heartbeat(ctx),
             ServerEvent::HandshakeRequested(body) => self.handle_handshake(&body, ctx),
             ServerEvent::Established => self.handle_established(ctx),
         }

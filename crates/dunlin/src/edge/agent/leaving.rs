@@ -54,7 +54,7 @@ impl Agent {
             return false;
         };
         let is_member = || with_session_rooms(session, |rooms| !rooms.is_empty()) == Some(true);
-        match self.unanswered {
+        match self.outstanding {
             0 => false,
             1 => self.running_notifies > 0 || self.load().waiting() > 0 || is_member(),
             _ => true,
@@ -81,7 +81,7 @@ impl Agent {
             self.give_up_backlog(ctx);
             self.deadline = Millis::MAX;
         }
-        if self.unanswered > 0 && (closing.is_none() || self.is_replaced) {
+        if self.outstanding > 0 && (closing.is_none() || self.is_replaced) {
             return;
         }
         let reason = closing.unwrap_or_else(|| self.session_end_reason(&CloseReason::ByClient));

@@ -207,11 +207,11 @@ pub(crate) struct Agent {
     deadline: Millis,
     flood: FloodMeter,
     /// The number of running and queued calls.
-    unanswered: u16,
+    outstanding: u16,
     /// How many of the running calls are notifications.
     running_notifies: u16,
     /// Heartbeats that we responded to since the last tick, even though they closely followed one of ours.
-    answered_heartbeats: u8,
+    heartbeat_replies: u8,
     /// The API version under which the connected client is counted.
     api_label: ApiLabel,
     state: ConnState,
@@ -242,9 +242,9 @@ impl Agent {
             entered: None,
             deadline: now.plus(app.gate.handshake_timeout_ms),
             flood: FloodMeter::default(),
-            unanswered: 0,
+            outstanding: 0,
             running_notifies: 0,
-            answered_heartbeats: 0,
+            heartbeat_replies: 0,
             api_label: ApiLabel::default(),
             state: ConnState::Sniffing,
             order: CallOrder::Idle,

@@ -72,7 +72,7 @@ impl Agent {
                 Some(entered) => entered.handle_packet(&queued.packet, ctx),
             }
             if let Some(ResumeState::Active(resumable)) = &mut resume_state {
-                resumable.record(queued.packet, queued.kind != QueuedKind::Answer, replay_bytes_max);
+                resumable.record(queued.packet, queued.kind != QueuedKind::Response, replay_bytes_max);
             }
             ctx.out.len() < out_len_max
         });

@@ -18,7 +18,7 @@ impl Agent {
             self.drop_backlog();
         }
 
-        if self.unanswered > 0 {
+        if self.outstanding > 0 {
             // Checked again when the next call has finished.
             session.clear_dirty();
             return true;

@@ -144,7 +144,7 @@ impl Agent {
         }
         // A protocol adapter encodes the response in its own format.
         if let Some(entered) = &mut self.entered {
-            entered.handle_answer(head, body, ctx);
+            entered.handle_response(head, body, ctx);
             return Ok(());
         }
 

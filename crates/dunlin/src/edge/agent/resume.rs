@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use dunlin_wire::login::is_manual;
-use dunlin_wire::resume::{ResumeAnswer, ResumeReason, ResumeRequest, Returned, client_of};
+use dunlin_wire::resume::{ResumeReason, ResumeRequest, ResumeResponse, Returned, client_of};
 use dunlin_wire::{ClientSys, KickReason, Millis, Packet, PacketDecoder, PacketKind};
 
 use super::super::resume::{Denied, Ending, Loss, Resumable, Secret, TAKEN_OVER, Token, Tombstone};
@@ -85,7 +85,7 @@ impl Agent {
     }
 
     /// Makes the new session resumable, if the client supports it. Returns the handshake's resume section.
-    pub(super) fn grant_resume(&mut self, ctx: &AgentContext<'_>) -> Option<ResumeAnswer> {
+    pub(super) fn grant_resume(&mut self, ctx: &AgentContext<'_>) -> Option<ResumeResponse> {
         let ResumeState::NewSession { request, returned } = *self.resume_state.take()? else { return None };
         let secret = ctx.app().tokens.secret()?;
         self.resume_state = Some(Box::new(ResumeState::Active(Resumable::new(&request, secret))));
@@ -93,23 +93,23 @@ impl Agent {
         if returned.is_some() {
             ctx.app().stats.sessions_not_resumed.add(1);
         }
-        self.resume_answer(secret, returned, ctx)
+        self.resume_response(secret, returned, ctx)
     }
 
-    fn resume_answer(
+    fn resume_response(
         &self,
         secret: Secret,
         returned: Option<Returned>,
         ctx: &AgentContext<'_>,
-    ) -> Option<ResumeAnswer> {
-        let mut answer = ResumeAnswer::default();
-        answer.token = self.token(secret, ctx)?.encode();
-        answer.grace_ms = ctx.app().gate.resume.as_ref()?.grace_ms;
-        answer.ack_ms = ACK_MS;
-        answer.returned = returned;
-        answer.url.clone_from(&ctx.app().gate.resume_url);
-        answer.gate = ctx.app().room_cluster.get().map(|cluster| cluster.node().to_string());
-        Some(answer)
+    ) -> Option<ResumeResponse> {
+        let mut response = ResumeResponse::default();
+        response.token = self.token(secret, ctx)?.encode();
+        response.grace_ms = ctx.app().gate.resume.as_ref()?.grace_ms;
+        response.ack_ms = ACK_MS;
+        response.returned = returned;
+        response.url.clone_from(&ctx.app().gate.resume_url);
+        response.gate = ctx.app().room_cluster.get().map(|cluster| cluster.node().to_string());
+        Some(response)
     }
 
     /// Builds the token that locates this agent.
@@ -186,7 +186,7 @@ impl Agent {
         self.state = newcomer.state;
         self.flood = newcomer.flood;
         self.is_throttled = newcomer.is_throttled;
-        self.answered_heartbeats = 0;
+        self.heartbeat_replies = 0;
         self.is_close_pending = false;
         self.drain_phase = newcomer.drain_phase;
         self.deadline = ctx.now.plus(ctx.app().gate.handshake_timeout_ms);
@@ -199,12 +199,12 @@ impl Agent {
             session.set_manual(true);
         }
 
-        let answer = self.resume_answer(*secret, Some(*returned), ctx);
+        let response = self.resume_response(*secret, Some(*returned), ctx);
         let wanted = ctx.edge().wanted_by(&claim.handshake.sys);
         session.set_login_notices(&wanted);
         let user = claim.admitted.clone().and_then(Admitted::into_user);
         ctx.edge().api_versions.add_client(&mut self.api_label, wanted.api_version());
-        let body = ctx.shard.welcome(&session, wanted, user, answer);
+        let body = ctx.shard.welcome(&session, wanted, user, response);
         self.protocol.accept(ctx.now);
         self.write_handshake(body, ctx);
     }
@@ -247,7 +247,7 @@ impl Agent {
     /// Drops the responses for a page that was reloaded, because the new page reuses its request IDs.
     fn forget_page(&mut self) {
         if let Some(session) = &self.session {
-            session.drop_answers();
+            session.drop_responses();
             session.leave_built_in_rooms();
         }
         if let Some(running) = self.running_calls() {

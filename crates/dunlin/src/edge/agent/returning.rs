@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use dunlin_wire::login::{is_manual, put_manual};
-use dunlin_wire::resume::{ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest};
+use dunlin_wire::resume::{ResumeOutcome, ResumeReason, ResumeRequest, ResumeResponse};
 use dunlin_wire::{ClientAbilities, HandshakeRequest, HandshakeResponse, Millis, ServerSys};
 
 use super::super::resume::{Ending, Token, session_ended};
@@ -203,11 +203,11 @@ impl Agent {
         }
 
         ctx.app().stats.resumes_refused.add(1);
-        let mut answer = ResumeAnswer::default();
-        answer.returned = Some(returned);
-        answer.kick = ending.into_kick();
+        let mut reply = ResumeResponse::default();
+        reply.returned = Some(returned);
+        reply.kick = ending.into_kick();
         let mut sys = ServerSys::default();
-        answer.put_into(&mut sys);
+        reply.put_into(&mut sys);
 
         let message = Some("the session was ended".to_owned());
         let response =

@@ -6,7 +6,7 @@ use dunlin_wire::ws::{self, Role, WsEvent, WsLimits};
 use dunlin_wire::{MessageHead, PacketKind, Route};
 
 use super::capacity::QUEUED_BYTES_SOFT_MAX;
-use super::timers::ANSWERED_HEARTBEATS_MAX;
+use super::timers::HEARTBEAT_REPLIES_MAX;
 use super::*;
 use crate::app::App;
 use crate::context::{Admitted, Refusal};
@@ -209,7 +209,7 @@ async fn an_ordered_message_waits_for_the_one_before_it_and_a_concurrent_one_doe
     harness.feed(&request(3, "Slow.free", "free"));
     harness.feed(&request(4, "No.such", "unknown"));
     assert_eq!(harness.received().len(), 1, "only the unknown route is answered");
-    assert_eq!(harness.agent.unanswered, 3);
+    assert_eq!(harness.agent.outstanding, 3);
     harness.pass_a_second().await;
     let mut received = harness.received();
     assert!(
@@ -218,11 +218,11 @@ async fn an_ordered_message_waits_for_the_one_before_it_and_a_concurrent_one_doe
     );
     received.sort();
     assert_eq!(received, ["first", "free", "second"]);
-    assert_eq!((harness.agent.unanswered, harness.agent.backlog.is_none()), (0, true));
+    assert_eq!((harness.agent.outstanding, harness.agent.backlog.is_none()), (0, true));
 }
 
 #[tokio::test(start_paused = true)]
-async fn over_the_limit_of_unanswered_messages_input_is_kept_and_processed_later() {
+async fn over_the_limit_of_outstanding_messages_input_is_kept_and_processed_later() {
     for is_websocket in [false, true] {
         let mut harness = Harness::of(App::for_tests().configure(|gate| gate.unanswered_max = 2));
         let mut stream = if is_websocket { UPGRADE.to_vec() } else { Vec::new() };
@@ -290,13 +290,13 @@ fn input_over_the_budget_is_processed_in_the_next_turn() {
     harness.budget = 10;
     let calls: Vec<u8> = (0..25).flat_map(|id| request(id, "Echo.now", "x")).collect();
     harness.feed(&calls);
-    let mut answers = vec![harness.received().len()];
+    let mut responses = vec![harness.received().len()];
     while harness.agent.has_work(false, &harness.shard.app) {
         harness.budget = 10;
         harness.step(|agent, ctx| agent.process_backlog(ctx));
-        answers.push(harness.received().len());
+        responses.push(harness.received().len());
     }
-    assert_eq!(answers, [10, 10, 5]);
+    assert_eq!(responses, [10, 10, 5]);
 }
 
 #[test]
@@ -311,7 +311,7 @@ fn no_call_starts_while_the_socket_is_full() {
 }
 
 #[test]
-fn pushes_come_before_the_answer_of_their_handler_and_its_kick_after_it() {
+fn pushes_come_before_the_response_of_their_handler_and_its_kick_after_it() {
     let mut harness = Harness::open(App::for_tests().route("Bye.now", |session: Session| async move {
         session.push_raw("onNote", "pushed")?;
         session.kick("enough")?;
@@ -323,12 +323,12 @@ fn pushes_come_before_the_answer_of_their_handler_and_its_kick_after_it() {
 }
 
 #[test]
-fn a_client_that_answers_every_heartbeat_gets_a_bounded_number_of_answers() {
+fn a_client_that_replies_to_every_heartbeat_gets_a_bounded_number_of_responses() {
     let mut harness = Harness::open(App::for_tests());
     for _ in 0..1000 {
         harness.feed(&dunlin_wire::HEARTBEAT_PACKET);
     }
-    assert_eq!(harness.received().len(), usize::from(ANSWERED_HEARTBEATS_MAX));
+    assert_eq!(harness.received().len(), usize::from(HEARTBEAT_REPLIES_MAX));
     harness.now = Millis(30_000);
     harness.step(Agent::handle_tick);
     harness.out.clear();
@@ -350,7 +350,7 @@ fn a_client_of_dunlin_may_measure_its_round_trip_many_times_a_second() {
 }
 
 #[test]
-fn a_client_that_measures_its_round_trip_each_second_is_always_answered() {
+fn a_client_that_measures_its_round_trip_each_second_always_gets_a_response() {
     let mut harness = Harness::open(App::for_tests());
     for second in 1..30 {
         harness.now = Millis(second * 1000);

@@ -7,10 +7,10 @@ use crate::session::{CloseReason, Session};
 
 /// How many heartbeats per interval we respond to if they closely follow our own. A client that sends more is
 /// responding to our responses, and the exchange would never stop.
-pub(super) const ANSWERED_HEARTBEATS_MAX: u8 = 4;
+pub(super) const HEARTBEAT_REPLIES_MAX: u8 = 4;
 /// We always respond to a heartbeat that arrives this long after our last one, so that the client can measure
 /// its round trip.
-const ANSWERED_HEARTBEAT_PAUSE_MS: u64 = 1_000;
+const HEARTBEAT_REPLY_PAUSE_MS: u64 = 1_000;
 /// The heartbeat interval while reads are paused. It's well below the 5 s for which a client probes a gate.
 const UNREAD_HEARTBEAT_MS: u64 = 2_000;
 
@@ -70,7 +70,7 @@ impl Agent {
 
     /// Sends a heartbeat if one is due, and disconnects a silent client. Returns the time of the next tick.
     fn keep_alive(&mut self, interval_ms: u64, ctx: &mut AgentContext<'_>) -> Millis {
-        self.answered_heartbeats = 0;
+        self.heartbeat_replies = 0;
         if interval_ms == 0 {
             return Millis::MAX;
         }
@@ -111,13 +111,13 @@ impl Agent {
     ///
     /// dunlin's own clients, which announce `away/1`, never echo heartbeats, so they may measure at any rate.
     #[cold]
-    pub(super) fn answer_heartbeat(&mut self, ctx: &mut AgentContext<'_>) {
-        let is_soon = ctx.now.since(self.protocol.last_heartbeat()) < ANSWERED_HEARTBEAT_PAUSE_MS;
+    pub(super) fn reply_to_heartbeat(&mut self, ctx: &mut AgentContext<'_>) {
+        let is_soon = ctx.now.since(self.protocol.last_heartbeat()) < HEARTBEAT_REPLY_PAUSE_MS;
         if is_soon && !self.protocol.abilities().takes_away() {
-            if self.answered_heartbeats >= ANSWERED_HEARTBEATS_MAX {
+            if self.heartbeat_replies >= HEARTBEAT_REPLIES_MAX {
                 return;
             }
-            self.answered_heartbeats += 1;
+            self.heartbeat_replies += 1;
         }
         self.write_packet(&dunlin_wire::HEARTBEAT_PACKET, ctx);
         self.protocol.handle_heartbeat_sent(ctx.now);

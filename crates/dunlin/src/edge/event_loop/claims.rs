@@ -108,7 +108,7 @@ impl<N: Net> EventLoop<N> {
                 claim.token.slot = self.receive_session(*arrival, now);
                 return self.resume_claim(key, claim, now);
             }
-            _ if !self.awaits_answer(key) => return,
+            _ if !self.awaits_response(key) => return,
             RunResult::Returned(ClaimOutcome::Busy) => {
                 return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
             }
@@ -131,36 +131,36 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Grants, redirects or rejects another gate's claim.
-    pub(super) fn answer_claim(&mut self, claim: GateClaim, now: Millis) {
+    pub(super) fn respond_to_claim(&mut self, claim: GateClaim, now: Millis) {
         let token = claim.token;
         let is_stopping = self.drain.is_some();
         let Some(cluster) = self.shard.app.gate_cluster.get().cloned() else { return };
         let is_other_page = claim.is_other_page();
 
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
-            return claim.answer.refuse(ending);
+            return claim.responder.refuse(ending);
         }
         let Some(owner) = self.table.owner_of(&token) else {
-            return claim.answer.refuse(ResumeReason::Unknown);
+            return claim.responder.refuse(ResumeReason::Unknown);
         };
         if let Some(gate) = cluster.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
-            return claim.answer.send(ClaimResponse::Moved(gate));
+            return claim.responder.send(ClaimResponse::Moved(gate));
         }
 
         match owner.agent.check_claim(&claim, is_stopping) {
             Ok(()) => {}
-            Err(Denied::Moved) => return claim.answer.refuse(ResumeReason::Moved),
+            Err(Denied::Moved) => return claim.responder.refuse(ResumeReason::Moved),
             Err(Denied::Over(reason)) => {
                 // The client will start a new session and never ask for this one again.
                 self.run_agent(token.slot, now, |agent, ctx| agent.end_detached(reason, is_other_page, ctx));
-                return claim.answer.refuse(reason);
+                return claim.responder.refuse(reason);
             }
         }
 
         let Some(session) = owner.agent.session().cloned() else { return };
         match cluster.decide_claim(&claim, &session, &self.shard) {
-            ClaimDecision::Busy => claim.answer.send(ClaimResponse::Busy),
-            ClaimDecision::Moved(gate) => claim.answer.send(ClaimResponse::Moved(gate)),
+            ClaimDecision::Busy => claim.responder.send(ClaimResponse::Busy),
+            ClaimDecision::Moved(gate) => claim.responder.send(ClaimResponse::Moved(gate)),
             ClaimDecision::Granted { epoch, waiting } => {
                 // The other gate may still reject a new page. The client connected here can then resume.
                 let is_final = !is_other_page || self.shard.app.validator.is_none();

@@ -70,7 +70,7 @@ impl<N: Net> EventLoop<N> {
             ShardMessage::Abandoned(token) => {
                 self.run_agent(token.slot, now, |agent, ctx| agent.end_abandoned(&token.secret, ctx));
             }
-            ShardMessage::Claim(claim) => self.answer_claim(*claim, now),
+            ShardMessage::Claim(claim) => self.respond_to_claim(*claim, now),
             ShardMessage::Arrival(arrival) => {
                 self.receive_session(*arrival, now);
             }
@@ -102,7 +102,7 @@ impl<N: Net> EventLoop<N> {
     }
 
     /// Whether a resuming client is still connected and waiting for the result.
-    pub(super) fn awaits_answer(&mut self, key: SlotKey) -> bool {
+    pub(super) fn awaits_response(&mut self, key: SlotKey) -> bool {
         self.table.get_mut(key).is_some_and(|slot| !slot.agent.is_closing())
     }
 
@@ -115,7 +115,7 @@ impl<N: Net> EventLoop<N> {
         if self.drain.is_some() {
             return self.run_agent(key, now, |agent, ctx| agent.close(&CloseReason::Shutdown, ctx));
         }
-        if !self.awaits_answer(key) {
+        if !self.awaits_response(key) {
             return;
         }
 

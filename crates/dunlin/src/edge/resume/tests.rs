@@ -51,7 +51,7 @@ fn client_that_returns_before_its_loss_was_noticed_gets_what_it_misses() {
 }
 
 #[test]
-fn lost_answer_is_given_again_and_the_grace_period_goes_on() {
+fn lost_response_is_given_again_and_the_grace_period_goes_on() {
     let mut session = attached();
     assert!(session.handle_loss(Millis(100), GRACE_MS, Loss::Closed));
     let first = session.handle_reconnect(&request(2, Some(0)), &secret(1), secret(2), 3).unwrap();
@@ -71,7 +71,7 @@ fn lost_answer_is_given_again_and_the_grace_period_goes_on() {
 }
 
 #[test]
-fn client_that_has_the_answer_returns_with_its_new_token_alone() {
+fn client_that_has_the_response_returns_with_its_new_token_alone() {
     let mut session = attached();
     session.handle_reconnect(&request(2, Some(0)), &secret(1), secret(2), 0).unwrap();
     // Its acknowledgement was lost.
@@ -99,7 +99,7 @@ fn page_that_was_loaded_again_gets_a_gap_and_a_number_of_its_own() {
 }
 
 #[test]
-fn counts_that_cannot_be_and_lost_answers_end_the_session() {
+fn counts_that_cannot_be_and_lost_responses_end_the_session() {
     let denied = |session: &mut Resumable, received| {
         session.handle_reconnect(&request(2, Some(received)), &secret(1), secret(2), 0).unwrap_err()
     };

@@ -73,8 +73,8 @@ async fn client_gets_its_missed_kick_at_another_gate() {
     tab.disconnect().await;
     session_of(cluster.node("one"), "ann").kick("cheating").unwrap();
     sleep(Duration::from_secs(200)).await;
-    let answer = tab.connect(cluster.node("two"), named("ann")).await;
-    assert_eq!(answer["sys"]["resume"]["kick"], json!({ "reason": "cheating" }));
+    let response = tab.connect(cluster.node("two"), named("ann")).await;
+    assert_eq!(response["sys"]["resume"]["kick"], json!({ "reason": "cheating" }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -86,11 +86,11 @@ async fn first_tab_does_not_take_the_login_back_from_its_duplicate() {
             session_of(cluster.node("one"), "ann").set(0_u8);
         }
         let mut second = first.copy();
-        let answer = second.connect(cluster.node("two"), named("ann")).await;
-        assert_eq!(outcome(&answer), if is_pinned { ["new", "state_lost"] } else { ["gap", "reloaded"] });
+        let response = second.connect(cluster.node("two"), named("ann")).await;
+        assert_eq!(outcome(&response), if is_pinned { ["new", "state_lost"] } else { ["gap", "reloaded"] });
         sleep(Duration::from_millis(100)).await;
-        let answer = first.connect(cluster.node(returns_to), named("ann")).await;
-        assert_eq!(answer["sys"]["resume"]["kick"]["code"], "moved", "{answer}");
+        let response = first.connect(cluster.node(returns_to), named("ann")).await;
+        assert_eq!(response["sys"]["resume"]["kick"]["code"], "moved", "{response}");
         assert_eq!(second.me().await["uid"], "ann");
     }
 }

@@ -15,13 +15,13 @@ async fn kick_is_remembered_with_its_reason_for_the_whole_grace_period() {
     tab.disconnect().await;
     session_of(&node, "ann").kick("cheating").unwrap();
     sleep(Duration::from_secs(295)).await;
-    let answer = tab.connect(&node, named("ann")).await;
-    assert_eq!((&answer["code"], outcome(&answer)), (&json!(410), ["ended", "kicked"]));
-    assert_eq!(answer["sys"]["resume"]["kick"], json!({ "reason": "cheating" }));
+    let response = tab.connect(&node, named("ann")).await;
+    assert_eq!((&response["code"], outcome(&response)), (&json!(410), ["ended", "kicked"]));
+    assert_eq!(response["sys"]["resume"]["kick"], json!({ "reason": "cheating" }));
 
-    let answer = tab.load(&node, named("bob")).await;
-    assert_eq!(outcome(&answer), ["new", "unknown"], "the next page is a login of its own");
-    assert!(!answer.to_string().contains("cheating"));
+    let response = tab.load(&node, named("bob")).await;
+    assert_eq!(outcome(&response), ["new", "unknown"], "the next page is a login of its own");
+    assert!(!response.to_string().contains("cheating"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -33,9 +33,9 @@ async fn replaced_client_is_notified_after_its_successor_has_ended_and_a_reload_
     let _phone = Tab::open(&node, named("ann")).await;
     session_of(&node, "ann").close().unwrap();
     sleep(Duration::from_secs(200)).await;
-    let answer = tab.connect(&node, named("ann")).await;
+    let response = tab.connect(&node, named("ann")).await;
     assert_eq!(
-        answer["sys"]["resume"]["kick"],
+        response["sys"]["resume"]["kick"],
         json!({ "code": "replaced", "reason": "logged in elsewhere" })
     );
 

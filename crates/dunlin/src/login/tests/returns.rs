@@ -15,8 +15,8 @@ async fn next_user_of_a_tab_gets_a_new_session_and_nothing_of_the_first() {
         tab.disconnect().await;
         let ann = session_of(&node, "ann");
         ann.push_raw("onSecret", "1").unwrap();
-        let answer = tab.load(&node, next).await;
-        assert_eq!((outcome(&answer), &answer["user"]), (["new", "other_user"], &uid));
+        let response = tab.load(&node, next).await;
+        assert_eq!((outcome(&response), &response["user"]), (["new", "other_user"], &uid));
         let me = tab.me().await;
         assert!(me["id"] != first["id"] && me["uid"] == uid && me["role"].is_null(), "{me}");
         assert_eq!(tab.pushes, []);
@@ -40,8 +40,8 @@ async fn same_user_continues_with_the_claims_and_the_expiry_of_the_new_token() {
     let node = started(&app).await;
     let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "old", "secs": 10, "group": "all" })).await;
     let id = tab.me().await["id"].clone();
-    let answer = tab.load(&node, json!({ "name": "ann", "role": "new", "secs": 90, "group": "all" })).await;
-    assert_eq!((outcome(&answer), &answer["user"]), (["gap", "reloaded"], &json!("ann")));
+    let response = tab.load(&node, json!({ "name": "ann", "role": "new", "secs": 90, "group": "all" })).await;
+    assert_eq!((outcome(&response), &response["user"]), (["gap", "reloaded"], &json!("ann")));
     assert_eq!(tab.expiries().await.last(), Some(&Some(90)));
     sleep(Duration::from_secs(20)).await;
     assert_eq!(tab.me().await, json!({ "id": id, "uid": "ann", "role": "new" }));
@@ -83,9 +83,9 @@ async fn reconnect_as_another_user_gets_a_new_session_and_does_not_learn_the_fir
     let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, named("ann")).await;
-    let answer = tab.connect(&node, named("bob")).await;
-    assert_eq!(outcome(&answer), ["new", "other_user"]);
-    assert!(!answer["user"].to_string().contains("ann"));
+    let response = tab.connect(&node, named("bob")).await;
+    assert_eq!(outcome(&response), ["new", "other_user"]);
+    assert!(!response["user"].to_string().contains("ann"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -158,9 +158,9 @@ impl<T: Send + 'static> Deferred<T> {
         Self(Box::pin(future))
     }
 
-    /// Responds immediately with `answer`.
-    pub fn ready(answer: T) -> Self {
-        Self::new(std::future::ready(Ok(answer)))
+    /// Responds immediately with `response`.
+    pub fn ready(response: T) -> Self {
+        Self::new(std::future::ready(Ok(response)))
     }
 }
 
@@ -189,7 +189,7 @@ pub fn deferral<T: IntoReply + Send + 'static>(
     let finish = move |reply| -> BoxFuture<'static, Result<Reply>> {
         Box::pin(async move {
             match receiver.try_recv() {
-                Ok(Deferred(answer)) => answer.await.finish(&call),
+                Ok(Deferred(response)) => response.await.finish(&call),
                 // The handler didn't run here, and the reply is the room's address.
                 Err(_) => Ok(reply),
             }

@@ -12,7 +12,7 @@ use dunlin_files::chain;
 use tokio::time::{sleep, timeout};
 
 use super::RoomStoreError;
-use super::storage::{Storage, answer};
+use super::storage::{Storage, within};
 use crate::room::limits::{HOLD_PAUSE, HOLD_TIME, LOAD_TIME, RENEW_EVERY, SAVE_TIME};
 
 /// Tells an operator what to do about two servers that share a store.
@@ -75,7 +75,7 @@ impl Storage {
         let mut least = Duration::MAX;
         loop {
             let hold =
-                answer(LOAD_TIME, self.store.hold_room(service, key, room.token, &self.holder())).await?;
+                within(LOAD_TIME, self.store.hold_room(service, key, room.token, &self.holder())).await?;
             let Hold::Refused { name, time_left } = hold else { return Ok(()) };
             // More time than a renewal grants means that the store's clock was set back.
             if time_left >= least || time_left > HOLD_TIME {
@@ -94,7 +94,7 @@ impl Storage {
         let key = &*room.key.key;
         let holder = self.holder();
         if let Err(error) =
-            answer(LOAD_TIME, self.store.release_room(service, key, room.token, &holder)).await
+            within(LOAD_TIME, self.store.release_room(service, key, room.token, &holder)).await
         {
             tracing::debug!(key, error = chain(&error), "could not release a stored room");
         }
@@ -106,7 +106,7 @@ impl Storage {
     }
 
     pub(in crate::room) async fn renew(&self, time: Duration) {
-        if let Err(error) = answer(RENEW_EVERY * 2, self.store.renew_holder(&self.holder(), time)).await {
+        if let Err(error) = within(RENEW_EVERY * 2, self.store.renew_holder(&self.holder(), time)).await {
             tracing::debug!(error = chain(&error), "could not renew the holds of stored rooms");
         }
     }

@@ -140,7 +140,7 @@ impl Storage {
         sleep_until(began + LOAD_PATIENCE).await;
 
         let measuring = self.store.stored_len(&room.key.service, &room.key.key);
-        let len = answer(LOAD_TIME - LOAD_PATIENCE, measuring).await.ok().flatten().unwrap_or(0);
+        let len = within(LOAD_TIME - LOAD_PATIENCE, measuring).await.ok().flatten().unwrap_or(0);
         if is_large(len) {
             on_large();
         }
@@ -169,7 +169,7 @@ impl Storage {
 
     /// Copies some of a service's stored rooms. A failure is only logged: the health check reports outages.
     pub(crate) async fn sample(&self, service: &str) -> Vec<Sample> {
-        match answer(LARGE_SAMPLE_TIME, self.store.sample_rooms(service, SAMPLES_MAX)).await {
+        match within(LARGE_SAMPLE_TIME, self.store.sample_rooms(service, SAMPLES_MAX)).await {
             Ok(rooms) => rooms.iter().map(|(key, state)| Sample::new(key, state)).collect(),
             Err(error) => {
                 tracing::warn!(service, error = chain(&error), "cannot sample the stored rooms");
@@ -184,7 +184,7 @@ impl Storage {
         let (service, key) =
             accepted.as_ref().map_or((service, None), |room| (&*room.service, Some(&*room.key)));
         // Bypass `limited`: a store that responds to this may still be unable to save.
-        let result = answer(time.min(LOAD_TIME), self.store.check_health(service, key)).await;
+        let result = within(time.min(LOAD_TIME), self.store.check_health(service, key)).await;
         self.is_failing.store(result.is_err(), Ordering::Relaxed);
         result
     }
@@ -209,7 +209,7 @@ impl Storage {
         services: &[&str],
     ) -> Result<Vec<(String, String)>, RoomStoreError> {
         let due = UNIX_EPOCH + Duration::from_millis(runtime_unix_ms()) + WAKE_EVERY;
-        answer(LOAD_TIME, self.store.claim_due_rooms(services, due, due + WAKE_RETRY, WAKE_BATCH_MAX)).await
+        within(LOAD_TIME, self.store.claim_due_rooms(services, due, due + WAKE_RETRY, WAKE_BATCH_MAX)).await
     }
 
     /// Returns whether a load or save has begun since the last call.
@@ -223,7 +223,7 @@ impl Storage {
         let now_ms = runtime_unix_ms();
         let holder = self.holder();
         let due = UNIX_EPOCH + Duration::from_millis(now_ms) + DEADLINE_NEAR;
-        match answer(WAKE_EVERY, self.store.claim_pause(services, due, &holder)).await {
+        match within(WAKE_EVERY, self.store.claim_pause(services, due, &holder)).await {
             Ok(pause) if pause.is_zero() => None,
             Ok(pause) => Some(now_ms.saturating_add(ms(pause))),
             Err(error) => {
@@ -403,7 +403,7 @@ impl Storage {
         time: Duration,
         call: impl Future<Output = Result<T, RoomStoreError>>,
     ) -> Result<T, RoomStoreError> {
-        let result = answer(time, call).await;
+        let result = within(time, call).await;
         let has_failed = matches!(result, Err(RoomStoreError::Failed(_)));
         self.has_just_failed.store(has_failed, Ordering::Relaxed);
         if !has_failed {
@@ -441,7 +441,7 @@ pub(in crate::room) fn count_save(service: &str, result: Saved) {
 }
 
 /// Awaits a store call, and turns a panic or a timeout into a failure.
-pub(super) async fn answer<T>(
+pub(super) async fn within<T>(
     time: Duration,
     call: impl Future<Output = Result<T, RoomStoreError>>,
 ) -> Result<T, RoomStoreError> {

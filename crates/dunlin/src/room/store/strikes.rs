@@ -3,7 +3,7 @@
 
 use dunlin_cluster_proto::rooms::{RoomKey, RoomToken};
 
-use super::storage::{Storage, answer};
+use super::storage::{Storage, within};
 use super::{RoomStoreError, SaveId};
 use crate::room::limits::LOAD_TIME;
 use crate::room::state::strikes::StrikeRecord;
@@ -16,11 +16,11 @@ const ID: SaveId = SaveId { token: RoomToken::new(1, 0), number: 0 };
 impl Storage {
     pub(in crate::room) async fn load_strikes(&self) -> Result<Vec<(RoomKey, StrikeRecord)>, RoomStoreError> {
         // A load would leave a token in every store that has never had a strike.
-        if !answer(LOAD_TIME, self.store.contains(SERVICE, KEY)).await? {
+        if !within(LOAD_TIME, self.store.contains(SERVICE, KEY)).await? {
             return Ok(Vec::new());
         }
 
-        let value = answer(LOAD_TIME, self.store.load(SERVICE, KEY, ID.token)).await?;
+        let value = within(LOAD_TIME, self.store.load(SERVICE, KEY, ID.token)).await?;
         Ok(value.map(|value| decode(&value)).unwrap_or_default())
     }
 
@@ -32,7 +32,7 @@ impl Storage {
             records.iter().map(|(room, record)| (&*room.service, &*room.key, record)).collect();
         let json = serde_json::to_vec(&rows).map_err(RoomStoreError::failed)?;
         let value = if rows.is_empty() { None } else { Some(json.into()) };
-        answer(LOAD_TIME, self.store.save_in_order(SERVICE, KEY, ID, value)).await
+        within(LOAD_TIME, self.store.save_in_order(SERVICE, KEY, ID, value)).await
     }
 }
 

@@ -166,10 +166,10 @@ impl<M: Clone> Rounds<M> {
     /// Handles a snapshot request. Clients send one after every entry, and the snapshot sent on entry
     /// satisfies that request.
     pub(super) fn handle_request(&mut self, now: u64, id: u64, member: M) {
-        let is_answered = |subscriber: &mut Subscriber<M>| {
+        let has_response = |subscriber: &mut Subscriber<M>| {
             !std::mem::replace(&mut subscriber.has_asked, true) && now < subscriber.entered_until
         };
-        if !self.members.get_mut(&id).is_some_and(is_answered) {
+        if !self.members.get_mut(&id).is_some_and(has_response) {
             self.restart(id, member);
         }
     }

@@ -209,7 +209,7 @@ fn the_oldest_bases_beyond_the_limit_are_dropped_and_their_members_get_snapshots
 }
 
 #[test]
-fn the_snapshot_for_an_entry_answers_one_request_after_it_and_reaches_a_detached_member() {
+fn the_snapshot_for_an_entry_serves_one_request_after_it_and_reaches_a_detached_member() {
     let mut rig = Rig::new(0);
     rig.table.detached.insert(0);
     rig.rounds.handle_entry(10, 0, 0);

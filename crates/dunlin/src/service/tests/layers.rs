@@ -48,7 +48,7 @@ impl tower_service::Service<Call> for Noted {
 }
 
 #[tokio::test]
-async fn the_layer_added_first_sees_a_call_first_and_its_answer_last() {
+async fn the_layer_added_first_sees_a_call_first_and_its_response_last() {
     let log = Log::default();
     let layer = |name| Noting { name, log: log.clone() };
     let harness = Harness::new(|set| {

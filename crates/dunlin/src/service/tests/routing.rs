@@ -71,7 +71,7 @@ async fn an_error_does_not_repeat_a_long_payload() {
 }
 
 #[tokio::test]
-async fn an_answer_without_content_is_an_empty_object_and_a_notify_asked_as_a_request_too() {
+async fn a_response_without_content_is_an_empty_object_and_a_notify_asked_as_a_request_too() {
     let harness = Harness::new(|set| {
         set.route("A.request", async || -> Result<()> { Ok(()) });
         set.notify_route("A.notify", async || {});
@@ -231,7 +231,7 @@ async fn calls_of_two_shards_do_not_share_a_reference_count() {
 }
 
 #[tokio::test]
-async fn a_route_answers_after_a_call_that_panicked_and_one_that_waits() {
+async fn a_route_responds_after_a_call_that_panicked_and_one_that_waits() {
     let doors = Arc::new(Semaphore::new(0));
     let harness = Harness::new(|set| {
         let doors = doors.clone();
@@ -279,7 +279,7 @@ async fn a_route_answers_after_a_call_that_panicked_and_one_that_waits() {
 }
 
 #[tokio::test]
-async fn the_future_of_a_call_is_dropped_before_its_answer_is_written() {
+async fn the_future_of_a_call_is_dropped_before_its_response_is_written() {
     struct Held {
         _value: Arc<()>,
     }
@@ -313,8 +313,8 @@ async fn routes_that_take_turns_are_each_found() {
         set.route("A.two", async || -> Result<u8> { Ok(2) });
     })
     .await;
-    for (name, answer) in [("A.one", "1"), ("A.two", "2"), ("A.two", "2"), ("A.one", "1")] {
+    for (name, response) in [("A.one", "1"), ("A.two", "2"), ("A.two", "2"), ("A.one", "1")] {
         assert!(harness.services.router.lookup(b"A.three").is_none());
-        assert_eq!(harness.request(name, "").await.unwrap(), answer);
+        assert_eq!(harness.request(name, "").await.unwrap(), response);
     }
 }

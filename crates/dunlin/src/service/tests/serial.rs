@@ -97,7 +97,7 @@ async fn a_call_that_runs_is_not_cut_when_its_caller_goes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_answers_its_own_call_and_the_service_goes_on() {
+async fn a_panic_fails_its_own_call_and_the_service_goes_on() {
     let (harness, _doors) = harness().await;
     assert_eq!(harness.refused("Room.panic", "").await.code(), Error::INTERNAL);
     assert_eq!(harness.request("Room.count", "").await.unwrap(), "1");

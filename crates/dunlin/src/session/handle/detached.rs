@@ -169,9 +169,9 @@ impl Session {
     }
 
     /// Drops queued responses after a reload, because the page that sent the requests is gone.
-    pub(crate) fn drop_answers(&self) {
+    pub(crate) fn drop_responses(&self) {
         let mut out = self.out();
-        out.outbox.drop_answers();
+        out.outbox.drop_responses();
         if let Some(returned) = out.resumable.as_mut().and_then(|resumable| resumable.returned.as_mut()) {
             returned.running_elsewhere = Vec::new();
         }

@@ -166,7 +166,7 @@ impl Session {
     }
 
     /// Records which requests are still running on previous gates, and how many pushes the client has missed.
-    pub(crate) fn expect_answers(&self, requests: Vec<u64>, dropped: u64) {
+    pub(crate) fn expect_responses(&self, requests: Vec<u64>, dropped: u64) {
         if let Some(resumable) = self.out().resumable.as_mut() {
             resumable.dropped = u32::try_from(dropped).unwrap_or(u32::MAX);
             resumable.returned.get_or_insert_default().running_elsewhere = requests;
@@ -182,7 +182,7 @@ impl Session {
     /// Accepts a packet from a previous gate. A response is accepted once, and only for a request running
     /// there.
     pub(crate) fn take_late(&self, packet: Bytes) {
-        let Some(request) = answered_request(&packet) else {
+        let Some(request) = request_of_response(&packet) else {
             let is_relayed = true;
             let offered = self.queue_push(packet, None, is_relayed);
             if offered.must_wake {
@@ -250,7 +250,7 @@ impl State {
 }
 
 /// Returns a response's request ID, or `None` for a push.
-fn answered_request(packet: &Bytes) -> Option<u64> {
+fn request_of_response(packet: &Bytes) -> Option<u64> {
     match dunlin_wire::decode_message(packet.get(PACKET_HEADER_LEN..)?).ok()?.head {
         MessageHead::Response { id, .. } => Some(id),
         _ => None,

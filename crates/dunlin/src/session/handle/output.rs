@@ -459,7 +459,7 @@ impl Session {
         }
 
         let waited = out.outbox.total_bytes();
-        let is_queued = out.outbox.answer(packet, limits).is_ok();
+        let is_queued = out.outbox.queue_response(packet, limits).is_ok();
         if !is_queued {
             self.begin_close(&mut out, CloseReason::TooSlow);
         }

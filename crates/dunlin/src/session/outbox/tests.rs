@@ -40,10 +40,10 @@ fn bytes_that_the_socket_has_not_accepted_count_for_up_to_half_the_limit() {
 }
 
 #[test]
-fn drop_oldest_keeps_answers() {
+fn drop_oldest_keeps_responses() {
     let limits = limits(WhenFull::DropOldest);
     let mut outbox = Outbox::default();
-    outbox.answer(packet("answer"), &limits).unwrap();
+    outbox.queue_response(packet("answer"), &limits).unwrap();
     outbox.push(packet("b"), None, &limits).unwrap();
     outbox.push(packet("c"), None, &limits).unwrap();
     assert_eq!(outbox.push(packet("d"), None, &limits), Ok(Pushed::Displaced { dropped: 1 }));
@@ -73,36 +73,36 @@ fn push_newest_replaces_the_same_key_before_the_queue_is_full() {
 }
 
 #[test]
-fn dropping_pushes_or_answers_keeps_the_order_and_the_bytes_of_the_rest() {
+fn dropping_pushes_or_responses_keeps_the_order_and_the_bytes_of_the_rest() {
     let limits = SendQueue::default();
     let mut outbox = Outbox::default();
     for text in ["1", "2", "3"] {
         outbox.push(packet(text), None, &limits).unwrap();
-        outbox.answer(packet("answer"), &limits).unwrap();
+        outbox.queue_response(packet("answer"), &limits).unwrap();
     }
     assert_eq!((outbox.drop_pushes(), outbox.len(), outbox.total_bytes()), (3, 3, 18));
     outbox.push(packet("4"), None, &limits).unwrap();
-    outbox.drop_answers();
+    outbox.drop_responses();
     assert_eq!((outbox.total_bytes(), drain(&mut outbox)), (1, vec!["4".to_owned()]));
 }
 
 #[test]
-fn pushes_dropped_for_one_that_does_not_fit_beside_answers_are_counted() {
+fn pushes_dropped_for_one_that_does_not_fit_beside_responses_are_counted() {
     let limits = limits(WhenFull::DropOldest);
     let mut outbox = Outbox::default();
-    outbox.answer(packet("1234"), &limits).unwrap();
-    outbox.answer(packet("567"), &limits).unwrap();
+    outbox.queue_response(packet("1234"), &limits).unwrap();
+    outbox.queue_response(packet("567"), &limits).unwrap();
     outbox.push(packet("a"), None, &limits).unwrap();
     assert_eq!(outbox.push(packet("cdef"), None, &limits), Err(Refused::FullAfterDrops { dropped: 1 }));
     assert_eq!(drain(&mut outbox), ["1234", "567"]);
 }
 
 #[test]
-fn a_second_answer_over_the_byte_limit_disconnects_the_client_under_every_policy() {
+fn a_second_response_over_the_byte_limit_disconnects_the_client_under_every_policy() {
     for policy in [WhenFull::DropNewest, WhenFull::DropOldest, WhenFull::Coalesce, WhenFull::Disconnect] {
         let mut outbox = Outbox::default();
-        outbox.answer(packet("0123456789x"), &limits(policy)).unwrap();
-        assert_eq!(outbox.answer(packet("0123456789x"), &limits(policy)), Err(Refused::Disconnect));
+        outbox.queue_response(packet("0123456789x"), &limits(policy)).unwrap();
+        assert_eq!(outbox.queue_response(packet("0123456789x"), &limits(policy)), Err(Refused::Disconnect));
     }
 }
 

@@ -45,7 +45,7 @@ async fn a_gate_without_a_free_shard_is_ready_only_if_the_other_gate_has_none_ei
 
 #[tokio::test]
 #[ignore = "measures: runs alone"]
-async fn claims_that_a_blocked_shard_could_not_answer_do_not_delay_the_move_afterwards() {
+async fn claims_that_a_blocked_shard_could_not_handle_do_not_delay_the_move_afterwards() {
     let gate = Gate::default();
     let [one, two] = two_gates(|| app(&gate, Resume::default(), &Journal::default())).await;
     assert_session_waits_for_its_shard(&one, &two, &gate).await;
@@ -82,6 +82,7 @@ async fn a_client_of_a_vanished_gate_does_not_wait_for_a_blocked_shard_of_anothe
     let player = Player::connect(&one).await;
     let _blocker = block_shard(&one, 0, &gate).await;
     player.probe(&one, 503).await;
-    let (_, answer) = shake_hands(&two, 2, json!({ "token": player.altered_token(4), "received": 0 })).await;
-    assert_eq!(answer["sys"]["resume"]["reason"], "gate_lost", "{answer}");
+    let (_, response) =
+        shake_hands(&two, 2, json!({ "token": player.altered_token(4), "received": 0 })).await;
+    assert_eq!(response["sys"]["resume"]["reason"], "gate_lost", "{response}");
 }

@@ -84,11 +84,11 @@ async fn a_session_moves_with_exact_values() {
     // Each node reads the records of those before it when it starts.
     let (_backend, next, first) = (start("Backend").await, start("Next").await, start("First").await);
 
-    let (mut page, answer) = load_page(first.1, &Value::Null).await;
+    let (mut page, response) = load_page(first.1, &Value::Null).await;
     page.request(1, "First.share", b"null").await;
     page.request(2, "Backend.show", b"null").await;
 
-    let (mut page, _) = load_page(next.1, &answer["sys"]["resume"]["token"]).await;
+    let (mut page, _) = load_page(next.1, &response["sys"]["resume"]["token"]).await;
     for (id, route) in [(3, "Next.show"), (4, "Backend.show")] {
         let shown: Value = serde_json::from_slice(&page.request(id, route, b"null").await.1).unwrap();
         assert_eq!(shown, json!([EXACT, true]), "{route}");

@@ -18,7 +18,7 @@ fn code_of(error: &CallError) -> u32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_route_of_another_node_is_answered_as_if_it_were_here() {
+async fn a_route_of_another_node_gets_a_response_as_if_it_were_here() {
     let (cluster, _) = with_gates(&["gate"]).await;
     let client = cluster.connect("gate").await.unwrap();
     assert_eq!(client.request::<String>("Room.name", ()).await.unwrap(), "one");
@@ -29,7 +29,7 @@ async fn a_route_of_another_node_is_answered_as_if_it_were_here() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_way_in_which_a_call_can_fail_is_answered_once_and_with_its_own_code() {
+async fn every_way_in_which_a_call_can_fail_gets_one_response_with_its_own_code() {
     let (cluster, _) = with_gates(&["gate"]).await;
     let client = cluster.connect("gate").await.unwrap();
     let fail = client.request::<IgnoredAny>("Room.fail", ()).await.unwrap_err();
@@ -74,13 +74,13 @@ async fn a_session_whose_handler_waits_delays_no_other_one() {
     let (slow, quick) = (cluster.connect("gate").await.unwrap(), cluster.connect("gate").await.unwrap());
     let begin = Instant::now();
     let waiting = slow.request::<u64>("Room.wait", 4_000);
-    let answering = async {
+    let responding = async {
         for _ in 0..50 {
             quick.request::<String>("Room.name", ()).await.unwrap();
         }
         begin.elapsed()
     };
-    let (waited, took) = tokio::join!(waiting, answering);
+    let (waited, took) = tokio::join!(waiting, responding);
     assert_eq!(waited.unwrap(), 4_000);
     assert!(took < Duration::from_secs(1), "{took:?}");
 }
@@ -168,7 +168,7 @@ async fn players_of_nodes_that_are_gate_and_backend_meet_where_a_function_sends_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_function_that_chooses_no_node_is_answered_503_also_where_the_service_is() {
+async fn a_function_that_chooses_no_node_causes_503_even_where_the_service_is() {
     let mut cluster = TestCluster::new();
     let app = room("one", &Arc::default()).dispatch_with("Room", |_, _| None);
     cluster.start("one", app).await.unwrap();
@@ -238,8 +238,8 @@ async fn a_node_calls_services_of_other_nodes_by_stubs_by_key_and_all_at_once() 
     for name in ["north", "south"] {
         cluster.start(name, App::for_tests().service(Bank(name))).await.unwrap();
     }
-    let answer = BankClient::owner(&shop, &"ann".to_owned()).await.unwrap();
-    assert!(answer.starts_with("ann at "), "{answer}");
+    let response = BankClient::owner(&shop, &"ann".to_owned()).await.unwrap();
+    assert!(response.starts_with("ann at "), "{response}");
     BankClient::open(&shop, &"bob".to_owned()).await.unwrap();
     assert!(BankClient::who(&shop).await.unwrap(), "there is no client to push to");
     let north = cluster.node("north").cluster();

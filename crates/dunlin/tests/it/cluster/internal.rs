@@ -39,8 +39,8 @@ fn vault(ran: &Ran) -> App {
 }
 
 async fn is_refused(client: &dunlin::LocalClient, route: &str) -> bool {
-    let answer = client.request::<IgnoredAny>(route, ()).await;
-    matches!(answer, Err(CallError::Server { code: 404, .. }))
+    let response = client.request::<IgnoredAny>(route, ()).await;
+    matches!(response, Err(CallError::Server { code: 404, .. }))
 }
 
 #[tokio::test(start_paused = true)]

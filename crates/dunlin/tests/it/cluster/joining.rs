@@ -18,9 +18,9 @@ struct SlowToConfirm(MemoryRegistry);
 impl Registry for SlowToConfirm {
     fn execute(&self, operation: Operation) -> BoxFuture<'_, Result<Answered, RegistryError>> {
         Box::pin(async move {
-            let answer = self.0.execute(operation).await;
+            let response = self.0.execute(operation).await;
             sleep(Duration::from_millis(500)).await;
-            answer
+            response
         })
     }
 
@@ -66,15 +66,15 @@ async fn a_handler_that_runs_while_its_node_joins_can_call_other_nodes() {
         late.local().await.unwrap();
         has_joined.store(true, Ordering::Relaxed);
     };
-    let first_answer = async {
+    let first_response = async {
         // Calls fail until the gate sees that the node is up.
         loop {
             match client.request::<(bool, Result<u32, String>)>("Tower.ring", ()).await {
-                Ok(answer) => break answer,
+                Ok(response) => break response,
                 Err(_) => sleep(Duration::from_millis(10)).await,
             }
         }
     };
-    let ((), answer) = tokio::join!(joining, timeout(Duration::from_secs(10), first_answer));
-    assert_eq!(answer.unwrap(), (false, Ok(12)));
+    let ((), response) = tokio::join!(joining, timeout(Duration::from_secs(10), first_response));
+    assert_eq!(response.unwrap(), (false, Ok(12)));
 }

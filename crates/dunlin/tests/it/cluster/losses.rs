@@ -35,8 +35,8 @@ async fn clients(cluster: &TestCluster) -> [Vec<LocalClient>; 2] {
     clients
 }
 
-fn is_unavailable<T>(answer: &Result<T, CallError>) -> bool {
-    matches!(answer, Err(CallError::Server { code: 503, .. }))
+fn is_unavailable<T>(response: &Result<T, CallError>) -> bool {
+    matches!(response, Err(CallError::Server { code: 503, .. }))
 }
 
 #[tokio::test(start_paused = true)]
@@ -51,12 +51,12 @@ async fn a_request_whose_node_dies_fails_after_comeback_and_the_next_one_goes_to
         Instant::now()
     };
     let timed = async {
-        let answers = waiting.await;
-        (answers, Instant::now())
+        let responses = waiting.await;
+        (responses, Instant::now())
     };
-    let ((answers, answered_at), others, killed_at) = tokio::join!(timed, others, killing);
-    assert!(answers.iter().all(is_unavailable), "{answers:?}");
-    assert!(answered_at - killed_at <= Duration::from_secs(1), "{:?}", answered_at - killed_at);
+    let ((responses, responded_at), others, killed_at) = tokio::join!(timed, others, killing);
+    assert!(responses.iter().all(is_unavailable), "{responses:?}");
+    assert!(responded_at - killed_at <= Duration::from_secs(1), "{:?}", responded_at - killed_at);
     assert!(others.iter().all(Result::is_ok), "the other node's go on: {others:?}");
     for client in &one {
         assert_eq!(client.request::<String>("Room.name", ()).await.unwrap(), "two");
@@ -72,8 +72,8 @@ async fn a_request_that_may_be_handled_twice_is_tried_once_with_another_node() {
         sleep(Duration::from_secs(1)).await;
         cluster.kill("one");
     };
-    let (answer, ()) = tokio::join!(asking, killing);
-    assert_eq!(answer.unwrap(), "two");
+    let (response, ()) = tokio::join!(asking, killing);
+    assert_eq!(response.unwrap(), "two");
     // Without a failed call, nothing else would reveal that the node's last pushes may be lost.
     assert_eq!(one[0].expect::<SessionGap>().await.unwrap().reason, SessionGap::LINK);
 
@@ -82,8 +82,8 @@ async fn a_request_that_may_be_handled_twice_is_tried_once_with_another_node() {
         sleep(Duration::from_secs(1)).await;
         cluster.kill("two");
     };
-    let (answer, ()) = tokio::join!(asking, killing);
-    assert!(is_unavailable(&answer), "{answer:?}");
+    let (response, ()) = tokio::join!(asking, killing);
+    assert!(is_unavailable(&response), "{response:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -113,8 +113,8 @@ async fn a_node_that_stands_still_is_avoided_within_three_seconds() {
     let [one, two] = clients(&cluster).await;
     let frozen = Instant::now();
     cluster.cut("one", "gate");
-    let answers = join_all(one.iter().map(|client| client.request::<String>("Room.name", ()))).await;
-    assert!(answers.iter().all(is_unavailable), "{answers:?}");
+    let responses = join_all(one.iter().map(|client| client.request::<String>("Room.name", ()))).await;
+    assert!(responses.iter().all(is_unavailable), "{responses:?}");
     assert!(frozen.elapsed() <= Duration::from_secs(3), "{:?}", frozen.elapsed());
     for client in one.iter().chain(&two) {
         assert_eq!(client.request::<String>("Room.name", ()).await.unwrap(), "two");

@@ -293,7 +293,7 @@ async fn members_behind_a_cut_link_are_notified_and_find_the_same_room_afterward
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "real time: runs alone"]
-async fn broadcasts_follow_the_answer_to_the_entering_call_also_on_other_gates() {
+async fn broadcasts_follow_the_response_to_the_entering_call_also_on_other_gates() {
     let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
     let config = |name: &str| {
         ClusterConfig::new(name, network.addr_of(name)).registry(registry.clone()).network(network.clone())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dunlin::{App, LocalEnd, Resume, Session, TestCluster};
 use dunlin_wire::ClientConfig;
-use dunlin_wire::resume::{ResumeAnswer, ResumeRequest};
+use dunlin_wire::resume::{ResumeRequest, ResumeResponse};
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, sleep};
 
@@ -66,7 +66,7 @@ async fn a_backend_sees_that_a_client_is_away_and_that_it_is_back() {
     let session = kept.lock().unwrap().clone().unwrap();
     assert!(!session.is_detached());
     let mut sys = client.welcome().sys.clone().unwrap();
-    request.token = Some(ResumeAnswer::take_from(&mut sys).unwrap().token);
+    request.token = Some(ResumeResponse::take_from(&mut sys).unwrap().token);
     request.connection = 2;
     drop(client);
     sleep(Duration::from_secs(1)).await;

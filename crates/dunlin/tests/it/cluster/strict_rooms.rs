@@ -150,17 +150,17 @@ async fn a_strict_room_stops_before_another_node_runs_the_next_one() {
     let bank = Bank::new().await;
     let client = bank.client().await;
     let (node, _) = order(&client).await;
-    let (cut_off, mut answered) = (Instant::now(), Duration::ZERO);
+    let (cut_off, mut response) = (Instant::now(), Duration::ZERO);
     bank.set_reached(&node, false);
     let error = loop {
         match client.request::<(String, u32)>("Account.order", ()).await {
             Ok((other, _)) => assert_eq!(other, node),
             Err(error) => break error,
         }
-        answered = cut_off.elapsed();
+        response = cut_off.elapsed();
         sleep(Duration::from_millis(50)).await;
     };
-    assert!(answered < Duration::from_secs(4), "{answered:?}");
+    assert!(response < Duration::from_secs(4), "{response:?}");
     assert_eq!(refusal(&error), because(503, "cut_off"));
     assert_eq!(lines.with("a strict room is paused").len(), 1);
     // The record of the node expires. Its links work, so others get a new room only after it has had time to

@@ -5,7 +5,7 @@ use dunlin::{App, TestCluster};
 use crate::users::{Whisper, chat};
 
 #[tokio::test(start_paused = true)]
-async fn a_backend_reaches_the_users_whose_calls_it_has_answered() {
+async fn a_backend_reaches_the_users_whose_calls_it_has_handled() {
     let mut cluster = TestCluster::new();
     cluster.start("back", chat()).await.unwrap();
     cluster.start("gate", App::for_tests()).await.unwrap();

@@ -70,7 +70,7 @@ async fn follow(addr: SocketAddr, room: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn broadcasts_follow_the_answer_to_the_call_that_entered() {
+async fn broadcasts_follow_the_response_to_the_call_that_entered() {
     let (node, addr) = serve(App::for_tests().rooms::<Sum>()).await;
     each_member_follows_the_sum(addr, 100).await;
     node.stop().await;

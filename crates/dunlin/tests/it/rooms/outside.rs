@@ -47,7 +47,7 @@ fn code<T>(result: Result<T, CallError>) -> Option<u32> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn admitting_and_deferred_answers_delay_no_other_call() {
+async fn admitting_and_deferred_responses_delay_no_other_call() {
     let app = App::for_tests().rooms::<Desk>();
     let [ann, bob, eve] =
         [app.connect().await.unwrap(), app.connect().await.unwrap(), app.connect().await.unwrap()];
@@ -75,13 +75,13 @@ async fn options_at_run_time_replace_those_of_the_type() {
         .rooms::<Desk>()
         .rooms_as("Kiosk", Desk::default, |rooms| rooms.idle(Duration::from_secs(1)));
     for (service, tickets) in [("Desk", 2), ("Kiosk", 1)] {
-        let mut answer = (String::new(), Vec::<usize>::new());
+        let mut response = (String::new(), Vec::<usize>::new());
         for _ in 0..2 {
             let client = app.connect().await.unwrap();
-            answer = client.request(&format!("{service}.enter"), ("a", "")).await.unwrap();
+            response = client.request(&format!("{service}.enter"), ("a", "")).await.unwrap();
             client.close().await;
             sleep(Duration::from_secs(2)).await;
         }
-        assert_eq!((&*answer.0, answer.1.len()), (service, tickets));
+        assert_eq!((&*response.0, response.1.len()), (service, tickets));
     }
 }

@@ -234,7 +234,7 @@ mod in_a_cluster {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn while_no_owner_answers_the_later_login_has_the_seat() {
+    async fn while_no_owner_responds_the_later_login_has_the_seat() {
         for is_later_first in [false, true] {
             let (journal, mut cluster) = (Journal::default(), TestCluster::new());
             let with_logins = |app: App| with_login(app).logins(Logins::newest_wins().strict());

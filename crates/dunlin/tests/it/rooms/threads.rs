@@ -172,7 +172,7 @@ async fn call(wire: &mut Wire, route: &str, body: Value) -> Value {
 }
 
 #[tokio::test]
-async fn rooms_compute_in_parallel_while_clients_and_health_checks_are_answered() {
+async fn rooms_compute_in_parallel_while_clients_and_health_checks_get_responses() {
     let (journal, end) = (Journal::default(), Arc::new(Barrier::new(4)));
     let (node, addr) = serve(mills(&journal, &end).configure(|gate| gate.room_threads = 3)).await;
     let mut members = Vec::new();
@@ -224,8 +224,8 @@ async fn a_node_whose_threads_of_rooms_are_blocked_gets_no_new_rooms() {
     let enter = async |addr, key: u32| {
         let mut wire = Wire::tcp(addr).await;
         wire.shake_hands("{}").await;
-        let answer = timeout(Duration::from_secs(1), call(&mut wire, "Mill.join", json!(key.to_string())));
-        answer.await.is_ok_and(|answer| answer.get("code").is_none()).then_some(wire)
+        let response = timeout(Duration::from_secs(1), call(&mut wire, "Mill.join", json!(key.to_string())));
+        response.await.is_ok_and(|response| response.get("code").is_none()).then_some(wire)
     };
     let (end, no_wait) = (Arc::new(Barrier::new(2)), Arc::new(Barrier::new(1)));
     let (_blocked, addr) = start("blocked", &end).await;

@@ -26,8 +26,8 @@ pub(super) async fn assert_patches_pass_a_slow_call(ann: &Viewer, bob: &Viewer) 
             assert_eq!(bob.round(), round);
         }
     };
-    let (answer, ()) = tokio::join!(bob.client.request::<_, Value>("Web.slow", &()), playing);
-    answer.unwrap();
+    let (response, ()) = tokio::join!(bob.client.request::<_, Value>("Web.slow", &()), playing);
+    response.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -132,7 +132,7 @@ impl World {
             }
             Effect::ContinueWithout(_) => {
                 for message in self.copy(gate, session).state.elsewhere.clone() {
-                    self.handle_packet(gate, session, Packet::Answer(message));
+                    self.handle_packet(gate, session, Packet::Response(message));
                 }
             }
             Effect::BeginCalls => self.copy(gate, session).is_held = false,

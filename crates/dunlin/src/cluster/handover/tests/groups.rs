@@ -60,7 +60,7 @@ async fn a_named_group_moves_with_its_session() {
     for (from, to) in [(one, two), (two, one)] {
         player.resume_at(to).await;
         player.ask("Chat.say", "hi");
-        assert_eq!([player.push().await, player.answer().await], ["hi", "1"]);
+        assert_eq!([player.push().await, player.response().await], ["hi", "1"]);
         assert_eq!((members(from), members(to)), (0, 1));
     }
 }
@@ -87,7 +87,7 @@ async fn changes_of_a_call_that_runs_at_the_old_gate_follow_the_session() {
             }
         };
         tokio::join!(biased; delay_confirmation, player.resume_at(two));
-        player.answer().await;
+        player.response().await;
         sleep(MOMENT).await;
         assert_eq!((members(one), members(two)), (0, 1));
         assert_eq!(two.sessions().of_uid("ann")[0].shared::<u64>("joined_after"), Some(200));
@@ -105,7 +105,7 @@ async fn a_member_stays_in_the_group_of_the_node_that_has_its_key() {
     for gate in [second, keeper, second] {
         player.resume_at(gate).await;
         player.ask("Chat.say", "hi");
-        assert_eq!([player.push().await, player.answer().await, other.push().await], ["hi", "2", "hi"]);
+        assert_eq!([player.push().await, player.response().await, other.push().await], ["hi", "2", "hi"]);
         assert_eq!((members(keeper), members(second)), (2, 0));
     }
 }
@@ -118,7 +118,7 @@ async fn a_member_stays_in_the_group_of_a_service_that_its_new_gate_lacks() {
     let mut player = member_at(cluster.node("chat")).await;
     player.resume_at(cluster.node("gate")).await;
     player.ask("Chat.say", "hi");
-    assert_eq!([player.push().await, player.answer().await], ["hi", "1"]);
+    assert_eq!([player.push().await, player.response().await], ["hi", "1"]);
 }
 
 fn send(node: &Node, to: &Recipients, line: &'static str) {
@@ -189,7 +189,7 @@ async fn a_session_that_is_removed_from_a_group_while_it_moves_does_not_bring_th
     sleep(MOMENT).await;
     player.resume_at(two).await;
     two.shared().groups.group("pond").remove(&two.sessions().of_uid("ann")[0]).unwrap();
-    player.answer().await;
+    player.response().await;
     assert_eq!(player.request("Chat.say", "hi").await, "0");
     assert_eq!((members(one), members(two)), (0, 0));
 }

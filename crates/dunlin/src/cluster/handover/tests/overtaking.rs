@@ -140,7 +140,7 @@ async fn overtake_service_call(nodes: &Nodes, player: &mut Player, two: &Node) {
     player.resume_at(two).await;
     sleep(MOMENT).await;
     nodes.network.heal();
-    assert_eq!(player.answer().await, "overtaken");
+    assert_eq!(player.response().await, "overtaken");
 }
 
 #[tokio::test(start_paused = true)]

@@ -105,7 +105,7 @@ impl Player {
         self.protocol.request(now, route, payload.as_bytes(), 15_000).unwrap()
     }
 
-    pub(super) async fn answer(&mut self) -> String {
+    pub(super) async fn response(&mut self) -> String {
         match self.event().await {
             ClientEvent::Response { result, .. } => String::from_utf8(result.unwrap()).unwrap(),
             other => panic!("{other:?}"),
@@ -114,7 +114,7 @@ impl Player {
 
     pub(super) async fn request(&mut self, route: &str, payload: &str) -> String {
         self.ask(route, payload);
-        self.answer().await
+        self.response().await
     }
 
     /// Returns to a gate that does not continue the session. Returns the reason.

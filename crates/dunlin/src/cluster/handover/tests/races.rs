@@ -51,7 +51,7 @@ async fn a_session_outlives_a_connection_that_closes_right_after_its_handshake()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_finds_its_session_after_it_has_missed_the_answers_of_two_gates() {
+async fn a_client_finds_its_session_after_it_has_missed_the_responses_of_two_gates() {
     for last in ["one", "two", "three", "four"] {
         let (mut cluster, _) = two_gates().await;
         cluster.start("three", gate()).await.unwrap();

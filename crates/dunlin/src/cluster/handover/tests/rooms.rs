@@ -112,7 +112,7 @@ impl Member {
     }
 
     /// Receives broadcasts until the next response.
-    async fn answer(&mut self) -> String {
+    async fn response(&mut self) -> String {
         loop {
             match self.player.event().await {
                 ClientEvent::Response { result, .. } => return String::from_utf8(result.unwrap()).unwrap(),
@@ -128,7 +128,7 @@ impl Member {
 
     async fn request(&mut self, route: &str, payload: &str) -> String {
         self.player.ask(route, payload);
-        self.answer().await
+        self.response().await
     }
 
     /// Sends a call that broadcasts, without waiting for its response.
@@ -140,7 +140,7 @@ impl Member {
 
     /// The response follows its call's broadcast.
     async fn end_splash(&mut self) {
-        let number: u32 = self.answer().await.parse().unwrap();
+        let number: u32 = self.response().await.parse().unwrap();
         assert!(number <= self.last, "the answer has overtaken broadcast {number}");
     }
 
@@ -190,7 +190,7 @@ async fn a_session_that_moves_while_it_enters_a_room_is_a_member_wherever_the_ro
         player.flush().await;
         sleep(Duration::from_millis(100)).await;
         player.resume_at(cluster.node(to)).await;
-        let last = player.answer().await.parse().unwrap();
+        let last = player.response().await.parse().unwrap();
         let mut member = Member { player, last, sent_away: None };
         member.splash().await;
         member.close().await;
@@ -223,7 +223,7 @@ async fn broadcasts_of_the_new_gate_do_not_overtake_those_on_their_way_through_t
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_waits_for_its_moving_room_is_answered_after_its_session_has_moved() {
+async fn a_call_that_waits_for_its_moving_room_gets_a_response_after_its_session_has_moved() {
     for (from, to) in [(0, 1), (0, 2), (1, 2), (2, 1)] {
         let (mut cluster, leavers) = equal_nodes().await;
         let _first = Member::join(cluster.node("one"), "pond").await;

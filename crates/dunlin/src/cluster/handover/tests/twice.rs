@@ -54,13 +54,13 @@ async fn pushes_keep_their_order_without_a_gap_whichever_node_sends_them() {
         cluster.cut_one_way(keeper, "one");
         session.push_raw("onNote", "first").unwrap();
         end.notify_one();
-        assert_eq!(player.answer().await, "slow");
+        assert_eq!(player.response().await, "slow");
         sleep(MOMENT).await;
         session.push_raw("onNote", "second").unwrap();
-        let answer = player.return_to(cluster.node("three")).await;
+        let response = player.return_to(cluster.node("three")).await;
         // A gate keeps a session while its own pushes are on their way through the gate before.
-        let must_wait = matches!(answer, ClientEvent::Refused { code: 503, .. });
-        assert_eq!(must_wait, keeper == "two", "{answer:?}");
+        let must_wait = matches!(response, ClientEvent::Refused { code: 503, .. });
+        assert_eq!(must_wait, keeper == "two", "{response:?}");
         sleep(MOMENT).await;
         session.push_raw("onNote", "third").unwrap();
         sleep(MOMENT).await;
@@ -176,7 +176,7 @@ async fn a_concurrent_call_of_an_earlier_stay_ends_without_harm_to_the_next_move
     player.request("Keep.me", "hi").await;
     player.link_gates(cluster.node("one"), cluster.node("two")).await;
     end.notify_one();
-    assert_eq!(player.answer().await, "slow");
+    assert_eq!(player.response().await, "slow");
     player.resume_at(cluster.node("two")).await;
     assert_eq!(player.request("Keep.me", "again").await, "again");
 }

@@ -127,7 +127,7 @@ async fn a_canceled_login_is_withdrawn_from_the_next_gate() {
     sleep(MOMENT).await;
     cluster.cut_one_way("one", "back");
     player.resume_at(cluster.node("two")).await;
-    assert_eq!(player.answer().await, "true");
+    assert_eq!(player.response().await, "true");
     cluster.heal();
     sleep(MOMENT).await;
     assert!(["two", "back"].iter().all(|node| cluster.node(node).sessions().of_uid("ann").is_empty()));

@@ -44,7 +44,7 @@ struct Entries {
     /// Steps of all rooms, by [`Way`].
     ways: [u64; 5],
     /// Completed calls, by the caller's node.
-    answers: [u64; 2],
+    responses: [u64; 2],
     /// The next turn of this way ends the room.
     ending: Option<Way>,
     ends: usize,
@@ -69,7 +69,7 @@ impl Ledger {
 
     /// Waits until the room has run in each way, and callers on both nodes have received a response.
     async fn progress(&self) {
-        let counts = |entries: &Entries| entries.ways.into_iter().chain(entries.answers);
+        let counts = |entries: &Entries| entries.ways.into_iter().chain(entries.responses);
         let before = counts(&self.lock());
         let have_grown =
             |entries: &Entries| counts(entries).zip(before.clone()).all(|(now, then)| now > then);
@@ -169,7 +169,7 @@ fn spawn_borrowers(index: usize, node: Arc<Node>, ledger: &Ledger) -> [thread::J
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let room = node.rooms().room("a");
     let call = move |ledger: &Ledger| match runtime.block_on(room.call("Tally.add", &fastrand::bool())) {
-        Ok(()) => ledger.lock().answers[index] += 1,
+        Ok(()) => ledger.lock().responses[index] += 1,
         Err(error) => ledger.lock().faults.push(format!("a call failed: {error:?}")),
     };
     let try_with = move |ledger: &Ledger| {
@@ -231,7 +231,7 @@ async fn borrowed_turns_that_cross_moves_ends_and_ticks_run_once_and_in_the_curr
         ledger.until("the borrowers end", |_| borrower.is_finished()).await;
         borrower.join().unwrap();
     }
-    let Entries { ways: [borrowed, finished, _, queued, _], answers: [one, other], .. } = *ledger.lock();
+    let Entries { ways: [borrowed, finished, _, queued, _], responses: [one, other], .. } = *ledger.lock();
     assert_eq!(borrowed + finished + queued, one + other, "each call has run once");
 }
 

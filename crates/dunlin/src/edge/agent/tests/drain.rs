@@ -33,7 +33,7 @@ fn accepts_input(harness: &Harness) -> bool {
 }
 
 #[test]
-fn requests_that_cross_the_away_packet_are_answered() {
+fn requests_that_cross_the_away_packet_get_responses() {
     let (mut harness, ended) = open(CAPABLE);
     stop(&mut harness);
     assert_eq!(harness.received(), ["Kick"]);
@@ -45,7 +45,7 @@ fn requests_that_cross_the_away_packet_are_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_away_packet_follows_the_answers_to_all_requests() {
+async fn the_away_packet_follows_the_responses_to_all_requests() {
     let (mut harness, _) = open(CAPABLE);
     harness.feed(&request(1, "Slow.turn", "running"));
     stop(&mut harness);
@@ -71,8 +71,8 @@ async fn a_client_that_always_has_a_request_in_progress_is_drained_without_losin
         if received.iter().any(|received| received == "Kick") {
             harness.pass_a_second().await;
             received.extend(harness.received());
-            let answers = received.iter().filter(|received| *received != "Kick").count();
-            assert_eq!(u64::try_from(answers).unwrap(), id + 1, "{received:?}");
+            let responses = received.iter().filter(|received| *received != "Kick").count();
+            assert_eq!(u64::try_from(responses).unwrap(), id + 1, "{received:?}");
             assert!(harness.now.0 < 2 * PATIENCE_MS, "after {} ms", harness.now.0);
             return;
         }
@@ -81,7 +81,7 @@ async fn a_client_that_always_has_a_request_in_progress_is_drained_without_losin
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_answer_comes_before_the_away_packet() {
+async fn a_slow_response_comes_before_the_away_packet() {
     let (mut harness, _) = open(CAPABLE);
     harness.feed(&request(1, "Slow.turn", "slow"));
     stop(&mut harness);
@@ -131,7 +131,7 @@ fn the_close_frame_after_an_away_packet_has_the_code_of_the_shutdown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_without_away_packets_is_disconnected_right_after_an_answer() {
+async fn a_client_without_away_packets_is_disconnected_right_after_a_response() {
     let (mut harness, ended) = open(b"{}");
     harness.feed(&request(0, "Echo.now", "before"));
     stop(&mut harness);

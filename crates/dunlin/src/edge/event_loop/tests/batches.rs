@@ -11,15 +11,15 @@ use super::script::Script;
 use crate::service::Raw;
 
 /// Sends one request per client. Returns how many responses were written before each handler ran.
-fn written_before(clients: usize, answer_len: usize, handler_time: Duration) -> Vec<usize> {
+fn written_before(clients: usize, response_len: usize, handler_time: Duration) -> Vec<usize> {
     let (script, seen) = (Arc::new(OnceLock::<Script>::new()), Arc::new(Mutex::new(Vec::new())));
     let (network, counts) = (script.clone(), seen.clone());
     let mut rig = Rig::with(|app| {
         app.route("Look.back", move |Raw(_): Raw| {
-            let has_answer = |at: &usize| network.get().unwrap().line(*at, |line| !line.output.is_empty());
-            counts.lock().unwrap().push((0..clients).filter(has_answer).count());
+            let has_response = |at: &usize| network.get().unwrap().line(*at, |line| !line.output.is_empty());
+            counts.lock().unwrap().push((0..clients).filter(has_response).count());
             std::thread::sleep(handler_time);
-            async move { Ok(Raw(Bytes::from(vec![b'a'; answer_len]))) }
+            async move { Ok(Raw(Bytes::from(vec![b'a'; response_len]))) }
         })
     });
     script.get_or_init(|| rig.script.clone());
@@ -29,14 +29,14 @@ fn written_before(clients: usize, answer_len: usize, handler_time: Duration) -> 
     }
     rig.turn();
     for line in lines {
-        let answer = Received::Answer(line as u64, vec![b'a'; answer_len].into());
-        assert_eq!(received(&rig.script.take_output(line)), [answer]);
+        let response = Received::Response(line as u64, vec![b'a'; response_len].into());
+        assert_eq!(received(&rig.script.take_output(line)), [response]);
     }
     seen.lock().unwrap().clone()
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_answers_are_written_after_the_last_handler_of_their_batch() {
+async fn short_responses_are_written_after_the_last_handler_of_their_batch() {
     let expected = [vec![0; BATCH_MAX], vec![BATCH_MAX; 2]].concat();
     assert_eq!(written_before(BATCH_MAX + 2, 10, Duration::ZERO), expected);
 }
@@ -48,7 +48,7 @@ async fn a_batch_holds_few_bytes() {
 }
 
 #[tokio::test]
-async fn the_answer_of_a_slow_handler_does_not_wait_for_the_next_handler() {
+async fn the_response_of_a_slow_handler_does_not_wait_for_the_next_handler() {
     assert_eq!(written_before(3, 10, Duration::from_millis(1)), [0, 1, 2]);
 }
 
@@ -65,6 +65,6 @@ async fn a_connection_with_two_events_keeps_the_order_of_its_calls() {
     rig.script.send(line, &first);
     rig.script.send(line, &calls(1_010..1_020));
     rig.settle();
-    let expected: Vec<Received> = (0..1_020).map(|id| Received::Answer(id, Bytes::new())).collect();
+    let expected: Vec<Received> = (0..1_020).map(|id| Received::Response(id, Bytes::new())).collect();
     assert_eq!(received(&rig.script.take_output(line)), expected);
 }

@@ -39,20 +39,20 @@ async fn a_flood_of_small_messages_neither_lengthens_a_turn_nor_delays_other_cli
         rig.script.send(*line, &flood);
     }
     rig.script.send(witness, &request(1, "Echo.now", b"me too"));
-    let (mut turns_until_answer, mut before) = (None, 0);
+    let (mut turns_until_response, mut before) = (None, 0);
     for turn in 0..100_000 {
         rig.turn();
         let begun = rig.desk.begun();
         assert!(begun - before <= 5000, "{} messages in one turn", begun - before);
         before = begun;
-        if turns_until_answer.is_none() && rig.script.line(witness, |line| !line.output.is_empty()) {
-            turns_until_answer = Some(turn);
+        if turns_until_response.is_none() && rig.script.line(witness, |line| !line.output.is_empty()) {
+            turns_until_response = Some(turn);
         }
         if begun == 40 * 20_000 + 1 {
             break;
         }
     }
-    assert!(turns_until_answer.is_some_and(|turns| turns < 100), "{turns_until_answer:?}");
+    assert!(turns_until_response.is_some_and(|turns| turns < 100), "{turns_until_response:?}");
     rig.settle();
     for line in floods {
         assert_eq!(received(&rig.script.take_output(line)).len(), 20_000);
@@ -121,7 +121,7 @@ async fn heartbeats_longer_than_the_wheel_are_on_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_answers_only_after_our_heartbeat_lives() {
+async fn a_client_that_replies_only_after_our_heartbeat_lives() {
     let mut rig = Rig::new();
     let line = rig.open();
     let (mut beats, mut due) = (0, None);

@@ -35,7 +35,7 @@ impl Entrance for Adapter {
         effects.actions.push(next);
     }
 
-    fn handle_answer(&mut self, _: u64, _: Result<&[u8], Error>, _: &mut Effects<'_>) {}
+    fn handle_response(&mut self, _: u64, _: Result<&[u8], Error>, _: &mut Effects<'_>) {}
 
     fn handle_stop(&mut self, _: &mut Effects<'_>) {}
 

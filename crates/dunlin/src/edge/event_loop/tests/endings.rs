@@ -30,7 +30,7 @@ async fn late_events_for_a_reused_slot_are_ignored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_for_a_closed_connection_does_not_reach_the_next_one_in_its_slot() {
+async fn a_response_for_a_closed_connection_does_not_reach_the_next_one_in_its_slot() {
     let mut rig = Rig::new();
     let first = rig.open();
     rig.script.send(first, &request(1, "Wait.turn", b"secret"));
@@ -86,7 +86,7 @@ async fn a_connection_lost_while_reading_is_paused_ends_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stop_answers_what_runs_and_what_waits_behind_it_then_ends() {
+async fn a_stop_responds_to_what_runs_and_what_waits_behind_it_then_ends() {
     let mut rig = Rig::with(|app| app.configure(|gate| gate.stop_delay = None));
     let (busy, idle) = (rig.open(), rig.open());
     for id in 0..5 {

@@ -33,7 +33,7 @@ fn requests(count: u64) -> Vec<u8> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_over_the_rate_are_answered_later() {
+async fn requests_over_the_rate_get_responses_later() {
     let mut rig = limited(100);
     let line = rig.open();
     rig.script.send(line, &requests(500));

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::task::Poll;
 use std::time::Duration;
 
-use dunlin_wire::resume::{ResumeAnswer, ResumeOutcome, ResumeReason, ResumeRequest, Returned};
+use dunlin_wire::resume::{ResumeOutcome, ResumeReason, ResumeRequest, ResumeResponse, Returned};
 use dunlin_wire::{
     ClientConfig, ClientEvent, ClientProtocol, ClientSys, HandshakeRequest, HandshakeResponse, Millis,
     PacketKind,
@@ -114,17 +114,17 @@ async fn stream_that_is_cut_at_any_byte_arrives_whole() {
             player.events.extend(std::iter::from_fn(|| player.protocol.poll_event()));
             let before = std::mem::take(&mut player.events);
             assert_eq!(player.come_back(&mut rig).outcome, ResumeOutcome::Resumed);
-            let (mut pushes, mut answers) = (Vec::new(), Vec::new());
+            let (mut pushes, mut responses) = (Vec::new(), Vec::new());
             for event in before.into_iter().chain(std::mem::take(&mut player.events)) {
                 match event {
                     ClientEvent::Push { payload, .. } => pushes.extend(payload),
-                    ClientEvent::Response { result, .. } => answers.extend(result.unwrap()),
+                    ClientEvent::Response { result, .. } => responses.extend(result.unwrap()),
                     other => panic!("{other:?}"),
                 }
             }
             // A request and a notification for each push.
             assert_eq!((&*pushes, rig.desk.begun()), (&b"0123456789"[..], 20), "cut at {cut}");
-            assert_eq!(answers, (0..10).collect::<Vec<u8>>(), "cut at {cut}");
+            assert_eq!(responses, (0..10).collect::<Vec<u8>>(), "cut at {cut}");
         }
     }
 }
@@ -194,7 +194,7 @@ async fn client_learns_why_its_session_is_over() {
     rig.script.finish(player.line);
     rig.settle();
     rig.pass(GRACE + Duration::from_secs(1)).await;
-    let lost = ClientEvent::SessionLost { reason: Some(ResumeReason::Expired), unanswered: Vec::new() };
+    let lost = ClientEvent::SessionLost { reason: Some(ResumeReason::Expired), outstanding: Vec::new() };
     assert_eq!(player.reconnect(&mut rig), lost);
     assert!(matches!(player.events.remove(0), ClientEvent::Connected { .. }));
 
@@ -232,7 +232,7 @@ async fn goodbye_counts_if_a_push_fails_before_it_is_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_and_queued_calls_of_an_absent_client_wait_for_it() {
+async fn responses_and_queued_calls_of_an_absent_client_wait_for_it() {
     let mut rig = Rig::with(with_resume);
     let mut player = Player::open(&mut rig);
     for payload in [b"1", b"2"] {
@@ -245,15 +245,15 @@ async fn answers_and_queued_calls_of_an_absent_client_wait_for_it() {
     rig.settle();
     assert_eq!(rig.desk.begun(), 2, "the second call begins while the client is away");
     player.come_back(&mut rig);
-    let answers = std::mem::take(&mut player.events).into_iter().map(|event| match event {
+    let responses = std::mem::take(&mut player.events).into_iter().map(|event| match event {
         ClientEvent::Response { result, .. } => result.unwrap(),
         other => panic!("{other:?}"),
     });
-    assert_eq!(answers.collect::<Vec<_>>(), [b"1", b"2"]);
+    assert_eq!(responses.collect::<Vec<_>>(), [b"1", b"2"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn answer_to_a_request_that_has_timed_out_in_an_absent_client_has_no_effect() {
+async fn response_to_a_request_that_has_timed_out_in_an_absent_client_has_no_effect() {
     let mut rig = Rig::with(with_resume);
     let mut player = Player::open(&mut rig);
     let id = player.protocol.request(Millis::ZERO, "Wait.turn", b"late", 10_000).unwrap();
@@ -271,7 +271,7 @@ async fn answer_to_a_request_that_has_timed_out_in_an_absent_client_has_no_effec
 }
 
 #[tokio::test(start_paused = true)]
-async fn pushes_that_do_not_fit_are_counted_and_answers_are_kept() {
+async fn pushes_that_do_not_fit_are_counted_and_responses_are_kept() {
     let queue = SendQueue { bytes_max: 100_000, packets_max: 10, when_full: WhenFull::Disconnect };
     let back = Arc::<Mutex<Vec<Resumed>>>::default();
     let noted = back.clone();
@@ -292,7 +292,7 @@ async fn pushes_that_do_not_fit_are_counted_and_answers_are_kept() {
     let returned = player.come_back(&mut rig);
     assert_eq!((returned.outcome, returned.lost), (ResumeOutcome::Gap, 50));
     assert!(
-        matches!(&player.events[..], [ClientEvent::Response { result: Ok(answer), .. }] if answer == b"answer")
+        matches!(&player.events[..], [ClientEvent::Response { result: Ok(response), .. }] if response == b"answer")
     );
     let Resumed { lost, is_reloaded, .. } = back.lock().unwrap()[0];
     assert_eq!((lost, is_reloaded), (50, false));
@@ -358,7 +358,7 @@ async fn gate_that_was_restarted_begins_another_session_and_handles_nothing_agai
     let mut player = Player::open(&mut before);
     let id = player.protocol.request(Millis::ZERO, "Wait.turn", b"once", 10_000).unwrap();
     player.pump(&mut before);
-    let lost = ClientEvent::SessionLost { reason: Some(ResumeReason::GateLost), unanswered: vec![id] };
+    let lost = ClientEvent::SessionLost { reason: Some(ResumeReason::GateLost), outstanding: vec![id] };
     assert_eq!(player.reconnect(&mut after), lost);
     assert_eq!((before.desk.begun(), after.desk.begun()), (1, 0));
 }
@@ -368,13 +368,13 @@ async fn client_is_asked_to_acknowledge_before_the_gate_keeps_fifty_pushes_of_a_
     const TICK_MS: u64 = 50;
     let mut rig = Rig::with(with_resume);
     let line = rig.script.connect();
-    let ack_ms = answer(&mut rig, line, &ResumeRequest::new(7, 1)).ack_ms;
+    let ack_ms = response(&mut rig, line, &ResumeRequest::new(7, 1)).ack_ms;
     assert!((10..50).contains(&(ack_ms / TICK_MS)), "{ack_ms} ms");
 }
 
 /// The response to a handshake that resumes a session.
-fn answer(rig: &mut Rig, line: usize, request: &ResumeRequest) -> ResumeAnswer {
-    ResumeAnswer::take_from(&mut greet(rig, line, request, "ann").sys.unwrap()).unwrap()
+fn response(rig: &mut Rig, line: usize, request: &ResumeRequest) -> ResumeResponse {
+    ResumeResponse::take_from(&mut greet(rig, line, request, "ann").sys.unwrap()).unwrap()
 }
 
 fn greet(rig: &mut Rig, line: usize, request: &ResumeRequest, user: &str) -> HandshakeResponse {
@@ -411,26 +411,26 @@ async fn validator_that_rejects_a_reloaded_page_refuses_the_connection_and_not_t
     });
     let lines = [0; 4].map(|_| rig.script.connect());
     let mut request = ResumeRequest::new(9, 1);
-    request.token = Some(answer(&mut rig, lines[0], &request).token);
+    request.token = Some(response(&mut rig, lines[0], &request).token);
     rig.script.send(lines[0], &dunlin_wire::ACK_PACKET);
     request.connection = 2;
     assert_eq!(greet(&mut rig, lines[1], &request, "expired").code, 401);
     assert!(rig.is_open(lines[0]) && !rig.session(0).is_closed());
     request.connection = 3;
-    let returned = answer(&mut rig, lines[2], &request).returned.unwrap();
+    let returned = response(&mut rig, lines[2], &request).returned.unwrap();
     assert_eq!(returned.outcome, ResumeOutcome::Gap);
     assert_eq!(*sessions.lock().unwrap(), [rig.session(0).id(); 3]);
     // Without a valid token, the client gets a new session, and the validator decides about that.
     request.token = Some("AA".to_owned());
-    assert_eq!(answer(&mut rig, lines[3], &request).returned.unwrap().outcome, ResumeOutcome::New);
+    assert_eq!(response(&mut rig, lines[3], &request).returned.unwrap().outcome, ResumeOutcome::New);
     assert_ne!(sessions.lock().unwrap()[3], rig.session(0).id());
 }
 
 #[tokio::test(start_paused = true)]
-async fn page_that_was_loaded_again_keeps_its_login_and_groups_and_gets_no_answer_of_the_page_before() {
+async fn page_that_was_loaded_again_keeps_its_login_and_groups_and_gets_no_response_of_the_page_before() {
     let mut rig = Rig::with(with_resume);
     let first = rig.script.connect();
-    let token = answer(&mut rig, first, &ResumeRequest::new(9, 1)).token;
+    let token = response(&mut rig, first, &ResumeRequest::new(9, 1)).token;
     rig.script.send(first, &dunlin_wire::ACK_PACKET);
     for id in 1..=3 {
         rig.script.send(first, &request(id, "Wait.turn", b"old"));
@@ -443,7 +443,7 @@ async fn page_that_was_loaded_again_keeps_its_login_and_groups_and_gets_no_answe
     let second = rig.script.connect();
     let mut again = ResumeRequest::new(9, 2);
     again.token = Some(token);
-    let returned = answer(&mut rig, second, &again).returned.unwrap();
+    let returned = response(&mut rig, second, &again).returned.unwrap();
     assert_eq!((returned.outcome, returned.reason), (ResumeOutcome::Gap, Some(ResumeReason::Reloaded)));
     rig.script.send(second, &dunlin_wire::ACK_PACKET);
     rig.script.send(second, &request(1, "Wait.free", b"new"));
@@ -452,7 +452,7 @@ async fn page_that_was_loaded_again_keeps_its_login_and_groups_and_gets_no_answe
     rig.settle();
     assert_eq!(rig.desk.begun(), 4);
     let received = received(&rig.script.take_output(second));
-    assert_eq!(received, [super::rig::Received::Answer(1, "new".into())]);
+    assert_eq!(received, [super::rig::Received::Response(1, "new".into())]);
     assert_eq!(
         (session.uid().as_deref(), group.local().count(), session.is_closed()),
         (Some("ann"), 1, false)
@@ -487,7 +487,7 @@ async fn revoked_token_opens_nothing_and_no_token_is_in_the_logs() {
         for connection in 1..=3 {
             request.connection = connection;
             line = rig.script.connect();
-            let token = answer(&mut rig, line, &request).token;
+            let token = response(&mut rig, line, &request).token;
             rig.script.send(line, &dunlin_wire::ACK_PACKET);
             rig.settle();
             tokens.push(token.clone());
@@ -547,7 +547,7 @@ async fn clients_that_cannot_resume_get_the_same_bytes_from_every_gate() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gate_that_does_not_resume_sessions_answers_as_before() {
+async fn gate_that_does_not_resume_sessions_responds_as_before() {
     let mut rig = Rig::with(|app| app.configure(|gate| gate.resume = None));
     let mut player = Player::open(&mut rig);
     assert!(!player.protocol.has_session());

@@ -229,7 +229,7 @@ pub(super) fn packets(mut bytes: &[u8]) -> Vec<(PacketKind, Vec<u8>)> {
 /// A message for a client: a response with its ID, or a push.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Received {
-    Answer(u64, Bytes),
+    Response(u64, Bytes),
     Push(Bytes),
 }
 
@@ -242,7 +242,7 @@ pub(super) fn received(bytes: &[u8]) -> Vec<Received> {
         match message.head {
             MessageHead::Response { id, is_error } => {
                 assert!(!is_error, "{payload:?}");
-                Received::Answer(id, payload)
+                Received::Response(id, payload)
             }
             MessageHead::Push { .. } => Received::Push(payload),
             other => panic!("not a message for a client: {other:?}"),

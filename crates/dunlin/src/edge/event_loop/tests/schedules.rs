@@ -171,7 +171,7 @@ fn check(asked: &Asked, received: &[Received]) {
             Received::Push(payload) => {
                 assert!(pushes.next().is_some_and(|push| push == payload), "a push is not next");
             }
-            Received::Answer(id, payload) => {
+            Received::Response(id, payload) => {
                 let (route, sent) = &asked.requests[usize::try_from(*id).unwrap()];
                 assert!(sent == payload, "an answer is not the request's");
                 if *route == 3 {
@@ -202,7 +202,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     #[ignore = "slow: runs in CI"]
-    fn any_schedule_delivers_the_same_bytes_in_order_and_one_answer_for_each_request(
+    fn any_schedule_delivers_the_same_bytes_in_order_and_one_response_for_each_request(
         steps in proptest::collection::vec(step(), 0..60),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();

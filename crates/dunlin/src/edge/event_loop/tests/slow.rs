@@ -44,7 +44,7 @@ async fn a_blocked_connection_starts_no_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_answers_to_a_pipelining_client_do_not_disconnect_it() {
+async fn large_responses_to_a_pipelining_client_do_not_disconnect_it() {
     let queue = SendQueue { bytes_max: 100_000, packets_max: 1024, when_full: WhenFull::Disconnect };
     let mut rig = Rig::with(|app| app.configure(|gate| gate.send_queue = queue));
     let line = rig.open();
@@ -61,14 +61,14 @@ async fn large_answers_to_a_pipelining_client_do_not_disconnect_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn all_pushes_of_a_handler_come_before_its_answer() {
+async fn all_pushes_of_a_handler_come_before_its_response() {
     let mut rig = Rig::new();
     let line = rig.open();
     rig.script.send(line, &request(1, "Push.len", b"900000"));
     rig.settle();
     let received = received(&rig.script.take_output(line));
     assert_eq!(received.len(), 901);
-    assert!(matches!(received.last(), Some(Received::Answer(1, _))), "the answer overtook pushes");
+    assert!(matches!(received.last(), Some(Received::Response(1, _))), "the answer overtook pushes");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use dunlin_wire::resume::{ResumeAnswer, ResumeReason, ResumeRequest, Returned, encode_ack};
+use dunlin_wire::resume::{ResumeReason, ResumeRequest, ResumeResponse, Returned, encode_ack};
 use dunlin_wire::{
     HandshakeRequest, HandshakeResponse, MessageHead, Millis, PacketDecoder, PacketKind, ServerEvent,
     ServerProtocol, ServerSys,
@@ -98,7 +98,7 @@ impl PlainGate {
         };
         self.lines[line].session = Some(session);
         self.lines[line].protocol.accept(self.now);
-        self.answer(line, session, secret, returned);
+        self.respond(line, session, secret, returned);
         if self.has(Fault::TokenRevokedEarly) {
             self.sessions[session].resumable.handle_established(self.now);
         }
@@ -150,19 +150,19 @@ impl PlainGate {
         }
     }
 
-    fn answer(&mut self, line: usize, session: usize, secret: Secret, returned: Option<Returned>) {
+    fn respond(&mut self, line: usize, session: usize, secret: Secret, returned: Option<Returned>) {
         let slot = SlotKey { index: u32::try_from(session).unwrap(), generation: 0 };
         let token = Token { process: 1, session: SessionId::of(session as u64), shard: 0, slot, secret };
-        let mut answer = ResumeAnswer::default();
-        (answer.token, answer.grace_ms, answer.ack_ms) = (token.encode(), GRACE_MS, 2_000);
-        answer.returned = returned.map(|mut returned| {
+        let mut response = ResumeResponse::default();
+        (response.token, response.grace_ms, response.ack_ms) = (token.encode(), GRACE_MS, 2_000);
+        response.returned = returned.map(|mut returned| {
             if self.has(Fault::WrongDirection) {
                 returned.received = returned.sent;
             }
             returned
         });
         let mut sys = ServerSys::default();
-        answer.put_into(&mut sys);
+        response.put_into(&mut sys);
         let mut body = Vec::new();
         HandshakeResponse { code: 200, sys: Some(sys), ..HandshakeResponse::default() }.encode(&mut body);
         dunlin_wire::encode_packet(PacketKind::Handshake, &body, &mut self.lines[line].output).unwrap();

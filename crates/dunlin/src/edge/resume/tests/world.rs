@@ -237,8 +237,8 @@ impl<G: SimGate> World<G> {
                     return Err(format!("{lost} pushes are lost"));
                 }
             }
-            ClientEvent::SessionLost { reason, unanswered } => {
-                return self.take_loss(at, reason, &unanswered);
+            ClientEvent::SessionLost { reason, outstanding } => {
+                return self.take_loss(at, reason, &outstanding);
             }
             ClientEvent::Response { id, result } => {
                 let number = client.waiting.remove(&id).ok_or("an answer without a request")?;
@@ -265,7 +265,7 @@ impl<G: SimGate> World<G> {
         Ok(())
     }
 
-    fn take_loss(&mut self, at: usize, reason: Option<ResumeReason>, unanswered: &[u64]) -> Verdict<()> {
+    fn take_loss(&mut self, at: usize, reason: Option<ResumeReason>, outstanding: &[u64]) -> Verdict<()> {
         let client = &mut self.clients[at];
         let away_ms = self.now - client.away_since;
         let had_opened = std::mem::take(&mut client.has_opened);
@@ -275,8 +275,8 @@ impl<G: SimGate> World<G> {
             Some(ResumeReason::Unknown) if !had_opened => {}
             reason => return Err(format!("the session is lost after {away_ms} ms: {reason:?}")),
         }
-        if !client.waiting.keys().eq(unanswered) {
-            return Err(format!("unanswered: {unanswered:?}, not {:?}", client.waiting));
+        if !client.waiting.keys().eq(outstanding) {
+            return Err(format!("unanswered: {outstanding:?}, not {:?}", client.waiting));
         }
         let waiting = std::mem::take(&mut client.waiting);
         (client.sent, client.got, client.lost) = (Vec::new(), Vec::new(), 0);

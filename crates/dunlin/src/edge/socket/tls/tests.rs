@@ -334,7 +334,7 @@ fn tls12_stops_writing_at_the_limit_of_its_suite() {
 }
 
 #[test]
-fn close_notify_ends_the_input_after_its_data_and_is_answered() {
+fn close_notify_ends_the_input_after_its_data_and_gets_a_response() {
     for suite in [tls12(), tls13()] {
         let mut pair = Pair::open(suite);
         pair.client.writer().write_all(b"last").unwrap();

@@ -207,8 +207,8 @@ async fn a_member_follows_its_room_while_another_call_of_it_runs_on_the_next_hos
         wait(100).await;
         pond.cluster.stop("a").await;
     };
-    let (answer, ()) = tokio::join!(member.request::<u32>("Slow.work", ()), stopping);
-    assert_eq!(answer, Some(7));
+    let (response, ()) = tokio::join!(member.request::<u32>("Slow.work", ()), stopping);
+    assert_eq!(response, Some(7));
     member.has_missed_nothing().await;
     assert_eq!(pond.left(), 0);
 }
@@ -372,8 +372,8 @@ async fn a_gate_that_stops_finishes_the_call_of_a_session_that_has_left_it_befor
         wait(500).await;
         pond.cluster.stop("b").await;
     };
-    let (answer, ()) = tokio::join!(member.request::<u32>("Slow.work", ()), stopping);
-    assert_eq!(answer, Some(7));
+    let (response, ()) = tokio::join!(member.request::<u32>("Slow.work", ()), stopping);
+    assert_eq!(response, Some(7));
     wait(5_000).await;
     member.has_missed_nothing().await;
 }

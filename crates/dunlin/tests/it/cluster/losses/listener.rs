@@ -189,8 +189,8 @@ impl Listener {
     }
 
     pub(super) async fn request<T: DeserializeOwned>(&self, route: &str, body: impl Serialize) -> Option<T> {
-        let answer = self.client.request_raw(route, serde_json::to_vec(&body).unwrap()).await.ok()?;
-        Some(serde_json::from_slice(&answer).unwrap())
+        let response = self.client.request_raw(route, serde_json::to_vec(&body).unwrap()).await.ok()?;
+        Some(serde_json::from_slice(&response).unwrap())
     }
 
     /// Returns the node of the room.

@@ -243,8 +243,8 @@ async fn voters_that_stop_stay_until_the_last_stopping_node_has_removed_its_reco
         join_all(nodes.iter().map(Node::stop)).await
     };
     let began = Instant::now();
-    let (answer, stops) = tokio::join!(client.request(1, "Slow.wait", b"null"), stopping);
-    assert_eq!(answer.0, 0x04);
+    let (response, stops) = tokio::join!(client.request(1, "Slow.wait", b"null"), stopping);
+    assert_eq!(response.0, 0x04);
     assert!(stops.iter().all(|stopped| stopped.is_clean), "{stops:?}");
     assert_eq!(lines.with("cannot remove this node's registry record"), [""; 0]);
     assert!(began.elapsed() < 30 * SECOND);

@@ -34,7 +34,7 @@ fn supersede(shelf: &Shelf) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_save_without_an_answer_does_not_lose_the_room_in_a_stop() {
+async fn a_save_without_a_response_does_not_lose_the_room_in_a_stop() {
     // The save that hangs is the last one, or one that began before the stop.
     for before_stop in [0, 11] {
         let ledger = Ledger::default();

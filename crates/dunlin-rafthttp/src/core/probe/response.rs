@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use crate::limits::PROBE_ANSWER_LEN_MAX;
+use crate::limits::PROBE_RESPONSE_LEN_MAX;
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
@@ -15,17 +15,17 @@ const NANOS_PER_SECOND: u128 = 1_000_000_000;
 /// ```
 /// use std::time::{Duration, SystemTime};
 ///
-/// use dunlin_rafthttp::ProbeAnswer;
+/// use dunlin_rafthttp::ProbeResponse;
 ///
 /// let now = SystemTime::UNIX_EPOCH + Duration::from_millis(1_500);
-/// let answer = ProbeAnswer { is_ok: true, now };
+/// let response = ProbeResponse { is_ok: true, now };
 /// assert_eq!(answer.encode()?, "{\"OK\":true,\"Now\":\"1970-01-01T00:00:01.5Z\"}\n");
 /// let in_tokyo = br#"{"OK":true,"Now":"1970-01-01T09:00:01.5+09:00"}"#;
-/// assert_eq!(ProbeAnswer::decode(in_tokyo)?, answer);
-/// # Ok::<(), dunlin_rafthttp::ProbeAnswerError>(())
+/// assert_eq!(ProbeResponse::decode(in_tokyo)?, response);
+/// # Ok::<(), dunlin_rafthttp::ProbeResponseError>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ProbeAnswer {
+pub struct ProbeResponse {
     /// Whether the member is healthy.
     pub is_ok: bool,
     /// The member's wall-clock time.
@@ -35,12 +35,12 @@ pub struct ProbeAnswer {
 /// Why a probe response cannot be decoded or encoded.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum ProbeAnswerError {
-    /// The response is longer than [`PROBE_ANSWER_LEN_MAX`], and was not decoded.
-    #[error("probe response of {answer_len} bytes is over the limit of {PROBE_ANSWER_LEN_MAX}")]
+pub enum ProbeResponseError {
+    /// The response is longer than [`PROBE_RESPONSE_LEN_MAX`], and was not decoded.
+    #[error("probe response of {response_len} bytes is over the limit of {PROBE_RESPONSE_LEN_MAX}")]
     TooLong {
         /// Length of the response in bytes.
-        answer_len: usize,
+        response_len: usize,
     },
     /// The response is not the expected JSON.
     #[error("malformed probe response")]
@@ -67,42 +67,42 @@ struct Fields {
     now: String,
 }
 
-impl ProbeAnswer {
+impl ProbeResponse {
     /// Encodes the response, with the time in UTC.
     ///
     /// # Errors
     ///
-    /// Returns [`ProbeAnswerError::Clock`] for a time before the year 0 or after the year 9999.
-    pub fn encode(&self) -> Result<String, ProbeAnswerError> {
+    /// Returns [`ProbeResponseError::Clock`] for a time before the year 0 or after the year 9999.
+    pub fn encode(&self) -> Result<String, ProbeResponseError> {
         let nanos = match self.now.duration_since(SystemTime::UNIX_EPOCH) {
             Ok(since) => i128::try_from(since.as_nanos()),
             Err(until) => i128::try_from(until.duration().as_nanos()).map(|nanos| -nanos),
         };
-        let nanos = nanos.map_err(|_| ProbeAnswerError::Clock)?;
-        let now = OffsetDateTime::from_unix_timestamp_nanos(nanos).map_err(|_| ProbeAnswerError::Clock)?;
-        let now = now.format(&Rfc3339).map_err(|_| ProbeAnswerError::Clock)?;
+        let nanos = nanos.map_err(|_| ProbeResponseError::Clock)?;
+        let now = OffsetDateTime::from_unix_timestamp_nanos(nanos).map_err(|_| ProbeResponseError::Clock)?;
+        let now = now.format(&Rfc3339).map_err(|_| ProbeResponseError::Clock)?;
         let fields = Fields { ok: self.is_ok, now };
-        let mut answer =
-            serde_json::to_string(&fields).map_err(|source| ProbeAnswerError::Json { source })?;
-        answer.push('\n');
-        Ok(answer)
+        let mut response =
+            serde_json::to_string(&fields).map_err(|source| ProbeResponseError::Json { source })?;
+        response.push('\n');
+        Ok(response)
     }
 
     /// Decodes a response. The timestamp may have any UTC offset and fractional seconds.
     ///
     /// # Errors
     ///
-    /// Returns [`ProbeAnswerError`] if the response is invalid.
-    pub fn decode(bytes: &[u8]) -> Result<Self, ProbeAnswerError> {
-        let answer_len = bytes.len();
-        if answer_len > PROBE_ANSWER_LEN_MAX {
-            return Err(ProbeAnswerError::TooLong { answer_len });
+    /// Returns [`ProbeResponseError`] if the response is invalid.
+    pub fn decode(bytes: &[u8]) -> Result<Self, ProbeResponseError> {
+        let response_len = bytes.len();
+        if response_len > PROBE_RESPONSE_LEN_MAX {
+            return Err(ProbeResponseError::TooLong { response_len });
         }
         let Fields { ok, now } =
-            serde_json::from_slice(bytes).map_err(|source| ProbeAnswerError::Json { source })?;
+            serde_json::from_slice(bytes).map_err(|source| ProbeResponseError::Json { source })?;
         let now =
-            OffsetDateTime::parse(&now, &Rfc3339).map_err(|source| ProbeAnswerError::Time { source })?;
-        Ok(Self { is_ok: ok, now: system_time(now).ok_or(ProbeAnswerError::Clock)? })
+            OffsetDateTime::parse(&now, &Rfc3339).map_err(|source| ProbeResponseError::Time { source })?;
+        Ok(Self { is_ok: ok, now: system_time(now).ok_or(ProbeResponseError::Clock)? })
     }
 }
 

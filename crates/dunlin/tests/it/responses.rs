@@ -23,7 +23,7 @@ async fn an_echo_comes_back_as_it_went() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_route_is_answered_with_not_found() {
+async fn an_unknown_route_gets_not_found() {
     let app = echo();
     let client = app.connect().await.unwrap();
     let error = client.request_raw("No.such", "").await.unwrap_err();
@@ -42,7 +42,7 @@ async fn the_fallback_gets_a_route_by_its_name_also_when_the_client_sends_its_co
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_payload_that_cannot_be_read_is_answered_with_bad_request() {
+async fn a_payload_that_cannot_be_read_gets_bad_request() {
     let app =
         App::for_tests().route("Sum.add", |Msg(pair): Msg<(i64, i64)>| async move { Ok(pair.0 + pair.1) });
     let client = app.connect().await.unwrap();
@@ -67,7 +67,7 @@ async fn a_handlers_own_error_arrives_with_code_message_and_details() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panicking_handler_is_answered_with_internal_and_affects_no_other_client() {
+async fn a_panicking_handler_causes_an_internal_error_and_affects_no_other_client() {
     let app = echo().route("Bad.panic", |_session: Session| async move {
         if true {
             panic!("on purpose");
@@ -83,7 +83,7 @@ async fn a_panicking_handler_is_answered_with_internal_and_affects_no_other_clie
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_that_never_returns_is_answered_with_a_timeout() {
+async fn a_call_whose_handler_never_returns_gets_a_timeout() {
     let app = echo()
         .route("Bad.sleep", || async {
             std::future::pending::<()>().await;
@@ -97,14 +97,14 @@ async fn a_handler_that_never_returns_is_answered_with_a_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_notify_route_called_as_a_request_is_answered_all_the_same() {
+async fn a_notify_route_called_as_a_request_gets_a_response_all_the_same() {
     let app = App::for_tests().notify_route("Log.line", |Raw(_): Raw| async {});
     let client = app.connect().await.unwrap();
     client.request::<Value>("Log.line", "x").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_of_a_thousand_mixed_requests_has_exactly_one_answer() {
+async fn each_of_a_thousand_mixed_requests_has_exactly_one_response() {
     let app = echo()
         .route_with("Slow.echo", dunlin::RouteOptions::default().concurrent(), |Raw(body): Raw| async move {
             tokio::time::sleep(Duration::from_millis(u64::from(body[0]))).await;
@@ -128,7 +128,7 @@ async fn each_of_a_thousand_mixed_requests_has_exactly_one_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_longer_than_a_packet_may_be_becomes_an_error() {
+async fn a_response_longer_than_a_packet_may_be_becomes_an_error() {
     let app = App::for_tests()
         .route("Big.body", || async { Ok(Raw(vec![0; 2000].into())) })
         .configure(|gate| gate.packet_body_out_max = 1000);
@@ -138,7 +138,7 @@ async fn an_answer_longer_than_a_packet_may_be_becomes_an_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_kick_from_inside_a_handler_comes_after_its_answer() {
+async fn a_kick_from_inside_a_handler_comes_after_its_response() {
     let app = App::for_tests().route("Bye.now", |session: Session| async move {
         session.kick("enough")?;
         Ok("answered")
