@@ -22,7 +22,7 @@ impl Connection {
         let (head, len) = dunlin_wire::ws::parse_request(bytes).ok()??;
         let (bytes, rest) = bytes.split_at(len);
         let request =
-            Request { head: &head, bytes, address: None, unix_ms: UNIX_SECONDS * 1_000, refusal: None };
+            Request { head: &head, bytes, address: None, unix_ms: UNIX_SECONDS * 1_000, rejection: None };
         let mut connection = Self { entrance, out: Vec::new(), actions: Vec::new() };
         connection.run(|entrance, effects| entrance.handle_request(&request, effects));
         Some((connection, rest))

@@ -7,7 +7,7 @@
 //!
 //! - `raft/claims.rs`: both members work and are configured correctly. Start here.
 //! - `raft/outages.rs`: one member is silent, killed or removed.
-//! - `raft/refusals.rs`: the members do not fit together.
+//! - `raft/rejections.rs`: the members do not fit together.
 //! - `raft/pair.rs`, `raft/member.rs`, `raft/proxy.rs`, `raft/messages.rs`: what the claims are built on.
 
 use std::fs;
@@ -26,7 +26,7 @@ mod messages;
 mod outages;
 mod pair;
 mod proxy;
-mod refusals;
+mod rejections;
 
 use pair::{Direction, Setup};
 
@@ -55,9 +55,9 @@ const CLAIMS: [(&str, Claim); 13] = [
     ("sender dies", outages::sender_dies),
     ("receiver dies", outages::receiver_dies),
     ("farewell", outages::farewell),
-    ("removed", refusals::removed),
-    ("cluster", refusals::cluster),
-    ("version", refusals::version),
+    ("removed", rejections::removed),
+    ("cluster", rejections::cluster),
+    ("version", rejections::version),
 ];
 
 /// Checks the claims for each version of etcd and each direction, all at the same time.

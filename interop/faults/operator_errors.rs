@@ -15,7 +15,7 @@ use crate::member::{Kind, Member, MemberConfig};
 use crate::table::Evidence;
 
 /// Time in which a voter that must not start ends: it sends a request to the others first.
-const REFUSED_TIME: Duration = Duration::from_secs(20);
+const REJECTED_TIME: Duration = Duration::from_secs(20);
 
 /// Acknowledged writes while a voter is away, and again after its return.
 const WRITES_BETWEEN: usize = 300;
@@ -46,7 +46,7 @@ pub(crate) fn lost(run: &mut Run<'_>) -> Result<Evidence> {
     let disk = run.group.member(id)?.config.data_dir();
     let away = disk.with_extension("away");
     fs::rename(&disk, &away).context("cannot move the directory away")?;
-    let why = run.refused(id)?;
+    let why = run.rejected(id)?;
     run.history.wait_more(WRITES_BETWEEN)?;
     replace(&away, &disk)?;
     run.restart(id)?;
@@ -67,7 +67,7 @@ pub(crate) fn copied(run: &mut Run<'_>) -> Result<Evidence> {
     let (from, to) = (config.data_dir().display().to_string(), copy.data_dir().display().to_string());
     sandbox::run("cp", &[COPY, &[&from, &to]].concat()).map_err(anyhow::Error::msg)?;
     run.restart(id)?;
-    let why = refusal(&mut Member::new(copy))?;
+    let why = rejection(&mut Member::new(copy))?;
     run.history.wait_more(WRITES_BETWEEN)?;
     seen(run, since, &[why])
 }
@@ -87,14 +87,14 @@ pub(crate) fn exchanged(run: &mut Run<'_>) -> Result<Evidence> {
     }
     let [one, two] = disks.as_slice() else { anyhow::bail!("the group has not three voters") };
     exchange(one, two)?;
-    let refused = others.iter().map(|id| run.refused(*id)).collect::<Result<Vec<_>>>();
+    let rejected = others.iter().map(|id| run.rejected(*id)).collect::<Result<Vec<_>>>();
     exchange(one, two)?;
     for id in &others {
         run.group.member_mut(*id)?.start()?;
     }
     others.iter().try_for_each(|id| run.group.wait_serving(*id))?;
     run.history.wait_more(WRITES_BETWEEN)?;
-    seen(run, since, &refused?)
+    seen(run, since, &rejected?)
 }
 
 /// A follower is started with a table that contains another address for it, and with one that would allow it
@@ -118,17 +118,17 @@ pub(crate) fn table(run: &mut Run<'_>) -> Result<Evidence> {
     // The additional voters could be the quorum of another group.
     let grown = right.cluster.iter().chain(&free).cloned().collect();
 
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     run.group.member_mut(id)?.kill();
     for table in [mistyped, grown] {
         run.group.member_mut(id)?.config.cluster = table;
-        refused.push(run.refused(id));
+        rejected.push(run.rejected(id));
     }
 
     run.group.member_mut(id)?.config = right;
     run.history.wait_more(WRITES_BETWEEN)?;
     run.restart(id)?;
-    seen(run, since, &refused.into_iter().collect::<Result<Vec<_>>>()?)
+    seen(run, since, &rejected.into_iter().collect::<Result<Vec<_>>>()?)
 }
 
 impl Run<'_> {
@@ -139,8 +139,8 @@ impl Run<'_> {
     }
 
     /// Starts a voter that must not start, and returns the reason that it logs.
-    fn refused(&mut self, id: u64) -> Result<String> {
-        refusal(self.group.member_mut(id)?)
+    fn rejected(&mut self, id: u64) -> Result<String> {
+        rejection(self.group.member_mut(id)?)
     }
 
     /// Starts a voter, and waits until it serves.
@@ -151,18 +151,18 @@ impl Run<'_> {
     }
 }
 
-fn seen(run: &Run<'_>, since: u64, refused: &[String]) -> Result<Evidence> {
+fn seen(run: &Run<'_>, since: u64, rejected: &[String]) -> Result<Evidence> {
     let mut gaps = Gaps::default();
     gaps.add(run, since);
-    let detail = format!("refused with: {}; {gaps}", refused.join("; "));
-    Ok(Evidence { count: format!("{} refused", refused.len()), detail })
+    let detail = format!("refused with: {}; {gaps}", rejected.join("; "));
+    Ok(Evidence { count: format!("{} refused", rejected.len()), detail })
 }
 
 /// Starts a member that must not start, and returns the reason that it logs.
-fn refusal(member: &mut Member) -> Result<String> {
+fn rejection(member: &mut Member) -> Result<String> {
     member.start()?;
     let name = member.name();
-    let is_success = member.wait_end(REFUSED_TIME);
+    let is_success = member.wait_end(REJECTED_TIME);
     // It is still running if the wait timed out.
     member.kill();
     ensure!(!is_success?, "{name} ended without an error");
@@ -205,7 +205,7 @@ mod tests {
     use super::last_cause;
 
     #[test]
-    fn cause_of_a_refusal_is_found_with_and_without_a_backtrace() {
+    fn cause_of_a_rejection_is_found_with_and_without_a_backtrace() {
         let error =
             "INFO served\nError: the node does not start\n\nCaused by:\n    the directory is a copy\n";
         assert_eq!(last_cause(error), Some("the directory is a copy"));

@@ -44,7 +44,7 @@ pub(crate) enum Reply {
     /// The read entries, and the revision of the store.
     Got(Vec<KeyValue>, u64),
     /// No result.
-    Refused,
+    Rejected,
 }
 
 /// The purpose of a request.
@@ -151,7 +151,7 @@ impl Client {
                     self.ask(members, environment);
                 }
             }
-            ClientEvent::Reply(request, Reply::Refused) if is_current(request) => {
+            ClientEvent::Reply(request, Reply::Rejected) if is_current(request) => {
                 let delay = environment.rng.u64(1..=20);
                 environment.schedule(delay, Event::Client(self.place, ClientEvent::Again(request)));
             }

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
-use dunlin_links::VoterRefusal;
+use dunlin_links::VoterRejection;
 use dunlin_rafthost::driver::{AppliedChange, Driver, RequestId, Step, WriteJob, leads};
 use dunlin_rafthttp::MemberId;
 use dunlin_rafthttp::raftpb::{ConfChangeType, Entry, Message, MessageType, SnapshotMetadata};
@@ -125,7 +125,7 @@ pub(crate) struct Member {
     pub(crate) config: Config,
     pub(crate) directory: Directory,
     /// Why its directory or its configuration was refused.
-    pub(crate) refused: Option<VoterRefusal>,
+    pub(crate) rejected: Option<VoterRejection>,
     /// Whether the group has recorded another address for it.
     has_moved: bool,
     waiting: Option<Waiting>,
@@ -202,7 +202,7 @@ impl Member {
             life: 0,
             config,
             directory,
-            refused: None,
+            rejected: None,
             has_moved: false,
             waiting: None,
             running: None,
@@ -218,7 +218,7 @@ impl Member {
 
     /// Whether its process has ended, and can be restarted without a change.
     pub(crate) const fn is_down(&self) -> bool {
-        self.running.is_none() && self.waiting.is_none() && self.refused.is_none()
+        self.running.is_none() && self.waiting.is_none() && self.rejected.is_none()
     }
 
     /// Its store while it runs.
@@ -252,7 +252,7 @@ impl Member {
                 running.handle_tick(self.id, environment);
                 if running.must_end {
                     self.running = None;
-                    self.refuse(VoterRefusal::InUse { id: self.id }, environment);
+                    self.reject(VoterRejection::InUse { id: self.id }, environment);
                     return;
                 }
 

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_no_history_is_refused() {
+    fn text_that_is_no_history_is_rejected() {
         for line in ["", "1 0 0 1 put", "1 0 0 1 put -", "1 0 0 - got 7", "1 0 0 1 del 7", "x 0 0 1 put 7"] {
             assert!(check_registers(&format!("{line}\n")).is_err(), "{line:?}");
         }

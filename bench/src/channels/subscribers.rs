@@ -35,7 +35,7 @@ pub(super) struct Subscribers {
     pub(super) delays_ns: Histogram<u64>,
     responses: usize,
     /// The first error response.
-    refusal: Option<String>,
+    rejection: Option<String>,
     wrong: u64,
 }
 
@@ -50,7 +50,7 @@ impl Subscribers {
             begin: Instant::now(),
             delays_ns: report::times()?,
             responses: 0,
-            refusal: None,
+            rejection: None,
             wrong: 0,
         })
     }
@@ -88,7 +88,7 @@ impl Subscribers {
             ensure!(engine.failed_count() == 0, "a subscriber was disconnected");
             engine.turn(self, TURN_TIME)?;
         }
-        match &self.refusal {
+        match &self.rejection {
             Some(response) => bail!("a subscription was answered with {response}"),
             None => Ok(()),
         }
@@ -145,7 +145,7 @@ impl Job for Subscribers {
                     r#"{"event":"pusher_internal:subscription_s"#,
                 ];
                 if !starts.iter().any(|start| body.starts_with(start.as_bytes())) {
-                    self.refusal.get_or_insert_with(|| String::from_utf8_lossy(body).into_owned());
+                    self.rejection.get_or_insert_with(|| String::from_utf8_lossy(body).into_owned());
                 }
                 self.receive_items(conn, body, now);
             }

@@ -103,18 +103,18 @@ pub(super) fn reserve_seat(matchmaker: &mut Api, service: &str, key: usize) -> R
 pub(super) struct Joins {
     responses: usize,
     /// The first error response.
-    refusal: Option<String>,
+    rejection: Option<String>,
 }
 
 impl Joins {
     /// Whether the server has rejected a new room because it is full.
     pub(super) fn is_node_full(&self) -> bool {
-        self.refusal.as_ref().is_some_and(|response| response.contains("node_full"))
+        self.rejection.as_ref().is_some_and(|response| response.contains("node_full"))
     }
 
     /// Fails if a join was rejected.
     pub(super) fn check(&self) -> Result<()> {
-        match &self.refusal {
+        match &self.rejection {
             Some(response) => bail!("a join was answered with {response}"),
             None => Ok(()),
         }
@@ -127,7 +127,7 @@ impl Job for Joins {
         self.responses += 1;
         let response = String::from_utf8_lossy(body);
         if response.contains(r#""code":"#) {
-            self.refusal.get_or_insert_with(|| response.into_owned());
+            self.rejection.get_or_insert_with(|| response.into_owned());
         }
     }
 }

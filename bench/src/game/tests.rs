@@ -141,7 +141,7 @@ fn a_request_without_a_response_is_lost() {
 }
 
 #[test]
-fn a_refused_join_fails_the_run() {
+fn a_rejected_join_fails_the_run() {
     let error = try_run(App::new(), None, "calls room --clients 1").unwrap_err();
     assert!(error.to_string().contains("404"), "{error}");
 }
@@ -188,7 +188,7 @@ fn a_push_that_is_only_in_a_response_is_lost() {
 }
 
 #[test]
-fn a_refused_push_fails_the_run_with_its_response() {
+fn a_rejected_push_fails_the_run_with_its_response() {
     let api =
         api("HTTP/1.1 403 Forbidden\r\ntransfer-encoding: chunked\r\n\r\n3\r\nno \r\n3\r\nkey\r\n0\r\n\r\n");
     let error = try_run(hall_with_copies(0), Some(api), "push --groups 1 --members 1").unwrap_err();

@@ -38,8 +38,8 @@ pub(super) fn end(size: usize) -> Result<Cost> {
     let gate = Gate::start(ServerPlan { channels_max: Some(size), ..ServerPlan::default() })?;
     let mut clients = connect(&gate, size)?;
     subscribe(&mut clients, 0, size)?;
-    let refused = ask_all(&mut clients, 0..1, &subscribe_route(), |_| key(size))?;
-    ensure!(refused == 1, "a channel beyond the limit was opened");
+    let rejected = ask_all(&mut clients, 0..1, &subscribe_route(), |_| key(size))?;
+    ensure!(rejected == 1, "a channel beyond the limit was opened");
     let (rss, cpu, begin) = (gate.meter.rss()?, gate.meter.cpu()?, Instant::now());
     drop(clients);
     let is_open = |line: &str| line.starts_with("dunlin_rooms{") && !line.ends_with(" 0");
@@ -140,9 +140,9 @@ fn connect(gate: &Gate, size: usize) -> Result<Engine> {
 fn subscribe(clients: &mut Engine, first: usize, size: usize) -> Result<()> {
     let count = size / PER_CLIENT;
     for round in 0..PER_CLIENT {
-        let refused =
+        let rejected =
             ask_all(clients, 0..count, &subscribe_route(), |conn| key(first + round * count + conn))?;
-        ensure!(refused == 0, "{refused} subscriptions were refused after {} channels", round * count);
+        ensure!(rejected == 0, "{rejected} subscriptions were refused after {} channels", round * count);
     }
     Ok(())
 }

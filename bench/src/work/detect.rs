@@ -77,7 +77,7 @@ pub fn run(engine: &mut Engine, backends: &[u32], plan: DetectPlan) -> Result<Re
         ops: Some(asking.asked),
         lost: Some(u64::try_from(asking.waiting.len())?),
         wrong: Some(asking.wrong),
-        refused: Some(asking.refused),
+        refused: Some(asking.rejected),
         detect_ms: asking.other_at.map(|other| other.saturating_duration_since(begin).as_secs_f64() * 1000.0),
         ..Report::default()
     })
@@ -137,7 +137,7 @@ struct Asking {
     asked: u64,
     /// Ids of requests without a response.
     waiting: BTreeSet<u64>,
-    refused: u64,
+    rejected: u64,
     wrong: u64,
     /// Process id in the last response.
     last_pid: Option<u32>,
@@ -166,7 +166,7 @@ impl Job for Asking {
             return;
         }
         let Some(pid) = who::pid_of(body) else {
-            self.refused += 1;
+            self.rejected += 1;
             return;
         };
         self.last_pid = Some(pid);
@@ -205,7 +205,7 @@ mod tests {
         assert!(asking.other_at.is_none());
         handle_response(&mut asking, 3, b"8");
         assert!(asking.other_at.is_some());
-        assert_eq!((asking.refused, asking.wrong, asking.waiting.len()), (1, 0, 0));
+        assert_eq!((asking.rejected, asking.wrong, asking.waiting.len()), (1, 0, 0));
     }
 
     #[test]

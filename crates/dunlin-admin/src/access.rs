@@ -71,7 +71,7 @@ impl std::fmt::Debug for Token {
 
 /// The reason a request was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum Denied {
     /// The token is missing or wrong.
     Token,
     /// No token is configured, and the request may be cross-site.
@@ -79,13 +79,13 @@ pub(crate) enum Refused {
 }
 
 /// Checks whether a request is allowed.
-pub(crate) fn admit(token: Option<&Token>, method: &Method, headers: &HeaderMap) -> Result<(), Refused> {
+pub(crate) fn admit(token: Option<&Token>, method: &Method, headers: &HeaderMap) -> Result<(), Denied> {
     match token {
         Some(token) => match bearer_token(headers) {
             Some(given) if token.is(given) => Ok(()),
-            _ => Err(Refused::Token),
+            _ => Err(Denied::Token),
         },
-        None => admit_local(method, headers).map_err(Refused::Foreign),
+        None => admit_local(method, headers).map_err(Denied::Foreign),
     }
 }
 
@@ -107,9 +107,9 @@ mod tests {
         for wrong in
             ["Bearer 0123456789abcdeg", "Bearer ", "Basic 0123456789abcdef", "Bearer 0123456789abcdef0"]
         {
-            assert_eq!(ask(&[("authorization", wrong)]), Err(Refused::Token), "{wrong}");
+            assert_eq!(ask(&[("authorization", wrong)]), Err(Denied::Token), "{wrong}");
         }
-        assert_eq!(ask(&[("host", "localhost")]), Err(Refused::Token));
+        assert_eq!(ask(&[("host", "localhost")]), Err(Denied::Token));
         assert!(!format!("{token:?}").contains("0123"));
     }
 
@@ -120,14 +120,14 @@ mod tests {
             assert_eq!(ask(own), Ok(()), "{own}");
         }
         for other in ["evil.example:7070", "localhost.evil.example", "10.0.0.1:7070", "", "[::2]:7070"] {
-            assert_eq!(ask(other), Err(Refused::Foreign(Foreign::Host)), "{other}");
+            assert_eq!(ask(other), Err(Denied::Foreign(Foreign::Host)), "{other}");
         }
     }
 
     #[test]
     fn a_change_needs_its_header() {
         let ask = |pairs: &[(&'static str, &str)]| admit(None, &Method::POST, &headers(pairs));
-        assert_eq!(ask(&[("host", "localhost:7070")]), Err(Refused::Foreign(Foreign::Change)));
+        assert_eq!(ask(&[("host", "localhost:7070")]), Err(Denied::Foreign(Foreign::Change)));
         assert_eq!(ask(&[("host", "localhost:7070"), (dunlin_port::CHANGE_HEADER, "1")]), Ok(()));
     }
 
@@ -157,12 +157,12 @@ mod tests {
     }
 
     #[test]
-    fn a_short_token_is_refused() {
+    fn a_short_token_is_rejected() {
         assert!(matches!(Token::new(" short \n"), Err(AdminError::TokenTooShort { len: 5 })));
     }
 
     #[test]
-    fn an_invalid_token_file_is_refused_and_a_byte_order_mark_is_ignored() {
+    fn an_invalid_token_file_is_rejected_and_a_byte_order_mark_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("token");
         let read = |text: &str| {

@@ -41,7 +41,7 @@ pub(crate) struct Done {
 }
 
 /// The status and reason for a rejected action.
-type Refusal = (StatusCode, String);
+type Rejection = (StatusCode, String);
 
 /// Runs an action.
 pub(crate) async fn act(
@@ -68,7 +68,7 @@ pub(crate) async fn act(
 }
 
 /// Drains a node of the cluster.
-async fn drain(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> {
+async fn drain(shared: &PortState, args: &ActionArgs) -> Result<String, Rejection> {
     let here = shared.here();
     // A standalone node has no record.
     if let Some((name, node)) =
@@ -94,7 +94,7 @@ async fn drain(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal>
 }
 
 /// Transfers leadership to a node's voter.
-fn lead(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> {
+fn lead(shared: &PortState, args: &ActionArgs) -> Result<String, Rejection> {
     let (node, record) = find(shared, &args.node)?;
     let voter =
         shared.here().iter().filter_map(|(_, node)| node.voter()).find(is_leading).or_else(|| node.voter());
@@ -112,7 +112,7 @@ fn is_leading(voter: &dunlin_registry::LocalRegistry) -> bool {
 }
 
 /// Disconnects a user's sessions, on one node or on all nodes in this process.
-async fn kick(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> {
+async fn kick(shared: &PortState, args: &ActionArgs) -> Result<String, Rejection> {
     let here = shared.here();
     if let Some(said) = forward(shared, "kick", args).await? {
         return Ok(said);
@@ -128,7 +128,7 @@ async fn kick(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> 
 }
 
 /// Releases or ends a room. The node must have the room's service.
-async fn change_room(shared: &PortState, action: &str, args: &ActionArgs) -> Result<String, Refusal> {
+async fn change_room(shared: &PortState, action: &str, args: &ActionArgs) -> Result<String, Rejection> {
     if let Some(said) = forward(shared, action, args).await? {
         return Ok(said);
     }
@@ -147,7 +147,7 @@ async fn change_room(shared: &PortState, action: &str, args: &ActionArgs) -> Res
 }
 
 /// Passes an action on if its node is in another process, and returns that one's result.
-async fn forward(shared: &PortState, action: &str, args: &ActionArgs) -> Result<Option<String>, Refusal> {
+async fn forward(shared: &PortState, action: &str, args: &ActionArgs) -> Result<Option<String>, Rejection> {
     if args.node.is_empty() || shared.here().iter().any(|(name, _)| **name == *args.node) {
         return Ok(None);
     }
@@ -161,7 +161,7 @@ async fn forward(shared: &PortState, action: &str, args: &ActionArgs) -> Result<
 }
 
 /// Changes the log level.
-fn log(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> {
+fn log(shared: &PortState, args: &ActionArgs) -> Result<String, Rejection> {
     let set = shared
         .set_log_level
         .as_ref()
@@ -171,7 +171,7 @@ fn log(shared: &PortState, args: &ActionArgs) -> Result<String, Refusal> {
 }
 
 /// Finds a node by name or ID. Returns its record, and a node of this process in the same cluster.
-fn find(shared: &PortState, name: &str) -> Result<(Arc<Node>, NodeRecord), Refusal> {
+fn find(shared: &PortState, name: &str) -> Result<(Arc<Node>, NodeRecord), Rejection> {
     for (_, node) in shared.here() {
         let table = node.cluster().nodes();
         let named = named(table.iter(), name);
@@ -191,6 +191,6 @@ fn find(shared: &PortState, name: &str) -> Result<(Arc<Node>, NodeRecord), Refus
     Err((StatusCode::NOT_FOUND, format!("there is no node `{name}`")))
 }
 
-fn unavailable(why: &str) -> Refusal {
+fn unavailable(why: &str) -> Rejection {
     (StatusCode::SERVICE_UNAVAILABLE, why.to_owned())
 }

@@ -16,7 +16,7 @@ use futures_util::{Stream, StreamExt as _};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_stream::wrappers::IntervalStream;
 
-use crate::access::{Refused, admit};
+use crate::access::{Denied, admit};
 use crate::limits::{BODY_LEN_MAX, ECHO_TIMEOUT, LOOK_INTERVAL};
 use crate::reports::ProcessReport;
 use crate::state::ClusterState;
@@ -63,11 +63,11 @@ pub(crate) fn router(shared: Arc<PortState>) -> Router {
 async fn guard(State(shared): State<Arc<PortState>>, request: Request, next: Next) -> Response {
     match admit(shared.token.as_ref(), request.method(), request.headers()) {
         Ok(()) => next.run(request).await,
-        Err(Refused::Token) => {
+        Err(Denied::Token) => {
             (StatusCode::UNAUTHORIZED, [(WWW_AUTHENTICATE, "Bearer")], "missing or wrong token\n")
                 .into_response()
         }
-        Err(Refused::Foreign(foreign)) => foreign.into_response(),
+        Err(Denied::Foreign(foreign)) => foreign.into_response(),
     }
 }
 

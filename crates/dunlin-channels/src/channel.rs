@@ -44,7 +44,7 @@ use crate::payloads::{
     Push, ReadHistory, ReadMembers, Remove, SendItem, SetInfo, Subscribe, Unsubscribe,
 };
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 use crate::removal::{Removal, Scope};
 use crate::shared::{Namespace, Namespaces};
 use crate::store::Erased;
@@ -157,7 +157,7 @@ impl Channel {
         if ask.linger {
             self.members.handle_closed_page(session.id());
         }
-        if room.remove(&session) { Ok(()) } else { Err(refusal::not_subscribed()) }
+        if room.remove(&session) { Ok(()) } else { Err(rejection::not_subscribed()) }
     }
 
     /// Ends a protocol adapter's subscription, and keeps a bookmark for the client's next connection.
@@ -483,7 +483,7 @@ impl Channel {
 
 impl Channel {
     fn place(&self) -> Result<&Place> {
-        self.place.as_ref().ok_or_else(|| refusal::internal("the channel was not opened"))
+        self.place.as_ref().ok_or_else(|| rejection::internal("the channel was not opened"))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::limits::{PUBLISHES_MAX, Sizes};
 use crate::name::split_name;
 use crate::payloads::{At, Key, Publish, PublishMany, ReadHistory, ReadMembers};
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 use crate::removal::Removal;
 use crate::shared::{Namespace, Namespaces, call, call_if_open};
 use crate::store::HistoryStore;
@@ -106,7 +106,7 @@ impl Channels {
     #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub async fn publish_if_open(&self, channel: &str, item: Item) -> Result<()> {
         match self.publish_by("publish_if_open", channel, item).await {
-            Err(error) if !refusal::is(&error, "no_room") => Err(error),
+            Err(error) if !rejection::is(&error, "no_room") => Err(error),
             _ => Ok(()),
         }
     }
@@ -115,7 +115,7 @@ impl Channels {
     #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     pub fn now_us(&self) -> Result<u64> {
         let shared = self.namespaces.as_deref().and_then(Namespaces::shared);
-        Ok(shared.ok_or_else(|| refusal::internal("channels are not set up on this node"))?.now_us())
+        Ok(shared.ok_or_else(|| rejection::internal("channels are not set up on this node"))?.now_us())
     }
 
     /// Lists up to `count` of this node's adapter channels that have subscribers, with their user counts.
@@ -192,8 +192,8 @@ impl Channels {
         let result_of = |item: &Item| {
             check(item)?;
             match &mut positions {
-                Ok(positions) => positions.next().flatten().ok_or_else(refusal::id_conflict),
-                Err(error) => Err(refusal::copy_of(error)),
+                Ok(positions) => positions.next().flatten().ok_or_else(rejection::id_conflict),
+                Err(error) => Err(rejection::copy_of(error)),
             }
         };
         items.iter().map(result_of).collect()
@@ -310,7 +310,7 @@ impl Channels {
         match self.stored(namespace) {
             Some((namespace, store)) => {
                 serde_json::from_slice(Box::pin(namespace.read_history(store, &read)).await?.body())
-                    .map_err(refusal::internal)
+                    .map_err(rejection::internal)
             }
             None => self.call(namespace, "read_history", &read).await,
         }

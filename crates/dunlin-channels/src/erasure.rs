@@ -18,7 +18,7 @@ use crate::limits::{CONFIRM_PAUSE, CONFIRM_TIME, ERASURES_MAX};
 use crate::name::{SERVICE_PREFIX, split_name};
 use crate::payloads::EraseItems;
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 use crate::shared::{Namespaces, Shared, call, limited, microseconds};
 use crate::store::{Erased, HistoryStore};
 
@@ -104,13 +104,13 @@ async fn attempt(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count: 
 
 /// Has each node search its channels once, and adds the number of erased items to `count`.
 async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count: &mut usize) -> Result<()> {
-    let unconfirmed = |cause| refusal::unconfirmed("erasure", cause);
+    let unconfirmed = |cause| rejection::unconfirmed("erasure", cause);
     let began = Instant::now();
     let options = CallOptions::default();
 
     let there = OfUser { uid: uid.to_owned(), searches_store: own.and_then(store_of).is_none() };
     let others =
-        cluster.call_others_raw(ROUTE, serde_json::to_vec(&there).map_err(refusal::internal)?, &options);
+        cluster.call_others_raw(ROUTE, serde_json::to_vec(&there).map_err(rejection::internal)?, &options);
     let here = OfUser { uid: uid.to_owned(), searches_store: true };
     let (others, here) = join(others, here.apply(cluster, own)).await;
 
@@ -124,7 +124,7 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
         responded.insert(node.node);
         match node.answer {
             Ok(response) => {
-                *count += serde_json::from_slice::<usize>(&response).map_err(refusal::internal)?
+                *count += serde_json::from_slice::<usize>(&response).map_err(rejection::internal)?
             }
             Err(error) => result = Err(unconfirmed("a node failed or is not responding").with_cause(error)),
         }
@@ -178,7 +178,7 @@ impl OfUser {
                 return Ok(count);
             }
             if names == fruitless {
-                return Err(refusal::unconfirmed(
+                return Err(rejection::unconfirmed(
                     "erasure",
                     "the database still contains items from the user",
                 ));
@@ -213,6 +213,6 @@ impl OfUser {
 
 /// Handles another node's erasure request. Payload and response are JSON, whatever the app's serializer.
 pub(crate) async fn respond(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
-    let erasure: OfUser = serde_json::from_slice(&body).map_err(refusal::internal)?;
+    let erasure: OfUser = serde_json::from_slice(&body).map_err(rejection::internal)?;
     Ok(Raw(erasure.apply(&cluster, Some(&own)).await?.to_string().into()))
 }

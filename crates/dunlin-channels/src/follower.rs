@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::limits::{CATCH_UP_TIME, CATCH_UPS_MAX, KEEP_AGE, POSITIONS_MAX};
 use crate::name::SERVICE_PREFIX;
 use crate::payloads::Key;
-use crate::refusal;
+use crate::rejection;
 use crate::shared::{Namespaces, Shared, call, cause_of, limited};
 use crate::store::{Changes, HistoryStore};
 
@@ -192,7 +192,7 @@ async fn catch_up(shared: &Shared, cluster: &Cluster, due: HashSet<Arc<str>>) ->
         let has_more =
             call(cluster, namespace, "catch_up", &Key { key: key.to_owned() }, &CallOptions::default()).await;
         let has_more =
-            has_more.or_else(|error| if refusal::is(&error, "no_room") { Ok(false) } else { Err(error) });
+            has_more.or_else(|error| if rejection::is(&error, "no_room") { Ok(false) } else { Err(error) });
         shared.stalls.lock().handle_read(began, &name, has_more.is_err());
         if has_more.unwrap_or(true) { Some(name) } else { None }
     };

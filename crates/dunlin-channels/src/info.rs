@@ -6,7 +6,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::limits::{INFO_DEPTH_MAX, INFO_LEN_MAX};
-use crate::refusal;
+use crate::rejection;
 
 /// JSON text within the limits, normalized so that equal values have equal text.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ impl Info {
     pub(crate) fn within(value: &Value, len_max: usize) -> Result<Self> {
         let text = value.to_string();
         if text.len() > len_max {
-            return Err(refusal::too_large("info", text.len(), len_max));
+            return Err(rejection::too_large("info", text.len(), len_max));
         }
         if depth(value) > INFO_DEPTH_MAX {
             return Err(Error::bad_request(format!(
@@ -66,7 +66,7 @@ impl Info {
     }
 
     fn value(&self) -> Result<Value> {
-        serde_json::from_str(&self.0).map_err(refusal::internal)
+        serde_json::from_str(&self.0).map_err(rejection::internal)
     }
 
     pub(crate) fn len(&self) -> usize {

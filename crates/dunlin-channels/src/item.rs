@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 use crate::limits::{AUTHOR_LEN_MAX, LABEL_LEN_MAX, Sizes};
 use crate::name::check_label;
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 
 /// The event name of an erased item, and of an erasure notice.
 pub(crate) const ERASED: &str = "$erased";
@@ -87,7 +87,7 @@ impl Item {
         }
         bytes.clear();
         event.encode(&SerializerKind::Json, &mut bytes)?;
-        Ok(Self::new(E::ROUTE, Body::Json(serde_json::from_slice(&bytes).map_err(refusal::internal)?)))
+        Ok(Self::new(E::ROUTE, Body::Json(serde_json::from_slice(&bytes).map_err(rejection::internal)?)))
     }
 
     /// Sets the ID, which makes it safe to retry publishing after an error.
@@ -112,7 +112,7 @@ impl Item {
         }
         self.id.iter().try_for_each(|id| check_label("ID of an item", id, LABEL_LEN_MAX))?;
         match self.body.as_bytes().len() {
-            len if len > sizes.body => Err(refusal::too_large("body of the item", len, sizes.body)),
+            len if len > sizes.body => Err(rejection::too_large("body of the item", len, sizes.body)),
             _ => Ok(()),
         }
     }
@@ -125,7 +125,7 @@ impl Item {
         let is_same_author = original.author.is_none() || self.author == original.author;
         let is_same_sender = is_same_author && self.from == original.from;
         let is_same = is_same_sender && self.event == original.event && self.body.is_same_as(&original.body);
-        if is_erased || is_same { Ok(()) } else { Err(refusal::id_conflict()) }
+        if is_erased || is_same { Ok(()) } else { Err(rejection::id_conflict()) }
     }
 
     fn fields(&self) -> Fields<'_> {

@@ -12,7 +12,7 @@ use dunlin::{Result, Session};
 
 pub(crate) use self::stored::{InHistoryStore, KeepsNoRemovals};
 use crate::name::strip_wildcard;
-use crate::refusal;
+use crate::rejection;
 use crate::removal::{Removal, Scope};
 use crate::rules::{Basis, RemovalTime};
 use crate::shared::{Namespace, microseconds};
@@ -89,9 +89,9 @@ impl Namespace {
         let is_loaded = if time == RemovalTime::OfTokens { log.is_loaded() } else { log.has_loaded_all() };
         let is_older = login.is_none_or(|login| login.predates(self.shared.started_us()));
         if !is_loaded && is_older && session.uid().is_some() {
-            return Err(refusal::no_store("the node has not read the stored removals yet"));
+            return Err(rejection::no_store("the node has not read the stored removals yet"));
         }
-        if self.is_removed(log, session, channel, login) { Err(refusal::removed()) } else { Ok(()) }
+        if self.is_removed(log, session, channel, login) { Err(rejection::removed()) } else { Ok(()) }
     }
 
     pub(crate) fn is_removed(

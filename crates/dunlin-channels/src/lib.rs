@@ -61,7 +61,7 @@ mod pages;
 mod patterns;
 mod payloads;
 mod position;
-mod refusal;
+mod rejection;
 mod removal;
 mod rules;
 mod setup;

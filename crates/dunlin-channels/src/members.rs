@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::info::Info;
 use crate::limits::{LISTED_LEN_MAX, LISTED_USERS_MAX, OWN_INFOS_MAX, PACKED_MEMBER_LEN};
-use crate::refusal;
+use crate::rejection;
 
 /// Where a subscription's granted info comes from, in a namespace with `info_claims`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,7 +152,7 @@ impl Members {
 
     /// Replaces the session's own info, if its user is listed.
     pub(crate) fn handle_info(&mut self, session: SessionId, own: &Value) -> Result<()> {
-        let subscription = self.subscriptions.get(&session).ok_or_else(refusal::not_subscribed)?;
+        let subscription = self.subscriptions.get(&session).ok_or_else(rejection::not_subscribed)?;
         let own = Info::new(own)?;
         let Some(uid) = subscription.listed_uid() else { return Ok(()) };
         let user = self.users.get_mut(&uid).expect("the user of a listed session is listed");

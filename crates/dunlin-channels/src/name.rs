@@ -3,7 +3,7 @@
 use dunlin::Result;
 
 use crate::limits::{KEY_LEN_MAX, NAMESPACE_LEN_MAX};
-use crate::refusal;
+use crate::rejection;
 
 /// The prefix that turns a namespace into the name of its room service.
 pub const SERVICE_PREFIX: &str = "$channel:";
@@ -34,9 +34,9 @@ pub fn check_namespace(name: &str) -> Result<(), NamespaceError> {
 ///
 /// 400 if either part is missing or invalid.
 pub fn split_name(name: &str) -> Result<(&str, &str)> {
-    let (namespace, key) = name.split_once(':').ok_or_else(refusal::bad_name)?;
+    let (namespace, key) = name.split_once(':').ok_or_else(rejection::bad_name)?;
     if check_namespace(namespace).is_err() {
-        return Err(refusal::bad_name());
+        return Err(rejection::bad_name());
     }
     check_label("key of a channel", key, KEY_LEN_MAX)?;
     Ok((namespace, key))
@@ -64,7 +64,7 @@ pub(crate) fn wildcard_root(name: &str) -> Option<&str> {
 /// Rejects an empty or overlong string, and control characters, which databases and logs might alter.
 pub(crate) fn check_label(what: &str, text: &str, len_max: usize) -> Result<()> {
     let is_valid = (1..=len_max).contains(&text.len()) && !text.bytes().any(|byte| byte.is_ascii_control());
-    if is_valid { Ok(()) } else { Err(refusal::bad_label(what, len_max)) }
+    if is_valid { Ok(()) } else { Err(rejection::bad_label(what, len_max)) }
 }
 
 pub(crate) fn route(namespace: &str, method: &str) -> String {

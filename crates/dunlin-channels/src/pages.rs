@@ -12,7 +12,7 @@ use crate::history::History;
 use crate::limits::PAGE_LEN_MAX;
 use crate::payloads::{ReadHistory, Subscribe};
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 
 /// The items that a `subscribe` call needs from before the channel's in-memory history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,7 +118,7 @@ pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> 
     let entries = history.entries();
     let (number, count_max) = ask.range();
     let (page, has_more, is_cut) = if let Some(after) = ask.after {
-        let count = history.count_after(after).ok_or_else(refusal::unknown_position)?;
+        let count = history.count_after(after).ok_or_else(rejection::unknown_position)?;
         let later = entries.range(entries.len() - count..);
         let page = take_page(later, count_max, |entry| !entry.is_erased());
         let has_more = continues || page.len() < count;

@@ -5,7 +5,7 @@
 use dunlin::{Claims, Error, Result, Session};
 use serde_json::Value;
 
-use crate::refusal;
+use crate::rejection;
 
 /// The error for an invalid channel name pattern.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -41,7 +41,7 @@ impl Patterns {
         if self.0.iter().any(|parts| is_match(parts, name, session, &is_valid)) {
             return Ok(());
         }
-        session.uid().ok_or_else(refusal::no_user)?;
+        session.uid().ok_or_else(rejection::no_user)?;
         Err(Error::forbidden("this login has no access to the channel"))
     }
 

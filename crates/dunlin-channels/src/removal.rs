@@ -21,7 +21,7 @@ use crate::channels::Removed;
 use crate::limits::{CONFIRM_ATTEMPT_TIME, CONFIRM_PAUSE, CONFIRM_TIME, PUBLISHES_MAX, REMOVAL_TIME};
 use crate::name::{SERVICE_PREFIX, split_name, strip_wildcard, wildcard_prefixes, wildcard_root};
 use crate::payloads::Remove;
-use crate::refusal;
+use crate::rejection;
 use crate::shared::{Namespace, Namespaces, call_if_open};
 
 /// The route of [`respond`], which every node with channels serves.
@@ -173,14 +173,14 @@ impl Removal {
 
     /// Asks the nodes that have the namespace. If their rules differ, the wider scope wins.
     async fn remote_scope(&self, cluster: &Cluster) -> Result<Option<Scope>> {
-        let body = serde_json::to_vec(self).map_err(refusal::internal)?;
+        let body = serde_json::to_vec(self).map_err(rejection::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let nodes = cluster.call_others_raw(SCOPE_ROUTE, body, &options).await?;
 
         let mut widest = None::<Scope>;
         // Applying the removal reports the nodes that don't respond.
         for response in nodes.into_iter().filter_map(|node| node.answer.ok()) {
-            let scope: Option<Scope> = serde_json::from_slice(&response).map_err(refusal::internal)?;
+            let scope: Option<Scope> = serde_json::from_slice(&response).map_err(rejection::internal)?;
             widest = widest.max(scope);
         }
         Ok(widest)
@@ -193,7 +193,7 @@ impl Removal {
         scope: Option<Scope>,
     ) -> Result<Removed> {
         let request = Request { removal: self.clone(), scope };
-        let body = serde_json::to_vec(&request).map_err(refusal::internal)?;
+        let body = serde_json::to_vec(&request).map_err(rejection::internal)?;
         let options = CallOptions::default().timeout(CONFIRM_ATTEMPT_TIME);
         let deadline = Instant::now() + CONFIRM_TIME;
 
@@ -210,11 +210,11 @@ impl Removal {
                 // Keep going after a failure. The other nodes' counts won't be reported again on a retry.
                 match node.answer {
                     Ok(response) => {
-                        applied.add(serde_json::from_slice(&response).map_err(refusal::internal)?);
+                        applied.add(serde_json::from_slice(&response).map_err(rejection::internal)?);
                     }
                     Err(error) => {
                         failure = Some(
-                            refusal::unconfirmed("removal", "a node is not responding").with_cause(error),
+                            rejection::unconfirmed("removal", "a node is not responding").with_cause(error),
                         );
                     }
                 }
@@ -228,7 +228,7 @@ impl Removal {
             // Check this last, to cover the whole attempt. An absent node's list of peers may be stale.
             if cluster.may_have_been_absent(began) {
                 failure =
-                    Some(refusal::unconfirmed("removal", "this node has lost contact with the registry"));
+                    Some(rejection::unconfirmed("removal", "this node has lost contact with the registry"));
             }
             match failure {
                 None => return Ok(Removed { count: applied.count, is_durable: written? }),
@@ -268,7 +268,7 @@ impl Removal {
         let record = namespace.add_removal(cluster, self.clone(), scope)?;
 
         let count = if scope == Scope::Wildcard {
-            let prefix = strip_wildcard(&self.channel).ok_or_else(refusal::bad_name)?;
+            let prefix = strip_wildcard(&self.channel).ok_or_else(rejection::bad_name)?;
             self.call_matching(cluster, namespace, prefix).await?
         } else if namespace.shared.open.room(&self.channel).is_some() {
             // A call prefers a local room to the one in the directory, so this reaches a stale host too.
@@ -314,14 +314,14 @@ impl Removal {
 
 /// Handles another node's removal request. Payload and response are JSON, whatever the app's serializer.
 pub(crate) async fn respond(cluster: Cluster, State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
-    let Request { removal, scope } = serde_json::from_slice(&body).map_err(refusal::internal)?;
+    let Request { removal, scope } = serde_json::from_slice(&body).map_err(rejection::internal)?;
     let applied = removal.apply(&cluster, Some(&own), scope).await?;
-    Ok(Raw(serde_json::to_vec(&applied).map_err(refusal::internal)?.into()))
+    Ok(Raw(serde_json::to_vec(&applied).map_err(rejection::internal)?.into()))
 }
 
 /// Tells a node that lacks a removal's namespace which scope this node would give it. Both are JSON.
 pub(crate) async fn report_scope(State(own): State<Namespaces>, Raw(body): Raw) -> Result<Raw> {
-    let removal: Removal = serde_json::from_slice(&body).map_err(refusal::internal)?;
-    let json = serde_json::to_vec(&removal.local_scope(Some(&own))).map_err(refusal::internal)?;
+    let removal: Removal = serde_json::from_slice(&body).map_err(rejection::internal)?;
+    let json = serde_json::to_vec(&removal.local_scope(Some(&own))).map_err(rejection::internal)?;
     Ok(Raw(json.into()))
 }

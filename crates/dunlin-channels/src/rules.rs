@@ -14,7 +14,7 @@ use crate::limits::{
     MEMBERS_MAX_DEFAULT, PAGE_LEN_MAX, SUBSCRIPTIONS_MAX_DEFAULT, Sizes,
 };
 use crate::patterns::{PatternError, Patterns};
-use crate::refusal;
+use crate::rejection;
 
 type Check = Arc<dyn Fn(Session, String, Value) -> BoxFuture<'static, Result<Grant>> + Send + Sync>;
 
@@ -155,7 +155,7 @@ impl ChannelRules {
     /// Lets logged-in clients subscribe.
     pub fn users() -> Self {
         let rules = Self::allow(async |session: Session, _, _| {
-            session.uid().map(|_| Grant::new()).ok_or_else(refusal::no_user)
+            session.uid().map(|_| Grant::new()).ok_or_else(rejection::no_user)
         });
         Self { basis: Basis::User, ..rules }
     }
@@ -165,7 +165,7 @@ impl ChannelRules {
         let rules = Self::allow(async |session: Session, key: String, _| match session.uid() {
             Some(uid) if *uid == *key => Ok(Grant::new()),
             Some(_) => Err(Error::forbidden("the channel belongs to another user")),
-            None => Err(refusal::no_user()),
+            None => Err(rejection::no_user()),
         });
         Self { basis: Basis::User, ..rules }
     }

@@ -31,7 +31,7 @@ use crate::name::{self, SERVICE_PREFIX};
 use crate::open::OpenChannels;
 use crate::patterns::claim;
 use crate::payloads::Outdate;
-use crate::refusal;
+use crate::rejection;
 use crate::removal::{RecentRemovals, Removal, Scope};
 use crate::rules::{Basis, ChannelRules, Grant};
 use crate::stalls::Stalls;
@@ -47,7 +47,7 @@ impl Namespaces {
     /// Finds the namespace by its service name or by one of its routes.
     pub(crate) fn of_service(&self, service: &str) -> Result<&Arc<Namespace>> {
         let name = service.trim_start_matches(SERVICE_PREFIX).split('.').next().unwrap_or_default();
-        self.0.get(name).ok_or_else(|| refusal::no_namespace(name))
+        self.0.get(name).ok_or_else(|| rejection::no_namespace(name))
     }
 
     /// Always `Some` in practice, because this state is registered only if there is a namespace.
@@ -214,7 +214,7 @@ impl Namespace {
                 tracing::warn!(channel, "{cause}");
             }
             self.shared.failures.add(channel, cause.to_string());
-            return Err(refusal::irrevocable(&cause));
+            return Err(rejection::irrevocable(&cause));
         }
 
         if let Some(issued) = token.issued {
@@ -301,7 +301,7 @@ impl Namespace {
     pub(crate) async fn outdate(&self, cluster: &Cluster, outdate: &Outdate) {
         for _ in 0..OUTDATE_ATTEMPTS_MAX {
             match call::<IgnoredAny>(cluster, &self.name, "outdate", outdate, &CallOptions::default()).await {
-                Err(error) if !refusal::is(&error, "no_room") => sleep(DOUBT_CHECK).await,
+                Err(error) if !rejection::is(&error, "no_room") => sleep(DOUBT_CHECK).await,
                 _ => return,
             }
         }
@@ -315,7 +315,7 @@ pub(crate) async fn limited<T>(call: StoreFuture<'_, T>) -> Result<T> {
         .unwrap_or_else(|_| Err(format!("no response within {STORE_TIMEOUT:?}").into()));
     result.map_err(|cause| {
         counter!("dunlin_channel_store_errors_total").increment(1);
-        if cause.is::<ChannelLocked>() { refusal::locked(cause) } else { refusal::no_store(cause) }
+        if cause.is::<ChannelLocked>() { rejection::locked(cause) } else { rejection::no_store(cause) }
     })
 }
 
@@ -331,11 +331,11 @@ pub(crate) async fn call<T: DeserializeOwned>(
     payload: &(impl Serialize + Sync),
     options: &CallOptions,
 ) -> Result<T> {
-    let body = serde_json::to_vec(payload).map_err(refusal::internal)?;
+    let body = serde_json::to_vec(payload).map_err(rejection::internal)?;
     match cluster.call_raw(&name::route(namespace, method), body, options).await {
-        Ok(response) => serde_json::from_slice(&response).map_err(refusal::internal),
-        Err(error) if error.code() == Error::NOT_FOUND && !refusal::is(&error, "no_room") => {
-            Err(refusal::no_namespace(namespace))
+        Ok(response) => serde_json::from_slice(&response).map_err(rejection::internal),
+        Err(error) if error.code() == Error::NOT_FOUND && !rejection::is(&error, "no_room") => {
+            Err(rejection::no_namespace(namespace))
         }
         Err(error) => Err(error),
     }
@@ -349,5 +349,5 @@ pub(crate) async fn call_if_open<T: DeserializeOwned + Default>(
     payload: &(impl Serialize + Sync),
 ) -> Result<T> {
     let result = call(cluster, namespace, method, payload, &CallOptions::default()).await;
-    result.or_else(|error| if refusal::is(&error, "no_room") { Ok(T::default()) } else { Err(error) })
+    result.or_else(|error| if rejection::is(&error, "no_room") { Ok(T::default()) } else { Err(error) })
 }

@@ -11,7 +11,7 @@ use crate::limits::{APPEND_TIMEOUT, LAST_PAGES_MAX, PAGE_COUNT_MAX, START_AGE_MA
 use crate::pages::{self, Older, Window};
 use crate::payloads::{Append, LiveTables, ReadHistory, Subscribe};
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 use crate::shared::{Namespace, call};
 use crate::store::{Appended, HistoryStore};
 
@@ -56,7 +56,7 @@ impl Namespace {
         match page.items.iter().find(|original| original.position == position) {
             Some(original) => item.check_duplicate_of(&original.item),
             // The original has just expired, so a retry adds the item.
-            None => Err(refusal::again("the item with this ID expired during the call")),
+            None => Err(rejection::again("the item with this ID expired during the call")),
         }
     }
 
@@ -112,9 +112,9 @@ impl Namespace {
 
         if let Some(after) = ask.after {
             let exact = if self.is_start(after) { self.read_start(store, name).await? } else { Some(after) };
-            let exact = exact.ok_or_else(refusal::unknown_position)?;
+            let exact = exact.ok_or_else(rejection::unknown_position)?;
             let items = self.shared.limited(name, store.read_after(name, exact)).await?;
-            let mut window = self.window(name, after, &items.ok_or_else(refusal::unknown_position)?)?;
+            let mut window = self.window(name, after, &items.ok_or_else(rejection::unknown_position)?)?;
             window.expire(expiry_us);
             return pages::history(&window, ask, !window.is_empty());
         }
@@ -176,6 +176,6 @@ impl Namespace {
         }
         let cause = format!("the history of {name} has a gap after {before}");
         self.shared.failures.add(name, cause.clone());
-        Err(refusal::no_store(cause))
+        Err(rejection::no_store(cause))
     }
 }

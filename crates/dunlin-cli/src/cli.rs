@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_urls_and_durations_are_refused_with_an_example() {
+    fn invalid_urls_and_durations_are_rejected_with_an_example() {
         let parse = |line: &str| Cli::try_parse_from(line.split(' '));
         assert!(
             parse("dunlin members --at http://10.0.0.1:7001,http://10.0.0.2:7001 --timeout 500ms").is_ok()

@@ -92,16 +92,16 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_mistyped_or_used_directory_and_a_url_in_place_of_its_file_are_refused() {
+    async fn a_mistyped_or_used_directory_and_a_url_in_place_of_its_file_are_rejected() {
         let dir = tempfile::tempdir().unwrap();
-        let refusal = async |directory: &Path, file| {
+        let rejection = async |directory: &Path, file| {
             format!("{:#}", copy(directory, Path::new(file), false).await.unwrap_err())
         };
         let missing = dir.path().join("dtaa");
-        assert!(refusal(&missing, "url").await.ends_with("is not a directory") && !missing.exists());
-        assert!(!refusal(dir.path(), "postgres://u:hunter2@db/app").await.contains("hunter2"));
-        assert!(refusal(dir.path(), "url").await.contains("has no saved rooms"));
+        assert!(rejection(&missing, "url").await.ends_with("is not a directory") && !missing.exists());
+        assert!(!rejection(dir.path(), "postgres://u:hunter2@db/app").await.contains("hunter2"));
+        assert!(rejection(dir.path(), "url").await.contains("has no saved rooms"));
         let _node = FileStore::open(dir.path()).unwrap();
-        assert!(refusal(dir.path(), "url").await.contains("stop the node first"));
+        assert!(rejection(dir.path(), "url").await.contains("stop the node first"));
     }
 }

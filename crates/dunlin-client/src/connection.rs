@@ -39,7 +39,7 @@ use crate::gather::Found;
 use crate::limits::{CATCH_UP, CHECKS_MAX, CLOSE_TIMEOUT};
 use crate::link::{Interest, Link, LinkEvent, ServerClose, fault_code};
 use crate::push::Push;
-use crate::refusal::{is_stale_token, retry_after};
+use crate::rejection::{is_stale_token, retry_after};
 use crate::session::{PendingRequest, Session, fail, millis_since, remove_cancelled};
 use crate::state::{CloseReason, State};
 use crate::users::UserEpoch;
@@ -150,12 +150,12 @@ impl Connection {
                     }
                     Some(ClientEvent::SessionLost { .. }) => fail(&mut session.pending),
                     Some(event) => {
-                        if let ClientEvent::Refused { response, .. } = &event {
+                        if let ClientEvent::Rejected { response, .. } = &event {
                             session.missed_kick = missed_kick(response);
                             session.retry_after = retry_after(response);
                             session.has_stale_token = is_stale_token(response.user.as_ref());
                         }
-                        return Err(refusal(event));
+                        return Err(rejection(event));
                     }
                     None => break None,
                 }
@@ -516,9 +516,9 @@ fn end_of_input(fed: Result<Option<ServerClose>, ProtocolFault>) -> Option<Close
 }
 
 /// The error for an event other than `Connected` during the handshake.
-fn refusal(event: ClientEvent) -> ConnectError {
+fn rejection(event: ClientEvent) -> ConnectError {
     match event {
-        ClientEvent::Refused { code, response } => ConnectError::Refused { code, message: response.message },
+        ClientEvent::Rejected { code, response } => ConnectError::Refused { code, message: response.message },
         ClientEvent::Kicked { reason } => ConnectError::Kicked { reason: reason.into_string() },
         // Not a timeout: the protocol's own deadline is later than the caller's.
         event => ConnectError::Lost(io::Error::other(format!("unexpected {event:?}"))),

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn next_address_is_tried_after_a_refusal_and_the_first_error_is_returned() {
+    async fn next_address_is_tried_after_a_failure_and_the_first_error_is_returned() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let alive = listener.local_addr().unwrap();
         let closed = SocketAddr::from(([127, 0, 0, 2], alive.port()));

@@ -212,7 +212,7 @@ impl Driver {
                 }
                 switching.await
             });
-            let error = match refuse_commands_during(delayed, None, &self.shared).await {
+            let error = match reject_commands_during(delayed, None, &self.shared).await {
                 None => return Err(CloseReason::ByUs),
                 Some(Ok(connection)) => return Ok(connection),
                 Some(Err(error)) => error,
@@ -225,7 +225,7 @@ impl Driver {
                 self.timed_out_at = Some(Instant::now());
             }
             if !error.is_retryable() {
-                loss.reason = self.handle_refusal(error, *attempt, kept)?;
+                loss.reason = self.handle_rejection(error, *attempt, kept)?;
             }
             break;
         }
@@ -298,7 +298,7 @@ impl Driver {
             });
 
             let commands = if keeps_commands { None } else { Some(commands) };
-            let outcome = refuse_commands_during(connecting, commands, &self.shared).await;
+            let outcome = reject_commands_during(connecting, commands, &self.shared).await;
             let is_stale = self.handle_stale_token(kept);
             match outcome {
                 None => return Err(CloseReason::ByUs),
@@ -312,7 +312,7 @@ impl Driver {
                     last_error = Some(error);
                 }
                 Some(Err(error)) => {
-                    lost = self.handle_refusal(error, *attempt, kept)?;
+                    lost = self.handle_rejection(error, *attempt, kept)?;
                     last_error = None;
                 }
             }
@@ -320,7 +320,7 @@ impl Driver {
     }
 
     /// Handles a permanent connect error. Returns `Ok` for a missed kick that the client should retry after.
-    fn handle_refusal(
+    fn handle_rejection(
         &mut self,
         error: ConnectError,
         attempt: u32,
@@ -367,7 +367,7 @@ async fn switch_quietly(
 }
 
 /// Waits for `future`, rejecting queued commands in the meantime. Returns `None` if the client closes first.
-async fn refuse_commands_during<T>(
+async fn reject_commands_during<T>(
     mut future: Pin<Box<impl Future<Output = T>>>,
     mut commands: Option<&mut mpsc::Receiver<Command>>,
     shared: &ClientShared,

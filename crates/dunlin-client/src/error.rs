@@ -12,7 +12,7 @@ use dunlin_wire::{ClientError, EncodeError, ErrorBody, SendError};
 use serde_json::Value;
 
 use crate::limits::ERROR_TEXT_LEN_MAX;
-use crate::refusal::is_temporary;
+use crate::rejection::is_temporary;
 use crate::state::CloseReason;
 use crate::url::UrlError;
 
@@ -136,7 +136,7 @@ impl ConnectError {
             | Self::UpgradeHttp(_) => true,
             Self::Refused { code, .. } => is_temporary(*code),
             // A page or redirect indicates a captive portal or a server under maintenance.
-            Self::Upgrade(ResponseError::Refused { status, .. }) => *status < 400 || is_temporary(*status),
+            Self::Upgrade(ResponseError::Rejected { status, .. }) => *status < 400 || is_temporary(*status),
             #[cfg(feature = "tls")]
             Self::TlsConfig(_) => false,
             Self::Url(_)

@@ -8,7 +8,7 @@
 //!   (rooms), `sync.rs` (their state), `channel.rs` (channels), `state.rs`, `reconnect.rs` (retry policy),
 //!   `error.rs`.
 //! - Connecting: `connect.rs`, with `url.rs`, `dial.rs` (all addresses of a name), `tls.rs` or `no_tls.rs`,
-//!   `credentials.rs` (values obtained for each connection) and `refusal.rs` (which rejections are
+//!   `credentials.rs` (values obtained for each connection) and `rejection.rs` (which rejections are
 //!   temporary).
 //! - Running: `driver.rs` is the task of a client. It runs one `connection.rs` after another, each over a
 //!   `link.rs` (the byte stream). `session.rs` is the state kept between connections. `command.rs` and
@@ -37,7 +37,7 @@ mod login;
 mod outdated;
 mod push;
 mod reconnect;
-mod refusal;
+mod rejection;
 mod renewal;
 mod session;
 mod state;

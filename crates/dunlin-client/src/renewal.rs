@@ -16,7 +16,7 @@ use crate::deadline::{deadline_after, passed};
 use crate::error::{BoxError, RequestError};
 use crate::limits::{EXPIRY_SKEW, RENEW_AHEAD, RENEW_PAUSE_MIN};
 use crate::push::Pushes;
-use crate::refusal::{is_stale_token, is_temporary};
+use crate::rejection::{is_stale_token, is_temporary};
 use crate::users::USER_CAPS;
 
 /// An error returned by [`Client::renew_login`].

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::error::{ConnectError, ProtocolFault, close_suffix};
-use crate::refusal::is_temporary;
+use crate::rejection::is_temporary;
 
 /// A client's connection state.
 #[derive(Debug, Clone)]
@@ -125,7 +125,7 @@ impl CloseReason {
         use dunlin_wire::ws::ResponseError;
         match error {
             ConnectError::Refused { code, message } => Self::Refused { code, message },
-            ConnectError::Upgrade(ResponseError::Refused { status, reason }) => {
+            ConnectError::Upgrade(ResponseError::Rejected { status, reason }) => {
                 Self::Refused { code: status, message: Some(reason) }
             }
             error => Self::GaveUp { attempts, source: Arc::new(error) },

@@ -25,7 +25,7 @@ use crate::channel::Inbox;
 use crate::client::{Client, WeakClient, decode_response};
 use crate::error::{RequestError, ServerError};
 use crate::limits::{FAILOVER_PAUSE_MAX, FAILOVER_TIME, STAY_PAUSES, STAY_REPORT_AFTER};
-use crate::refusal::is_temporary;
+use crate::rejection::is_temporary;
 use crate::state::{State, StateWatch};
 
 /// Keeps a client in a room; see [`Client::stay`]. Dropping it stops rejoining but does not leave the room.

@@ -188,8 +188,8 @@ impl Client {
             let decoded = entered(route, outcome.as_ref());
             if let Err(error) = outcome.and(decoded) {
                 let place = &reported.place;
-                let is_refused = !is_repeated(&error, place.was_entered()) && !place.is_lost_by(&error);
-                reported.handle_error(route, error, is_refused);
+                let is_rejected = !is_repeated(&error, place.was_entered()) && !place.is_lost_by(&error);
+                reported.handle_error(route, error, is_rejected);
             }
         };
 

@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_address_is_refused_with_its_invalid_part() {
+    fn invalid_address_is_rejected_with_its_invalid_part() {
         let error = |url: &str| Address::parse(url).unwrap_err();
         for url in ["", "a:1", "http://a", "ws:/a"] {
             assert_eq!(error(url), UrlError::Scheme { url: url.to_owned() });

@@ -322,7 +322,7 @@ impl Frame {
             Some(Said::SessionCall(call)) => call.encoded_len(),
             Some(Said::Answer(outcome) | Said::SessionAnswer(outcome)) => match &outcome.outcome {
                 Some(Outcome::Reply(reply)) => reply.body.len(),
-                Some(Outcome::Refusal(refusal)) => refusal.message.len() + refusal.details.len(),
+                Some(Outcome::Refusal(rejection)) => rejection.message.len() + rejection.details.len(),
                 Some(Outcome::Address(_)) | None => 0,
             },
             Some(Said::Push(push)) => push.route.len() + push.body.len() + 8 * push.sessions.len(),
@@ -504,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_with_too_many_frames_is_refused_before_they_are_allocated() {
+    fn a_batch_with_too_many_frames_is_rejected_before_they_are_allocated() {
         let frames = |count: usize| Bytes::from([0x0a, 0x00].repeat(count));
         assert_eq!(Batch::read(frames(BATCH_FRAMES_MAX)).unwrap().frames.len(), BATCH_FRAMES_MAX);
         assert!(Batch::read(frames(BATCH_FRAMES_MAX + 1)).is_err());

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_requested_port_in_use_is_refused_with_advice() {
+    fn a_requested_port_in_use_is_rejected_with_advice() {
         let held = TcpListener::bind(any()).unwrap();
         let error = find(Some(held.local_addr().unwrap()), 3).unwrap_err();
         let text = format!("{error:#}");

@@ -281,7 +281,7 @@ async fn only_the_slow_client_is_disconnected() {
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_refused_with_advice() {
+async fn an_address_in_use_is_rejected_with_advice() {
     let first = demo(0).await;
     let args = DemoArgs { addr: Some(first.gates[0]), bots: 0 };
     let text = format!("{:#}", Demo::start(&args).await.err().unwrap());

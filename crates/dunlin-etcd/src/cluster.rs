@@ -115,7 +115,7 @@ impl Cluster {
                     self.current.store(place, Ordering::Relaxed);
                     return Ok((response, place));
                 }
-                Err(Outcome::Refused(error)) => return Err(error),
+                Err(Outcome::Rejected(error)) => return Err(error),
                 Err(Outcome::Unauthenticated(error)) => {
                     logins += 1;
                     if self.user.is_none() || logins == LOGINS_MAX {

@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn the_log_has_the_first_cause_of_a_status() {
-        let refused = Failed(io::Error::other("refused"));
-        assert_eq!(cause(&Status::from_error(Box::new(refused))), "no connection: refused");
+        let rejected = Failed(io::Error::other("refused"));
+        assert_eq!(cause(&Status::from_error(Box::new(rejected))), "no connection: refused");
         assert_eq!(cause(&Status::unavailable("etcdserver: no leader")), "etcdserver: no leader");
     }
 

@@ -60,7 +60,7 @@ pub(crate) enum Outcome {
     /// It may have been executed.
     Unknown,
     /// It was rejected, and every other member would reject it too.
-    Refused(RegistryError),
+    Rejected(RegistryError),
 }
 
 /// Request details to include in errors.
@@ -81,11 +81,11 @@ pub(crate) fn outcome(status: &Status, summary: RequestSummary) -> Outcome {
             Outcome::NotDone(RegistryError::NoLeader)
         }
         (_, TOO_MANY_REQUESTS) => Outcome::NotDone(RegistryError::Overloaded),
-        (_, reason @ (INVALID_TOKEN | OLD_TOKEN | NO_USER)) => Outcome::Unauthenticated(refusal(reason)),
-        (_, reason @ (CORRUPT | LEASE_TOO_LONG)) => Outcome::Refused(refusal(reason)),
-        (Code::Unknown, reason) if reason.starts_with(OF_USERS) => Outcome::Refused(refusal(reason)),
+        (_, reason @ (INVALID_TOKEN | OLD_TOKEN | NO_USER)) => Outcome::Unauthenticated(rejection(reason)),
+        (_, reason @ (CORRUPT | LEASE_TOO_LONG)) => Outcome::Rejected(rejection(reason)),
+        (Code::Unknown, reason) if reason.starts_with(OF_USERS) => Outcome::Rejected(rejection(reason)),
         (code, sentence) => match by_store(code, sentence, summary) {
-            Some(error) => Outcome::Refused(error),
+            Some(error) => Outcome::Rejected(error),
             None if is_never_sent(status) => Outcome::NotDone(RegistryError::NoLeader),
             None => by_code(code, sentence),
         },
@@ -112,7 +112,7 @@ pub(crate) fn is_denied(error: &RegistryError) -> bool {
     matches!(error, RegistryError::Refused { reason } if reason == DENIED)
 }
 
-fn refusal(reason: &str) -> RegistryError {
+fn rejection(reason: &str) -> RegistryError {
     RegistryError::Refused { reason: reason.to_owned() }
 }
 
@@ -145,7 +145,7 @@ fn by_code(code: Code, reason: &str) -> Outcome {
         | Code::PermissionDenied
         | Code::FailedPrecondition
         | Code::Unimplemented
-        | Code::Unauthenticated => Outcome::Refused(refusal(reason)),
+        | Code::Unauthenticated => Outcome::Rejected(rejection(reason)),
         Code::Unavailable
         | Code::DeadlineExceeded
         | Code::Cancelled
@@ -194,9 +194,9 @@ mod tests {
         }
         assert_eq!(outcome(Code::Unknown, "h2 protocol error"), Outcome::Unknown);
         assert_eq!(outcome(Code::Cancelled, "operation was canceled"), Outcome::Unknown);
-        let refused = ConnectError("connection refused".into());
+        let rejected = ConnectError("connection refused".into());
         assert_eq!(
-            super::outcome(&Status::from_error(Box::new(refused)), RequestSummary::default()),
+            super::outcome(&Status::from_error(Box::new(rejected)), RequestSummary::default()),
             Outcome::NotDone(RegistryError::NoLeader)
         );
     }
@@ -204,31 +204,31 @@ mod tests {
     #[test]
     fn errors_contain_the_properties_of_the_request() {
         let summary = RequestSummary { lease: 7, operations: 129, len: 2_000_000 };
-        let refused = |code, text: &str| match outcome(&Status::new(code, text), summary) {
-            Outcome::Refused(error) => error,
+        let rejected = |code, text: &str| match outcome(&Status::new(code, text), summary) {
+            Outcome::Rejected(error) => error,
             other => panic!("{other:?}"),
         };
-        assert_eq!(refused(Code::NotFound, LEASE_UNKNOWN), StoreError::LeaseUnknown { lease: 7 }.into());
+        assert_eq!(rejected(Code::NotFound, LEASE_UNKNOWN), StoreError::LeaseUnknown { lease: 7 }.into());
         assert_eq!(
-            refused(Code::FailedPrecondition, LEASE_EXISTS),
+            rejected(Code::FailedPrecondition, LEASE_EXISTS),
             StoreError::LeaseExists { lease: 7 }.into()
         );
         let too_large = RegistryError::TooLarge { len: 2_000_000, len_max: REQUEST_LEN_MAX };
-        assert_eq!(refused(Code::InvalidArgument, TOO_LARGE), too_large);
+        assert_eq!(rejected(Code::InvalidArgument, TOO_LARGE), too_large);
         let grpc = "grpc: received message larger than max (2000013 vs. 1572864)";
-        assert_eq!(refused(Code::ResourceExhausted, grpc), too_large);
+        assert_eq!(rejected(Code::ResourceExhausted, grpc), too_large);
         for (code, reason) in [
             (Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
             (Code::OutOfRange, LEASE_TOO_LONG),
             (Code::DataLoss, CORRUPT),
             (Code::Unknown, "auth: authentication failed, password was given for no password user"),
         ] {
-            assert_eq!(refused(code, reason), RegistryError::Refused { reason: reason.to_owned() });
+            assert_eq!(rejected(code, reason), RegistryError::Refused { reason: reason.to_owned() });
         }
     }
 
     #[test]
-    fn a_member_that_cannot_serve_is_not_a_refusal_with_any_code() {
+    fn a_member_that_cannot_serve_is_not_a_rejection_with_any_code() {
         for sentence in [NO_LEADER, LEARNER, NOT_CAPABLE, PROPOSAL_DROPPED] {
             for code in [Code::Unavailable, Code::FailedPrecondition, Code::Unknown] {
                 let outcome = outcome(&Status::new(code, sentence), RequestSummary::default());
@@ -243,12 +243,16 @@ mod tests {
         for sentence in [INVALID_TOKEN, OLD_TOKEN, NO_USER] {
             let text = format!("rpc error: code = Unauthenticated desc = {sentence}");
             for reason in [sentence, &text] {
-                assert_eq!(outcome_of_watch(reason), Outcome::Unauthenticated(refusal(sentence)), "{reason}");
+                assert_eq!(
+                    outcome_of_watch(reason),
+                    Outcome::Unauthenticated(rejection(sentence)),
+                    "{reason}"
+                );
             }
         }
         let denied =
             outcome_of_watch("rpc error: code = PermissionDenied desc = etcdserver: permission denied");
-        assert!(matches!(&denied, Outcome::Refused(error) if is_denied(error)), "{denied:?}");
+        assert!(matches!(&denied, Outcome::Rejected(error) if is_denied(error)), "{denied:?}");
         assert_eq!(outcome_of_watch(""), Outcome::Unknown);
         assert_eq!(outcome_of_watch(NO_LEADER), Outcome::NotDone(RegistryError::NoLeader));
     }

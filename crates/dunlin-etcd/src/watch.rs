@@ -106,7 +106,7 @@ impl EtcdSource {
         };
 
         match outcome(&status, RequestSummary::default()) {
-            Outcome::Refused(error) => Err(error),
+            Outcome::Rejected(error) => Err(error),
             // An expired token is detected when the watch starts again.
             Outcome::NotDone(_) | Outcome::Unknown | Outcome::Unauthenticated(_) => Ok(Received::Lost),
         }

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn an_element_that_is_longer_than_its_input_or_of_no_definite_length_is_refused() {
+    fn an_element_that_is_longer_than_its_input_or_of_no_definite_length_is_rejected() {
         for bytes in [
             &[tag::INTEGER][..],
             &[2, 2, 0],

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_and_a_loop_of_links_are_refused() {
+    fn a_folder_and_a_loop_of_links_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(replace_secret(folder.path(), b"").unwrap_err().to_string(), "not a regular file");
         let path = folder.path().join("loop");

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_file_is_refused() {
+    fn an_endless_file_is_rejected() {
         let error = read_text(Path::new("/dev/zero")).unwrap_err();
         assert!(matches!(error.reason, Reason::TooLong), "{error:?}");
     }

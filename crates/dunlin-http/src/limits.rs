@@ -72,14 +72,14 @@ pub const RESPONSE_GRACE: Duration = Duration::from_millis(50);
 
 /// Maximum number of retries for a request that an HTTP/2 server rejected without processing it. The
 /// connection stays open, so the retries need a limit. Matches Go.
-pub const REFUSED_RETRIES_MAX: u32 = 6;
+pub const REJECTED_RETRIES_MAX: u32 = 6;
 
 /// Backoff before the second of these retries. It doubles with each retry after that. Matches Go.
-pub const REFUSED_PAUSE: Duration = Duration::from_secs(1);
+pub const REJECTED_PAUSE: Duration = Duration::from_secs(1);
 
 /// Maximum fraction of that backoff to subtract as jitter, so that clients don't retry in lockstep. Matches
 /// Go.
-pub const REFUSED_PAUSE_JITTER: f64 = 0.1;
+pub const REJECTED_PAUSE_JITTER: f64 = 0.1;
 
 /// Maximum number of hosts whose statistics are retained while they have no connections. Beyond that, the
 /// host that has been inactive the longest is evicted.

@@ -152,11 +152,11 @@ impl JwtAuth {
         }
 
         let keys = self.0.keys.latest().ok_or(Refused::KeyUnavailable)?;
-        let mut refused = Refused::UnknownKey;
+        let mut rejected = Refused::UnknownKey;
         for key in keys.find(header.kid.as_deref()) {
             if !key.algorithms.contains(&header.alg) {
-                if refused == Refused::UnknownKey {
-                    refused = Refused::Algorithm;
+                if rejected == Refused::UnknownKey {
+                    rejected = Refused::Algorithm;
                 }
                 continue;
             }
@@ -174,11 +174,11 @@ impl JwtAuth {
                     return Ok(Claims::from(claims));
                 }
                 // Another key with the same ID may have signed the token.
-                Err(error) if *error.kind() == ErrorKind::InvalidSignature => refused = Refused::Invalid,
+                Err(error) if *error.kind() == ErrorKind::InvalidSignature => rejected = Refused::Invalid,
                 Err(error) => return Err(Refused::of(&error)),
             }
         }
-        Err(refused)
+        Err(rejected)
     }
 
     /// Reloads the key files now. This also happens automatically when a client connects after they have

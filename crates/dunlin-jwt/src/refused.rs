@@ -70,8 +70,8 @@ impl Refused {
 }
 
 impl From<Refused> for Refusal {
-    fn from(refused: Refused) -> Self {
-        let code = if refused == Refused::KeyUnavailable { 503 } else { 401 };
-        Self::new(code, refused.to_string())
+    fn from(rejected: Refused) -> Self {
+        let code = if rejected == Refused::KeyUnavailable { 503 } else { 401 };
+        Self::new(code, rejected.to_string())
     }
 }

@@ -11,7 +11,7 @@ use dunlin_registry::store::Member;
 use crate::limits::SLOWNESS_MAX;
 use crate::net::{Network, TcpNetwork};
 use crate::tls::TlsConfig;
-use crate::voter::{VoterRefusal, check_configuration};
+use crate::voter::{VoterRejection, check_configuration};
 
 /// The configuration of a node.
 #[derive(Debug, Clone)]
@@ -179,8 +179,8 @@ impl ClusterConfig {
     ///
     /// # Errors
     ///
-    /// The [`VoterRefusal`] that would prevent the node from starting.
-    pub fn check_voter(&self) -> Result<(), VoterRefusal> {
+    /// The [`VoterRejection`] that would prevent the node from starting.
+    pub fn check_voter(&self) -> Result<(), VoterRejection> {
         self.voter.as_ref().map_or(Ok(()), |voter| check_configuration(self, voter))
     }
 

@@ -9,7 +9,7 @@ use dunlin_registry::{IdentityError, RegistryError};
 
 use crate::plain_text::OpenPort;
 use crate::tls::TlsError;
-use crate::voter::VoterRefusal;
+use crate::voter::VoterRejection;
 
 /// Why a frame was not sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +61,7 @@ pub enum StartError {
     Voter(#[source] Arc<dunlin_registry::StartError>),
     /// The voter must not start with this configuration and this directory.
     #[error("cannot safely start the voter")]
-    Refused(#[from] VoterRefusal),
+    Rejected(#[from] VoterRejection),
     /// The voter's directory is empty, and too few other voters responded to determine whether it is new.
     #[error(
         "voter {id} has an empty directory and timed out waiting for other voters; {silent:?} did not \

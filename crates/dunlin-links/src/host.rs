@@ -50,9 +50,9 @@ pub trait Host: Send + Sync + 'static {
     /// Responds to a request that an operator tool sent without a link.
     fn respond(&self, call: Call) -> BoxFuture<'static, Outcome> {
         let message = format!("the node does not know the request `{}`", call.route);
-        let refusal =
+        let rejection =
             Refusal { code: 404, message, details: String::new(), is_from_application: Some(false) };
-        Box::pin(ready(Outcome::Refusal(refusal)))
+        Box::pin(ready(Outcome::Refusal(rejection)))
     }
 
     /// When the node counts as [isolated](crate::Cluster::isolation). Called once, before any other method.

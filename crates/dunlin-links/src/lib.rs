@@ -58,7 +58,7 @@ pub use remote::{RemoteRegistryError, registry_over_tls};
 #[doc(hidden)] // Hidden because the encoding is private to `dunlin` and this crate.
 pub use settings::setting_feature;
 pub use tls::{TlsConfig, TlsError};
-pub use voter::VoterRefusal;
+pub use voter::VoterRejection;
 pub use waits::Waits;
 
 /// The voter startup rules, exposed for the simulation. Not part of the public API.

@@ -5,12 +5,12 @@
 //! port.
 //!
 //! - `voter/settings.rs`: the voter as configured. `voter/peers.rs`: reaches the other voters.
-//! - `voter/refusal.rs`: why a voter must not start, in terms of the node's settings and commands.
+//! - `voter/rejection.rs`: why a voter must not start, in terms of the node's settings and commands.
 //!
 //! Invariant: a voter responds to other voters while it waits for them.
 
 mod peers;
-mod refusal;
+mod rejection;
 mod settings;
 
 use std::sync::Arc;
@@ -29,8 +29,8 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use self::peers::Voters;
-pub use self::refusal::VoterRefusal;
-use self::refusal::cures;
+pub use self::rejection::VoterRejection;
+use self::rejection::cures;
 pub use self::settings::{check_configuration, settings_of};
 use crate::bridge::LocalNode;
 use crate::cluster::remote;
@@ -54,7 +54,7 @@ pub(crate) type Recording = BoxFuture<'static, ()>;
 
 fn failed(error: PlanError) -> StartError {
     match error {
-        PlanError::Refused(refusal) => VoterRefusal::from(refusal).into(),
+        PlanError::Rejected(rejection) => VoterRejection::from(rejection).into(),
         PlanError::Identity(error) => StartError::Identity(Arc::new(error)),
         PlanError::Start(error) => StartError::Voter(Arc::new(error)),
     }
@@ -90,7 +90,7 @@ impl Starting<'_> {
         let recording = recording.run(
             Voters(self.node.connector.clone()),
             move |group| number.store(group.get(), Ordering::Relaxed),
-            |refusal| VoterRefusal::from(refusal).to_string(),
+            |rejection| VoterRejection::from(rejection).to_string(),
         );
         Ok((voter.into(), Box::pin(recording)))
     }
@@ -103,7 +103,7 @@ impl Starting<'_> {
         let asking = ask_until_decided(settings, &peers, patience, |_| ());
         let decision = self.while_serving(settings.waiting_report().into(), listening, asking).await;
         let joined = match decision.map_err(|silent| StartError::VotersSilent { id, silent })? {
-            Decision::Refuse(refusal) => return Err(VoterRefusal::from(refusal).into()),
+            Decision::Reject(rejection) => return Err(VoterRejection::from(rejection).into()),
             Decision::Wait => return Err(StartError::VotersSilent { id, silent: Vec::new() }),
             Decision::Bootstrap => None,
             Decision::Join(joined) => Some(joined),

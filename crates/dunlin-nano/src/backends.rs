@@ -228,11 +228,11 @@ impl Translator for BackendTranslator<'_> {
         self.backend.respond(call, convert::reply(Bytes::new()));
     }
 
-    fn handle_refused(&self, call: CallId, status: &Status) {
+    fn handle_rejected(&self, call: CallId, status: &Status) {
         let name = &self.backend.peer.peer().record().name;
         tracing::debug!(node = name, %status, "a nano node rejected a call");
         if call != CallId::NONE {
-            self.backend.respond(call, convert::refusal(status));
+            self.backend.respond(call, convert::rejection(status));
         }
     }
 }

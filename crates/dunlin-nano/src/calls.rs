@@ -30,7 +30,7 @@ pub(crate) trait Translator: Send + Sync {
 
     /// Handles the node rejecting a unary call. A dunlin session's `call` is waiting for a response, unless
     /// it is [`CallId::NONE`].
-    fn handle_refused(&self, call: CallId, status: &Status);
+    fn handle_rejected(&self, call: CallId, status: &Status);
 }
 
 /// Why no more calls are made on a connection.
@@ -135,7 +135,7 @@ fn handle_done(translator: &dyn Translator, done: Done) -> Option<EndReason> {
             translator.handle_accepted(waiting.for_acceptance);
         }
         Ok(()) => {}
-        Err(CallError::Refused(status)) => translator.handle_refused(waiting.for_refusal, &status),
+        Err(CallError::Rejected(status)) => translator.handle_rejected(waiting.for_rejection, &status),
         Err(CallError::Closed) => return Some(EndReason::Closed),
         Err(CallError::TimedOut) if session.is_some() => return Some(EndReason::CallTimedOut),
         Err(CallError::TimedOut) => return Some(EndReason::Unresponsive),

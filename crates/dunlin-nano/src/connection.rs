@@ -60,7 +60,7 @@ impl ConnectError {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     #[error("the node rejected the call")]
-    Refused(#[source] Box<Status>),
+    Rejected(#[source] Box<Status>),
     #[error("the connection was closed")]
     Closed,
     #[error("timed out waiting for a response")]
@@ -139,7 +139,7 @@ impl Connection {
         let request = SessionClosedRequest { session_id: NO_SESSION };
         match self.within(limit, self.member().session_closed(request)).await {
             // A rejection counts as a response.
-            Ok(_) | Err(CallError::Refused(_)) => Ok(()),
+            Ok(_) | Err(CallError::Rejected(_)) => Ok(()),
             Err(error) => Err(error),
         }
     }
@@ -148,7 +148,7 @@ impl Connection {
         if call.len() > MESSAGE_LEN_MAX {
             // If tonic rejected it, the error would be indistinguishable from a closed connection.
             let status = Status::out_of_range("the message is too long for a Go node");
-            return Err(CallError::Refused(Box::new(status)));
+            return Err(CallError::Rejected(Box::new(status)));
         }
 
         let mut member = self.member();
@@ -218,7 +218,7 @@ impl Connection {
             Some(Ok(Err(status))) if status.source().is_some() || self.sender.0.is_closed() => {
                 Err(CallError::Closed)
             }
-            Some(Ok(Err(status))) => Err(CallError::Refused(Box::new(status))),
+            Some(Ok(Err(status))) => Err(CallError::Rejected(Box::new(status))),
         }
     }
 }

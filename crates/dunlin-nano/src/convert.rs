@@ -50,11 +50,11 @@ pub(crate) enum UnaryCall {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct WaitingCalls {
     pub(crate) for_acceptance: CallId,
-    pub(crate) for_refusal: CallId,
+    pub(crate) for_rejection: CallId,
 }
 
 impl WaitingCalls {
-    pub(crate) const NONE: Self = Self { for_acceptance: CallId::NONE, for_refusal: CallId::NONE };
+    pub(crate) const NONE: Self = Self { for_acceptance: CallId::NONE, for_rejection: CallId::NONE };
 }
 
 impl UnaryCall {
@@ -85,9 +85,9 @@ impl UnaryCall {
     pub(crate) const fn waiting(&self) -> WaitingCalls {
         match self {
             Self::Request(request) => {
-                WaitingCalls { for_acceptance: CallId::NONE, for_refusal: CallId(request.id) }
+                WaitingCalls { for_acceptance: CallId::NONE, for_rejection: CallId(request.id) }
             }
-            Self::Notify(_, id) => WaitingCalls { for_acceptance: *id, for_refusal: *id },
+            Self::Notify(_, id) => WaitingCalls { for_acceptance: *id, for_rejection: *id },
             _ => WaitingCalls::NONE,
         }
     }
@@ -128,16 +128,16 @@ pub(crate) fn forward(gate_addr: &str, node_session: SessionId, call: Call) -> U
 pub(crate) fn response(session: GoSessionId, id: CallId, outcome: Outcome) -> UnaryCall {
     let data = match outcome {
         Outcome::Reply(reply) => reply.body,
-        Outcome::Refusal(refusal) => refusal_body(&refusal),
+        Outcome::Refusal(rejection) => rejection_body(&rejection),
         // Only returned to calls that ask for it.
         Outcome::Address(_) => Bytes::new(),
     };
     UnaryCall::Response(ResponseMessage { session_id: session.0, id: id.0, data })
 }
 
-fn refusal_body(refusal: &Refusal) -> Bytes {
-    let mut body = serde_json::json!({ "code": refusal.code, "message": refusal.message });
-    if let (Ok(details), Some(body)) = (serde_json::from_str(&refusal.details), body.as_object_mut()) {
+fn rejection_body(rejection: &Refusal) -> Bytes {
+    let mut body = serde_json::json!({ "code": rejection.code, "message": rejection.message });
+    if let (Ok(details), Some(body)) = (serde_json::from_str(&rejection.details), body.as_object_mut()) {
         body.insert("details".to_owned(), details);
     }
     body.to_string().into()
@@ -157,7 +157,7 @@ pub(crate) fn reply(body: Bytes) -> Outcome {
 }
 
 /// The response to a call that a Go node rejected.
-pub(crate) fn refusal(status: &tonic::Status) -> Outcome {
+pub(crate) fn rejection(status: &tonic::Status) -> Outcome {
     let (code, message) = match status.code() {
         // Go programs report every error as `Unknown`. Here it means that the node doesn't know the route.
         tonic::Code::Unknown | tonic::Code::Unimplemented | tonic::Code::NotFound => {
@@ -230,7 +230,7 @@ mod tests {
     const NODE_SESSION: SessionId = SessionId::of(1);
 
     #[test]
-    fn a_notification_gets_a_response_when_it_is_accepted_and_a_request_only_when_it_is_refused() {
+    fn a_notification_gets_a_response_when_it_is_accepted_and_a_request_only_when_it_is_rejected() {
         let call = |id, is_notify| Call {
             id,
             is_notify,
@@ -239,9 +239,9 @@ mod tests {
             ..Call::default()
         };
         let request = forward("g:1", NODE_SESSION, call(9, false));
-        let waiting = WaitingCalls { for_acceptance: CallId::NONE, for_refusal: CallId(9) };
+        let waiting = WaitingCalls { for_acceptance: CallId::NONE, for_rejection: CallId(9) };
         assert_eq!((request.waiting(), request.session()), (waiting, GoSessionId(7)));
-        let waiting = WaitingCalls { for_acceptance: CallId(9), for_refusal: CallId(9) };
+        let waiting = WaitingCalls { for_acceptance: CallId(9), for_rejection: CallId(9) };
         assert_eq!(forward("g:1", NODE_SESSION, call(9, true)).waiting(), waiting);
         let without_response = forward("g:1", NODE_SESSION, call(0, false));
         assert!(
@@ -251,20 +251,20 @@ mod tests {
 
     #[test]
     fn an_error_is_a_response_with_its_code_and_message_as_json() {
-        let refusal = |details: &str| {
-            let refusal = Refusal {
+        let rejection = |details: &str| {
+            let rejection = Refusal {
                 code: 404,
                 message: "no \"such\"".to_owned(),
                 details: details.to_owned(),
                 ..Refusal::default()
             };
-            match response(GoSessionId(1), CallId(2), Outcome::Refusal(refusal)) {
+            match response(GoSessionId(1), CallId(2), Outcome::Refusal(rejection)) {
                 UnaryCall::Response(response) => String::from_utf8(response.data.to_vec()).unwrap(),
                 other => panic!("{other:?}"),
             }
         };
-        assert_eq!(refusal(""), r#"{"code":404,"message":"no \"such\""}"#);
-        assert_eq!(refusal("[1]"), r#"{"code":404,"details":[1],"message":"no \"such\""}"#);
+        assert_eq!(rejection(""), r#"{"code":404,"message":"no \"such\""}"#);
+        assert_eq!(rejection("[1]"), r#"{"code":404,"details":[1],"message":"no \"such\""}"#);
     }
 
     #[test]

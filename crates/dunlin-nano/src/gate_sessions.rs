@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_after_the_end_of_their_session_are_refused_and_leave_nothing_behind() {
+    fn calls_after_the_end_of_their_session_are_rejected_and_leave_nothing_behind() {
         let mut sessions = sessions();
         let before = call(&mut sessions, 5, 1);
         assert!(sessions.handle_closed(GoSessionId(5)).is_some());

@@ -327,7 +327,7 @@ impl Translator for Gate {
 
     fn handle_accepted(&self, _call: CallId) {}
 
-    fn handle_refused(&self, _call: CallId, status: &Status) {
+    fn handle_rejected(&self, _call: CallId, status: &Status) {
         // Usually the client has just disconnected.
         tracing::debug!(gate = self.addr, %status, "a nano gate rejected a response or a push");
     }

@@ -349,7 +349,7 @@ async fn run_connections(master: &Master, member: &Member) {
     let node = &master.node;
     let addr = &*member.addr;
     let mut backoff = redial_backoff();
-    let mut refused_since: Option<Instant> = None;
+    let mut rejected_since: Option<Instant> = None;
 
     loop {
         let Some(expires_at) = master.members.lock().expires_at(addr, member.id) else { return };
@@ -364,19 +364,19 @@ async fn run_connections(master: &Master, member: &Member) {
 
         match Connection::open(&node.connector, &node.tasks, addr).await {
             Ok(connection) => {
-                refused_since = None;
+                rejected_since = None;
                 if run_connection(master, member, &connection).await {
                     backoff.reset();
                 }
             }
             Err(error) if error.is_refused() => {
-                let since = *refused_since.get_or_insert_with(Instant::now);
+                let since = *rejected_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= node.config.timing.comeback {
                     return tracing::warn!(addr, "removed a nano node: no process listens at its address");
                 }
             }
             Err(error) => {
-                refused_since = None;
+                rejected_since = None;
                 tracing::debug!(addr, error = chain(&error), "cannot connect to a nano node");
             }
         }

@@ -215,8 +215,8 @@ async fn run_connection(
                 return if has_heartbeats { RegistrationState::Current } else { RegistrationState::Lost };
             }
             _ = heartbeats.tick(), if has_heartbeats => match membership.send_heartbeat(connection).await {
-                Err(CallError::Refused(status)) if status.code() == Code::Unimplemented => has_heartbeats = false,
-                Err(error @ CallError::Refused(_)) => {
+                Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => has_heartbeats = false,
+                Err(error @ CallError::Rejected(_)) => {
                     tracing::warn!(master, error = chain(&error), "the Go master rejected a heartbeat");
                 }
                 Err(_) => return RegistrationState::Current,

@@ -69,7 +69,7 @@ impl Routing {
         }
         let result = self.gates.siblings.relay(&gates, call.clone()).await;
         Some(result.map_err(|error| match error {
-            CallError::Refused(status) => *status,
+            CallError::Rejected(status) => *status,
             CallError::Closed | CallError::TimedOut => Status::unavailable("cannot reach the session's gate"),
         }))
     }
@@ -103,7 +103,7 @@ impl Routing {
 
         match self.gates.siblings.relay(anchor.as_slice(), call).await {
             Ok(()) => Ok(()),
-            Err(CallError::Refused(status)) => Err(*status),
+            Err(CallError::Rejected(status)) => Err(*status),
             // A Go node only logs the error, so the client would wait forever.
             Err(CallError::Closed | CallError::TimedOut) => {
                 self.gates.disconnect(&gate, vec![session]);

@@ -220,7 +220,7 @@ impl Watcher {
                 Ok(id) if id == self.id => return Some(connection),
                 Ok(_) => return None,
                 // A node that was built without the bridge must not delay claims.
-                Err(CallError::Refused(status)) if status.code() == Code::Unimplemented => return None,
+                Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => return None,
                 Err(_) => {}
             }
             sleep(backoff.pause(fastrand::f64())).await;

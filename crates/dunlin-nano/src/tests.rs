@@ -48,8 +48,8 @@ async fn a_go_node_gets_all_other_members_and_all_nodes_can_call_it() {
         assert!(peer.takes_new());
         let response = peer.call(call(5, "Chat.echo")).unwrap().await.unwrap();
         assert_eq!(body(&response), b"hi");
-        let refused = peer.call(call(5, "Chat.refuse")).unwrap().await.unwrap();
-        assert!(matches!(refused, Outcome::Refusal(refusal) if refusal.code == 404));
+        let rejected = peer.call(call(5, "Chat.refuse")).unwrap().await.unwrap();
+        assert!(matches!(rejected, Outcome::Refusal(rejection) if rejection.code == 404));
         assert!(go.has_received(
             |message| matches!(message, Received::Request(asked) if asked.gate_addr == node.addr())
         ));
@@ -100,8 +100,8 @@ async fn clients_of_a_go_gate_get_responses_in_order_and_pushes() {
         assert_eq!((response.session_id, response.id, &response.data[..]), (5, id, &id.to_be_bytes()[..]));
     }
     go.handle_request(&node, request(&go, 5, 1_001, "Room.refuse")).await.unwrap();
-    let refusal = until(|| responded().into_iter().find(|response| response.id == 1_001)).await;
-    assert_eq!(&refusal.data[..], br#"{"code":418,"message":"no"}"#);
+    let rejection = until(|| responded().into_iter().find(|response| response.id == 1_001)).await;
+    assert_eq!(&rejection.data[..], br#"{"code":418,"message":"no"}"#);
     let link = node.notes.link().await;
     go.handle_request(&node, request(&go, 6, 1, "Room.echo")).await.unwrap();
     let [five, six] = node.notes.sessions()[..] else { panic!() };
@@ -233,16 +233,16 @@ async fn a_draining_master_is_removed_from_its_go_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_that_is_too_long_for_a_go_node_is_refused_and_the_connection_stays() {
+async fn a_message_that_is_too_long_for_a_go_node_is_rejected_and_the_connection_stays() {
     let rig = Rig::new();
     let node = rig.node("node", &["Room"]).await;
     let go = Go::start(&rig, "go", &["Chat"]).await;
     go.register(&node).await.unwrap();
     let peer = node.peer_with("Chat").await;
     let long = vec![0; crate::limits::MESSAGE_LEN_MAX + 1];
-    let refused =
+    let rejected =
         peer.call(Call { body: long.clone().into(), ..call(5, "Chat.echo") }).unwrap().await.unwrap();
-    assert!(matches!(refused, Outcome::Refusal(refusal) if refusal.code == 503));
+    assert!(matches!(rejected, Outcome::Refusal(rejection) if rejection.code == 503));
     go.handle_request(&node, request(&go, 5, 1, "Room.never")).await.unwrap();
     let link = node.notes.link().await;
     let session = node.notes.sessions()[0];
@@ -504,7 +504,7 @@ async fn a_session_that_ended_during_an_outage_ends_at_the_go_node_afterwards() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn invalid_registrations_and_calls_are_refused() {
+async fn invalid_registrations_and_calls_are_rejected() {
     let rig = Rig::new();
     let node = rig.node("node", &["Room"]).await;
     let go = Go::start(&rig, "go", &[]).await;

@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_can_change_and_an_invalid_one_is_refused() {
+    fn the_level_can_change_and_an_invalid_one_is_rejected() {
         let log = logged(Format::Human, "warn", |handle, _| {
             tracing::info!("too quiet");
             assert_eq!(handle.level(), "warn");

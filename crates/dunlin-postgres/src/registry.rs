@@ -178,7 +178,7 @@ fn log_error(failure: Failure) -> SharedLogError {
     if failure.is_retryable() || failure.code().is_some_and(|code| unmigrated.contains(code)) {
         SharedLogError::Unavailable(failure.into())
     } else {
-        SharedLogError::Refused(failure.into())
+        SharedLogError::Rejected(failure.into())
     }
 }
 

@@ -187,7 +187,7 @@ pub enum CoreError {
     /// The input is invalid in the current state, such as a response from an unknown member or an impossible
     /// configuration.
     #[error("the Raft core rejected an invalid input")]
-    Refused,
+    Rejected,
 }
 
 /// A Raft core.

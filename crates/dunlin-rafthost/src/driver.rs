@@ -102,7 +102,7 @@ pub struct Step {
     pub reads: Vec<RequestId>,
     /// Membership changes that were queued while there was no leader, and then failed the new leader's
     /// validation.
-    pub refused: Vec<(RequestId, ChangeError)>,
+    pub rejected: Vec<(RequestId, ChangeError)>,
     /// The new status of this member, if its role, term, leader or vote has changed.
     pub look: Option<CoreStatus>,
 }
@@ -149,7 +149,7 @@ pub struct Driver<C> {
     forwarded: Vec<Bytes>,
     /// Forwarded membership changes waiting for the current one to be applied.
     forwarded_changes: Vec<Entry>,
-    refused: Vec<(RequestId, ChangeError)>,
+    rejected: Vec<(RequestId, ChangeError)>,
     acknowledged: Acknowledged,
     old_copy: Option<OldCopy>,
     stalls: Stalls,
@@ -184,7 +184,7 @@ impl<C: RaftCore> Driver<C> {
             ready_reads: Vec::new(),
             forwarded: Vec::new(),
             forwarded_changes: Vec::new(),
-            refused: Vec::new(),
+            rejected: Vec::new(),
             acknowledged,
             old_copy: None,
             stalls: Stalls::default(),

@@ -11,7 +11,7 @@
 //! - `guard/record.rs`: which identities a running voter has to record in its group. Pure.
 //!   `guard/recording.rs` records them.
 //! - `guard/plan.rs`: starts the voter. `guard/start.rs`: all of these steps, for a voter with its own port.
-//! - `guard/refusal.rs`: why a voter must not start.
+//! - `guard/rejection.rs`: why a voter must not start.
 
 mod address;
 mod ask;
@@ -20,7 +20,7 @@ mod directory;
 mod plan;
 mod record;
 mod recording;
-mod refusal;
+mod rejection;
 mod start;
 
 use dunlin_files::chain;
@@ -32,7 +32,7 @@ pub use self::directory::{Known, Settings, Verdict, first_members, voters_of};
 pub use self::plan::Plan;
 pub use self::record::{Next, Recorder};
 pub use self::recording::{Recording, draws_group};
-pub use self::refusal::Refusal;
+pub use self::rejection::Rejection;
 pub use self::start::{Prepared, prepare};
 use crate::cures::Cures;
 use crate::identity::IdentityError;
@@ -45,7 +45,7 @@ use crate::node::StartError;
 pub enum PlanError {
     /// Starting would be unsafe.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Rejected(#[from] Rejection),
     /// The directory's identity file can't be used.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -60,7 +60,7 @@ pub enum PlanError {
 pub enum GuardError {
     /// Starting would be unsafe.
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Rejected(#[from] Rejection),
     /// The member was added with another URL than its own.
     #[error(
         "the group has member {id} at {listed}, but this one is at {own}; if that URL is wrong, remove member \
@@ -96,7 +96,7 @@ impl GuardError {
     #[must_use]
     pub fn explain(&self, id: u64, cures: &Cures) -> String {
         match self {
-            Self::Refused(refusal) => refusal.explain(cures),
+            Self::Rejected(rejection) => rejection.explain(cures),
             Self::Start(error) if is_damage(error) => {
                 format!("{}; the directory is damaged, so {}", chain(error), cures.replace(id))
             }
@@ -127,7 +127,7 @@ fn is_damage(error: &StartError) -> bool {
 impl From<PlanError> for GuardError {
     fn from(error: PlanError) -> Self {
         match error {
-            PlanError::Refused(refusal) => Self::Refused(refusal),
+            PlanError::Rejected(rejection) => Self::Rejected(rejection),
             PlanError::Identity(error) => Self::Identity(error),
             PlanError::Start(error) => Self::Start(error),
         }

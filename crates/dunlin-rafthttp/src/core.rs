@@ -24,7 +24,7 @@ mod version;
 
 pub use dunlin_ids::{ClusterId, GroupId, IdError, MemberId};
 
-pub use self::admit::{Admission, ConfigurationError, Ignored, LocalView, Refusal, UnknownPeers, admit};
+pub use self::admit::{Admission, AdmitError, ConfigurationError, Ignored, LocalView, UnknownPeers, admit};
 pub use self::channel::{Channel, StreamKind};
 pub(crate) use self::group::{Announced, GROUP, GROUP_MISMATCH_BODY, OtherGroup, check_group};
 pub(crate) use self::peer::{Attached, Batch, Outcome, Peer, PeerConfig, Report, Reports};

@@ -42,10 +42,10 @@ mod raft;
 mod transport;
 
 pub use crate::core::{
-    Admission, Channel, ChannelState, ClusterId, ConfigurationError, FollowerStats, GroupId, IdError,
-    Ignored, LatencyStats, LeaderStats, LocalView, MemberId, PeerUrls, ProbeHealth, ProbeResponse,
-    ProbeResponseError, ProbeStatus, Refusal, ServerRole, ServerStatsReport, ServerVersion, StreamKind,
-    UnknownPeers, UnsupportedStream, UrlError, VersionError, admit,
+    Admission, AdmitError, Channel, ChannelState, ClusterId, ConfigurationError, FollowerStats, GroupId,
+    IdError, Ignored, LatencyStats, LeaderStats, LocalView, MemberId, PeerUrls, ProbeHealth, ProbeResponse,
+    ProbeResponseError, ProbeStatus, ServerRole, ServerStatsReport, ServerVersion, StreamKind, UnknownPeers,
+    UnsupportedStream, UrlError, VersionError, admit,
 };
 pub use builder::{Builder, StartError};
 pub use codec::{

@@ -47,7 +47,7 @@ pub const SNAPSHOT_BYTES_PER_SEC_MAX_DEFAULT: NonZeroU64 = NonZeroU64::new(64 * 
 
 /// Maximum number of bytes to read from the response to a rejected request. The first line identifies the
 /// reason.
-pub const REFUSAL_LEN_MAX: usize = 256;
+pub const REJECTION_LEN_MAX: usize = 256;
 
 /// Maximum number of incoming peer connections. Each member uses about six.
 pub const CONNECTIONS_MAX: usize = 1024;

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
 use crate::core::{
-    Admission, GroupId, LeaderStats, LocalView, MemberId, OtherGroup, PeerUrls, Refusal, ServerStats,
+    Admission, AdmitError, GroupId, LeaderStats, LocalView, MemberId, OtherGroup, PeerUrls, ServerStats,
     StreamKind, Throttle, UrlError, admit,
 };
 use crate::directory::Directory;
@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub(crate) snapshot_throttle: Option<Arc<Mutex<Throttle>>>,
     /// The ID of the Raft group, or 0 while it is unknown.
     group: AtomicU64,
-    group_refusals: LogLimit,
+    group_rejections: LogLimit,
     rejections: LogLimit,
     pub(crate) failed_handshakes: LogLimit,
     unknown_senders: LogLimit,
@@ -74,7 +74,7 @@ pub(crate) struct Progress {
 
 /// Why a posted message was rejected.
 pub(crate) enum Rejection {
-    Refused(Refusal),
+    NotAdmitted(AdmitError),
     Raft(ProcessError),
 }
 
@@ -101,7 +101,7 @@ impl Node {
                 .snapshot_bytes_per_sec_max
                 .map(|limit| Arc::new(Mutex::new(Throttle::new(limit)))),
             group: AtomicU64::new(config.group.map_or(0, GroupId::get)),
-            group_refusals: LogLimit::default(),
+            group_rejections: LogLimit::default(),
             rejections: LogLimit::default(),
             failed_handshakes: LogLimit::default(),
             unknown_senders: LogLimit::default(),
@@ -122,8 +122,8 @@ impl Node {
     }
 
     /// Logs that a peer belongs to another group, along with its ID, if known, and its advertised URLs.
-    pub(crate) fn refused_group(&self, peer: Option<MemberId>, urls: &str, error: OtherGroup) {
-        if self.group_refusals.admit().is_some() {
+    pub(crate) fn rejected_group(&self, peer: Option<MemberId>, urls: &str, error: OtherGroup) {
+        if self.group_rejections.admit().is_some() {
             let peer = peer.map_or_else(String::new, |peer| Logged(peer).to_string());
             let local_urls = self.config.urls.as_ref().map_or_else(String::new, PeerUrls::to_string);
             tracing::warn!(
@@ -182,20 +182,20 @@ impl Node {
 
     /// Logs why a posted message was rejected. A leader retries with every heartbeat, so the warnings are
     /// rate-limited.
-    pub(crate) fn log_refusal(&self, sender: MemberId, refusal: &Refusal) {
-        if !matches!(refusal, Refusal::Stranger { .. }) {
-            self.log_rejection(sender, refusal);
+    pub(crate) fn log_admit_error(&self, sender: MemberId, rejection: &AdmitError) {
+        if !matches!(rejection, AdmitError::Stranger { .. }) {
+            self.log_rejection(sender, rejection);
         } else if self.unknown_senders.admit().is_some() {
             tracing::warn!(
-                sender = %Logged(sender), %refusal,
+                sender = %Logged(sender), refusal = %rejection,
                 "rejected a Raft message; a new member must advertise its URLs with `Builder::urls`"
             );
         }
     }
 
-    fn log_rejection(&self, sender: MemberId, refusal: &Refusal) {
+    fn log_rejection(&self, sender: MemberId, rejection: &AdmitError) {
         if let Some(left_out) = self.rejections.admit() {
-            tracing::warn!(sender = %Logged(sender), %refusal, left_out, "rejected a Raft message");
+            tracing::warn!(sender = %Logged(sender), refusal = %rejection, left_out, "rejected a Raft message");
         }
     }
 
@@ -216,9 +216,9 @@ impl Node {
             Ok(Admission::Ignore(_)) => {}
             // Stopping removes all members, so later messages are rejected through no fault of the peer.
             Err(_) if self.stop.is_cancelled() => {}
-            Err(refusal) => {
+            Err(rejection) => {
                 link.traffic.not_received();
-                self.log_rejection(link.id, &refusal);
+                self.log_rejection(link.id, &rejection);
             }
         }
     }
@@ -231,7 +231,7 @@ impl Node {
         mut message: Message,
         len: usize,
     ) -> Result<(), Rejection> {
-        match self.admit(sender, Instant::now(), &mut message, len).map_err(Rejection::Refused)? {
+        match self.admit(sender, Instant::now(), &mut message, len).map_err(Rejection::NotAdmitted)? {
             Admission::Deliver => self.deliver(sender, message).await.map_err(Rejection::Raft),
             Admission::Ignore(_) => Ok(()),
         }
@@ -252,7 +252,7 @@ impl Node {
         now: Instant,
         message: &mut Message,
         len: usize,
-    ) -> Result<Admission, Refusal> {
+    ) -> Result<Admission, AdmitError> {
         // Raft can't list the removed members, so the set holds at most the message's author.
         let from = MemberId(message.from);
         let removed = if self.raft.is_id_removed(from) { BTreeSet::from([from]) } else { BTreeSet::new() };
@@ -272,7 +272,7 @@ impl Node {
         let admission = admit(&view, message);
         drop(directory);
 
-        if matches!(admission, Err(Refusal::CommitBeyondLog { .. })) {
+        if matches!(admission, Err(AdmitError::CommitBeyondLog { .. })) {
             self.raft.report_commit_beyond_log(message);
         }
 

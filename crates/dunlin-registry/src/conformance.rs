@@ -5,7 +5,7 @@
 //! against a live registry.
 //!
 //! - `conformance/place.rs`: the environment of a claim. `conformance/violation.rs`: its error.
-//! - `conformance/keys.rs`, `conformance/ranges.rs`, `conformance/txns.rs`, `conformance/refusals.rs`,
+//! - `conformance/keys.rs`, `conformance/ranges.rs`, `conformance/txns.rs`, `conformance/rejections.rs`,
 //!   `conformance/leases.rs`, `conformance/watches.rs`, `conformance/locks.rs`, `conformance/many.rs`: the
 //!   claims.
 //!
@@ -18,7 +18,7 @@ mod locks;
 mod many;
 mod place;
 mod ranges;
-mod refusals;
+mod rejections;
 mod txns;
 mod violation;
 mod watches;
@@ -78,10 +78,10 @@ pub const CLAIMS: [(&str, Claim); 43] = claims! {
     "txns/all changes have one revision" => txns::one_revision,
     "txns/a transaction reads its own writes" => txns::reads_its_own,
     "txns/a transaction that only reads creates no revision" => txns::only_reads,
-    "refusals/keys and values that are too long or empty" => refusals::sizes,
-    "refusals/an unknown lease" => refusals::unknown_lease,
-    "refusals/too many operations" => refusals::too_many,
-    "refusals/a lease time out of range" => refusals::lease_time,
+    "refusals/keys and values that are too long or empty" => rejections::sizes,
+    "refusals/an unknown lease" => rejections::unknown_lease,
+    "refusals/too many operations" => rejections::too_many,
+    "refusals/a lease time out of range" => rejections::lease_time,
     "leases/keys are deleted when their lease expires" => leases::expires,
     "leases/a lease that is kept alive does not expire" => leases::kept_alive,
     "leases/all keys of a lease are deleted at one revision" => leases::revoked,

@@ -92,7 +92,7 @@ async fn handle(registry: &LocalRegistry, request: Request<Incoming>) -> HttpRes
 async fn put(registry: &LocalRegistry, name: &str, body: Incoming) -> HttpResponse {
     let value = match read(body).await {
         Ok(value) => value,
-        Err(refusal) => return refusal,
+        Err(rejection) => return rejection,
     };
     done(registry.put(key(name), value, 0).await)
 }
@@ -103,7 +103,7 @@ async fn get(registry: &LocalRegistry, name: &str, query: Option<&str>) -> HttpR
     match registry.get(key(name), consistency).await {
         Ok(Some(entry)) => Response::new(Full::new(entry.value)),
         Ok(None) => respond(StatusCode::NOT_FOUND, "there is no such key"),
-        Err(error) => refuse(&error),
+        Err(error) => reject(&error),
     }
 }
 
@@ -111,7 +111,7 @@ async fn add(registry: &LocalRegistry, name: &str, body: Incoming) -> HttpRespon
     let Some(id) = id(name) else { return respond(StatusCode::BAD_REQUEST, "invalid member ID in the path") };
     let url = match read(body).await {
         Ok(url) => url,
-        Err(refusal) => return refusal,
+        Err(rejection) => return rejection,
     };
     let url = std::str::from_utf8(&url).map(str::trim).unwrap_or_default();
     if !(url.starts_with("http://") || url.starts_with("https://")) {
@@ -162,11 +162,11 @@ fn done<T>(result: Result<T, RegistryError>) -> HttpResponse {
             *response.status_mut() = StatusCode::NO_CONTENT;
             response
         }
-        Err(error) => refuse(&error),
+        Err(error) => reject(&error),
     }
 }
 
-fn refuse(error: &RegistryError) -> HttpResponse {
+fn reject(error: &RegistryError) -> HttpResponse {
     let status = match error {
         RegistryError::NoLeader | RegistryError::Overloaded | RegistryError::Stopped => {
             StatusCode::SERVICE_UNAVAILABLE

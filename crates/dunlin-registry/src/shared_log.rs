@@ -119,5 +119,5 @@ pub enum SharedLogError {
     /// The settings or permissions need to be changed. A registry that has never reached its log fails its
     /// requests immediately. Otherwise it keeps retrying, since the log may be in the middle of a restore.
     #[error(transparent)]
-    Refused(Box<dyn Error + Send + Sync>),
+    Rejected(Box<dyn Error + Send + Sync>),
 }

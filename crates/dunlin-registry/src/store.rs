@@ -5,7 +5,7 @@
 //! creates one revision.
 //!
 //! - `store/command.rs`: commands and their results. `store/error.rs`: why a command is rejected.
-//!   `store/refusal.rs`: error encoding.
+//!   `store/rejection.rs`: error encoding.
 //! - `store/check.rs`: command limits. `store/heavy.rs`: identifies slow commands.
 //! - `store/keys.rs`: keys and values. `store/txn.rs`: transactions. `store/lease.rs`: leases with their
 //!   keys.
@@ -29,7 +29,7 @@ mod image;
 mod keys;
 mod lease;
 mod new_group;
-mod refusal;
+mod rejection;
 mod roster;
 #[cfg(test)]
 mod tests;
@@ -53,7 +53,7 @@ pub use self::image::{Image, ImageCheck, ImageError, ImageSummary};
 use self::keys::Keys;
 pub use self::lease::LeaseStatus;
 use self::lease::Leases;
-pub use self::refusal::{Refusal, UnknownRefusal};
+pub use self::rejection::{Refusal, UnknownRejection};
 use crate::limits::{NEWEST_ENTRIES_MAX, RANGE_ENTRIES_MAX, RANGE_LEN_MAX, STORE_LEN_MAX};
 
 /// The state machine of the registry.

@@ -29,7 +29,7 @@ const ANNOUNCEMENT_PAUSE: Duration = Duration::from_millis(200);
 const REPLY_COUNT_MAX: usize = 1_024;
 
 /// The longest reason in a reply, in bytes. serde's messages can quote a whole value.
-const REFUSAL_LEN_MAX: usize = 1_024;
+const REJECTION_LEN_MAX: usize = 1_024;
 
 /// A test of a state's order reloads about this many bytes, but the state at least once.
 const ORDER_TEST_LEN: u64 = 8 * 1024 * 1024;
@@ -110,7 +110,7 @@ async fn reply<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64, mut pr
     while probes.recv_many(&mut batch, REPLY_COUNT_MAX).await > 0 {
         let mut reply = Reply { build, ..Reply::default() };
         for probe in batch.drain(..).filter(|probe| probe.build != build) {
-            match refusal_of::<S>(&probe) {
+            match rejection_of::<S>(&probe) {
                 None => reply.readable.push(probe.key),
                 Some(reason) => drop(reply.refusals.insert(probe.key, reason)),
             }
@@ -126,10 +126,10 @@ async fn reply<S: Replicable>(handle: &Handle<Replicated<S>>, build: u64, mut pr
     }
 }
 
-fn refusal_of<S: Replicable>(probe: &Probe) -> Option<String> {
-    let refusal = catch_unwind(AssertUnwindSafe(|| probe.refusal::<S::Command>()));
-    let reason = refusal.unwrap_or_else(|_| Some("its serde code panics".to_owned()))?;
-    Some(reason.chars().take(REFUSAL_LEN_MAX).collect())
+fn rejection_of<S: Replicable>(probe: &Probe) -> Option<String> {
+    let rejection = catch_unwind(AssertUnwindSafe(|| probe.rejection::<S::Command>()));
+    let reason = rejection.unwrap_or_else(|_| Some("its serde code panics".to_owned()))?;
+    Some(reason.chars().take(REJECTION_LEN_MAX).collect())
 }
 
 async fn vote<S: Replicable>(

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the phase is `Stopped` only once the member has released its port and its directory.
 
-use dunlin_rafthost::guard::{self, GuardError, Refusal, Settings, Survey};
+use dunlin_rafthost::guard::{self, GuardError, Rejection, Settings, Survey};
 use dunlin_rafthost::node::{self, NodeConfig};
 use dunlin_rafthost::{Cures, DirectoryIdentity, Handle, Node};
 use dunlin_rafthttp::{MemberId, PeerTls, Transport};
@@ -189,8 +189,8 @@ impl<S: Replicable> Task<S> {
                 self.supervise(node, running, &cures).await
             }
             Ok(None) => stopped_by_program(),
-            Err(GuardError::Refused(refusal @ Refusal::OtherAddress { .. })) => Error::Stopped(format!(
-                "{context}: {refusal}; if the member has moved, start it once with `Builder::moved`"
+            Err(GuardError::Rejected(rejection @ Rejection::OtherAddress { .. })) => Error::Stopped(format!(
+                "{context}: {rejection}; if the member has moved, start it once with `Builder::moved`"
             )),
             Err(error) => Error::Stopped(format!("{context}: {}", error.explain(id, &cures))),
         };

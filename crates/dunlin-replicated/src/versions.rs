@@ -87,7 +87,7 @@ pub(crate) struct Readers {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Readable,
-    Refused {
+    Rejected {
         member: u64,
         reason: String,
     },
@@ -112,13 +112,13 @@ impl Readers {
         self.versions = versions;
     }
 
-    pub(crate) fn handle_reply(&mut self, Reply { build, readable, refusals }: Reply) {
+    pub(crate) fn handle_reply(&mut self, Reply { build, readable, refusals: rejections }: Reply) {
         self.asked.remove(&build);
         self.silent.remove(&build);
 
-        let refusals = refusals.into_iter().map(|(key, reason)| (key, Some(reason)));
-        for (key, refusal) in readable.into_iter().map(|key| (key, None)).chain(refusals) {
-            if self.replies.insert((build, key), refusal).is_none() {
+        let rejections = rejections.into_iter().map(|(key, reason)| (key, Some(reason)));
+        for (key, rejection) in readable.into_iter().map(|key| (key, None)).chain(rejections) {
+            if self.replies.insert((build, key), rejection).is_none() {
                 self.ages.push_back((build, key));
             }
         }
@@ -159,7 +159,7 @@ impl Readers {
                 continue;
             }
             match self.replies.get(&(build, *key)) {
-                Some(Some(reason)) => return Verdict::Refused { member, reason: reason.clone() },
+                Some(Some(reason)) => return Verdict::Rejected { member, reason: reason.clone() },
                 Some(None) => {}
                 None => {
                     unconfirmed.push(member);
@@ -223,12 +223,12 @@ mod tests {
     #[test]
     fn a_reply_holds_for_all_members_with_its_build_and_only_for_its_commands() {
         let mut readers = readers([(1, 10), (2, 20), (3, 20)]);
-        let refusals = [(command("b").key(), "no".to_owned())].into();
-        readers.handle_reply(Reply { build: 20, readable: vec![command("a").key()], refusals });
+        let rejections = [(command("b").key(), "no".to_owned())].into();
+        readers.handle_reply(Reply { build: 20, readable: vec![command("a").key()], refusals: rejections });
 
         let judge = |text| judge(&readers, text, Contact::Connected);
         assert_eq!(judge("a"), Verdict::Readable);
-        assert_eq!(judge("b"), Verdict::Refused { member: 2, reason: "no".to_owned() });
+        assert_eq!(judge("b"), Verdict::Rejected { member: 2, reason: "no".to_owned() });
         assert_eq!(judge("c"), Verdict::Awaited(vec![2, 3]));
     }
 

@@ -47,8 +47,8 @@ pub async fn check_holds(store: &impl RoomStore) {
     assert_eq!(hold("pond", 1, second).await, None, "a released room is granted");
 
     for key in (0..32).map(|number: u8| number.to_string()) {
-        let refusals = join_all(holders.iter().map(|holder| hold(&key, 1, holder))).await;
-        assert_eq!(refusals.iter().flatten().count(), 1, "of two concurrent holders one gets the room");
+        let rejections = join_all(holders.iter().map(|holder| hold(&key, 1, holder))).await;
+        assert_eq!(rejections.iter().flatten().count(), 1, "of two concurrent holders one gets the room");
     }
     renew(second, Duration::ZERO).await;
     assert_eq!(hold("pond", 1, first).await, None, "the rooms of a holder that has stopped are granted");

@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_header_is_refused_at_its_first_wrong_byte() {
+    fn invalid_header_is_rejected_at_its_first_wrong_byte() {
         for wrong in [&b"G"[..], b"POST / HTTP/1.1", b"\x16\x03\x01", b"\x01\x00\x00\x02{}", b"\r\n\r\n\0\rX"]
         {
             assert_eq!(decode(wrong), Err(ProxyError::NoHeader), "{wrong:?}");
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_line_of_version_1_is_refused() {
+    fn a_malformed_line_of_version_1_is_rejected() {
         for line in [
             "PROXY TCP4 203.0.113.7 10.0.0.1 43981",
             "PROXY TCP4 203.0.113.7 10.0.0.1 43981 3250 1",
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn length_over_the_limit_is_refused_before_anything_is_allocated() {
+    fn length_over_the_limit_is_rejected_before_anything_is_allocated() {
         let longest = header(0x21, 0x11, &[0; PROXY_HEADER_LEN_MAX - HEAD_LEN]);
         assert!(decode(&longest).unwrap().is_some());
         let longer = header(0x21, 0x11, &[0; PROXY_HEADER_LEN_MAX - HEAD_LEN + 1]);

@@ -26,7 +26,7 @@ mod tests;
 pub enum ServerState {
     /// Nothing has arrived, except perhaps heartbeats.
     Start,
-    /// The client's handshake was returned. The caller must call `accept` or `refuse`.
+    /// The client's handshake was returned. The caller must call `accept` or `reject`.
     Handshaking,
     /// The client was accepted and has to send its acknowledgment.
     Handshaken,
@@ -39,7 +39,7 @@ pub enum ServerState {
 /// An event for the owner of a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerEvent<'a> {
-    /// The body of the client's handshake. The caller responds to it and calls `accept` or `refuse`.
+    /// The body of the client's handshake. The caller responds to it and calls `accept` or `reject`.
     HandshakeRequested(Cow<'a, [u8]>),
     /// The client has acknowledged the handshake. Both sides can send messages.
     Established,
@@ -177,7 +177,7 @@ impl ServerProtocol {
     }
 
     /// Rejects the client, or closes the connection for another reason.
-    pub fn refuse(&mut self) {
+    pub fn reject(&mut self) {
         self.state = ServerState::Closed;
     }
 

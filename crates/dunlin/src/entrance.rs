@@ -76,7 +76,7 @@ pub struct Request<'a> {
     pub unix_ms: u64,
     /// Set if the gate rejects the request: 403 for its origin, or 429 for its address. The adapter must send
     /// this error in its protocol's format.
-    pub refusal: Option<Error>,
+    pub rejection: Option<Error>,
 }
 
 /// Collects an adapter's output and actions while it handles an input.
@@ -132,7 +132,7 @@ pub enum Action {
     /// Drops the adapter after a complete response, and keeps the connection alive for the next request.
     NextRequest,
     /// Logs and counts a rejection that the adapter has written, and closes the connection.
-    Refuse(Error),
+    Reject(Error),
     /// Closes the connection.
     Close(CloseReason),
 }

@@ -209,10 +209,10 @@ mod tests {
     }
 
     #[test]
-    fn protobuf_refuses_serde_types_in_both_directions() {
-        let refused = SerializerKind::Protobuf.serialize(&1, &mut Vec::new());
-        assert!(matches!(refused, Err(SerializeError::NotProtobuf { type_name: "i32" })));
-        let refused = SerializerKind::Protobuf.deserialize::<u8>(b"1");
-        assert!(matches!(refused, Err(DeserializeError::NotProtobuf { type_name: "u8" })));
+    fn protobuf_rejects_serde_types_in_both_directions() {
+        let rejected = SerializerKind::Protobuf.serialize(&1, &mut Vec::new());
+        assert!(matches!(rejected, Err(SerializeError::NotProtobuf { type_name: "i32" })));
+        let rejected = SerializerKind::Protobuf.deserialize::<u8>(b"1");
+        assert!(matches!(rejected, Err(DeserializeError::NotProtobuf { type_name: "u8" })));
     }
 }

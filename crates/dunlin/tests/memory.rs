@@ -164,10 +164,10 @@ async fn clients_that_read_nothing_share_what_is_broadcast() {
         let before = resident();
         let mut full_rounds = 0;
         while full_rounds < 3 {
-            let refused = node.stats().pushes_refused;
+            let rejected = node.stats().pushes_refused;
             push();
             tokio::time::sleep(Duration::from_millis(1)).await;
-            let is_full = node.stats().pushes_refused - refused == CLIENTS;
+            let is_full = node.stats().pushes_refused - rejected == CLIENTS;
             full_rounds = if is_full { full_rounds + 1 } else { 0 };
         }
         mib(resident() - before)

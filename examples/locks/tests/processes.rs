@@ -166,10 +166,10 @@ async fn locks_survive_the_death_of_the_leader_and_then_of_all_members() {
 async fn no_change_costs_the_quorum_while_a_member_is_down() {
     let mut service = Service::found().await;
     service.kill([3]);
-    let refusal = until(async || {
+    let rejection = until(async || {
         service.try_call(1, "DELETE /members/2", "").await.filter(|(status, _)| *status != 503)
     });
-    let (status, reason) = refusal.await;
+    let (status, reason) = rejection.await;
     assert!(status == 409 && reason.contains("would have no quorum"), "{status} {reason}");
 
     service.call(2, "PUT /members/4", &service.addresses[&4].0).await;

@@ -63,7 +63,7 @@ async fn the_longer_players_wait_the_more_their_ranks_may_differ() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_party_that_fits_no_team_is_refused() {
+async fn a_party_that_fits_no_team_is_rejected() {
     let app = app();
     let players = wait(&app, &[0]).await;
     for (size, fits) in [(2, true), (3, false)] {

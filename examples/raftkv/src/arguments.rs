@@ -168,7 +168,7 @@ mod tests {
     const THREE: &str = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
 
     #[test]
-    fn without_flags_one_member_is_a_group_and_an_id_outside_the_list_is_refused() {
+    fn without_flags_one_member_is_a_group_and_an_id_outside_the_list_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         let dir = ["--dir", dir.path().to_str().unwrap()];
         let Setup { config, begin, peer_addr } = setup(&dir).unwrap();
@@ -177,8 +177,8 @@ mod tests {
             (MemberId(1), ClusterId(0x1000), "127.0.0.1:9021")
         );
         assert!(matches!(begin, Begin::Bootstrap(members) if members.len() == 1));
-        let refused = setup(&[&dir[..], &["--cluster", THREE, "--id", "4"]].concat()).unwrap_err();
-        assert!(refused.to_string().contains("3 URLs"), "{refused}");
+        let rejected = setup(&[&dir[..], &["--cluster", THREE, "--id", "4"]].concat()).unwrap_err();
+        assert!(rejected.to_string().contains("3 URLs"), "{rejected}");
     }
 
     #[tokio::test]
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn flags_that_contradict_the_directory_are_refused_with_both_values() {
+    async fn flags_that_contradict_the_directory_are_rejected_with_both_values() {
         let used = used(&["--cluster", THREE, "--id", "2"]).await;
         let dir = ["--dir", used.path().to_str().unwrap()];
         for (flags, expected) in [
@@ -205,8 +205,8 @@ mod tests {
             (["--cluster-id", "9"], ["member 2 of group 4096", "member 2 of group 9"]),
             (["--cluster", "http://a:1,http://b:2"], ["http://127.0.0.1:22379", "http://b:2"]),
         ] {
-            let refused = setup(&[&dir[..], &flags].concat()).unwrap_err().to_string();
-            assert!(expected.iter().all(|text| refused.contains(text)), "{refused}");
+            let rejected = setup(&[&dir[..], &flags].concat()).unwrap_err().to_string();
+            assert!(expected.iter().all(|text| rejected.contains(text)), "{rejected}");
         }
     }
 
@@ -215,8 +215,8 @@ mod tests {
         let flags = ["--cluster", THREE, "--id", "3", "--join"];
         let used = used(&flags).await;
         let dir = ["--dir", used.path().to_str().unwrap()];
-        let refused = setup(&dir).unwrap_err();
-        assert!(refused.to_string().contains("does not have the URL of member 3"), "{refused}");
+        let rejected = setup(&dir).unwrap_err();
+        assert!(rejected.to_string().contains("does not have the URL of member 3"), "{rejected}");
         let Setup { peer_addr, .. } = setup(&[&dir[..], &flags].concat()).unwrap();
         assert_eq!(peer_addr, "127.0.0.1:32379");
     }

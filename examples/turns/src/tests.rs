@@ -109,7 +109,7 @@ async fn a_third_client_can_only_watch_and_sees_the_last_stone_go_before_the_res
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_impossible_move_is_refused() {
+async fn an_impossible_move_is_rejected() {
     let (_app, _ann, bob) = begun().await;
     for stones in [0, 4] {
         assert_eq!(bob.take(1, stones).await, Some(NO_SUCH_MOVE), "{stones} stones");

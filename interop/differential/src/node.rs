@@ -24,7 +24,7 @@ pub(crate) struct Node {
     restored: u64,
     /// Whether no change may leave a single voter. That is so in schedules with reads: etcd's library never
     /// serves reads that waited for its first commit before.
-    refuses_single_voters: bool,
+    rejects_single_voters: bool,
     /// Work that waits for the disk and the application, with the number of its `Ready`.
     writes: VecDeque<(u64, dunlin_raft::Write)>,
     applies: VecDeque<Vec<Entry>>,
@@ -45,7 +45,7 @@ impl Node {
             configuration: metadata.conf_state,
             applied: metadata.index,
             restored: 0,
-            refuses_single_voters: schedule.steps.iter().any(|step| step.verb == "read"),
+            rejects_single_voters: schedule.steps.iter().any(|step| step.verb == "read"),
             writes: VecDeque::new(),
             applies: VecDeque::new(),
         }
@@ -116,7 +116,7 @@ impl Node {
             let Some(change) = change_in(entry).expect("our library refuses malformed changes") else {
                 continue;
             };
-            if self.refuses_single_voters && leaves_single_voter(&self.raft, &change) {
+            if self.rejects_single_voters && leaves_single_voter(&self.raft, &change) {
                 continue;
             }
             if let Ok(configuration) = self.raft.apply_change(&change) {

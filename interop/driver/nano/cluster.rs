@@ -260,11 +260,12 @@ impl Cluster {
         let elapsed = self.request_many(gate, &format!("{service}.Echo"), CLIENTS, CALLS)?;
         let mut client = self.client(gate)?;
         let id = client.request(&format!("{service}.Nowhere"), "?")?;
-        let refusal = client.response(id, TIME).context("no response for an unknown route")?;
-        ensure!(refusal.starts_with(NOT_FOUND), "the response for an unknown route is {refusal}");
+        let rejection = client.response(id, TIME).context("no response for an unknown route")?;
+        ensure!(rejection.starts_with(NOT_FOUND), "the response for an unknown route is {rejection}");
         let total = CLIENTS * CALLS;
-        let detail =
-            format!("of {CLIENTS} clients at the same time, in {elapsed:?}; an unknown route gets {refusal}");
+        let detail = format!(
+            "of {CLIENTS} clients at the same time, in {elapsed:?}; an unknown route gets {rejection}"
+        );
         Ok(Evidence { count: format!("{total}/{total}"), detail })
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use dunlin_links::rules::{check_configuration, settings_of};
-use dunlin_links::{ClusterConfig, VoterConfig, VoterRefusal};
+use dunlin_links::{ClusterConfig, VoterConfig, VoterRejection};
 use dunlin_rafthost::consensus::Recovered;
 use dunlin_rafthost::driver::{Proposal, RequestId, member_change};
 use dunlin_rafthost::guard::{
@@ -92,7 +92,7 @@ impl Config {
 
 impl Member {
     /// Checks whether its configuration and its directory allow a start with its log, and whether its address has changed.
-    pub(super) fn check_directory(&self, environment: &Environment) -> Result<bool, VoterRefusal> {
+    pub(super) fn check_directory(&self, environment: &Environment) -> Result<bool, VoterRejection> {
         if environment.has(Bug::DirectoryNotChecked) {
             return Ok(false);
         }
@@ -118,11 +118,11 @@ impl Member {
         match verdict {
             Verdict::Same => Ok(false),
             Verdict::Moved => Ok(true),
-            Verdict::Refused(refusal) => Err(refusal.into()),
+            Verdict::Rejected(rejection) => Err(rejection.into()),
             // The simulation has no DNS names for the same address.
             Verdict::Elsewhere { found } => {
                 let found = found.into_iter().next().unwrap_or_default();
-                Err(VoterRefusal::OtherAddress { found, own: socket(self.config.address) })
+                Err(VoterRejection::OtherAddress { found, own: socket(self.config.address) })
             }
         }
     }
@@ -133,12 +133,12 @@ impl Member {
     }
 
     /// The start is refused.
-    pub(super) fn refuse(&mut self, refusal: VoterRefusal, environment: &mut Environment) {
+    pub(super) fn reject(&mut self, rejection: VoterRejection, environment: &mut Environment) {
         environment.note(40, [self.id, self.place, 0], || {
-            format!("{} at {} is refused: {refusal}", self.id, self.place)
+            format!("{} at {} is refused: {rejection}", self.id, self.place)
         });
         self.waiting = None;
-        self.refused = Some(refusal);
+        self.rejected = Some(rejection);
     }
 
     /// It has no log, so the other voters decide.
@@ -226,7 +226,7 @@ impl Member {
         match decide(me, &waiting.responses, has_waited) {
             Decision::Bootstrap => self.begin(Origin::NewGroup, None, environment),
             Decision::Join(joined) => self.begin(Origin::Joined, joined.group, environment),
-            Decision::Refuse(refusal) => self.refuse(refusal.into(), environment),
+            Decision::Reject(rejection) => self.reject(rejection.into(), environment),
             decision => {
                 if decision == Decision::AskToJoin && !waiting.has_asked_to_join {
                     waiting.has_asked_to_join = true;
@@ -293,7 +293,7 @@ impl Running {
                     self.tell_address(&moved, environment);
                 }
             }
-            Next::Refused => self.must_end = !environment.has(Bug::ClaimNotChecked),
+            Next::Rejected => self.must_end = !environment.has(Bug::ClaimNotChecked),
             Next::Claim(claim) => {
                 let request = environment.next_request();
                 let data: Bytes = claim.to_entry(request);

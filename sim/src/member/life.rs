@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
-use dunlin_links::VoterRefusal;
+use dunlin_links::VoterRejection;
 use dunlin_rafthost::consensus::{CoreConfig, MemberCore, Recovered};
 use dunlin_rafthost::driver::Driver;
 use dunlin_rafthost::log::{Batch, Identity, Log, LogConfig, LogError};
@@ -30,9 +30,9 @@ impl Member {
     pub(crate) fn start(&mut self, environment: &mut Environment) {
         self.life += 1;
         self.waiting = None;
-        self.refused = None;
+        self.rejected = None;
         match self.check_directory(environment) {
-            Err(refusal) => self.refuse(refusal, environment),
+            Err(rejection) => self.reject(rejection, environment),
             Ok(has_moved) if self.directory.has_log() => {
                 self.has_moved = has_moved;
                 self.run(environment);
@@ -77,7 +77,7 @@ impl Member {
                 environment.schedule(first_tick, Event::Member(self.place, self.life, MemberEvent::Tick));
             }
             Err(Unstartable::OtherVoter(found)) => {
-                self.refuse(VoterRefusal::OtherVoter { id: self.id, found }, environment);
+                self.reject(VoterRejection::OtherVoter { id: self.id, found }, environment);
             }
             Err(Unstartable::Broken(why)) => {
                 environment.fail("members start again", format!("member {}: {why}", self.id));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use dunlin_rafthttp::raftpb::{ConfChangeV2, Message};
-use dunlin_rafthttp::{Admission, LocalView, MemberId, Refusal, UnknownPeers, admit};
+use dunlin_rafthttp::{Admission, AdmitError, LocalView, MemberId, UnknownPeers, admit};
 
 use super::requests::check_change;
 use super::{Member, Running};
@@ -64,13 +64,13 @@ impl Member {
                 });
             }
             // A member that has just restarted from an early snapshot does not know all members yet.
-            Err(refusal @ Refusal::Stranger { .. }) => {
+            Err(rejection @ AdmitError::Stranger { .. }) => {
                 environment.note(13, [self.id, envelope.from, 0], || {
-                    format!("{} refuses a message of {}: {refusal}", self.id, envelope.from)
+                    format!("{} refuses a message of {}: {rejection}", self.id, envelope.from)
                 });
             }
-            Err(refusal) => {
-                let text = format!("member {} refuses a message of {}: {refusal}", self.id, envelope.from);
+            Err(rejection) => {
+                let text = format!("member {} refuses a message of {}: {rejection}", self.id, envelope.from);
                 environment.fail("members refuse nothing of each other", text);
             }
         }

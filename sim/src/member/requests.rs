@@ -53,7 +53,7 @@ impl Member {
         if taken {
             running.waiting.insert(request, Waiter { client, range });
         } else {
-            environment.schedule(0, Event::Client(client, ClientEvent::Reply(request, Reply::Refused)));
+            environment.schedule(0, Event::Client(client, ClientEvent::Reply(request, Reply::Rejected)));
         }
     }
 }
@@ -106,7 +106,7 @@ impl Running {
 
     pub(super) fn respond_to_read(&mut self, request: RequestId, environment: &mut Environment) {
         let Some(waiter) = self.waiting.remove(&request) else { return };
-        let reply = waiter.range.map_or(Reply::Refused, |range| self.read(&range));
+        let reply = waiter.range.map_or(Reply::Rejected, |range| self.read(&range));
         environment.schedule(0, Event::Client(waiter.client, ClientEvent::Reply(request, reply)));
     }
 }

@@ -154,7 +154,7 @@ impl World {
     pub(super) fn correct(&mut self) {
         let Some(correction) = self.correction.take() else { return };
         self.undo(correction);
-        for member in self.members.iter_mut().filter(|member| member.refused.is_some()) {
+        for member in self.members.iter_mut().filter(|member| member.rejected.is_some()) {
             member.start(&mut self.environment);
         }
     }

@@ -21,7 +21,7 @@ pub(crate) enum Barrier {
     /// They time out, even if the barrier ends meanwhile.
     Lost,
     /// They fail immediately.
-    Refused,
+    Rejected,
     /// They wait until the barrier ends or they time out.
     Stalled,
     /// Same as `Stalled`, but reads succeed.
@@ -70,7 +70,7 @@ impl Log {
                 Some(Barrier::WritesStalled) if !is_write => return Ok(()),
                 Some(Barrier::Stalled | Barrier::WritesStalled) => {}
                 Some(Barrier::Lost) => sleep(PATIENCE).await,
-                Some(Barrier::Refused) => break,
+                Some(Barrier::Rejected) => break,
             }
         }
         Err(SharedLogError::Unavailable("the database does not answer".into()))

@@ -31,8 +31,8 @@ pub(crate) fn scrape(node: &mut SimulatedNode) {
         raise("dunlin_unfit");
     }
     let stats = serving.stats();
-    let refused = stats.timeouts + stats.overloads + stats.calls_expired;
-    if refused > std::mem::replace(&mut node.refused_at_scrape, refused) {
+    let rejected = stats.timeouts + stats.overloads + stats.calls_expired;
+    if rejected > std::mem::replace(&mut node.rejected_at_scrape, rejected) {
         raise("dunlin_timeouts_total, dunlin_overloads_total or dunlin_calls_expired_total");
     }
 }

@@ -24,7 +24,7 @@ pub(crate) struct SimulatedNode {
     /// Whether its supervisor keeps it running.
     pub(crate) is_wanted: bool,
     /// Calls that had timed out or were refused when the monitoring read the node last.
-    pub(crate) refused_at_scrape: u64,
+    pub(crate) rejected_at_scrape: u64,
     /// Time between the end of its process and the next start.
     downtime: Duration,
     start_at: Duration,
@@ -47,7 +47,7 @@ impl SimulatedNode {
             addr,
             paused_until: zero,
             is_wanted: role.generation == 0,
-            refused_at_scrape: 0,
+            rejected_at_scrape: 0,
             downtime: zero,
             start_at: zero,
             process: None,

@@ -128,7 +128,7 @@ pub(crate) enum AtReader {
     },
     Reset(ChannelPosition),
     /// A status after which a browser would not return.
-    Refused(String),
+    Rejected(String),
 }
 
 /// An observation of a contender.

@@ -212,7 +212,7 @@ impl Player {
 
         // A refusal of `$sync` is only in the handle.
         for (room, seat) in &device.stays {
-            if let Some(error) = seat.refusal() {
+            if let Some(error) = seat.rejection() {
                 failed(*room)(&error);
             }
         }

@@ -66,7 +66,7 @@ impl Source {
         while stream.read_line(&mut line).await? > 0 && line.pop() == Some('\n') {
             match line.split_once(' ') {
                 Some(("HTTP/1.1", status)) if !status.starts_with("200") => {
-                    report(AtReader::Refused(status.trim().to_owned()));
+                    report(AtReader::Rejected(status.trim().to_owned()));
                 }
                 Some(("retry:", ms)) => self.retry = Duration::from_millis(ms.parse().expect("a time")),
                 Some(("id:", text)) => id = Some(text.parse().expect("a position")),

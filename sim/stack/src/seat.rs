@@ -82,7 +82,7 @@ impl Seat {
     }
 
     /// The error that has ended the synchronization.
-    pub(crate) fn refusal(&self) -> Option<Arc<RequestError>> {
+    pub(crate) fn rejection(&self) -> Option<Arc<RequestError>> {
         let Self::Room(synced, _) = self else { return None };
         match (synced.end(), synced.error()) {
             (Some(StayEnd::Refused | StayEnd::Lost), Some(SyncError::Request { source, .. })) => Some(source),

@@ -157,7 +157,7 @@ async fn the_redirects_to_the_page_keep_a_proxy_prefix() {
 }
 
 #[tokio::test]
-async fn with_tls_plain_text_is_refused_and_a_renewed_certificate_is_used() {
+async fn with_tls_plain_text_is_rejected_and_a_renewed_certificate_is_used() {
     let folder = tempfile::tempdir().unwrap();
     let (certificate, key) = (folder.path().join("admin.pem"), folder.path().join("admin.key"));
     let renew = || {

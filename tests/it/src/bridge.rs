@@ -12,7 +12,7 @@ mod idle;
 mod logins;
 mod moving;
 mod nodes;
-mod refused_events;
+mod rejected_events;
 pub(crate) mod rig;
 mod urls;
 mod webhooks;

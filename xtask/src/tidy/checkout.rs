@@ -35,7 +35,7 @@ pub(super) fn names(paths: &[String]) -> Vec<Finding> {
     let mut seen = HashMap::new();
     for path in paths {
         let lower = path.to_lowercase();
-        if lower.split('/').any(is_refused) {
+        if lower.split('/').any(is_rejected) {
             findings.push(Finding::new(path, "Windows refuses this name"));
         }
         if let Some(other) = seen.insert(lower, path).filter(|other| *other != path) {
@@ -45,7 +45,7 @@ pub(super) fn names(paths: &[String]) -> Vec<Finding> {
     findings
 }
 
-fn is_refused(name: &str) -> bool {
+fn is_rejected(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or_default();
     let is_port =
         matches!(stem.as_bytes(), [b'c', b'o', b'm', b'1'..=b'9'] | [b'l', b'p', b't', b'1'..=b'9']);
@@ -78,8 +78,8 @@ mod tests {
     #[test]
     fn names_that_windows_cannot_store_are_found() {
         let fine = ["src/console.rs", "com10", ".ci/run", "README.md"];
-        let refused = ["src/aux.rs", "COM1/a", "seeds/a:b", "end./a", "readme.md"];
-        let paths: Vec<_> = fine.iter().chain(&refused).map(ToString::to_string).collect();
-        assert_eq!(places(names(&paths)), refused);
+        let rejected = ["src/aux.rs", "COM1/a", "seeds/a:b", "end./a", "readme.md"];
+        let paths: Vec<_> = fine.iter().chain(&rejected).map(ToString::to_string).collect();
+        assert_eq!(places(names(&paths)), rejected);
     }
 }

@@ -23,7 +23,7 @@ const UNFINISHED: [&str; 4] =
     [concat!("TO", "DO"), concat!("FIX", "ME"), concat!("dbg", "!("), concat!("#[ign", "ore")];
 
 /// File names that do not describe the content.
-const REFUSED_NAMES: [&str; 8] = ["manager", "helper", "helpers", "util", "utils", "common", "misc", "stuff"];
+const VAGUE_NAMES: [&str; 8] = ["manager", "helper", "helpers", "util", "utils", "common", "misc", "stuff"];
 
 /// Folders that differ between machines.
 const MACHINE_FOLDERS: [&str; 6] = [
@@ -48,7 +48,7 @@ pub(crate) fn check(files: &[Source], allowances: &Allowances) -> Vec<Finding> {
         }
 
         findings.extend(first_line(file));
-        findings.extend(refused_name(file));
+        findings.extend(vague_name(file));
         findings.extend(unfinished(file));
         if file.extension() == "rs" {
             findings.extend(unsafe_code(file));
@@ -109,9 +109,9 @@ fn first_line(file: &Source) -> Option<Finding> {
     Some(Finding::at_line(&file.path, 1, format!("the first line must describe the file, after `{marker}`")))
 }
 
-fn refused_name(file: &Source) -> Option<Finding> {
+fn vague_name(file: &Source) -> Option<Finding> {
     let stem = file.name().split('.').next().unwrap_or_default();
-    if !REFUSED_NAMES.contains(&stem) {
+    if !VAGUE_NAMES.contains(&stem) {
         return None;
     }
     Some(Finding::new(&file.path, format!("`{stem}` does not describe the content; name what the file does")))

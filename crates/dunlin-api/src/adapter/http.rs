@@ -7,11 +7,11 @@ use dunlin::{Error, Result};
 use dunlin_wire::ws::HEADER_COUNT_MAX;
 
 /// Fails if the gate does not accept the request.
-pub(crate) fn check_refusal(request: &Request<'_>) -> Result<()> {
+pub(crate) fn check_rejection(request: &Request<'_>) -> Result<()> {
     request
-        .refusal
+        .rejection
         .as_ref()
-        .map_or(Ok(()), |refusal| Err(Error::new(refusal.code(), refusal.message().to_owned())))
+        .map_or(Ok(()), |rejection| Err(Error::new(rejection.code(), rejection.message().to_owned())))
 }
 
 /// The first value of each of these headers, if it is text and not empty.

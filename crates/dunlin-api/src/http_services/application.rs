@@ -41,7 +41,7 @@ pub(crate) struct Application {
     /// Indexed by route, so that one failing method rarely hides another.
     log_limits: [LogLimit<1>; 64],
     /// A separate limit, so that rejections, which clients can trigger, don't hide failures.
-    refusal_log_limit: LogLimit,
+    rejection_log_limit: LogLimit,
     wait_log_limit: LogLimit<1>,
     /// Whether the application has ever replied, which shows that the URL and secret are correct.
     has_replied: AtomicBool,
@@ -72,7 +72,7 @@ impl Application {
             circuits: Mutex::default(),
             meter: Meter::new(name),
             log_limits: std::array::from_fn(|_| LogLimit::default()),
-            refusal_log_limit: LogLimit::default(),
+            rejection_log_limit: LogLimit::default(),
             wait_log_limit: LogLimit::default(),
             has_replied: AtomicBool::new(false),
             // Call IDs must stay unique across restarts.
@@ -213,7 +213,7 @@ impl Application {
             Outcome::Reply(_) => self.has_replied.store(true, Ordering::Relaxed),
             Outcome::Rejected { reason, is_misconfigured, .. }
                 if (*is_misconfigured || !self.has_replied.load(Ordering::Relaxed))
-                    && self.refusal_log_limit.admit().is_some() =>
+                    && self.rejection_log_limit.admit().is_some() =>
             {
                 tracing::warn!(
                     service,
@@ -223,7 +223,7 @@ impl Application {
                     "the web application rejected a call; check the setup"
                 );
             }
-            Outcome::Refused(error) | Outcome::Rejected { error, .. } => {
+            Outcome::Denied(error) | Outcome::Rejected { error, .. } => {
                 tracing::debug!(service, route, code = error.code(), "the web application rejected a call");
             }
             Outcome::Unreachable { reason } | Outcome::Unavailable { reason, .. } if is_due() => {

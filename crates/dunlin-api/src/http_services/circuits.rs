@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_few_callers_refuse_only_their_calls_of_that_method() {
+    fn failures_of_few_callers_reject_only_their_calls_of_that_method() {
         let mut circuits = after_failures(4, End::Failed);
         assert!(!call(&mut circuits, 0, 3, "pay", End::Failed) && !circuits.is_any_open());
         assert!(call(&mut circuits, 0, 3, "say", End::Responded));

@@ -155,7 +155,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn refusal_is_explained_by_its_own_cause_and_in_one_short_line() {
+    fn rejection_is_explained_by_its_own_cause_and_in_one_short_line() {
         let page =
             format!("<h1>CSRF verification failed.</h1>\n/?code=hunter2{}", "<p>help</p>\n".repeat(99));
         let old = [("date", "Tue, 15 Nov 1994 08:12:31 GMT")];

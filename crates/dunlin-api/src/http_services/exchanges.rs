@@ -99,7 +99,7 @@ impl fmt::Debug for Observer {
 /// The cause of a failure that the application didn't intend.
 fn reason(outcome: &Outcome) -> Option<String> {
     match outcome {
-        Outcome::Reply(_) | Outcome::Refused(_) => None,
+        Outcome::Reply(_) | Outcome::Denied(_) => None,
         Outcome::Rejected { reason, .. }
         | Outcome::Unreachable { reason }
         | Outcome::Unavailable { reason, .. }

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn header_that_would_break_requests_is_refused_with_its_cause() {
+    fn header_that_would_break_requests_is_rejected_with_its_cause() {
         for (header, file, cause) in [
             (("Content-Length", "1"), "a", "the node sets"),
             (("webhook-signature", "v1,hunter2"), "a", "the node sets"),

@@ -27,7 +27,7 @@ impl HttpLogin {
     }
 
     pub(crate) async fn admit(self, session: Session, handshake: HandshakeRequest) -> Admission {
-        let user = self.ask(&session, &handshake.user).await.map_err(|error| refusal(&error))?;
+        let user = self.ask(&session, &handshake.user).await.map_err(|error| rejection(&error))?;
         Ok(if user.is_null() { Admitted::new() } else { Admitted::with_user(user) })
     }
 
@@ -51,10 +51,10 @@ impl HttpLogin {
 }
 
 /// Rejects a client with the error's code and details.
-fn refusal(error: &Error) -> Refusal {
-    let refusal = Refusal::new(u16::try_from(error.code()).unwrap_or(500), error.message());
+fn rejection(error: &Error) -> Refusal {
+    let rejection = Refusal::new(u16::try_from(error.code()).unwrap_or(500), error.message());
     match error.details() {
-        Some(details) => refusal.with_user(details.clone()),
-        None => refusal,
+        Some(details) => rejection.with_user(details.clone()),
+        None => rejection,
     }
 }

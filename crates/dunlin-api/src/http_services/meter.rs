@@ -53,7 +53,7 @@ impl Meter {
         self.seconds.record(time);
         let calls = match outcome {
             Outcome::Reply(_) => &self.calls.ok,
-            Outcome::Refused(_) | Outcome::Rejected { .. } => &self.calls.client_error,
+            Outcome::Denied(_) | Outcome::Rejected { .. } => &self.calls.client_error,
             Outcome::Faulty { .. } => &self.calls.application_error,
             Outcome::TimedOut { .. } => &self.calls.timeout,
             Outcome::Unreachable { .. } | Outcome::Unavailable { .. } | Outcome::Lost { .. } => {

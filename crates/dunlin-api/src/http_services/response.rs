@@ -20,7 +20,7 @@ pub(crate) enum Outcome {
     /// The application has handled the call.
     Reply(Box<Reply>),
     /// The application rejected the call with a JSON error.
-    Refused(Error),
+    Denied(Error),
     /// The call was rejected by a response that may be from the framework or a proxy.
     Rejected {
         error: Error,
@@ -52,7 +52,7 @@ impl Outcome {
                     Self::Faulty { reason: format!("malformed reply: {error}; {}", beginning(url, response)) }
                 }
             },
-            400..=499 => Self::of_refusal(url, kind, response),
+            400..=499 => Self::of_rejection(url, kind, response),
             502 | 503 => {
                 Self::Unavailable { reason: format!("status {status}"), retry_after: retry_after(response) }
             }
@@ -61,7 +61,7 @@ impl Outcome {
         }
     }
 
-    fn of_refusal(url: &Url, kind: Kind, response: &Response<Bytes>) -> Self {
+    fn of_rejection(url: &Url, kind: Kind, response: &Response<Bytes>) -> Self {
         let status = response.status();
         let text = url.hidden_in(response.body());
         let text = text.trim();
@@ -79,7 +79,7 @@ impl Outcome {
                 reason: explain(url, response),
                 is_misconfigured: false,
             },
-            Ok(body) => Self::Refused(timed(rejection::of_json(status, &body))),
+            Ok(body) => Self::Denied(timed(rejection::of_json(status, &body))),
             Err(_) => Self::Rejected {
                 error: timed(match is_final && is_unrouted(response) {
                     true => unavailable(),
@@ -104,7 +104,7 @@ impl Outcome {
     pub(crate) fn into_result(self) -> Result<Reply, Error> {
         Err(match self {
             Self::Reply(reply) => return Ok(*reply),
-            Self::Refused(error) | Self::Rejected { error, .. } => error,
+            Self::Denied(error) | Self::Rejected { error, .. } => error,
             Self::Unreachable { .. } => unavailable(),
             Self::Unavailable { retry_after, .. } => with_retry_after(unavailable(), retry_after),
             Self::Lost { .. } => Error::timeout("the service did not respond; it may have handled the call"),
@@ -199,11 +199,11 @@ mod tests {
     }
 
     #[test]
-    fn half_an_emoji_is_replaced_in_every_field_of_a_reply_and_in_a_refusal() {
+    fn half_an_emoji_is_replaced_in_every_field_of_a_reply_and_in_a_rejection() {
         let reply =
             r#"{"uid":"X","set":{"X":"X"},"join":["X"],"push":[{"event":"X","user":"X"}],"kick":"X"}"#;
         let read = |status, body: &str, half| format!("{:?}", outcome(status, &[], &body.replace('X', half)));
-        for (status, body, kind) in [(200, reply, "Reply("), (403, r#"{"message":"X"}"#, "Refused(")] {
+        for (status, body, kind) in [(200, reply, "Reply("), (403, r#"{"message":"X"}"#, "Denied(")] {
             let found = read(status, body, r"a\ud83d");
             assert!(found.starts_with(kind) && found == read(status, body, r"a\ufffd"), "{found}");
         }

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_url_is_explained_without_its_secrets() {
+    fn rejected_url_is_explained_without_its_secrets() {
         for (url, cause) in [
             ("", "a form such as"),
             ("127.0.0.1:8000", "a form such as"),

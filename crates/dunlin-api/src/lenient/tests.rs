@@ -26,7 +26,7 @@ fn read(document: &str) -> Fields {
     parse(document.as_bytes()).unwrap()
 }
 
-fn refusal(document: &str) -> ParseError {
+fn rejection(document: &str) -> ParseError {
     parse::<Fields>(document.as_bytes()).unwrap_err()
 }
 
@@ -57,7 +57,7 @@ fn whole_numbers_are_ids_and_a_list_has_each_id_once() {
 #[test]
 fn numbers_that_may_be_rounded_are_not_ids() {
     for number in ["1.5", "18446744073709551616", "9007199254740993.0"] {
-        assert_eq!(refusal(&format!(r#"{{"user":{number}}}"#)).field(), Some("user"), "{number}");
+        assert_eq!(rejection(&format!(r#"{{"user":{number}}}"#)).field(), Some("user"), "{number}");
     }
 }
 
@@ -80,9 +80,9 @@ fn errors_name_the_field() {
         ("{} {}", None),
         (r#"{"user":"#, None),
     ] {
-        assert_eq!(refusal(document).field(), field, "{document}");
+        assert_eq!(rejection(document).field(), field, "{document}");
     }
-    let text = refusal(r#"{"user":true}"#).to_string();
+    let text = rejection(r#"{"user":true}"#).to_string();
     assert!(text.starts_with("field `user`: ") && text.contains("expected a string or an integer"), "{text}");
 }
 

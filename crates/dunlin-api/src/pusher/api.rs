@@ -14,7 +14,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 
 use super::Account;
-use crate::adapter::http::{check_refusal, headers, query, with_headers, write_json};
+use crate::adapter::http::{check_rejection, headers, query, with_headers, write_json};
 
 pub(super) const PATH: &str = "/apps/";
 /// Pusher's library for Python omits `/apps/ID` from this one path.
@@ -117,7 +117,7 @@ impl ApiRequest {
 
     /// Returns the length of the body.
     fn check_head(&mut self, request: &Request<'_>) -> Result<usize> {
-        check_refusal(request)?;
+        check_rejection(request)?;
         let mut parameters: Vec<_> = query(request).collect();
         let path = self.select_account(request.head.path_only(), &parameters)?;
         let segments = path.trim_end_matches('/').splitn(4, '/');
@@ -209,10 +209,10 @@ impl ApiRequest {
     }
 
     /// Rejects a request and closes the connection, since the body may be unread.
-    fn refuse(&mut self, error: Error, effects: &mut Effects<'_>) {
+    fn reject(&mut self, error: Error, effects: &mut Effects<'_>) {
         self.keeps_connection = false;
         self.respond_error(&error, effects);
-        effects.actions.push(Action::Refuse(error));
+        effects.actions.push(Action::Reject(error));
     }
 }
 
@@ -250,7 +250,7 @@ impl Entrance for ApiRequest {
             connection.unwrap_or_default().split(',').any(|token| token.trim().eq_ignore_ascii_case("close"));
         self.keeps_connection = request.head.is_http_1_1 && !closes;
         match self.check_head(request) {
-            Err(error) => self.refuse(error, effects),
+            Err(error) => self.reject(error, effects),
             Ok(0) => self.handle_message(&[], effects),
             Ok(len) => {
                 if request.head.is_http_1_1
@@ -266,7 +266,7 @@ impl Entrance for ApiRequest {
     fn handle_message(&mut self, body: &[u8], effects: &mut Effects<'_>) {
         let Some(Checked { operation, payload, fields, body_md5 }) = self.checked.take() else { return };
         if body_md5.is_some_and(|signed| !signed.eq_ignore_ascii_case(&hex(&Md5::digest(body)))) {
-            return self.refuse(Error::unauthenticated("body_md5 does not match the body"), effects);
+            return self.reject(Error::unauthenticated("body_md5 does not match the body"), effects);
         }
         let payload = payload.map_or_else(|| with_fields(body, fields), String::into_bytes);
         effects.call(1, self.account.cached_route(operation), payload);

@@ -31,7 +31,7 @@ const UNAUTHORIZED: u32 = 4009;
 const RETURN_LATER: u32 = 4100;
 const RETURN_NOW: u32 = 4200;
 /// Never sent in a Close frame, or pusher-js wouldn't reconnect.
-const CLIENT_EVENT_REFUSED: u32 = 4301;
+const CLIENT_EVENT_REJECTED: u32 = 4301;
 
 pub(super) struct Socket {
     subscriptions: Subscriptions,
@@ -55,9 +55,9 @@ impl Socket {
     }
 
     fn check_request(&self, request: &Request<'_>) -> Result<()> {
-        if let Some(refusal) = &request.refusal {
-            let code = if refusal.code() == Error::FORBIDDEN { UNAUTHORIZED } else { RETURN_LATER };
-            return Err(Error::new(code, refusal.message().to_owned()));
+        if let Some(rejection) = &request.rejection {
+            let code = if rejection.code() == Error::FORBIDDEN { UNAUTHORIZED } else { RETURN_LATER };
+            return Err(Error::new(code, rejection.message().to_owned()));
         }
 
         let (_prefix, key) =
@@ -215,11 +215,11 @@ impl Socket {
             event if event.starts_with("client-") => {
                 if let Err(error) = self.send_event(message, effects) {
                     let name = message.channel.as_deref().ok_or_else(|| {
-                        Error::new(CLIENT_EVENT_REFUSED, "a client event needs a `channel`")
+                        Error::new(CLIENT_EVENT_REJECTED, "a client event needs a `channel`")
                     })?;
                     message::write_error(
                         Some(name),
-                        Some(CLIENT_EVENT_REFUSED),
+                        Some(CLIENT_EVENT_REJECTED),
                         error.message(),
                         effects.out,
                     );
@@ -256,8 +256,8 @@ impl Entrance for Socket {
         let key = if request.head.is_upgrade { request.head.websocket_key } else { None };
         let Some(key) = key else {
             let error = Error::new(426, "Pusher's protocol is served over WebSocket only");
-            ws::encode_refusal(426, error.message(), effects.out);
-            return effects.actions.push(Action::Refuse(error));
+            ws::encode_rejection(426, error.message(), effects.out);
+            return effects.actions.push(Action::Reject(error));
         };
 
         // Upgrade even when rejecting: after a failed upgrade, pusher-js waits 15 s and never sees the cause.
@@ -265,7 +265,7 @@ impl Entrance for Socket {
         effects.actions.push(Action::Upgrade);
         if let Err(error) = self.check_request(request) {
             message::write_error(None, Some(error.code()), error.message(), effects.out);
-            return effects.actions.push(Action::Refuse(error));
+            return effects.actions.push(Action::Reject(error));
         }
 
         let address = request.address.map(|address| address.to_string()).unwrap_or_default();
@@ -312,7 +312,7 @@ impl Entrance for Socket {
                 message::write_error(None, None, &text, effects.out);
             }
             (CLIENT_EVENT, Err(error)) => {
-                message::write_error(None, Some(CLIENT_EVENT_REFUSED), error.message(), effects.out);
+                message::write_error(None, Some(CLIENT_EVENT_REJECTED), error.message(), effects.out);
             }
             (id, response) => self.subscriptions.handle_response(id, response, effects),
         }

@@ -107,8 +107,8 @@ impl Runner {
             Command::Push(push) => {
                 let Reached { answer: response, missing } = self.reach.push(&push.prepare()?).await?;
                 let queued = response.queued;
-                let refused = response.refused;
-                let delivered = Delivered { queued, refused, missing };
+                let rejected = response.refused;
+                let delivered = Delivered { queued, refused: rejected, missing };
                 Ok(Done::new(&delivered, queued).with_missing(delivered.missing))
             }
             Command::Kick(kick) => Ok(changed(self.reach.kick(&kick.prepare()?).await?)),

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::event::{END, encode, frame_chunk, has_wrong_count, write_comment, write_event, write_id};
 use super::query::{END_SUFFIX, Options, Query, UNKNOWN};
 use crate::adapter::feed::{Feed, is_temporary};
-use crate::adapter::http::{check_refusal, headers, write_head, write_json};
+use crate::adapter::http::{check_rejection, headers, write_head, write_json};
 use crate::adapter::pushes::{Item, News, Page, Pushed, is_gap};
 
 /// Idle time before a keepalive comment is sent, so proxies don't close the connection.
@@ -78,7 +78,8 @@ impl Stream {
     /// Responds directly if the request needs no session, and otherwise requests one.
     fn begin(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) -> Result<()> {
         let Phase::Opening(opening) = &mut self.phase else { return Ok(()) };
-        let is_allowed = request.refusal.as_ref().is_none_or(|refusal| refusal.code() != Error::FORBIDDEN);
+        let is_allowed =
+            request.rejection.as_ref().is_none_or(|rejection| rejection.code() != Error::FORBIDDEN);
         if let Some(origin) = request.head.origin
             && is_allowed
         {
@@ -89,7 +90,7 @@ impl Stream {
         // A rate limit ends the stream immediately, which a strict reader must not take for its end either.
         let query = Query::read(request);
         self.options.is_strict = query.as_ref().is_ok_and(|query| query.options.is_strict);
-        check_refusal(request)?;
+        check_rejection(request)?;
 
         if request.head.method == "OPTIONS" {
             let [asked] = headers(request, ["access-control-request-headers"]);
@@ -156,7 +157,7 @@ impl Stream {
     }
 
     /// Rejects a stream that has not begun.
-    fn refuse(&mut self, error: Error, effects: &mut Effects<'_>) {
+    fn reject(&mut self, error: Error, effects: &mut Effects<'_>) {
         let Phase::Opening(opening) = &self.phase else { return };
         // A full channel has room again when a reader leaves.
         if is_temporary(&error) || matches!(error.code(), 408 | Error::CONFLICT) {
@@ -175,7 +176,7 @@ impl Stream {
         }
 
         self.phase = Phase::Ended;
-        effects.actions.push(Action::Refuse(error));
+        effects.actions.push(Action::Reject(error));
     }
 
     /// Makes the `subscribe` calls that are due. Channels that have already authorized the stream wait until
@@ -291,14 +292,14 @@ impl Entrance for Stream {
 
     fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
         if let Err(error) = self.begin(request, effects) {
-            self.refuse(error, effects);
+            self.reject(error, effects);
         }
     }
 
     fn handle_admission(&mut self, session: Result<SessionId>, effects: &mut Effects<'_>) {
         match session {
             Ok(_) => self.subscribe_due(effects),
-            Err(error) => self.refuse(error, effects),
+            Err(error) => self.reject(error, effects),
         }
     }
 
@@ -313,7 +314,7 @@ impl Entrance for Stream {
                 let mut details =
                     error.details().filter(|details| details.is_object()).cloned().unwrap_or_default();
                 details["channel"] = (*feed.channel).into();
-                return self.refuse(error.with_details(details), effects);
+                return self.reject(error.with_details(details), effects);
             }
             (Err(error), Phase::Open) if is_temporary(&error) => {
                 feed.handle_failure(effects.now, &mut self.random);

@@ -34,7 +34,7 @@ const DEFERRED_CHECK: Duration = Duration::from_millis(250);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// Why a request was not accepted.
-struct Refusal {
+struct Rejection {
     /// `None` if the application wants no more events.
     cause: Option<Cause>,
     /// The cause for the log.
@@ -204,7 +204,7 @@ impl Delivery {
         // Whether the application has just accepted a request without events.
         let mut is_working = false;
 
-        while let Err(Refusal { cause, reason, pause }) = self.send(&id, &body).await {
+        while let Err(Rejection { cause, reason, pause }) = self.send(&id, &body).await {
             *self.last_failure.lock() = Some(reason.clone());
             let Some(cause) = cause else {
                 self.give_up();
@@ -249,7 +249,7 @@ impl Delivery {
         Outcome::Accepted
     }
 
-    async fn send(&self, id: &str, body: &Bytes) -> Result<(), Refusal> {
+    async fn send(&self, id: &str, body: &Bytes) -> Result<(), Rejection> {
         let url = &self.endpoint.url;
         // Receivers deduplicate events by ID.
         let attempt = Attempt { url, id, body, is_idempotent: true };
@@ -263,14 +263,14 @@ impl Delivery {
                 let cause =
                     if status == StatusCode::GONE { None } else { Some(Cause::of(status, pause.is_some())) };
                 let pause = pause.unwrap_or_default().min(RETRY_AFTER_MAX);
-                return Err(Refusal { cause, reason: explain(url, &response), pause });
+                return Err(Rejection { cause, reason: explain(url, &response), pause });
             }
             Err(Failure::Unreachable(reason)) => (Cause::Unavailable, reason),
             Err(Failure::Lost(reason) | Failure::TimedOut(reason) | Failure::Unreadable(reason)) => {
                 (Cause::Failed, reason)
             }
         };
-        Err(Refusal { cause: Some(cause), reason, pause: Duration::ZERO })
+        Err(Rejection { cause: Some(cause), reason, pause: Duration::ZERO })
     }
 
     /// Waits before the next attempt, for at least as long as the application requested. Shutdown cuts the

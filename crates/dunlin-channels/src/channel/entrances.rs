@@ -20,7 +20,7 @@ use crate::members::{Change, Subscription};
 use crate::open::Occupied;
 use crate::payloads::{MemberChange, Parked};
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 use crate::rules::Basis;
 
 /// A period in which the channel was open and reachable, on any nodes. Adapters drop events for other
@@ -113,7 +113,7 @@ impl Channel {
         };
 
         // Splice the two JSON objects together.
-        let mut json = serde_json::to_vec(&extension).map_err(refusal::internal)?;
+        let mut json = serde_json::to_vec(&extension).map_err(rejection::internal)?;
         json.pop();
         json.push(b',');
         json.extend_from_slice(response.body().get(1..).unwrap_or_default());
@@ -142,7 +142,7 @@ impl Channel {
     pub(super) fn park_with(&mut self, room: &Room, session: &Session) -> Result<()> {
         let channel = self.place()?.name.clone();
         let position = self.history.lock().last();
-        let bookmarks = self.bookmarks.as_mut().ok_or_else(refusal::not_subscribed)?;
+        let bookmarks = self.bookmarks.as_mut().ok_or_else(rejection::not_subscribed)?;
         let members = bookmarks.with_mark_of(session.id()).into_iter().filter_map(|id| room.member(id));
         for member in members.filter(|member| member.gate() == session.gate()) {
             bookmarks.park(member.id(), position, Instant::now() + BOOKMARK_TIME);
@@ -155,7 +155,7 @@ impl Channel {
 
     /// Parks one subscription. Its page may be gone for good, so presence waits only `RECONNECT_TIME`.
     pub(super) fn park_broken(&mut self, room: &Room, session: &Session, position: Position) -> Result<()> {
-        let bookmarks = self.bookmarks.as_mut().ok_or_else(refusal::not_subscribed)?;
+        let bookmarks = self.bookmarks.as_mut().ok_or_else(rejection::not_subscribed)?;
         let now = Instant::now();
         if bookmarks.is_parked(session.id()) {
             return Ok(());

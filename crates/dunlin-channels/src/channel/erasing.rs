@@ -6,7 +6,7 @@ use super::{Channel, Place};
 use crate::erasure::{Origin, logged};
 use crate::limits::{CATCH_UP_PAGES_MAX, ERASED_COUNT_MAX};
 use crate::payloads::EraseItems;
-use crate::refusal;
+use crate::rejection;
 use crate::store::Erased;
 
 impl Channel {
@@ -33,7 +33,7 @@ impl Channel {
             erased.has_more = notice.positions.len() == ERASED_COUNT_MAX;
         }
         if room.may_be_superseded() {
-            return Err(refusal::unconfirmed(
+            return Err(rejection::unconfirmed(
                 "erasure",
                 "the channel's node has lost contact with the registry or with other nodes",
             ));
@@ -55,7 +55,7 @@ impl Channel {
             if let Some(saving) = saving
                 && !saving.await
             {
-                return Err(refusal::unconfirmed("erasure", "the channel cannot be saved"));
+                return Err(rejection::unconfirmed("erasure", "the channel cannot be saved"));
             }
             Ok(erased)
         }))

@@ -19,7 +19,7 @@ use crate::item::{Body, ERASED, Item, Published, TOO_LARGE};
 use crate::limits::{KEEP_AGE, PAGE_COUNT_MAX, POSITION_DELAY, STORE_PAUSE, TRACE_TIME};
 use crate::payloads::{At, Push, ReadHistory, SendItem};
 use crate::position::Position;
-use crate::refusal;
+use crate::rejection;
 use crate::store::StoreFuture;
 
 /// An item that is in the history, and whose publisher has yet to receive a response.
@@ -35,7 +35,7 @@ impl Accepted {
         if let Some(saving) = self.saving
             && !saving.await
         {
-            return Err(refusal::not_saved());
+            return Err(rejection::not_saved());
         }
         Ok(self.position)
     }
@@ -90,7 +90,7 @@ impl Channel {
         // Without a sender, members couldn't tell this item from one that the application published.
         let from = match subscription.uid.as_deref() {
             Some(uid) if session.uid().as_deref() == Some(uid) => uid.to_owned(),
-            _ => return Err(refusal::no_user()),
+            _ => return Err(rejection::no_user()),
         };
 
         if [ERASED, TOO_LARGE].contains(&&*ask.event) {
@@ -129,19 +129,21 @@ impl Channel {
         items: Vec<Item>,
     ) -> Result<Deferred<Vec<Option<Position>>>> {
         if !self.place()?.namespace.is_saved() {
-            return Err(refusal::again("the nodes disagree on how this namespace is stored"));
+            return Err(rejection::again("the nodes disagree on how this namespace is stored"));
         }
 
         let mut positions = Vec::with_capacity(items.len());
         for item in items {
             match self.publish_here(room, item) {
-                Err(error) if refusal::is(&error, "id_conflict") => positions.push(None),
+                Err(error) if rejection::is(&error, "id_conflict") => positions.push(None),
                 position => positions.push(Some(position?)),
             }
         }
 
         let saving = room.save();
-        Ok(Deferred::new(async move { if saving.await { Ok(positions) } else { Err(refusal::not_saved()) } }))
+        Ok(Deferred::new(
+            async move { if saving.await { Ok(positions) } else { Err(rejection::not_saved()) } },
+        ))
     }
 
     /// Adds a publisher's validated item, and asks for a save if the channel is saved. Only for namespaces
@@ -238,7 +240,7 @@ impl Channel {
     pub(super) async fn load(&mut self) -> Result<()> {
         let Place { name, namespace, .. } = self.place()?.clone();
         if self.is_stalled() {
-            return Err(refusal::no_store("the channel is stalled because it cannot read from its store"));
+            return Err(rejection::no_store("the channel is stalled because it cannot read from its store"));
         }
         let Some(store) = &namespace.store else { return Ok(()) };
         if self.history.lock().has_begun() {
@@ -265,7 +267,7 @@ impl Channel {
         if self.history.lock().has_passed(position) {
             Ok(())
         } else {
-            Err(refusal::again("the channel is catching up with its store"))
+            Err(rejection::again("the channel is catching up with its store"))
         }
     }
 
@@ -286,7 +288,7 @@ impl Channel {
                 "a channel's last item is missing from the store; subscribers were reset"
             );
             room.end();
-            return Err(refusal::again("the channel's stored history has changed"));
+            return Err(rejection::again("the channel's stored history has changed"));
         };
 
         namespace.check_order(&name, last, &items)?;
@@ -296,7 +298,7 @@ impl Channel {
 
     async fn read<T>(&mut self, call: StoreFuture<'_, T>) -> Result<T> {
         if self.read_failed_at.is_some_and(|at| at.elapsed() < STORE_PAUSE) {
-            return Err(refusal::no_store("this channel's last read from the store failed"));
+            return Err(rejection::no_store("this channel's last read from the store failed"));
         }
         let Place { name, namespace, .. } = self.place()?;
         let result = namespace.shared.limited(name, call).await;

@@ -13,11 +13,11 @@ use crate::limits::{BUFFERED_CHANGES_MAX, DOUBT_CHECK, PAGE_COUNT_MAX, PAGE_LEN_
 use crate::members::{Change, Subscription};
 use crate::payloads::OfMember;
 use crate::shared::call_if_open;
-use crate::{name, refusal};
+use crate::{name, rejection};
 
 impl Channel {
     pub(super) fn subscription(&self, session: &Session) -> Result<&Subscription> {
-        self.members.subscription(session.id()).ok_or_else(refusal::not_subscribed)
+        self.members.subscription(session.id()).ok_or_else(rejection::not_subscribed)
     }
 
     pub(super) fn has_presence(&self) -> bool {
@@ -25,7 +25,7 @@ impl Channel {
     }
 
     pub(super) fn check_presence(&self) -> Result<()> {
-        if self.has_presence() { Ok(()) } else { Err(refusal::no_presence()) }
+        if self.has_presence() { Ok(()) } else { Err(rejection::no_presence()) }
     }
 
     /// Shows a member's current claims in presence, unless its permission check has set the info.

@@ -19,7 +19,7 @@ use super::renewals::Granted;
 use super::{Channel, Place};
 use crate::limits::{DOUBT_CHECK, PAGE_LEN_MAX, RECHECKS_MAX};
 use crate::payloads::Push;
-use crate::refusal;
+use crate::rejection;
 use crate::rules::Basis;
 
 /// The items buffered for the next round, and the current round with its start time.
@@ -145,6 +145,6 @@ impl Recheck {
             return Ok(());
         }
         room.remove(session);
-        Err(refusal::not_subscribed())
+        Err(rejection::not_subscribed())
     }
 }

@@ -12,7 +12,7 @@ use crate::limits::CATCH_UP_PAGES_MAX;
 use crate::payloads::{ReadHistory, Removed};
 use crate::position::Position;
 use crate::shared::microseconds;
-use crate::{pages, refusal};
+use crate::{pages, rejection};
 
 impl Place {
     pub(super) fn log(&self) -> Revocations {
@@ -32,7 +32,7 @@ impl Place {
     /// Reads a page of an in-memory history.
     pub(super) fn history_page(&self, history: &History, ask: &ReadHistory) -> Result<Reply> {
         if history.entries().front().is_some_and(|entry| entry.position.time_us < self.hidden_us()) {
-            return Err(refusal::again(
+            return Err(rejection::again(
                 "the node is cut off from its cluster, and may have missed an erasure",
             ));
         }

@@ -15,7 +15,7 @@ use crate::members::{InfoSource, Subscription};
 use crate::name::check_label;
 use crate::pages::{self, Older, Window};
 use crate::payloads::Subscribe;
-use crate::refusal;
+use crate::rejection;
 use crate::removal::Removal;
 use crate::rules::{Basis, Entrant};
 use crate::shared::Namespace;
@@ -44,8 +44,8 @@ impl Permit {
         let keeps_data = rules.basis == Basis::Application && !ask.data.is_null();
         let data = if keeps_data { data_to_keep(&ask.data) } else { None };
 
-        let refused = |error| reject(namespace, &name, error);
-        let grant = namespace.check(session, &ask.key, ask.data.take()).await.map_err(refused)?;
+        let rejected = |error| reject(namespace, &name, error);
+        let grant = namespace.check(session, &ask.key, ask.data.take()).await.map_err(rejected)?;
 
         // The check itself may have logged a guest in.
         let uid = match &grant.entrant {
@@ -57,8 +57,8 @@ impl Permit {
         let info = info.map(|info| Info::within(info, rules.sizes.info)).transpose();
         let info = info.map_err(|error| match grant.entrant {
             // An adapter's info comes from the client, so the error is the client's.
-            Some(_) => refused(error),
-            None => refused(Error::internal("the granted info is invalid").with_cause(error)),
+            Some(_) => rejected(error),
+            None => rejected(Error::internal("the granted info is invalid").with_cause(error)),
         })?;
 
         let may_send = grant.may_send.unwrap_or(rules.may_send);
@@ -85,14 +85,14 @@ impl Permit {
 
         let Some(uid) = self.subscription.uid.as_deref() else { return Ok(()) };
         if session.uid().as_deref() != Some(uid) {
-            return Err(refusal::again("the user logged out during the permission check"));
+            return Err(rejection::again("the user logged out during the permission check"));
         }
         if place.is_removed(session) {
-            return Err(refusal::removed());
+            return Err(rejection::removed());
         }
         let removal = Removal::new(&place.name, uid);
         if place.namespace.shared.removals.has_since(&removal, self.began) {
-            return Err(refusal::again("the user was removed during the permission check"));
+            return Err(rejection::again("the user was removed during the permission check"));
         }
         Ok(())
     }
@@ -107,7 +107,7 @@ fn reject(namespace: &Namespace, name: &str, error: Error) -> Error {
 
     // Clients give up after a 500, but a check that broke has denied nothing, so ask them to retry.
     if error.code() == Error::INTERNAL {
-        return refusal::again("the permission could not be checked").with_cause(error);
+        return rejection::again("the permission could not be checked").with_cause(error);
     }
     error
 }
@@ -163,7 +163,7 @@ impl Channel {
 
         // The session left during this call. The pending `left` hook would end the new subscription.
         if self.members.subscription(session.id()).is_some() && !room.contains(session) {
-            return Err(refusal::again("the previous subscription is still closing"));
+            return Err(rejection::again("the previous subscription is still closing"));
         }
         if permit.entrant.is_some() {
             self.check_list(&permit.subscription)?;

@@ -17,7 +17,7 @@ pub(super) enum Outcome {
     /// A response; `len` is the length of its body.
     Responded { len: usize },
     /// An error response.
-    Refused { code: u32 },
+    Rejected { code: u32 },
     /// The request timed out.
     TimedOut,
     /// The connection ended before the response.
@@ -96,12 +96,12 @@ impl Counts {
                     self.bytes_out -= count(len);
                 }
             }
-            Outcome::Responded { .. } | Outcome::Refused { .. } if !is_measured => {}
+            Outcome::Responded { .. } | Outcome::Rejected { .. } if !is_measured => {}
             Outcome::Responded { len } => {
                 self.bytes_in += count(len);
                 self.count_response(took);
             }
-            Outcome::Refused { code } => {
+            Outcome::Rejected { code } => {
                 if self.errors.len() < CODES_MAX || self.errors.contains_key(&code) {
                     *self.errors.entry(code).or_default() += 1;
                 } else {
@@ -164,7 +164,7 @@ mod tests {
     fn only_losses_of_the_warm_up_are_counted() {
         let mut counts = Counts::new().unwrap();
         counts.end(Outcome::Responded { len: 3 }, MS, false);
-        counts.end(Outcome::Refused { code: 404 }, MS, false);
+        counts.end(Outcome::Rejected { code: 404 }, MS, false);
         assert_eq!((counts.responses, counts.bytes_in, counts.times_us.len()), (0, 0, 0));
         counts.end(Outcome::TimedOut, MS, false);
         counts.end(Outcome::Disconnected, MS, true);
@@ -187,7 +187,7 @@ mod tests {
             let mut one = Counts::new().unwrap();
             one.send(7);
             one.end(Outcome::Responded { len: 2 }, MS, true);
-            one.end(Outcome::Refused { code }, 3 * MS, true);
+            one.end(Outcome::Rejected { code }, 3 * MS, true);
             one.push(5);
             all.add(&one);
         }
@@ -201,7 +201,7 @@ mod tests {
     fn the_number_of_error_codes_is_bounded() {
         let mut counts = Counts::new().unwrap();
         for code in 0..1000 {
-            counts.end(Outcome::Refused { code }, MS, true);
+            counts.end(Outcome::Rejected { code }, MS, true);
         }
         assert_eq!((counts.errors.len(), counts.other_errors), (CODES_MAX, 968));
     }

@@ -158,7 +158,7 @@ impl Worker<'_> {
         let Self { load, index, .. } = self;
         let now = load.now();
         let mut counts = load.count(*index);
-        let is_response = matches!(outcome, Outcome::Responded { .. } | Outcome::Refused { .. });
+        let is_response = matches!(outcome, Outcome::Responded { .. } | Outcome::Rejected { .. });
         counts.responses_in_time += u64::from(is_response && load.is_measured(now));
         counts.end(outcome, now.saturating_sub(due), load.is_measured(due));
     }
@@ -234,7 +234,7 @@ async fn request(client: Client, load: &Load, due: Duration) -> (Outcome, Durati
     let Plan { route, body, .. } = &load.plan;
     let outcome = match client.request_raw(route, Bytes::clone(body)).await {
         Ok(response) => Outcome::Responded { len: response.len() },
-        Err(RequestError::Server(error)) => Outcome::Refused { code: error.code },
+        Err(RequestError::Server(error)) => Outcome::Rejected { code: error.code },
         Err(RequestError::TimedOut { .. }) => Outcome::TimedOut,
         Err(error) if error.is_unsent() => Outcome::Unsent { len: body.len() },
         Err(_) => Outcome::Disconnected,

@@ -121,16 +121,16 @@ mod tests {
         args
     }
 
-    fn refused(line: &str) -> String {
+    fn rejected(line: &str) -> String {
         check_target(&args(line)).unwrap_err()
     }
 
     #[test]
     fn other_machines_and_many_clients_need_the_flag() {
-        assert!(refused("ws://192.0.2.1:3250/").contains("--own-target"));
-        assert!(refused("tcp://[2001:db8::1]:3250").contains("2001:db8::1 is another machine"));
-        assert!(refused("wss://[::ffff:192.0.2.1]/").contains("another machine"));
-        assert!(refused("ws://127.0.0.1:1/ --clients 10001").contains("--own-target"));
+        assert!(rejected("ws://192.0.2.1:3250/").contains("--own-target"));
+        assert!(rejected("tcp://[2001:db8::1]:3250").contains("2001:db8::1 is another machine"));
+        assert!(rejected("wss://[::ffff:192.0.2.1]/").contains("another machine"));
+        assert!(rejected("ws://127.0.0.1:1/ --clients 10001").contains("--own-target"));
         for line in [
             "ws://192.0.2.1:3250/ --own-target --clients 20000",
             "ws://127.0.0.1:1/ --clients 10000",
@@ -148,9 +148,9 @@ mod tests {
     }
 
     #[test]
-    fn a_url_without_a_host_is_refused() {
-        assert!(refused("ws://").contains("use a URL"));
-        assert!(refused("ws://ann:hunter2@?key=hunter2").contains("ws://***@?key=***:"));
+    fn a_url_without_a_host_is_rejected() {
+        assert!(rejected("ws://").contains("use a URL"));
+        assert!(rejected("ws://ann:hunter2@?key=hunter2").contains("ws://***@?key=***:"));
     }
 
     #[test]

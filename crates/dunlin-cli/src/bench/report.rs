@@ -255,7 +255,7 @@ mod tests {
     fn a_run_without_losses_is_whole_and_one_with_any_is_not() {
         let (plan, mut counts) = (plan(Kind::Request), counts());
         let is_whole = |counts: &Counts| Report { url: "ws://a/", plan: &plan, counts }.is_whole();
-        counts.end(Outcome::Refused { code: 404 }, Duration::ZERO, true);
+        counts.end(Outcome::Rejected { code: 404 }, Duration::ZERO, true);
         assert!(is_whole(&counts), "an error is an answer");
         counts.end(Outcome::TimedOut, Duration::ZERO, true);
         assert!(!is_whole(&counts));
@@ -279,7 +279,7 @@ mod tests {
         let (mut plan, mut counts) = (plan(Kind::Request), counts());
         insta::assert_snapshot!(Report { url: "ws://a/", plan: &plan, counts: &counts });
         plan.schedule = Some(Schedule { rate: 50, clients: 2 });
-        counts.end(Outcome::Refused { code: 503 }, Duration::from_millis(2), true);
+        counts.end(Outcome::Rejected { code: 503 }, Duration::from_millis(2), true);
         counts.end(Outcome::TimedOut, Duration::ZERO, true);
         (counts.unsent, counts.unsent_disconnected, counts.dropped) = (7, 3, 1);
         insta::assert_snapshot!(Report { url: "ws://a/", plan: &plan, counts: &counts });

@@ -22,7 +22,7 @@ pub(super) enum Secrecy {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Existing {
     /// Keep it, and fail.
-    Refuse,
+    Reject,
     /// Replace it atomically, and keep its mode, owner and links.
     Replace,
 }

@@ -56,7 +56,7 @@ const LEAVES: [(&str, Purpose); 2] = [("node", Purpose::Node), ("gate", Purpose:
 
 /// Writes a new file that only its owner may read. Fails if it exists.
 pub(crate) fn write_secret(path: &Path, text: &str) -> Result<()> {
-    files::write(path, text, Secrecy::Secret, Existing::Refuse)
+    files::write(path, text, Secrecy::Secret, Existing::Reject)
 }
 
 /// Creates the files, and prints how to use them.
@@ -93,9 +93,9 @@ pub(crate) fn create(args: &CertsArgs) -> Result<CreatedFiles> {
     let issue = |(stem, purpose)| anyhow::Ok((stem, authority.issue(purpose, &args.san, args.days, now)?));
     let leaves = LEAVES.into_iter().map(issue).collect::<Result<Vec<_>>>()?;
 
-    let existing = if args.force { Existing::Replace } else { Existing::Refuse };
+    let existing = if args.force { Existing::Replace } else { Existing::Reject };
     if is_authority_new {
-        write(&dir, "ca", authority.pair(), Existing::Refuse)?;
+        write(&dir, "ca", authority.pair(), Existing::Reject)?;
     }
     for (stem, pair) in &leaves {
         write(&dir, stem, pair, existing)?;

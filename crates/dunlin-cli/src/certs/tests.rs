@@ -24,7 +24,7 @@ fn created(change: impl FnOnce(&mut CertsArgs)) -> tempfile::TempDir {
     dir
 }
 
-fn refused(args: &CertsArgs) -> String {
+fn rejected(args: &CertsArgs) -> String {
     format!("{:#}", create(args).unwrap_err())
 }
 
@@ -124,7 +124,7 @@ fn keys_are_readable_only_by_their_owner() {
 fn an_existing_key_is_not_overwritten_without_force() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("node.key"), "precious").unwrap();
-    let error = refused(&args(dir.path()));
+    let error = rejected(&args(dir.path()));
     assert!(error.contains("node.key is already in") && error.contains("--force"), "{error}");
     assert_eq!(fs::read_to_string(dir.path().join("node.key")).unwrap(), "precious");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else was written");
@@ -163,19 +163,19 @@ fn an_inconsistent_authority_is_not_used() {
     let mut again = args(dir.path());
     again.force = true;
     fs::copy(created(|_| {}).path().join("ca.pem"), dir.path().join("ca.pem")).unwrap();
-    let error = refused(&again);
+    let error = rejected(&again);
     assert!(error.contains("does not match the certificate in"), "{error}");
     fs::remove_file(dir.path().join("ca.key")).unwrap();
-    let error = refused(&again);
+    let error = rejected(&again);
     assert!(error.contains("ca.key is missing"), "{error}");
 }
 
 #[test]
-fn an_invalid_name_is_refused_before_anything_is_written() {
+fn an_invalid_name_is_rejected_before_anything_is_written() {
     let dir = tempfile::tempdir().unwrap();
     let mut named = args(dir.path());
     named.san = vec!["gate.internal:3250".to_owned()];
-    let error = refused(&named);
+    let error = rejected(&named);
     assert!(error.contains("without a port"), "{error}");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn endless_input_is_refused() {
+    fn endless_input_is_rejected() {
         assert!(matches!(given("-", true, std::io::repeat(b'x')), Err(BodyError::TooLong)));
     }
 

@@ -67,7 +67,7 @@ async fn a_request_prints_the_response_and_an_error_has_its_own_exit_code() {
 }
 
 #[tokio::test]
-async fn a_refused_and_a_lost_connection_have_the_same_exit_code() {
+async fn a_failed_and_a_lost_connection_have_the_same_exit_code() {
     let (node, url) = gate().await;
     let (done, _) = once(&args(&url, &["request", "Echo.leave", "--timeout", "30s"])).await;
     assert_eq!(done.unwrap_err().exit_code(), 5);
@@ -79,7 +79,7 @@ async fn a_refused_and_a_lost_connection_have_the_same_exit_code() {
 }
 
 #[tokio::test]
-async fn invalid_urls_and_bodies_are_refused_without_a_connection() {
+async fn invalid_urls_and_bodies_are_rejected_without_a_connection() {
     let (done, _) = once(&args("127.0.0.1:1", &["request", "Echo.ping"])).await;
     assert!(done.unwrap_err().line(false).contains("such as ws://"));
     let (done, _) = once(&args("ws://127.0.0.1:1/", &["request", "Echo.ping", "hello"])).await;
@@ -222,7 +222,7 @@ async fn sync_prints_a_line_for_each_change_and_redraws_a_terminal() {
 }
 
 #[tokio::test]
-async fn sync_reports_a_refusal_and_works_at_the_prompt() {
+async fn sync_reports_a_rejection_and_works_at_the_prompt() {
     let (node, url) = counter().await;
     let (done, out) =
         once(&args(&url, &["sync", "Counter.join", "\"0\"", "--room", "1", "--count", "1"])).await;
@@ -295,7 +295,7 @@ async fn subscribe_prints_erasures_and_a_cut_history() {
 }
 
 #[tokio::test]
-async fn subscribe_reports_why_it_was_refused() {
+async fn subscribe_reports_why_it_was_rejected() {
     let (node, url) = chat().await;
     for (flags, exit_code, text) in [
         (&["subscribe", "pond"][..], 2, "such as `chat:pond`"),

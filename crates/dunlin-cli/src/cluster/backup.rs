@@ -96,7 +96,7 @@ async fn write(registry: &RemoteRegistry, args: &BackupArgs) -> Result<ImageSumm
 async fn receive(registry: &RemoteRegistry, is_stale: bool, out: &mut impl Write) -> Result<ImageSummary> {
     let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
     let mut backup = match registry.backup(consistency).await {
-        Err(BackupError::Begin(error)) => return Err(refused(error, is_stale)),
+        Err(BackupError::Begin(error)) => return Err(rejected(error, is_stale)),
         backup => backup?,
     };
     while let Some(bytes) = backup.next().await.context("cannot receive the backup")? {
@@ -106,7 +106,7 @@ async fn receive(registry: &RemoteRegistry, is_stale: bool, out: &mut impl Write
 }
 
 /// Adds a hint to an error that may indicate a lost quorum.
-fn refused(error: RegistryError, is_stale: bool) -> anyhow::Error {
+fn rejected(error: RegistryError, is_stale: bool) -> anyhow::Error {
     let is_silent = matches!(error, RegistryError::TimedOut | RegistryError::NoLeader);
     let text = match is_silent && !is_stale {
         true => "cannot back up the registry (--stale backs up one voter without a quorum)",
@@ -191,8 +191,8 @@ mod tests {
         at(&url).put("motd", "hello", 0).await.unwrap();
         let report: serde_json::Value = serde_json::from_str(&backup(&line).await.unwrap()).unwrap();
         assert_eq!((&report["members"][0]["id"], &report["stale"]), (&json!(1), &json!(false)));
-        let refused = backup(&line).await.unwrap_err().to_string();
-        assert!(refused.ends_with("exists; use --force to overwrite it"), "{refused}");
+        let rejected = backup(&line).await.unwrap_err().to_string();
+        assert!(rejected.ends_with("exists; use --force to overwrite it"), "{rejected}");
         let forced = backup(&format!("{line} --force")).await.unwrap();
         let report: serde_json::Value = serde_json::from_str(&forced).unwrap();
         assert_eq!(names(files.path()), ["backup"]);
@@ -229,8 +229,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let line =
             format!("dunlin backup {}/backup --timeout 200ms --at http://127.0.0.1:1", dir.path().display());
-        let refused = format!("{:#}", backup(&line).await.unwrap_err());
-        assert!(refused.contains("--stale backs up one voter"), "{refused}");
+        let rejected = format!("{:#}", backup(&line).await.unwrap_err());
+        assert!(rejected.contains("--stale backs up one voter"), "{rejected}");
         assert!(names(dir.path()).is_empty());
     }
 }

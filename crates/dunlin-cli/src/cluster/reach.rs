@@ -144,13 +144,13 @@ mod tests {
     }
 
     #[test]
-    fn files_and_urls_that_contradict_each_other_are_refused() {
+    fn files_and_urls_that_contradict_each_other_are_rejected() {
         let all = [Some("ca.pem"), Some("node.pem"), Some("node.key")];
-        let refused = |urls: &[&str], files| format!("{:#}", tls(&at(urls, files)).unwrap_err());
-        assert!(refused(&["http://a:1"], all).contains("need https://"));
-        assert!(refused(&["https://a:1"], [None; 3]).contains("--tls-authority"));
-        assert!(refused(&["https://a:1"], [Some("ca.pem"), None, None]).contains("--tls-key"));
-        assert!(refused(&["https://a:1", "http://b:1"], all).contains("for each URL"));
+        let rejected = |urls: &[&str], files| format!("{:#}", tls(&at(urls, files)).unwrap_err());
+        assert!(rejected(&["http://a:1"], all).contains("need https://"));
+        assert!(rejected(&["https://a:1"], [None; 3]).contains("--tls-authority"));
+        assert!(rejected(&["https://a:1"], [Some("ca.pem"), None, None]).contains("--tls-key"));
+        assert!(rejected(&["https://a:1", "http://b:1"], all).contains("for each URL"));
         assert_eq!(tls(&at(&["http://a:1"], [None; 3])).unwrap(), None);
         assert!(tls(&at(&["https://a:1"], all)).unwrap().is_some());
     }
@@ -184,8 +184,8 @@ mod tests {
             ("clients.listen = []", "node.toml does not configure a registry"),
             ("cluster.etcd.members = ['10.0.0.5']", "not a URL"),
         ] {
-            let refused = registry_client(text).map(drop).unwrap_err();
-            assert!(format!("{refused:#}").contains(why), "{refused:#}");
+            let rejected = registry_client(text).map(drop).unwrap_err();
+            assert!(format!("{rejected:#}").contains(why), "{rejected:#}");
         }
     }
 

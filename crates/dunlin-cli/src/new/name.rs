@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cargo_refuses_are_refused_with_the_reason() {
+    fn names_that_cargo_rejects_are_rejected_with_the_reason() {
         let long = "p".repeat(65);
         let cases = [
             ("", "empty"),

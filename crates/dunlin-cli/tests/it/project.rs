@@ -157,12 +157,12 @@ fn every_node_that_can_have_rooms_has_a_store() {
 }
 
 #[test]
-fn a_folder_that_is_not_empty_is_refused() {
+fn a_folder_that_is_not_empty_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("precious.txt"), "mine").unwrap();
-    let refused = dunlin_new(dir.path(), &["--name", "pond-chat"]);
-    assert_eq!(refused.status.code(), Some(1));
-    assert!(text(&refused.stderr).contains("is not empty"), "{}", text(&refused.stderr));
+    let rejected = dunlin_new(dir.path(), &["--name", "pond-chat"]);
+    assert_eq!(rejected.status.code(), Some(1));
+    assert!(text(&rejected.stderr).contains("is not empty"), "{}", text(&rejected.stderr));
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
@@ -170,10 +170,10 @@ fn a_folder_that_is_not_empty_is_refused() {
 fn an_invalid_name_or_checkout_creates_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let folder = dir.path().join("2pond");
-    let refused = dunlin_new(&folder, &[]);
-    assert!(text(&refused.stderr).contains("must begin with a letter"), "{}", text(&refused.stderr));
-    let refused = dunlin_new(&folder, &["--name", "pond", "--path", dir.path().to_str().unwrap()]);
-    assert!(text(&refused.stderr).contains("is not a checkout of dunlin"), "{}", text(&refused.stderr));
+    let rejected = dunlin_new(&folder, &[]);
+    assert!(text(&rejected.stderr).contains("must begin with a letter"), "{}", text(&rejected.stderr));
+    let rejected = dunlin_new(&folder, &["--name", "pond", "--path", dir.path().to_str().unwrap()]);
+    assert!(text(&rejected.stderr).contains("is not a checkout of dunlin"), "{}", text(&rejected.stderr));
     assert!(!folder.exists());
 }
 

@@ -115,7 +115,7 @@ pub(crate) fn dunlin(args: &[impl AsRef<std::ffi::OsStr>]) -> (Option<i32>, Stri
 
 #[test]
 #[ignore = "real time: runs alone"]
-fn check_and_start_refuse_the_same_files_without_showing_them() {
+fn check_and_start_reject_the_same_files_without_showing_them() {
     let files = Files::new();
     let damaged_path = files.path("damaged");
     for (key, name) in [

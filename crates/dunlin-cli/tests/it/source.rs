@@ -155,8 +155,8 @@ fn an_older_copy_is_replaced_and_a_newer_one_is_not() {
         let mut origin = own.clone();
         origin[field] = value;
         project.write("origin.json", &origin.to_string());
-        let refusal = project.source(&[]).err().unwrap_or_default();
-        assert_eq!(refusal.contains("newer than this command"), is_newer, "{field}: {refusal}");
+        let rejection = project.source(&[]).err().unwrap_or_default();
+        assert_eq!(rejection.contains("newer than this command"), is_newer, "{field}: {rejection}");
         assert_eq!(project.origin() != own, is_newer, "{field}");
     }
 }
@@ -193,8 +193,8 @@ fn a_stored_origin_tells_an_edited_copy_from_an_unchanged_one() {
     project.write("origin.json", include_str!("../data/origin-2d1f146.json"));
     project.write("Cargo.toml", manifest);
     project.write("LICENSE-MIT", "mine");
-    let refusal = project.source(&[]).unwrap_err();
-    assert!(refusal.contains("was edited:\n  changed  LICENSE-MIT\nTo replace"), "{refusal}");
+    let rejection = project.source(&[]).unwrap_err();
+    assert!(rejection.contains("was edited:\n  changed  LICENSE-MIT\nTo replace"), "{rejection}");
     project.write("LICENSE-MIT", &fs::read_to_string(root().join("LICENSE-MIT")).unwrap());
     project.source(&[]).unwrap();
 }
@@ -292,8 +292,8 @@ fn one_edited_module_keeps_all_files_until_the_update_is_forced() {
     // Git changes line endings on Windows.
     fs::write(folder.join("page/predict.js"), read("page/predict.js").replace('\n', "\r\n")).unwrap();
 
-    let refusal = project.source(&[]).unwrap_err();
-    assert!(refusal.contains("unknown version:\n  page/sync.js\nTo replace"), "{refusal}");
+    let rejection = project.source(&[]).unwrap_err();
+    assert!(rejection.contains("unknown version:\n  page/sync.js\nTo replace"), "{rejection}");
     assert_eq!(["page/dunlin.js", "page/sync.js"].map(read), [OTHER_MODULE, "mine"]);
     assert!(!project.path("").exists());
 
@@ -315,8 +315,8 @@ fn a_project_with_only_modules_gets_the_source_only_on_request() {
 fn modules_of_a_newer_release_are_not_replaced() {
     let project = project_of(&["--typescript"]);
     write_as_release(project.0.path(), "page/dunlin.js", "10.0.0");
-    let refusal = project.source(&[]).unwrap_err();
-    assert!(refusal.contains("modules are 10.0.0") && refusal.contains("newer than"), "{refusal}");
+    let rejection = project.source(&[]).unwrap_err();
+    assert!(rejection.contains("modules are 10.0.0") && rejection.contains("newer than"), "{rejection}");
 }
 
 #[test]

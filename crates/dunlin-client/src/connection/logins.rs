@@ -12,7 +12,7 @@ use crate::command::{Command, Request};
 use crate::credentials::Credential;
 use crate::deadline::deadline_after;
 use crate::error::{RequestError, ServerError};
-use crate::refusal::is_stale_token;
+use crate::rejection::is_stale_token;
 use crate::session::PendingRequest;
 use crate::state::CloseReason;
 use crate::stay::Place;

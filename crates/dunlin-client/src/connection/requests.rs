@@ -85,7 +85,7 @@ impl Connection {
         if reply.is_closed() {
             return;
         }
-        if let Some(reason) = self.refusal() {
+        if let Some(reason) = self.rejection() {
             return drop(reply.send(Err(RequestError::Closed { reason })));
         }
 
@@ -129,7 +129,7 @@ impl Connection {
     }
 
     fn handle_flush(&mut self, reply: FlushReply) {
-        match self.refusal() {
+        match self.rejection() {
             // Fails if the caller has canceled the flush.
             Some(reason) => drop(reply.send(Err(NotifyError::Closed { reason }))),
             None => self.flushes.push(reply),
@@ -137,7 +137,7 @@ impl Connection {
     }
 
     /// Returns `Some` if the connection accepts no new messages but still receives responses.
-    fn refusal(&self) -> Option<CloseReason> {
+    fn rejection(&self) -> Option<CloseReason> {
         self.sent_away.map(|SentAway { within, .. }| CloseReason::SentAway { within })
     }
 
@@ -168,7 +168,7 @@ impl Connection {
 
     /// Ends a sent-away client's connection once no responses are pending.
     pub(super) fn end_after_responses(&mut self) {
-        if let Some(reason) = self.refusal() {
+        if let Some(reason) = self.rejection() {
             remove_cancelled(&mut self.pending, &mut self.protocol);
             if self.pending.is_empty() {
                 self.end_with(reason);

@@ -373,10 +373,10 @@ impl Mirror {
     }
 
     /// Stores a call's error for the application. A refusal ends synchronization.
-    pub(super) fn handle_error(&self, route: &str, error: RequestError, is_refused: bool) {
+    pub(super) fn handle_error(&self, route: &str, error: RequestError, is_rejected: bool) {
         let error = SyncError::Request { route: route.to_owned(), source: Arc::new(error) };
         self.update(|state| state.error = Some(error));
-        if is_refused {
+        if is_rejected {
             self.place.finish(StayEnd::Refused);
         }
     }

@@ -62,26 +62,26 @@ async fn only_the_last_handle_of_a_channel_unsubscribes_and_retries_that() {
     let third = subscribe(&mut gate, &client).await;
     assert!(gate.call().await.is_none());
     drop(third);
-    gate.refuse(503, "moved").await;
+    gate.reject(503, "moved").await;
     let call = gate.respond(json!({})).await;
     assert_eq!((&*call.route, call.body), ("$channel:chat.unsubscribe", json!({ "key": "pond" })));
     assert!(gate.call().await.is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn removal_and_refusal_end_the_subscription_after_its_items() {
+async fn removal_and_rejection_end_the_subscription_after_its_items() {
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let mut pond = subscribe(&mut gate, &client).await;
     gate.push("$channel.item", item(1)).await;
     gate.push("$channel.removed", json!({ "channel": "chat:pond" })).await;
     gate.push("$channel.item", item(2)).await;
-    gate.refuse(409, "not_in_room").await;
+    gate.reject(409, "not_in_room").await;
     assert_eq!(next(&mut pond).await, Some(1));
     assert!(matches!(pond.next().await, Err(SubscriptionError::Ended(StayEnd::Removed))));
 
     let mut pond = subscribe(&mut gate, &client).await;
     gate.push("$session.gap", json!({})).await;
-    gate.refuse(403, "").await;
+    gate.reject(403, "").await;
     assert_eq!(pond.next().await.unwrap_err().server().unwrap().code, 403);
     assert_eq!(gate.respond(json!({})).await.route, "$channel:chat.unsubscribe");
     gate.new_session().await;
@@ -94,7 +94,7 @@ async fn call_waits_for_the_subscription_and_the_info_is_set_again_in_a_new_sess
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let pond = client.channel("chat:pond", SubscribeOptions::new());
     let (set, first) = tokio::join!(pond.set_info("away"), async {
-        gate.refuse(503, "again").await;
+        gate.reject(503, "again").await;
         gate.respond(response(0, &[], None)).await;
         gate.respond(json!({})).await
     });
@@ -126,7 +126,7 @@ async fn a_subscription_outlasts_a_request_for_presence_that_meets_the_end_of_it
     let (mut gate, client) = Gate::connect(|builder| builder).await;
     let mut pond = subscribe(&mut gate, &client).await;
     let _presence = pond.presence::<Value>();
-    gate.refuse(404, "no_room").await;
+    gate.reject(404, "no_room").await;
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     gate.push("$room.ended", json!({ "service": "$channel:chat", "room": "pond", "reason": "superseded" }))
         .await;

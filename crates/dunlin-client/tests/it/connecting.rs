@@ -53,7 +53,7 @@ async fn requests_work_over_tls_with_websocket_and_tcp() {
 }
 
 #[tokio::test]
-async fn certificate_that_is_not_trusted_or_for_another_name_is_refused() {
+async fn certificate_that_is_not_trusted_or_for_another_name_is_rejected() {
     let (root, tls) = certificate("other.example");
     let server = Server::start_tls(Behaviour::WEBSOCKET, tls).await;
     let untrusting = server.client("wss").connect().await.unwrap_err();
@@ -85,9 +85,9 @@ async fn upgrade_and_handshake_contain_the_settings() {
 }
 
 #[tokio::test]
-async fn refused_handshake_has_code_and_message() {
+async fn rejected_handshake_has_code_and_message() {
     for (behaviour, scheme) in [(Behaviour::WEBSOCKET, "ws"), (Behaviour::TCP, "tcp")] {
-        let behaviour = Behaviour { refusal: Some((401, "no token")), ..behaviour };
+        let behaviour = Behaviour { rejection: Some((401, "no token")), ..behaviour };
         let server = Server::start(behaviour).await;
         let error = server.client(scheme).connect().await.unwrap_err();
         assert!(!error.is_retryable());
@@ -97,9 +97,9 @@ async fn refused_handshake_has_code_and_message() {
 }
 
 #[tokio::test]
-async fn refused_upgrade_has_the_status() {
+async fn rejected_upgrade_has_the_status() {
     for (status, is_retryable) in [(302, true), (403, false), (429, true), (501, false), (503, true)] {
-        let behaviour = Behaviour { upgrade_refusal: Some(status), ..Behaviour::WEBSOCKET };
+        let behaviour = Behaviour { upgrade_rejection: Some(status), ..Behaviour::WEBSOCKET };
         let server = Server::start(behaviour).await;
         let error = server.client("ws").connect().await.unwrap_err();
         assert!(matches!(error, ConnectError::Upgrade(_)), "{error:?}");

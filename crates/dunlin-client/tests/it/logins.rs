@@ -24,7 +24,7 @@ fn ended(kick: &Value) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn login_is_renewed_with_fresh_data_until_it_is_extended_or_refused() {
+async fn login_is_renewed_with_fresh_data_until_it_is_extended_or_rejected() {
     let (mut gate, _client) = Gate::connect(with_tokens).await;
     assert!(gate.hello["sys"]["caps"].as_array().unwrap().contains(&json!("renew/1")));
     let renewal = |user: u32| json!({ "sys": { "caps": ["user/1", "user/2"] }, "user": user });
@@ -33,12 +33,12 @@ async fn login_is_renewed_with_fresh_data_until_it_is_extended_or_refused() {
     let call = gate.respond(json!({})).await;
     assert_eq!((call.route.as_str(), call.body), ("$login.refresh", renewal(2)));
     assert_eq!(began.elapsed(), Duration::from_secs(8));
-    gate.refuse(503, "busy").await;
+    gate.reject(503, "busy").await;
     assert_eq!(gate.respond(json!({})).await.body, renewal(4));
     gate.push("$login.expires", json!({ "in_ms": null })).await;
     assert!(gate.call().await.is_none());
     gate.push("$login.expires", json!({ "in_ms": 16_000 })).await;
-    gate.refuse(403, "banned").await;
+    gate.reject(403, "banned").await;
     assert!(gate.call().await.is_none());
 }
 

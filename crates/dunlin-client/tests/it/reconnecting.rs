@@ -56,7 +56,7 @@ async fn state_contains_the_reason_of_a_lost_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_login_is_retried_after_the_time_that_it_names_and_ten_minutes_at_most() {
+async fn rejected_login_is_retried_after_the_time_that_it_names_and_ten_minutes_at_most() {
     let (mut gate, _client) = Gate::connect(|builder| builder).await;
     gate.cut().await;
     let mut wait_s: u64 = 0;
@@ -158,7 +158,7 @@ async fn client_that_stays_in_a_room_enters_it_again_when_it_may_have_left() {
 }
 
 #[tokio::test]
-async fn refused_entry_is_reported_and_not_repeated() {
+async fn rejected_entry_is_reported_and_not_repeated() {
     let server = Server::start(Behaviour::WEBSOCKET).await;
     let client = server.client("ws").connect().await.unwrap();
     let (entered, mut responses) = tokio::sync::mpsc::unbounded_channel();

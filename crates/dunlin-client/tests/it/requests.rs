@@ -104,7 +104,7 @@ async fn request_without_a_response_fails_exactly_at_its_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_beyond_the_in_flight_limit_is_refused_unsent() {
+async fn request_beyond_the_in_flight_limit_is_rejected_unsent() {
     let client = piped(|builder| builder.in_flight_max(2)).await;
     let outstanding = || {
         let client = client.clone();
@@ -168,7 +168,7 @@ async fn many_calls_over_a_small_pipe_arrive_completely() {
 }
 
 #[tokio::test]
-async fn message_over_a_limit_is_refused_unsent() {
+async fn message_over_a_limit_is_rejected_unsent() {
     let client = piped(|builder| builder.send_body_len_max(220)).await;
     let route = "r".repeat(256);
     for (route, payload) in [("Echo.echo", vec![0; 220]), (&route, Vec::new())] {

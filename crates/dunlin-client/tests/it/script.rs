@@ -103,7 +103,7 @@ impl Gate {
     }
 
     /// Responds to the next call with an error.
-    pub(crate) async fn refuse(&mut self, code: u32, reason: &str) {
+    pub(crate) async fn reject(&mut self, code: u32, reason: &str) {
         let (call, error) = (self.call().await, json!({ "code": code, "details": { "reason": reason } }));
         self.write(&response(call.unwrap().id, true, error.to_string().as_bytes())).await;
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use dunlin_client::{Client, ClientBuilder};
 use dunlin_wire::ws::{
     CloseFrame, CloseState, CloseStep, Role, WsDecoder, WsEvent, WsLimits, encode_accept, encode_binary,
-    encode_close, encode_ping, encode_refusal, parse_request,
+    encode_close, encode_ping, encode_rejection, parse_request,
 };
 use dunlin_wire::{
     HEARTBEAT_PACKET, HandshakeRequest, HandshakeResponse, Message, MessageHead, Millis, Packet,
@@ -27,9 +27,9 @@ pub(crate) struct Behaviour {
     pub(crate) is_websocket: bool,
     pub(crate) heartbeat: Option<u32>,
     /// Code and message for rejecting the handshake.
-    pub(crate) refusal: Option<(u16, &'static str)>,
+    pub(crate) rejection: Option<(u16, &'static str)>,
     /// HTTP status for rejecting the upgrade.
-    pub(crate) upgrade_refusal: Option<u16>,
+    pub(crate) upgrade_rejection: Option<u16>,
     /// Pushed together with the server's handshake.
     pub(crate) greeting: Option<&'static str>,
     /// Whether the server closes the connection together with its handshake.
@@ -43,8 +43,8 @@ impl Behaviour {
     pub(crate) const WEBSOCKET: Self = Self {
         is_websocket: true,
         heartbeat: Some(30),
-        refusal: None,
-        upgrade_refusal: None,
+        rejection: None,
+        upgrade_rejection: None,
         greeting: None,
         is_brief: false,
         dictionary: &[],
@@ -229,13 +229,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
                 user_agent: head.user_agent.map(str::to_owned),
             });
             let mut out = Vec::new();
-            match self.behaviour.upgrade_refusal {
-                Some(status) => encode_refusal(status, "no", &mut out),
+            match self.behaviour.upgrade_rejection {
+                Some(status) => encode_rejection(status, "no", &mut out),
                 None => encode_accept(head.websocket_key.unwrap(), &mut out),
             }
             self.io.write_all(&out).await?;
             bytes.drain(..len);
-            return Ok(self.behaviour.upgrade_refusal.is_none().then_some(bytes));
+            return Ok(self.behaviour.upgrade_rejection.is_none().then_some(bytes));
         }
     }
 
@@ -314,7 +314,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
             user: Some(request.user),
             message: None,
         };
-        if let Some((code, message)) = self.behaviour.refusal {
+        if let Some((code, message)) = self.behaviour.rejection {
             response = HandshakeResponse { code, message: Some(message.to_owned()), ..response };
         }
         let mut body = Vec::new();
@@ -331,7 +331,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Peer<S> {
             return self.say_close(4002, "only this").await;
         }
         self.flush().await?;
-        Ok(self.behaviour.refusal.is_none())
+        Ok(self.behaviour.rejection.is_none())
     }
 
     async fn handle_message(&mut self, body: &[u8]) -> Step {

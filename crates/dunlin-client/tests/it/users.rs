@@ -77,7 +77,7 @@ async fn automatic_renewals_conflict_starts_a_login_that_is_manual_until_it_is_a
     let sent = buy(&client).await;
     gate.call().await.unwrap();
     gate.push("$login.expires", json!({ "in_ms": 4_000 })).await;
-    gate.refuse(409, "").await;
+    gate.reject(409, "").await;
     assert!(matches!(sent.await.unwrap(), Err(RequestError::UserChanged)));
 
     for response in [json!({ "code": 503 }), new_session("bob")] {
@@ -102,7 +102,7 @@ async fn conflict_behind_a_full_push_queue_ends_a_session_that_is_about_to_move(
         gate.send(PacketKind::Kick, json!({ "away_ms": 0, "resume": true })).await;
         gate.push("news", json!(1)).await;
         gate.push("news", json!(2)).await;
-        gate.refuse(409, "").await;
+        gate.reject(409, "").await;
     };
 
     let (outcome, ()) = tokio::join!(client.renew_login(), rejecting);
@@ -114,7 +114,7 @@ async fn conflict_behind_a_full_push_queue_ends_a_session_that_is_about_to_move(
 #[tokio::test(start_paused = true)]
 async fn conflict_starts_a_session_with_the_rejected_data_of_a_client_with_a_fixed_login() {
     let (mut gate, client) = connect_as_ann(|builder| builder.user(json!("ann"))).await;
-    let (outcome, ()) = tokio::join!(client.renew_login_with(json!("bob")), gate.refuse(409, ""));
+    let (outcome, ()) = tokio::join!(client.renew_login_with(json!("bob")), gate.reject(409, ""));
     assert!(matches!(outcome, Err(RequestError::UserChanged)), "{outcome:?}");
 
     gate.accept(new_session("bob")).await;
@@ -173,7 +173,7 @@ async fn call_is_not_retried_after_a_handler_has_changed_the_user() {
     let find =
         client.retry_while_full(60 * SECOND, || client.request::<_, Value>("Duel.find", &()), |_, _| {});
     let switch = async {
-        gate.refuse(529, "node_full").await;
+        gate.reject(529, "node_full").await;
         gate.push("$login.user", handlers_login("bob", 2)).await;
     };
 

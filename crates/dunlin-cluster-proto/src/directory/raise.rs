@@ -31,9 +31,9 @@ impl Raise {
     /// Creates a request from the view of a token that was rejected in favor of an unknown greater one.
     /// Returns `None` if no clock could explain that.
     #[must_use]
-    pub fn guess(refused: u64, now_ms: u64) -> Option<Self> {
-        let lead = refused.saturating_sub(now_ms).saturating_mul(GUESS_FACTOR).max(LEAD_MS_MIN);
-        if lead <= LEAD_MS_MAX { Some(Self { above: refused, to: now_ms + lead }) } else { None }
+    pub fn guess(rejected: u64, now_ms: u64) -> Option<Self> {
+        let lead = rejected.saturating_sub(now_ms).saturating_mul(GUESS_FACTOR).max(LEAD_MS_MIN);
+        if lead <= LEAD_MS_MAX { Some(Self { above: rejected, to: now_ms + lead }) } else { None }
     }
 
     /// Returns the new view number, or `None` if the current one is high enough.

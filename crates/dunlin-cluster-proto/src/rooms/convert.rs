@@ -54,12 +54,12 @@ impl From<RoomMessage> for Frame {
             }
             RoomMessage::Opened { room, result } => {
                 let (service, key, token) = parts(&room);
-                let (error, is_refused) = match result {
+                let (error, is_rejected) = match result {
                     Ok(()) => (None, false),
-                    Err(OpenError::Refused) => (None, true),
+                    Err(OpenError::Rejected) => (None, true),
                     Err(OpenError::Failed(error)) => (Some(error.into()), false),
                 };
-                frame::Opened { service, key, token, error, is_refused }.into()
+                frame::Opened { service, key, token, error, is_refused: is_rejected }.into()
             }
             RoomMessage::Shut(room) => {
                 let (service, key, token) = parts(&room);
@@ -177,10 +177,10 @@ impl RoomMessage {
             Said::Find(find) => Self::Find(find_of(find)?),
             Said::Found(found) => Self::Found { id: found.id, found: found_of(found) },
             Said::Open(frame::Open { service, key, token }) => Self::Open(id_of(service, key, token)?),
-            Said::Opened(frame::Opened { service, key, token, error, is_refused }) => {
+            Said::Opened(frame::Opened { service, key, token, error, is_refused: is_rejected }) => {
                 let result = match error {
                     Some(error) => Err(OpenError::Failed(error.clone().into())),
-                    None if *is_refused => Err(OpenError::Refused),
+                    None if *is_rejected => Err(OpenError::Rejected),
                     None => Ok(()),
                 };
                 Self::Opened { room: id_of(service, key, token)?, result }
@@ -255,7 +255,7 @@ mod tests {
             found(Found::Unavailable),
             RoomMessage::Open(room.clone()),
             opened(Ok(())),
-            opened(Err(OpenError::Refused)),
+            opened(Err(OpenError::Rejected)),
             opened(Err(OpenError::Failed(error))),
             RoomMessage::Shut(room.clone()),
             RoomMessage::Hosted(Hosted { view: 2, load: 3, rooms: vec![hosted], partitions, is_last: true }),

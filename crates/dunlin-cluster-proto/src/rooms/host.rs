@@ -288,7 +288,7 @@ impl Host {
 
         match self.rooms.get_mut(&id.key.map_key()) {
             _ if is_outdated || (period.is_none() && self.strict.contains(&id.key.service)) => {
-                let result = Err(OpenError::Refused);
+                let result = Err(OpenError::Rejected);
                 self.send(owner, RoomMessage::Opened { room: id, result });
             }
             None => {

@@ -212,7 +212,7 @@ pub enum Found {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OpenError {
     /// The host isn't accepting rooms right now, but another one may be.
-    Refused,
+    Rejected,
     /// The service declined to open the room.
     Failed(RoomError),
 }

@@ -251,7 +251,7 @@ impl Owner {
         match result {
             Ok(()) => self.settle(&id.key),
             Err(OpenError::Failed(error)) => self.handle_failed(now, host, &id.key, error),
-            Err(OpenError::Refused) => self.try_another(now, &id.key),
+            Err(OpenError::Rejected) => self.try_another(now, &id.key),
         }
     }
 

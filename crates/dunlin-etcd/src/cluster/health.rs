@@ -69,7 +69,7 @@ impl Cluster {
             match outcome_at(member, Some(&status), RequestSummary::default()) {
                 Outcome::NotDone(_) | Outcome::Unknown => return false,
                 Outcome::Unauthenticated(_) => self.discard(&login),
-                Outcome::Refused(_) => {}
+                Outcome::Rejected(_) => {}
             }
         }
         member.handle_response();

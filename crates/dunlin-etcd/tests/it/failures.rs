@@ -42,7 +42,7 @@ async fn a_command_without_a_response_has_an_unknown_outcome_and_one_without_a_c
 }
 
 #[tokio::test]
-async fn invalid_operations_are_refused_before_a_request_is_sent() {
+async fn invalid_operations_are_rejected_before_a_request_is_sent() {
     let registry = EtcdRegistry::new(["http://127.0.0.1:9"]).unwrap().with_timeout(PATIENCE);
     let begin = Instant::now();
     assert_eq!(registry.put("", "x", 0).await, Err(StoreError::KeyEmpty.into()));
@@ -99,9 +99,9 @@ async fn a_login_that_never_succeeds_is_tried_a_few_times_and_reports_the_cause(
     };
     let registry =
         EtcdRegistry::new([member.as_str()]).unwrap().with_timeout(PATIENCE).with_user("game", "secret");
-    let refused = registry.put("key", "", 0).await;
+    let rejected = registry.put("key", "", 0).await;
     let reason = "etcdserver: invalid auth token".to_owned();
-    assert_eq!(refused, Err(RegistryError::Refused { reason }));
+    assert_eq!(rejected, Err(RegistryError::Refused { reason }));
     assert_eq!(logins.load(Ordering::Relaxed), 3);
 }
 

@@ -125,7 +125,7 @@ async fn others_in_the_same_cluster_see_nothing_of_ours_nor_we_of_theirs() {
 
 #[tokio::test]
 #[ignore = "needs etcd: runs alone"]
-async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_refused() {
+async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_rejected() {
     let members = Members::of(1, &[]).await;
     let registry = members.registry();
     let value = |n: u8| vec![n; 1 << 20];
@@ -144,8 +144,8 @@ async fn long_values_come_in_pieces_and_a_request_that_is_too_long_is_refused() 
         assert_eq!((entry.key, entry.value.len()), (format!("{n:02}").into(), 1 << 20));
     }
     let long = Txn { then: vec![put("a", value(1)).into(), put("b", value(1)).into()], ..Txn::default() };
-    let refused = registry.txn(long).await;
-    assert!(matches!(refused, Err(RegistryError::TooLarge { len: 2_000_000.., .. })), "{refused:?}");
+    let rejected = registry.txn(long).await;
+    assert!(matches!(rejected, Err(RegistryError::TooLarge { len: 2_000_000.., .. })), "{rejected:?}");
     let twice = Txn { then: vec![put("a", vec![]).into(), put("a", vec![]).into()], ..Txn::default() };
     assert!(matches!(registry.txn(twice).await, Err(RegistryError::Refused { .. })));
 }
@@ -156,14 +156,14 @@ async fn a_cluster_without_space_says_how_full_it_is() {
     let members = Members::of(1, &["--quota-backend-bytes", "4000000"]).await;
     let registry = members.registry();
     let put = |n: u8| Operation::Put(Put { key: vec![n].into(), value: vec![n; 1 << 20].into(), lease: 0 });
-    let mut refused = None;
+    let mut rejected = None;
     for n in 1..20 {
         if let Err(error) = registry.execute(put(n)).await {
-            refused = Some(error);
+            rejected = Some(error);
             break;
         }
     }
-    let Some(RegistryError::Store(StoreError::Full { len, .. })) = refused else { panic!("{refused:?}") };
+    let Some(RegistryError::Store(StoreError::Full { len, .. })) = rejected else { panic!("{rejected:?}") };
     assert!(len > 1 << 20, "{len}");
 }
 

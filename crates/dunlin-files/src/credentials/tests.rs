@@ -66,13 +66,13 @@ fn a_chain_is_whole_however_its_files_were_joined() {
 }
 
 #[test]
-fn a_chain_in_the_wrong_order_or_with_a_gap_is_refused_or_warned_of() {
+fn a_chain_in_the_wrong_order_or_with_a_gap_is_rejected_or_warned_of() {
     let root = pair(params("root"), None);
     let issuer = pair(params("issuer"), Some(&root));
     let own = pair(params("own"), Some(&issuer));
     let files = Files::new();
-    let refused = files.read([&*issuer.pem, &*own.pem].concat(), &own.key);
-    assert!(matches!(refused, Err(Reason::NotFirst { position: 2 })), "{refused:?}");
+    let rejected = files.read([&*issuer.pem, &*own.pem].concat(), &own.key);
+    assert!(matches!(rejected, Err(Reason::NotFirst { position: 2 })), "{rejected:?}");
     // A different CA with the same name.
     let namesake = pair(params("issuer"), None);
     for (chain, position) in [

@@ -26,7 +26,7 @@ use crate::client_conn::ClientConn;
 use crate::conn::{ConnInfo, Lease};
 use crate::error::{Error, ErrorKind, InvalidRequest, TimeoutKind};
 use crate::key::ConnKey;
-use crate::limits::{REFUSED_PAUSE, REFUSED_PAUSE_JITTER, REFUSED_RETRIES_MAX};
+use crate::limits::{REJECTED_PAUSE, REJECTED_PAUSE_JITTER, REJECTED_RETRIES_MAX};
 use crate::pool::WaiterId;
 use crate::round_trip::RoundTripper;
 use crate::stats::{CloseCause, PoolStats};
@@ -107,7 +107,7 @@ impl Transport {
 
         // Only rejected HTTP/2 streams count toward the limit. Any other retry uses up a reused connection,
         // and the same failure on a new connection is final.
-        let mut refusals = 0;
+        let mut rejections = 0;
         loop {
             if prepared.cancel.as_ref().is_some_and(CancellationToken::is_cancelled) {
                 return Err(Error::new(ErrorKind::Cancelled).with_target(&prepared.key));
@@ -123,12 +123,12 @@ impl Transport {
             let conn = lease.conn.id;
             match exchange(settings, &mut prepared, lease).await {
                 Ok(response) => return Ok(response),
-                Err(failure) if failure.may_retry && refusals < REFUSED_RETRIES_MAX => {
-                    refusals += u32::from(failure.is_refused);
+                Err(failure) if failure.may_retry && rejections < REJECTED_RETRIES_MAX => {
+                    rejections += u32::from(failure.is_refused);
                     tracing::debug!(target: "dunlin_http::pool", conn = conn.number(), error = %failure.error, "retrying the request");
                     self.shared.retried(conn);
                     if failure.is_refused {
-                        pause(refusals, prepared.cancel.as_ref()).await;
+                        pause(rejections, prepared.cancel.as_ref()).await;
                     }
                 }
                 Err(failure) => return Err(failure.error),
@@ -282,13 +282,13 @@ impl RoundTripper for Transport {
     }
 }
 
-/// Backs off before retrying a request that HTTP/2 servers have rejected `refusals` times. Returns early if
+/// Backs off before retrying a request that HTTP/2 servers have rejected `rejections` times. Returns early if
 /// the request is canceled.
-async fn pause(refusals: u32, cancel: Option<&CancellationToken>) {
-    // The first retry is immediate, and the second waits for `REFUSED_PAUSE`.
-    let Some(doublings) = refusals.checked_sub(2) else { return };
-    let longest = retry_pause(REFUSED_PAUSE, Duration::MAX, doublings);
-    let pause = sleep(longest.mul_f64(1.0 - REFUSED_PAUSE_JITTER * fastrand::f64()));
+async fn pause(rejections: u32, cancel: Option<&CancellationToken>) {
+    // The first retry is immediate, and the second waits for `REJECTED_PAUSE`.
+    let Some(doublings) = rejections.checked_sub(2) else { return };
+    let longest = retry_pause(REJECTED_PAUSE, Duration::MAX, doublings);
+    let pause = sleep(longest.mul_f64(1.0 - REJECTED_PAUSE_JITTER * fastrand::f64()));
     match cancel {
         Some(token) => drop(token.run_until_cancelled(pause).await),
         None => pause.await,

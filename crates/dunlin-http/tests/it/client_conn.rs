@@ -43,7 +43,7 @@ async fn client_conn_serves_sequential_requests_outside_of_the_pool() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn http1_client_conn_refuses_a_second_request_until_the_first_response_is_read() {
+async fn http1_client_conn_rejects_a_second_request_until_the_first_response_is_read() {
     let (_net, builder) = net(|mut peer| async move {
         while peer.head().await.is_some() {
             peer.write("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n").await;
@@ -85,7 +85,7 @@ async fn http2_client_conn_accepts_as_many_requests_as_its_server() {
     let conn = open(&builder.build()).await;
     settle().await;
     assert_eq!(conn.state().available, 3);
-    let (a, b, c, refused) = tokio::join!(
+    let (a, b, c, rejected) = tokio::join!(
         conn.round_trip(get(URL)),
         conn.round_trip(get(URL)),
         conn.round_trip(get(URL)),
@@ -94,7 +94,7 @@ async fn http2_client_conn_accepts_as_many_requests_as_its_server() {
             conn.round_trip(get(URL)).await
         }
     );
-    assert_eq!(refused.unwrap_err().kind(), ErrorKind::Limit(LimitKind::InFlight));
+    assert_eq!(rejected.unwrap_err().kind(), ErrorKind::Limit(LimitKind::InFlight));
     for response in [a, b, c] {
         assert_eq!(read(response.unwrap()).await.unwrap(), "0");
     }

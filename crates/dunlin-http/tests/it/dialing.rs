@@ -326,9 +326,9 @@ async fn dial_timeout_has_its_own_kind_and_drops_the_socket() {
     sleep(SLOW).await;
     assert_eq!(net.dials(), 0);
 
-    let refused =
+    let rejected =
         |_: DialContext| async { Err::<Connection, _>(std::io::Error::from(std::io::ErrorKind::TimedOut)) };
-    let transport = Transport::builder().dial_context(refused).build();
+    let transport = Transport::builder().dial_context(rejected).build();
     let error = transport.round_trip(get(URL)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout(TimeoutKind::Dial), "the system's own timeout is one too");
 }

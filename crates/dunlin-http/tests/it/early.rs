@@ -60,7 +60,7 @@ async fn connection_is_reused_if_the_request_ends_shortly_after_the_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn response_of_a_server_that_refuses_a_large_body_and_closes_is_always_received() {
+async fn response_of_a_server_that_rejects_a_large_body_and_closes_is_always_received() {
     let (net, builder) = net(|mut peer| async move {
         peer.head().await;
         peer.read(1000).await;
@@ -112,18 +112,18 @@ async fn response_shortly_after_a_failed_write_is_received_and_a_later_one_is_no
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusal_of_an_endless_body_is_received_completely_and_stops_the_upload() {
-    let refusal = "no".repeat(100_000);
-    let told = refusal.clone();
+async fn rejection_of_an_endless_body_is_received_completely_and_stops_the_upload() {
+    let rejection = "no".repeat(100_000);
+    let told = rejection.clone();
     let (net, builder) = net(move |mut peer| {
-        let refusal = told.clone();
+        let rejection = told.clone();
         async move {
             peer.head().await;
-            let head = format!("HTTP/1.1 401 Unauthorized\r\nContent-Length: {}\r\n\r\n", refusal.len());
+            let head = format!("HTTP/1.1 401 Unauthorized\r\nContent-Length: {}\r\n\r\n", rejection.len());
             let (mut reads, mut writes) = tokio::io::split(peer.io);
             let reading = async { tokio::io::copy(&mut reads, &mut tokio::io::sink()).await };
             let writing = async {
-                tokio::io::AsyncWriteExt::write_all(&mut writes, (head + &refusal).as_bytes()).await.ok();
+                tokio::io::AsyncWriteExt::write_all(&mut writes, (head + &rejection).as_bytes()).await.ok();
             };
             tokio::join!(reading, writing).0.ok();
         }
@@ -137,7 +137,7 @@ async fn refusal_of_an_endless_body_is_received_completely_and_stops_the_upload(
     });
     let response = transport.round_trip(post(URL, RequestBody::stream(body))).await.unwrap();
     assert_eq!(response.status(), 401);
-    assert_eq!(read(response).await.unwrap(), refusal);
+    assert_eq!(read(response).await.unwrap(), rejection);
     feeding.await.unwrap();
     settle().await;
     assert_eq!((seen.drops(), net.open(), total(&transport).open()), (1, 0, 0));

@@ -240,7 +240,7 @@ async fn successful_connect_is_a_tunnel_in_both_directions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_connect_is_a_response_and_closes_the_connection() {
+async fn rejected_connect_is_a_response_and_closes_the_connection() {
     let (net, builder) = net(|mut peer| async move {
         peer.head().await;
         peer.write("HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno").await;

@@ -21,7 +21,7 @@ fn send_body(mut respond: Respond, body: &'static str) {
 
 #[tokio::test(start_paused = true)]
 async fn refused_stream_is_retried_a_limited_number_of_times() {
-    for refused in [1, usize::MAX] {
+    for rejected in [1, usize::MAX] {
         let log = Log::default();
         let told = log.clone();
         let (net, builder) = net(move |peer| {
@@ -35,14 +35,14 @@ async fn refused_stream_is_retried_a_limited_number_of_times() {
                         Some(0) | None => send_body(respond, "ok"),
                         Some(_) => respond.send_reset(h2::Reason::REFUSED_STREAM),
                     }
-                    left = Some(left.map_or(refused, |left: usize| left.saturating_sub(1)));
+                    left = Some(left.map_or(rejected, |left: usize| left.saturating_sub(1)));
                 }
             }
         });
         let transport = builder.protocols(Protocols::Http2PriorKnowledge).build();
         fetch(&transport, URL).await.unwrap();
         let result = transport.round_trip(post(URL, "body")).await;
-        if refused == 1 {
+        if rejected == 1 {
             assert_eq!(read(result.unwrap()).await.unwrap(), "ok");
             assert_eq!((log.all().len(), total(&transport).retries), (3, 1));
         } else {
@@ -187,7 +187,7 @@ async fn request_not_processed_on_a_new_connection_is_retried_on_another_one() {
 const PREFACE_LEN: usize = 24;
 
 #[tokio::test(start_paused = true)]
-async fn retries_of_a_refused_request_have_growing_delays() {
+async fn retries_of_a_rejected_request_have_growing_delays() {
     let (_net, builder) = net(|peer| async move {
         let mut server = h2::server::handshake(peer.io).await.unwrap();
         while let Some(Ok((_, mut respond))) = server.accept().await {

@@ -91,7 +91,7 @@ async fn https_uses_a_tunnel_with_the_password_of_the_proxy() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_tunnel_is_a_proxy_error() {
+async fn rejected_tunnel_is_a_proxy_error() {
     for response in
         ["HTTP/1.1 407 Proxy Authentication Required\r\n\r\n", "HTTP/1.1 502 Bad Gateway\r\n\r\n", ""]
     {

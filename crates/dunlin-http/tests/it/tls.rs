@@ -48,7 +48,7 @@ async fn certificate_of_a_trusted_authority_is_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn certificate_with_wrong_name_unknown_authority_or_expired_is_refused() {
+async fn certificate_with_wrong_name_unknown_authority_or_expired_is_rejected() {
     let (authority, stranger) = (Authority::new(), Authority::new());
     for (what, identity) in [
         ("name", authority.sign("other.test", 2999)),

@@ -51,7 +51,7 @@ pub(crate) struct Backlog {
     large_len: usize,
     /// Sessions whose pushes were rejected. All pushes are rejected while this is non-empty, so an overload
     /// causes a single gap rather than one per push.
-    refused: BTreeSet<u64>,
+    rejected: BTreeSet<u64>,
     /// Whether client-bound frames are no longer accepted.
     has_parted: bool,
     /// Whether confirmations of moves are still accepted after parting.
@@ -70,7 +70,7 @@ impl Default for Backlog {
             len: 0,
             len_max: LINK_QUEUE_LEN_MAX,
             large_len: 0,
-            refused: BTreeSet::new(),
+            rejected: BTreeSet::new(),
             has_parted: false,
             may_confirm: true,
             is_broken: false,
@@ -105,8 +105,8 @@ impl Backlog {
         let is_full = is_oversized || len >= len_max;
 
         match &frame.said {
-            Some(Said::Push(push)) if is_full || !self.refused.is_empty() => {
-                self.refused.extend(&push.sessions);
+            Some(Said::Push(push)) if is_full || !self.rejected.is_empty() => {
+                self.rejected.extend(&push.sessions);
                 // If only large frames lack space, the other sessions' pushes can continue.
                 self.end_overload();
                 return Err(QueueError::Full);
@@ -121,7 +121,7 @@ impl Backlog {
             said if frame.is_for_clients() => {
                 self.has_parted |= matches!(said, Some(Said::Parting(_)));
                 // The frame may lead a session to another node, whose pushes must not arrive before the gap.
-                self.report_refused();
+                self.report_rejected();
             }
             _ => {}
         }
@@ -144,13 +144,13 @@ impl Backlog {
     /// Reports the rejected pushes and accepts new ones, once half of the capacity is free.
     fn end_overload(&mut self) {
         if self.len <= self.len_max / 2 {
-            self.report_refused();
+            self.report_rejected();
         }
     }
 
-    fn report_refused(&mut self) {
-        let refused: Vec<u64> = std::mem::take(&mut self.refused).into_iter().collect();
-        for sessions in refused.chunks(FRAME_SESSIONS_MAX) {
+    fn report_rejected(&mut self) {
+        let rejected: Vec<u64> = std::mem::take(&mut self.rejected).into_iter().collect();
+        for sessions in rejected.chunks(FRAME_SESSIONS_MAX) {
             self.append(Gap { sessions: sessions.to_vec(), ..Gap::default() }.into());
         }
     }
@@ -375,8 +375,8 @@ mod tests {
     #[test]
     fn a_sequence_ends_when_a_frame_that_must_arrive_does_not_fit() {
         let mut backlog = Backlog { len_max: 1_000, ..Backlog::default() };
-        let refusal = (0..100).find_map(|_| backlog.push(Close::default().into()).err());
-        assert_eq!(refusal, Some(QueueError::Overflowed));
+        let rejection = (0..100).find_map(|_| backlog.push(Close::default().into()).err());
+        assert_eq!(rejection, Some(QueueError::Overflowed));
         assert!(!backlog.handle_link(0));
     }
 

@@ -50,7 +50,7 @@ enum LinkError {
     #[error("the node did not respond in time")]
     TimedOut,
     #[error("the node rejected the link")]
-    Refused(#[source] Cause),
+    Rejected(#[source] Cause),
     #[error("the connection failed before the node responded")]
     Broken(#[source] Cause),
     #[error("the connection was closed before the node responded")]
@@ -74,7 +74,7 @@ impl LinkError {
         }
         // A status that the node sent has no source, unlike one that tonic builds from a transport error.
         if cause.is::<tonic::Status>() && cause.source().is_none() {
-            Self::Refused(cause)
+            Self::Rejected(cause)
         } else {
             Self::Broken(cause)
         }
@@ -176,7 +176,7 @@ impl Links<'_> {
                     addresses.current %= peer.record().urls.len().max(1);
                     let is_last = addresses.current == 0;
                     let may_be_stranger =
-                        matches!(error, LinkError::Refused(_) | LinkError::Broken(_) | LinkError::OtherNode);
+                        matches!(error, LinkError::Rejected(_) | LinkError::Broken(_) | LinkError::OtherNode);
                     if is_last || !may_be_stranger {
                         log_failure(peer, &error);
                     }
@@ -330,9 +330,9 @@ async fn open(
         Err(cause) => return Err(LinkError::from_read(cause, is_framed)),
     };
 
-    match framed::refusal(&first) {
+    match framed::rejection(&first) {
         Some(OTHER_NODE) => return Err(LinkError::OtherNode),
-        Some(reason) => return Err(LinkError::Refused(reason.into())),
+        Some(reason) => return Err(LinkError::Rejected(reason.into())),
         None => {}
     }
 
@@ -449,7 +449,7 @@ mod tests {
         let status = tonic::Status::from_error(reset());
         assert!(matches!(LinkError::from_read(status.into(), false), LinkError::Broken(_)));
         let status = tonic::Status::permission_denied("another cluster");
-        assert!(matches!(LinkError::from_read(status.into(), false), LinkError::Refused(_)));
+        assert!(matches!(LinkError::from_read(status.into(), false), LinkError::Rejected(_)));
     }
 
     #[test]

@@ -58,19 +58,19 @@ impl Writer {
     }
 
     /// Rejects the link, sending the reason.
-    pub(super) async fn refuse(self, reason: &str) {
-        let refusal = Refusal { message: reason.to_owned(), ..Refusal::default() };
-        let frames = vec![Answer { id: 0, outcome: Some(Outcome::Refusal(refusal)) }.into()];
+    pub(super) async fn reject(self, reason: &str) {
+        let rejection = Refusal { message: reason.to_owned(), ..Refusal::default() };
+        let frames = vec![Answer { id: 0, outcome: Some(Outcome::Refusal(rejection)) }.into()];
         // The other node may have disconnected.
         timeout(HELLO_TIMEOUT, write_all(self.io, stream::iter([Batch { frames }]))).await.ok();
     }
 }
 
 /// Returns the reason if a link's first batch is a rejection.
-pub(super) fn refusal(first: &Batch) -> Option<&str> {
+pub(super) fn rejection(first: &Batch) -> Option<&str> {
     let Some(Said::Answer(response)) = &first.frames.first()?.said else { return None };
-    let Some(Outcome::Refusal(refusal)) = &response.outcome else { return None };
-    Some(&refusal.message)
+    let Some(Outcome::Refusal(rejection)) = &response.outcome else { return None };
+    Some(&rejection.message)
 }
 
 async fn write_all(

@@ -262,7 +262,7 @@ impl IncomingLinks {
         let (stream, writer) = framed::split(io);
         match self.accept(stream).await {
             Ok(batches) => writer.send(batches).await,
-            Err(status) => writer.refuse(status.message()).await,
+            Err(status) => writer.reject(status.message()).await,
         }
     }
 

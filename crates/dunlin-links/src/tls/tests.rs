@@ -86,7 +86,7 @@ async fn exchange_bytes((client, server): &mut Ends) -> io::Result<()> {
 }
 
 #[tokio::test]
-async fn an_authority_can_be_replaced_without_an_interruption_and_the_old_one_is_refused_afterwards() {
+async fn an_authority_can_be_replaced_without_an_interruption_and_the_old_one_is_rejected_afterwards() {
     let folder = tempfile::tempdir().unwrap();
     let (old, new) = (Authority::new(), Authority::new());
     let (a, b) = (Node::new(folder.path(), "a", &old), Node::new(folder.path(), "b", &old));
@@ -114,19 +114,19 @@ async fn an_authority_can_be_replaced_without_an_interruption_and_the_old_one_is
 }
 
 #[test]
-fn a_certificate_that_other_nodes_refuse_leads_to_a_warning() {
+fn a_certificate_that_other_nodes_reject_leads_to_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::new(folder.path(), "a", &Authority::new());
     assert_eq!(node.config.check().unwrap(), []);
-    let is_refused = |config: &TlsConfig| {
+    let is_rejected = |config: &TlsConfig| {
         let warnings = config.check().unwrap();
         matches!(&*warnings, [CertificateWarning::Untrusted { .. }])
     };
     let mut renamed = node.config.clone();
     renamed.name = "another".to_owned();
-    assert!(is_refused(&renamed), "all nodes need the same name");
+    assert!(is_rejected(&renamed), "all nodes need the same name");
     node.trust(&[&Authority::new()]);
-    assert!(is_refused(&node.config), "it is of another authority");
+    assert!(is_rejected(&node.config), "it is of another authority");
 }
 
 #[tokio::test]

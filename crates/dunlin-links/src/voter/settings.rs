@@ -4,23 +4,23 @@ use dunlin_rafthost::guard::{Compared, Settings, compare, host_and_port};
 use dunlin_rafthttp::ClusterId;
 use dunlin_registry::nodes::NodeRecord;
 
-use super::VoterRefusal;
+use super::VoterRejection;
 use crate::config::{ClusterConfig, VoterConfig};
 
 /// Checks that `voters` lists this node's voter at its own address, as far as possible without DNS.
 ///
 /// # Errors
 ///
-/// [`VoterRefusal`] when it does not.
-pub fn check_configuration(config: &ClusterConfig, voter: &VoterConfig) -> Result<(), VoterRefusal> {
+/// [`VoterRejection`] when it does not.
+pub fn check_configuration(config: &ClusterConfig, voter: &VoterConfig) -> Result<(), VoterRejection> {
     let id = voter.id;
     let Some(named) = config.voters.iter().find(|named| named.id == id) else {
-        return if voter.is_joining { Ok(()) } else { Err(VoterRefusal::NotNamed { id }) };
+        return if voter.is_joining { Ok(()) } else { Err(VoterRejection::NotNamed { id }) };
     };
     let own = config.advertise.as_deref().unwrap_or(&config.listen);
     match named.urls.first() {
         Some(first) if named.urls.iter().all(|url| compare(url, own) == Compared::Different) => {
-            Err(VoterRefusal::NotOwnAddress {
+            Err(VoterRejection::NotOwnAddress {
                 id,
                 named: host_and_port(first).to_owned(),
                 own: own.to_owned(),

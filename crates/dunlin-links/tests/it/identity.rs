@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use dunlin_links::{ClusterConfig, StartError, Timing, VoterConfig, VoterRefusal};
+use dunlin_links::{ClusterConfig, StartError, Timing, VoterConfig, VoterRejection};
 use dunlin_rafthttp::{Builder, ClusterId, MemberId};
 use dunlin_registry::store::Member;
 use dunlin_registry::{Begin, Consistency, Node as Voter, NodeConfig, RegistryExt as _};
@@ -25,10 +25,10 @@ pub(crate) async fn start_all(configs: &[ClusterConfig]) -> Vec<Node> {
     join_all(configs.iter().map(start)).await
 }
 
-async fn refusal(config: &ClusterConfig) -> VoterRefusal {
-    let refused = timeout(PATIENCE, Rig::new().try_start(config, &[])).await.expect("the node ends in time");
-    match refused {
-        Err(StartError::Refused(refusal)) => refusal,
+async fn rejection(config: &ClusterConfig) -> VoterRejection {
+    let rejected = timeout(PATIENCE, Rig::new().try_start(config, &[])).await.expect("the node ends in time");
+    match rejected {
+        Err(StartError::Rejected(rejection)) => rejection,
         other => panic!("{other:?}"),
     }
 }
@@ -70,7 +70,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 
 #[tokio::test]
 #[ignore = "real time: runs alone"]
-async fn a_voter_that_lost_its_directory_is_refused_and_no_acknowledged_write_is_lost() {
+async fn a_voter_that_lost_its_directory_is_rejected_and_no_acknowledged_write_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];
     let mut nodes = start_all(configs).await;
@@ -84,10 +84,10 @@ async fn a_voter_that_lost_its_directory_is_refused_and_no_acknowledged_write_is
         let config = configs[2].clone();
         async move { start(&config).await }
     });
-    let refused = refusal(&configs[1]).await;
-    assert_eq!(refused, VoterRefusal::InUse { id: 2 });
-    assert!(refused.to_string().contains("dunlin members replace 2"), "{refused}");
-    assert!(refused.to_string().contains("an old voter still runs, so stop it"), "{refused}");
+    let rejected = rejection(&configs[1]).await;
+    assert_eq!(rejected, VoterRejection::InUse { id: 2 });
+    assert!(rejected.to_string().contains("dunlin members replace 2"), "{rejected}");
+    assert!(rejected.to_string().contains("an old voter still runs, so stop it"), "{rejected}");
     let first = start(&configs[0]).await;
     assert!(has(&first, "acked").await && has(&third.await.unwrap(), "acked").await);
 }
@@ -141,11 +141,11 @@ async fn directories_of_a_version_without_identities_get_one_and_keep_their_data
     std::fs::remove_dir_all(dir.path().join("voter-1")).unwrap();
     let others = configs[1..].iter().cloned().map(|config| tokio::spawn(async move { start(&config).await }));
     let _others: Vec<_> = others.collect();
-    assert_eq!(refusal(&configs[0]).await, VoterRefusal::InUse { id: 1 });
+    assert_eq!(rejection(&configs[0]).await, VoterRejection::InUse { id: 1 });
 }
 
 #[tokio::test]
-async fn copied_directories_are_refused_and_never_connect_to_the_original_addresses() {
+async fn copied_directories_are_rejected_and_never_connect_to_the_original_addresses() {
     let dir = tempfile::tempdir().unwrap();
     let originals = &configs(&dir.path().join("original"), None)[..3];
     let nodes = start_all(originals).await;
@@ -162,8 +162,8 @@ async fn copied_directories_are_refused_and_never_connect_to_the_original_addres
     };
     let trying = async {
         for copy in copies {
-            let refused = refusal(copy).await;
-            assert!(matches!(refused, VoterRefusal::OtherAddress { .. }), "{refused:?}");
+            let rejected = rejection(copy).await;
+            assert!(matches!(rejected, VoterRejection::OtherAddress { .. }), "{rejected:?}");
         }
         // Started as moved voters, they form a separate cluster at the new addresses.
         let moved: Vec<_> = copies
@@ -229,9 +229,9 @@ async fn a_single_voter_does_not_become_three_by_a_change_of_its_configuration()
     put(&node, "key").await;
     group_of(&node).await;
     // While it runs, the others learn that they are not in its group.
-    assert_eq!(refusal(&configs[1]).await, VoterRefusal::NotMember { id: 2 });
+    assert_eq!(rejection(&configs[1]).await, VoterRejection::NotMember { id: 2 });
     stop([node]).await;
-    assert_eq!(refusal(&configs[0]).await, VoterRefusal::OtherVoters { missing: vec![2, 3] });
+    assert_eq!(rejection(&configs[0]).await, VoterRejection::OtherVoters { missing: vec![2, 3] });
     // Follow the procedure that the errors describe.
     let node = start(&alone).await;
     let (mut others, mut running) = (configs[1..].to_vec(), Vec::new());
@@ -256,7 +256,7 @@ async fn a_lost_voter_is_replaced_under_a_new_id_with_its_configuration_unchange
     put(&nodes[0], "key").await;
     stop(nodes.drain(2..)).await;
     std::fs::remove_dir_all(dir.path().join("voter-3")).unwrap();
-    assert_eq!(refusal(&configs[2]).await, VoterRefusal::InUse { id: 3 });
+    assert_eq!(rejection(&configs[2]).await, VoterRejection::InUse { id: 3 });
     let registry = nodes[0].cluster.voter().unwrap().registry();
     assert_eq!(registry.replace_member(3, Vec::new()).await.unwrap(), 4);
     for _ in 0..2 {
@@ -277,7 +277,7 @@ async fn a_lost_voter_is_replaced_under_a_new_id_with_its_configuration_unchange
 }
 
 #[tokio::test]
-async fn the_directory_of_another_voter_and_the_id_of_another_address_are_refused() {
+async fn the_directory_of_another_voter_and_the_id_of_another_address_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];
     let nodes = start_all(configs).await;
@@ -285,15 +285,15 @@ async fn the_directory_of_another_voter_and_the_id_of_another_address_are_refuse
     stop(nodes).await;
     let mut swapped = configs[1].clone();
     swapped.voter = Some(VoterConfig::new(2, dir.path().join("voter-3")));
-    assert_eq!(refusal(&swapped).await, VoterRefusal::OtherVoter { id: 2, found: 3 });
+    assert_eq!(rejection(&swapped).await, VoterRejection::OtherVoter { id: 2, found: 3 });
     // The configuration of voter 3 on another machine.
     let mut twice = configs[2].clone();
     [twice.listen] = addrs();
     twice.voter = Some(VoterConfig::new(3, dir.path().join("fourth")));
-    let refused = refusal(&twice).await;
-    assert!(matches!(refused, VoterRefusal::NotOwnAddress { id: 3, .. }), "{refused:?}");
+    let rejected = rejection(&twice).await;
+    assert!(matches!(rejected, VoterRejection::NotOwnAddress { id: 3, .. }), "{rejected:?}");
     twice.voters.truncate(2);
-    assert_eq!(refusal(&twice).await, VoterRefusal::NotNamed { id: 3 });
+    assert_eq!(rejection(&twice).await, VoterRejection::NotNamed { id: 3 });
 }
 
 #[tokio::test]

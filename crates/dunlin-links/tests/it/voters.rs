@@ -103,7 +103,7 @@ async fn one_port_serves_raft_the_registry_and_links_and_one_voter_may_crash() {
 
 #[tokio::test]
 #[ignore = "measures: runs alone"]
-async fn with_mutual_tls_the_cluster_works_and_nodes_without_a_valid_certificate_are_refused() {
+async fn with_mutual_tls_the_cluster_works_and_nodes_without_a_valid_certificate_are_rejected() {
     let (dir, authority) = (tempfile::tempdir().unwrap(), Authority::new());
     let configs = configs(dir.path(), Some(&authority));
     let nodes = start(&configs).await;

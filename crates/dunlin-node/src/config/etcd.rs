@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_in_a_url_is_refused_and_not_repeated() {
+    fn a_password_in_a_url_is_rejected_and_not_repeated() {
         let message = message("members = ['http://game:secret@10.0.0.1:2379']");
         assert!(message.len() == 1 && !message[0].contains("secret"), "{message:#?}");
     }

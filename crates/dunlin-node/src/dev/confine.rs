@@ -23,7 +23,7 @@ pub(super) struct Role<'a> {
 }
 
 pub(super) fn confine(config: Config, role: &Role<'_>) -> Result<Config, Problem> {
-    refuse_remote_cluster(&config.cluster)?;
+    reject_remote_cluster(&config.cluster)?;
     let mut config = config.with_optional_page();
     config.node.name = Some(role.name.to_owned());
     config.node.services = None;
@@ -70,7 +70,7 @@ pub(super) fn confine(config: Config, role: &Role<'_>) -> Result<Config, Problem
 
 /// A remote registry suggests that these settings belong to a real deployment, so their web applications
 /// probably do too.
-fn refuse_remote_cluster(cluster: &ClusterSection) -> Result<(), Problem> {
+fn reject_remote_cluster(cluster: &ClusterSection) -> Result<(), Problem> {
     let voters = cluster.voters.values().map(|url| ("cluster.voters", url));
     let etcd = cluster.etcd.iter().flat_map(|etcd| &etcd.members).map(|url| ("cluster.etcd.members", url));
     let nano = cluster.nano_master.iter().map(|addr| ("cluster.nano_master", addr));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_registry_on_another_machine_is_refused() {
+    fn a_registry_on_another_machine_is_rejected() {
         for (settings, key) in [
             (
                 "cluster.voters = { 1 = 'http://localhost:1', 2 = 'http://localhost.example:1' }",

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_misspelt_level_is_refused_instead_of_turning_the_log_off() {
+    fn a_misspelt_level_is_rejected_instead_of_turning_the_log_off() {
         for word in ["warning", "verbose", "fatal", "err", "info.", "info,err"] {
             let error = check_level(word).unwrap_err();
             assert!(matches!(error, LevelError::Word { .. }), "{word}: {error}");

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_authority_of_the_collector_may_be_in_a_file_with_a_byte_order_mark_and_is_refused_if_it_is_a_key()
+    fn the_authority_of_the_collector_may_be_in_a_file_with_a_byte_order_mark_and_is_rejected_if_it_is_a_key()
     {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ca.pem");

@@ -60,7 +60,7 @@ pub(crate) fn router(playground: Arc<Playground>) -> Router {
 async fn guard(request: Request, next: Next) -> Response {
     with_page_headers(match admit_local(request.method(), request.headers()) {
         Ok(()) => next.run(request).await,
-        Err(refusal) => refusal.into_response(),
+        Err(rejection) => rejection.into_response(),
     })
 }
 

@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_closes_the_client_unless_it_is_temporary() {
+    fn a_rejection_closes_the_client_unless_it_is_temporary() {
         let mut client = away();
         assert_eq!(down(&mut client, PacketKind::Handshake, br#"{"code":503}"#), []);
         let events = down(&mut client, PacketKind::Handshake, br#"{"code":401,"message":"no token"}"#);

@@ -36,8 +36,11 @@ async fn a_node_runs_the_services_of_its_program_and_limits_calls_by_its_setting
     for _ in 0..2 {
         assert_eq!(client.request_raw("Echo.ping", "hi").await.unwrap(), "hi");
     }
-    let refused = client.request_raw("Echo.ping", "hi").await.unwrap_err();
-    assert!(matches!(&refused, dunlin_client::RequestError::Server(error) if error.code == 429), "{refused}");
+    let rejected = client.request_raw("Echo.ping", "hi").await.unwrap_err();
+    assert!(
+        matches!(&rejected, dunlin_client::RequestError::Server(error) if error.code == 429),
+        "{rejected}"
+    );
     node.stop().await;
 }
 

@@ -39,7 +39,7 @@ fn main() -> ExitCode {
         safety::ctrl_c_leaves_no_process_and_no_file,
         safety::nodes_end_when_the_playground_is_killed,
         safety::ports_are_on_the_loopback_whatever_the_settings_say,
-        safety::settings_with_voters_on_other_machines_are_refused,
+        safety::settings_with_voters_on_other_machines_are_rejected,
         safety::another_site_can_neither_read_nor_change_anything,
         safety::the_store_of_the_settings_is_not_opened,
         safety::serve_has_no_playground,

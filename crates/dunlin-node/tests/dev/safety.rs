@@ -26,7 +26,7 @@ pub(crate) fn ports_are_on_the_loopback_whatever_the_settings_say() {
     assert!(addrs.iter().all(|addr| addr.ip().is_loopback()), "{addrs:?}");
 }
 
-pub(crate) fn settings_with_voters_on_other_machines_are_refused() {
+pub(crate) fn settings_with_voters_on_other_machines_are_rejected() {
     let dir = folder("cluster = { listen = '127.0.0.1:0', voters.1 = 'http://voter.invalid:7001' }");
     assert_eq!(command(&dir, "dev").args(["--port", "0"]).status().unwrap().code(), Some(2));
     let log = std::fs::read_to_string(dir.path().join("log")).unwrap();

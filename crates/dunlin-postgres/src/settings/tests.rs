@@ -145,12 +145,12 @@ fn a_file_that_does_not_clearly_state_the_url_is_rejected() {
 }
 
 #[test]
-fn a_demand_for_security_is_met_or_refused() {
+fn a_demand_for_security_is_met_or_rejected() {
     for demand in
         ["gssencmode=require", "require_auth=md5", "require_auth=!scram-sha-256", "sslcrl=a", "requirepeer=a"]
     {
-        let refused = parse_with(&format!("postgres://db/app?{demand}"), &[]);
-        assert!(matches!(refused, Err(UrlError::Unsupported(_))), "{demand}");
+        let rejected = parse_with(&format!("postgres://db/app?{demand}"), &[]);
+        assert!(matches!(rejected, Err(UrlError::Unsupported(_))), "{demand}");
     }
     assert!(parse_with("postgres://db/app", &[("PGGSSENCMODE", "require")]).is_err());
     for methods in ["scram-sha-256", "md5,scram-sha-256", "!password,!none"] {

@@ -119,8 +119,8 @@ fn lists_that_contradict_each_other_are_no_configuration() {
         joint(&[1], &[], &[], &[2]),
         joint(&[1], &[], &[1], &[1]),
     ] {
-        let refused = Configuration::new(wrong.clone());
-        assert!(matches!(refused, Err(ChangeError::Inconsistent { .. })), "{wrong:?}");
+        let rejected = Configuration::new(wrong.clone());
+        assert!(matches!(rejected, Err(ChangeError::Inconsistent { .. })), "{wrong:?}");
     }
 }
 

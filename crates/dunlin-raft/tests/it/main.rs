@@ -9,7 +9,7 @@ mod members;
 mod messages;
 mod random;
 mod reads;
-mod refusals;
+mod rejections;
 mod replicas;
 mod replication;
 mod snapshots;

@@ -27,7 +27,7 @@ impl MemberCore {
     ///
     /// # Errors
     ///
-    /// [`CoreError::Refused`] if the durable state is inconsistent.
+    /// [`CoreError::Rejected`] if the durable state is inconsistent.
     pub fn new(config: CoreConfig, recovered: Recovered) -> Result<Self, CoreError> {
         let id = config.id;
         // Members may share a seed, but must not campaign at the same time.
@@ -43,7 +43,7 @@ impl MemberCore {
         let Recovered { hard_state, snapshot: metadata, entries } = recovered;
         let snapshot = Snapshot { metadata, ..Snapshot::default() };
         let disk = dunlin_raft::Recovered { hard_state, snapshot, entries };
-        let raft = Raft::new(settings, disk).map_err(|_| CoreError::Refused)?;
+        let raft = Raft::new(settings, disk).map_err(|_| CoreError::Rejected)?;
         Ok(Self { raft, id, first_needed: 0 })
     }
 
@@ -91,7 +91,7 @@ impl MemberCore {
 
 impl From<StepError> for CoreError {
     fn from(error: StepError) -> Self {
-        if error == StepError::ProposalDropped { Self::Dropped } else { Self::Refused }
+        if error == StepError::ProposalDropped { Self::Dropped } else { Self::Rejected }
     }
 }
 
@@ -177,7 +177,7 @@ impl RaftCore for MemberCore {
     }
 
     fn apply_change(&mut self, change: &ConfChangeV2) -> Result<ConfState, CoreError> {
-        self.raft.apply_change(change).cloned().map_err(|_| CoreError::Refused)
+        self.raft.apply_change(change).cloned().map_err(|_| CoreError::Rejected)
     }
 
     fn handle_snapshot_taken(&mut self, snapshot: SnapshotMetadata, first_index: LogIndex) {

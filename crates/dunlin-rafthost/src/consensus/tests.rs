@@ -106,12 +106,12 @@ fn a_second_change_before_the_first_is_applied_becomes_an_empty_entry() {
 }
 
 #[test]
-fn a_refusal_of_the_core_does_not_end_the_member() {
+fn a_rejection_of_the_core_does_not_end_the_member() {
     let mut core = core_of(1, 3);
     assert_eq!(core.propose(EntryType::Normal, Bytes::from_static(b"x")), Err(CoreError::Dropped));
     let response = |msg_type, from| Message { msg_type, from, to: 1, term: 1, ..Message::default() };
-    assert_eq!(core.handle_message(response(MessageType::AppResp.into(), 9)), Err(CoreError::Refused));
-    assert_eq!(core.handle_message(response(23, 2)), Err(CoreError::Refused), "an unknown type");
+    assert_eq!(core.handle_message(response(MessageType::AppResp.into(), 9)), Err(CoreError::Rejected));
+    assert_eq!(core.handle_message(response(23, 2)), Err(CoreError::Rejected), "an unknown type");
     core.handle_unreachable(9);
     core.handle_snapshot_sent(9, false);
     core.transfer_leader(9);

@@ -23,7 +23,7 @@ impl<C: RaftCore> Driver<C> {
 
         let mut step = Step {
             reads: std::mem::take(&mut self.ready_reads),
-            refused: std::mem::take(&mut self.refused),
+            rejected: std::mem::take(&mut self.rejected),
             look: new_status,
             ..Step::default()
         };
@@ -91,7 +91,7 @@ impl<C: RaftCore> Driver<C> {
             step.messages = std::mem::take(&mut self.delayed);
         }
 
-        let is_idle = step.reads.is_empty() && step.refused.is_empty() && step.look.is_none();
+        let is_idle = step.reads.is_empty() && step.rejected.is_empty() && step.look.is_none();
         (!is_idle || !step.messages.is_empty()).then_some(step)
     }
 

@@ -79,7 +79,7 @@ impl<C: RaftCore> Driver<C> {
                     if let Some(change) = change::change_in(proposal)
                         && let Err(error) = self.check_change(&change)
                     {
-                        self.refused.push((request, error));
+                        self.rejected.push((request, error));
                         self.proposals.remove(request);
                         continue;
                     }

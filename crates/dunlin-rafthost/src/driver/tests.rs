@@ -25,8 +25,8 @@ struct Member {
     reads: Vec<RequestId>,
     snapshots_sent: usize,
     /// Errors from rejected requests and rejected forwarded changes.
-    refused: Vec<(RequestId, ChangeError)>,
-    refused_forwarded: Vec<ForwardedChangeError>,
+    rejected: Vec<(RequestId, ChangeError)>,
+    rejected_forwarded: Vec<ForwardedChangeError>,
 }
 
 struct Group {
@@ -46,14 +46,14 @@ impl Member {
             applied: Vec::new(),
             reads: Vec::new(),
             snapshots_sent: 0,
-            refused: Vec::new(),
-            refused_forwarded: Vec::new(),
+            rejected: Vec::new(),
+            rejected_forwarded: Vec::new(),
         }
     }
 
     /// Receives a message. The state accepts every configuration change.
     fn receive(&mut self, message: Message) {
-        self.refused_forwarded.extend(self.driver.handle_message(message, |_| Ok(())).err());
+        self.rejected_forwarded.extend(self.driver.handle_message(message, |_| Ok(())).err());
     }
 
     /// Performs all pending work at once and returns the messages to send.
@@ -82,7 +82,7 @@ impl Member {
 
             self.apply(&step.committed);
             self.reads.extend(step.reads);
-            self.refused.extend(step.refused);
+            self.rejected.extend(step.rejected);
         }
         out
     }
@@ -369,7 +369,7 @@ fn a_read_waits_until_earlier_commits_are_applied() {
 }
 
 #[test]
-fn requests_over_the_limit_are_refused_until_others_have_ended() {
+fn requests_over_the_limit_are_rejected_until_others_have_ended() {
     let mut group = Group::of(3);
     let driver = group.driver(1);
     for request in 0..PROPOSALS_MAX as u64 {

@@ -215,7 +215,7 @@ pub async fn ask_until_decided<P: Peers>(
             Decision::AskToJoin if patience.waits_to_be_added => {}
             // Only a member of a running group calls without being a founder.
             Decision::Bootstrap if !survey.silent().into_iter().all(is_founder) => {}
-            refused @ Decision::Refuse(_) => return Ok(refused),
+            rejected @ Decision::Reject(_) => return Ok(rejected),
             // The founders have shown it the running group.
             joining @ Decision::Join(_) if knows_peers => return Ok(joining),
             decision if has_heard_all || patience.listen.is_zero() => return Ok(decision),

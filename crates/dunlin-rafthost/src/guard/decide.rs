@@ -14,7 +14,7 @@ use crate::report::Report;
 use crate::roster::{Directory, Member};
 use dunlin_rafthttp::GroupId;
 
-use super::Refusal;
+use super::Rejection;
 
 #[cfg(test)]
 mod tests;
@@ -44,7 +44,7 @@ pub enum Decision {
     /// Ask the running group to add it.
     AskToJoin,
     /// Do not start.
-    Refuse(Refusal),
+    Reject(Rejection),
 }
 
 /// The membership of a voter in a running group.
@@ -115,7 +115,7 @@ pub fn decide(me: Newcomer<'_>, responses: &BTreeMap<u64, Report>, has_waited: b
     // Other voters may be behind, and not know the newest members.
     let Some(latest) = by(VoterState::InGroup).max_by_key(|status| status.applied) else {
         return match was_started(me.id, responses) {
-            true => Decision::Refuse(Refusal::InUse { id: me.id }),
+            true => Decision::Reject(Rejection::InUse { id: me.id }),
             false => begin(me, responses),
         };
     };
@@ -124,7 +124,7 @@ pub fn decide(me: Newcomer<'_>, responses: &BTreeMap<u64, Report>, has_waited: b
     let in_place = latest.directories.iter().filter(|directory| directory.place == me.id);
     let id = in_place.map(|directory| directory.member).max().unwrap_or(me.id);
     if was_started(id, responses) {
-        return Decision::Refuse(Refusal::InUse { id });
+        return Decision::Reject(Rejection::InUse { id });
     }
 
     let voters = latest.members.iter().filter(|member| !member.is_learner).count();
@@ -132,7 +132,7 @@ pub fn decide(me: Newcomer<'_>, responses: &BTreeMap<u64, Report>, has_waited: b
         return match me.is_joining {
             true => Decision::AskToJoin,
             // A voter without a leader may be behind.
-            false if latest.leader != 0 || has_waited => Decision::Refuse(Refusal::NotMember { id }),
+            false if latest.leader != 0 || has_waited => Decision::Reject(Rejection::NotMember { id }),
             false => Decision::Wait,
         };
     };
@@ -175,7 +175,7 @@ fn begin(me: Newcomer<'_>, responses: &BTreeMap<u64, Report>) -> Decision {
 
     let other = responses.iter().find(|(_, status)| !has_table(status, me));
     if let (Some((other, _)), false) = (other, me.is_joining) {
-        return Decision::Refuse(Refusal::OtherTable { other: *other });
+        return Decision::Reject(Rejection::OtherTable { other: *other });
     }
 
     let has_responded = |voter: &Member| voter.id == me.id || responses.contains_key(&voter.id);

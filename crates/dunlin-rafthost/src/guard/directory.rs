@@ -4,7 +4,7 @@ use dunlin_rafthttp::{ClusterId, GroupId, MemberId};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
-use super::Refusal;
+use super::Rejection;
 use super::address::{Compared, compare, host_and_port};
 use crate::identity::{DirectoryIdentity, Origin};
 use crate::limits::LOOKUP_TIMEOUT;
@@ -73,7 +73,7 @@ pub enum Verdict {
         found: Vec<String>,
     },
     /// The directory belongs to another voter.
-    Refused(Refusal),
+    Rejected(Rejection),
 }
 
 /// The voter as configured.
@@ -129,14 +129,14 @@ impl Settings {
     #[must_use]
     pub fn check(&self, known: &Known) -> Verdict {
         if known.member != self.id && known.place != self.id {
-            return Verdict::Refused(Refusal::OtherVoter { id: self.id, found: known.member });
+            return Verdict::Rejected(Rejection::OtherVoter { id: self.id, found: known.member });
         }
 
         let missing: Vec<u64> =
             self.voters.iter().map(|voter| voter.id).filter(|id| !known.voters.contains(id)).collect();
         // That many voters could form a separate group, which clients would then find.
         if !known.voters.is_empty() && missing.len() > self.voters.len() / 2 {
-            return Verdict::Refused(Refusal::OtherVoters { missing });
+            return Verdict::Rejected(Rejection::OtherVoters { missing });
         }
 
         let urls = self.urls();
@@ -159,8 +159,8 @@ impl Settings {
     ///
     /// # Errors
     ///
-    /// [`Refusal::OtherAddress`] if they are not.
-    pub(super) async fn check_names(&self, found: Vec<String>) -> Result<Verdict, Refusal> {
+    /// [`Rejection::OtherAddress`] if they are not.
+    pub(super) async fn check_names(&self, found: Vec<String>) -> Result<Verdict, Rejection> {
         let urls = self.urls();
         let mut own = Vec::new();
         for url in &urls {
@@ -173,7 +173,7 @@ impl Settings {
         }
         let first =
             |urls: &[String]| urls.first().map_or_else(String::new, |url| host_and_port(url).to_owned());
-        Err(Refusal::OtherAddress { found: first(&found), own: first(&urls) })
+        Err(Rejection::OtherAddress { found: first(&found), own: first(&urls) })
     }
 }
 
@@ -261,6 +261,6 @@ mod tests {
     fn a_log_from_before_the_voter_joined_is_accepted_and_that_of_another_group_is_not() {
         assert_eq!(verdict([1, 2, 3]), Verdict::Same);
         assert_eq!(verdict([1]), Verdict::Same);
-        assert_eq!(verdict([3]), Verdict::Refused(Refusal::OtherVoters { missing: vec![1, 2] }));
+        assert_eq!(verdict([3]), Verdict::Rejected(Rejection::OtherVoters { missing: vec![1, 2] }));
     }
 }

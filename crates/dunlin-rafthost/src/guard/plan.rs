@@ -117,7 +117,7 @@ impl Settings {
 
         let verdict = match verdict {
             Some(Verdict::Elsewhere { found }) => self.check_names(found).await?,
-            Some(Verdict::Refused(refusal)) => return Err(refusal.into()),
+            Some(Verdict::Rejected(rejection)) => return Err(rejection.into()),
             Some(verdict) => verdict,
             None => Verdict::Same,
         };

@@ -22,7 +22,7 @@ pub enum Next {
     /// Propose this claim.
     Claim(Claim),
     /// Stop: the voter was started from another directory.
-    Refused,
+    Rejected,
 }
 
 impl Recorder {
@@ -35,7 +35,7 @@ impl Recorder {
         let mine = known.directories.iter().position(|directory| directory.member == self.me.member);
         let recorded = mine.and_then(|mine| known.directories.get(mine)).map_or(0, |mine| mine.token);
         if recorded != 0 && recorded != self.me.token {
-            return Next::Refused;
+            return Next::Rejected;
         }
 
         let is_group_missing = known.group == 0 && self.group.is_some();
@@ -97,7 +97,7 @@ mod tests {
                         recorders[place].gaps = gaps;
                         (is_settled, claims) = (false, claims + 1);
                     }
-                    Next::Refused => panic!("no voter was started twice"),
+                    Next::Rejected => panic!("no voter was started twice"),
                 }
             }
 
@@ -140,6 +140,6 @@ mod tests {
         roster.claim(&claim);
         let mut copy = recorder(2, 7);
         copy.me.token += 1;
-        assert_eq!(copy.next(&roster.known_identities(), 0), Next::Refused);
+        assert_eq!(copy.next(&roster.known_identities(), 0), Next::Rejected);
     }
 }

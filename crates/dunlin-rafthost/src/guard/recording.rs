@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use super::ask::{Peers, Reply, ask_all};
 use super::directory::voters_of;
 use super::record::{Next, Recorder};
-use super::refusal::Refusal;
+use super::rejection::Rejection;
 use crate::handle::Handle;
 use crate::identity::{DirectoryIdentity, Origin};
 use crate::limits::RECORD_PAUSE;
@@ -40,7 +40,7 @@ enum Progress {
     /// Another step.
     Pending,
     /// The group has recorded another directory for this voter.
-    Refused,
+    Rejected,
 }
 
 impl<M: Machine> Recording<M> {
@@ -55,7 +55,7 @@ impl<M: Machine> Recording<M> {
         mut self,
         peers: impl Peers,
         on_group: impl Fn(GroupId),
-        explain: impl FnOnce(Refusal) -> String,
+        explain: impl FnOnce(Rejection) -> String,
     ) {
         let mut changes = self.handle.roster_changes();
         loop {
@@ -66,8 +66,8 @@ impl<M: Machine> Recording<M> {
             let is_done = match self.step(&roster, &peers).await {
                 Ok(Progress::Done) => true,
                 Ok(Progress::Pending) => false,
-                Ok(Progress::Refused) => {
-                    return self.handle.fail(explain(Refusal::InUse { id: self.recorder.me.member }));
+                Ok(Progress::Rejected) => {
+                    return self.handle.fail(explain(Rejection::InUse { id: self.recorder.me.member }));
                 }
                 Err(NodeError::Stopped) => return,
                 Err(error) => {
@@ -115,7 +115,7 @@ impl<M: Machine> Recording<M> {
                 self.recorder.gaps = gaps;
                 return Ok(Progress::Pending);
             }
-            Next::Refused => return Ok(Progress::Refused),
+            Next::Rejected => return Ok(Progress::Rejected),
             Next::Nothing => {}
         }
 

@@ -99,7 +99,11 @@ impl Prepared {
         });
         let (node, recording) = starting.await.map_err(GuardError::Interrupted)??;
         node.spawn(stop_in_other_group(node.handle(), node.transport().clone(), members, cures.clone()));
-        node.spawn(recording.run(node.transport().clone(), |_| (), move |refusal| refusal.explain(&cures)));
+        node.spawn(recording.run(
+            node.transport().clone(),
+            |_| (),
+            move |rejection| rejection.explain(&cures),
+        ));
         Ok(node)
     }
 }
@@ -141,7 +145,7 @@ async fn wait_for_others(
     match decision {
         Ok(Decision::Bootstrap) => Ok(None),
         Ok(Decision::Join(joined)) => check_url(settings, &joined).map(|()| Some(joined)),
-        Ok(Decision::Refuse(refusal)) => Err(refusal.into()),
+        Ok(Decision::Reject(rejection)) => Err(rejection.into()),
         Ok(Decision::Wait | Decision::AskToJoin) | Err(_) => {
             unreachable!("this member waits without a limit")
         }

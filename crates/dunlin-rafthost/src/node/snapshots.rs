@@ -385,8 +385,8 @@ mod tests {
             snapshots.purge(index).unwrap();
         }
         snapshots.room = |_| Ok(3 << 20);
-        let refused = snapshots.write(&image(7, 3)).unwrap_err();
-        assert!(matches!(refused, WriteError::NoRoom { free: 0x0030_0000, .. }), "{refused}");
+        let rejected = snapshots.write(&image(7, 3)).unwrap_err();
+        assert!(matches!(rejected, WriteError::NoRoom { free: 0x0030_0000, .. }), "{rejected}");
         assert_eq!(names(&snapshots), [snapshot_file_name(5)], "the one in force stays");
         snapshots.write(&image(7, 1)).unwrap();
         assert_eq!(names(&snapshots).len(), 2);

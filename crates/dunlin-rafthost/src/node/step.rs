@@ -131,7 +131,7 @@ impl<M: Machine> Runner<M> {
         }
 
         self.release_reads(step.reads);
-        for (request, error) in step.refused {
+        for (request, error) in step.rejected {
             self.reject(request, error.into());
         }
 

@@ -3,14 +3,14 @@
 //! Raft trusts the members of its group: etcd's implementation crashes the process when a heartbeat commits
 //! entries that a follower lacks, or when a leader receives an empty proposal. Each message is therefore
 //! first validated against this member's state, a [`LocalView`]. Messages that etcd accepts and then drops
-//! yield [`Admission::Ignore`], and messages that no correct member would send yield a [`Refusal`]. See
+//! yield [`Admission::Ignore`], and messages that no correct member would send yield an [`AdmitError`]. See
 //! section "What a node takes" of `docs/protocol/raft.md` in the repository.
 //!
 //! Size limits are enforced by the codecs, not here.
 //!
 //! - `admit/content.rs`: the rules for each message type. `admit/configuration.rs`: the configuration in a
 //!   snapshot.
-//! - `admit/refusal.rs`: [`Refusal`].
+//! - `admit/rejection.rs`: [`AdmitError`].
 //!
 //! Invariants: a delivered message has a known type and is addressed to this member; its numbers leave room
 //! for arithmetic; nothing in it is known to make a Raft implementation panic; only messages of type `Snap`
@@ -18,7 +18,7 @@
 
 mod configuration;
 mod content;
-mod refusal;
+mod rejection;
 #[cfg(test)]
 mod tests;
 
@@ -26,7 +26,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 pub use self::configuration::ConfigurationError;
-pub use self::refusal::Refusal;
+pub use self::rejection::AdmitError;
 use super::MemberId;
 use crate::raftpb::{LogIndex, Message, MessageType, Snapshot, Term};
 
@@ -130,7 +130,7 @@ impl fmt::Display for Ignored {
 /// ```
 /// use std::collections::BTreeSet;
 ///
-/// use dunlin_rafthttp::{Admission, Ignored, LocalView, MemberId, Refusal, UnknownPeers, admit};
+/// use dunlin_rafthttp::{Admission, Ignored, LocalView, MemberId, AdmitError, UnknownPeers, admit};
 /// use dunlin_rafthttp::raftpb::{Message, MessageType};
 ///
 /// let (members, none) = (BTreeSet::from([MemberId(1), MemberId(2)]), BTreeSet::new());
@@ -153,16 +153,16 @@ impl fmt::Display for Ignored {
 ///     ..Message::default()
 /// };
 /// assert_eq!(admit(&view, &mut heartbeat(100)), Ok(Admission::Deliver));
-/// assert_eq!(admit(&view, &mut heartbeat(101)), Err(Refusal::CommitBeyondLog { commit: 101, last_index: 100 }));
+/// assert_eq!(admit(&view, &mut heartbeat(101)), Err(AdmitError::CommitBeyondLog { commit: 101, last_index: 100 }));
 /// let mut hup = Message { from: 2, to: 1, ..Message::default() };
 /// assert_eq!(admit(&view, &mut hup), Ok(Admission::Ignore(Ignored::LocalType)));
 /// ```
 ///
 /// # Errors
 ///
-/// Returns a [`Refusal`] for the first thing that no correct member would send. Respond with
-/// [`Refusal::status`].
-pub fn admit(view: &LocalView<'_>, message: &mut Message) -> Result<Admission, Refusal> {
+/// Returns an [`AdmitError`] for the first thing that no correct member would send. Respond with
+/// [`AdmitError::status`].
+pub fn admit(view: &LocalView<'_>, message: &mut Message) -> Result<Admission, AdmitError> {
     let Ok(msg_type) = message.msg_type() else { return Ok(Admission::Ignore(Ignored::UnknownType)) };
     if let Some(ignored) = check_envelope(view, message, msg_type)? {
         return Ok(Admission::Ignore(ignored));
@@ -189,7 +189,7 @@ fn check_envelope(
     view: &LocalView<'_>,
     message: &Message,
     msg_type: MessageType,
-) -> Result<Option<Ignored>, Refusal> {
+) -> Result<Option<Ignored>, AdmitError> {
     if msg_type.is_local() {
         return Ok(Some(Ignored::LocalType));
     }
@@ -198,19 +198,19 @@ fn check_envelope(
     }
 
     if message.to != view.me.0 {
-        return Err(Refusal::NotForMe { to: MemberId(message.to) });
+        return Err(AdmitError::NotForMe { to: MemberId(message.to) });
     }
 
     let from = MemberId(message.from);
     if from.0 == 0 {
-        return Err(Refusal::NoSender { msg_type });
+        return Err(AdmitError::NoSender { msg_type });
     }
     if from == view.me {
         // In a leadership transfer request, the author field holds the target, which may be this member.
         return Ok(Some(Ignored::FromMyself));
     }
     if view.removed.contains(&from) {
-        return Err(Refusal::Removed { from });
+        return Err(AdmitError::Removed { from });
     }
 
     check_sender(view, from, msg_type)?;
@@ -222,7 +222,7 @@ fn check_envelope(
 
 /// Checks that the author sent the message itself, unless it is of a type that followers forward to the
 /// leader.
-fn check_sender(view: &LocalView<'_>, from: MemberId, msg_type: MessageType) -> Result<(), Refusal> {
+fn check_sender(view: &LocalView<'_>, from: MemberId, msg_type: MessageType) -> Result<(), AdmitError> {
     let LocalView { sender, members, .. } = *view;
     if from == sender {
         return Ok(());
@@ -234,9 +234,9 @@ fn check_sender(view: &LocalView<'_>, from: MemberId, msg_type: MessageType) -> 
             Ok(())
         }
         MessageType::Prop | MessageType::ReadIndex | MessageType::TransferLeader => {
-            Err(Refusal::Stranger { from: sender, msg_type })
+            Err(AdmitError::Stranger { from: sender, msg_type })
         }
-        _ => Err(Refusal::InAnothersName { from, sender }),
+        _ => Err(AdmitError::InAnothersName { from, sender }),
     }
 }
 
@@ -245,7 +245,7 @@ fn check_stranger(
     view: &LocalView<'_>,
     from: MemberId,
     msg_type: MessageType,
-) -> Result<Option<Ignored>, Refusal> {
+) -> Result<Option<Ignored>, AdmitError> {
     let is_joining = view.joining.contains(&from);
     let is_allowed = match msg_type {
         // This may be a leader or candidate that we don't know yet. A member that hasn't joined knows no
@@ -271,21 +271,21 @@ fn check_stranger(
         _ => false,
     };
 
-    if is_allowed { Ok(None) } else { Err(Refusal::Stranger { from, msg_type }) }
+    if is_allowed { Ok(None) } else { Err(AdmitError::Stranger { from, msg_type }) }
 }
 
-fn check_term(view: &LocalView<'_>, message: &Message, msg_type: MessageType) -> Result<(), Refusal> {
+fn check_term(view: &LocalView<'_>, message: &Message, msg_type: MessageType) -> Result<(), AdmitError> {
     let Message { term, .. } = *message;
     // Forwarded messages must have no term. Otherwise a follower would panic when forwarding one again, and a
     // higher term would make the leader step down.
     if matches!(msg_type, MessageType::Prop | MessageType::ReadIndex) {
-        return if term == 0 { Ok(()) } else { Err(Refusal::UnexpectedTerm { msg_type, term }) };
+        return if term == 0 { Ok(()) } else { Err(AdmitError::UnexpectedTerm { msg_type, term }) };
     }
     if term == 0 {
-        return Err(Refusal::NoTerm { msg_type });
+        return Err(AdmitError::NoTerm { msg_type });
     }
     if term.saturating_sub(view.term) > crate::limits::TERM_JUMP_MAX {
-        return Err(Refusal::TermJump { term, local_term: view.term });
+        return Err(AdmitError::TermJump { term, local_term: view.term });
     }
     Ok(())
 }

@@ -116,7 +116,7 @@ pub(crate) fn add_version<B>(node: &Node, response: &mut Response<B>) {
 /// Why a peer rejected this node's request.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub(crate) enum PeerRefusal {
+pub(crate) enum PeerRejection {
     #[error("the member has been permanently removed from the cluster")]
     Removed,
     #[error("the peer's version is incompatible with this node's")]
@@ -136,12 +136,12 @@ pub(crate) enum PeerRefusal {
 }
 
 /// Interprets the response to a `POST`. `body` is the beginning of the response body.
-pub(crate) fn post_result(status: StatusCode, body: &[u8]) -> Result<(), PeerRefusal> {
+pub(crate) fn post_result(status: StatusCode, body: &[u8]) -> Result<(), PeerRejection> {
     match status {
         StatusCode::NO_CONTENT => Ok(()),
-        StatusCode::FORBIDDEN | StatusCode::GONE => Err(PeerRefusal::Removed),
+        StatusCode::FORBIDDEN | StatusCode::GONE => Err(PeerRejection::Removed),
         StatusCode::PRECONDITION_FAILED => Err(mismatch(status, body)),
-        status => Err(PeerRefusal::Status(status)),
+        status => Err(PeerRejection::Status(status)),
     }
 }
 
@@ -152,38 +152,38 @@ pub(crate) fn stream_result(
     status: StatusCode,
     headers: &HeaderMap,
     body: &[u8],
-) -> Result<(), PeerRefusal> {
+) -> Result<(), PeerRejection> {
     // Check the group first, because a member of another group doesn't know this member and would respond
     // with an error.
     if let Err(error) = check_group(node.group(), headers) {
-        node.refused_group(None, text(headers, &PEER_URLS).unwrap_or_default(), error);
-        return Err(PeerRefusal::GroupMismatch);
+        node.rejected_group(None, text(headers, &PEER_URLS).unwrap_or_default(), error);
+        return Err(PeerRejection::GroupMismatch);
     }
 
     // A peer that sends no version is treated as etcd before 2.1, which has no streams, so the status doesn't
     // matter.
-    let remote = server_version(headers).map_err(PeerRefusal::Version)?;
+    let remote = server_version(headers).map_err(PeerRejection::Version)?;
     let local = &node.config.local.versions.server;
-    check_stream_support(local, &remote, kind).map_err(PeerRefusal::UnsupportedStream)?;
+    check_stream_support(local, &remote, kind).map_err(PeerRejection::UnsupportedStream)?;
 
     match status {
         StatusCode::OK => Ok(()),
-        StatusCode::GONE => Err(PeerRefusal::Removed),
-        StatusCode::NOT_FOUND => Err(PeerRefusal::NotFound),
+        StatusCode::GONE => Err(PeerRejection::Removed),
+        StatusCode::NOT_FOUND => Err(PeerRejection::NotFound),
         StatusCode::PRECONDITION_FAILED => Err(mismatch(status, body)),
-        status => Err(PeerRefusal::Status(status)),
+        status => Err(PeerRejection::Status(status)),
     }
 }
 
-pub(crate) fn mismatch(status: StatusCode, body: &[u8]) -> PeerRefusal {
+pub(crate) fn mismatch(status: StatusCode, body: &[u8]) -> PeerRejection {
     let text = body.strip_suffix(b"\n").unwrap_or(body);
     if text == INCOMPATIBLE_VERSION_BODY.as_bytes() {
-        PeerRefusal::IncompatibleVersion
+        PeerRejection::IncompatibleVersion
     } else if text == CLUSTER_MISMATCH_BODY.as_bytes() {
-        PeerRefusal::ClusterIdMismatch
+        PeerRejection::ClusterIdMismatch
     } else if text == GROUP_MISMATCH_BODY.as_bytes() {
-        PeerRefusal::GroupMismatch
+        PeerRejection::GroupMismatch
     } else {
-        PeerRefusal::Status(status)
+        PeerRejection::Status(status)
     }
 }

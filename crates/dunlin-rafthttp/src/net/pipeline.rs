@@ -8,7 +8,7 @@ use dunlin_files::chain;
 use dunlin_http::RequestBody;
 use http::Request;
 
-use super::headers::{self, PIPELINE_PATH, PeerRefusal};
+use super::headers::{self, PIPELINE_PATH, PeerRejection};
 use super::link::Link;
 use super::reader::read_body_prefix;
 use crate::core::Channel;
@@ -21,7 +21,7 @@ pub(crate) enum PostError {
     #[error("the request failed")]
     Http(#[source] dunlin_http::Error),
     #[error("the peer rejected the message")]
-    Refused(#[source] PeerRefusal),
+    Rejected(#[source] PeerRejection),
     #[error("request timed out")]
     Timeout,
 }
@@ -56,7 +56,7 @@ async fn send(link: &Link, message: Message) {
     match result {
         Ok(()) => link.record_post(Channel::Pipeline, &message, Ok(())),
         Err(error) => {
-            if let PostError::Refused(PeerRefusal::Removed) = error {
+            if let PostError::Rejected(PeerRejection::Removed) = error {
                 link.node.handle_own_removal(link.id);
             }
             let reason = chain(&error);
@@ -98,7 +98,7 @@ pub(crate) async fn exchange(
     let status = response.status();
     let reading = async {
         let text = read_body_prefix(response.into_body()).await;
-        headers::post_result(status, &text).map_err(PostError::Refused)
+        headers::post_result(status, &text).map_err(PostError::Rejected)
     };
     within(limit, reading).await
 }

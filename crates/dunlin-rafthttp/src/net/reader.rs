@@ -11,11 +11,11 @@ use dunlin_net::Backoff;
 use http::Uri;
 use http_body_util::BodyExt;
 
-use super::headers::{self, PeerRefusal};
+use super::headers::{self, PeerRejection};
 use super::link::Link;
 use crate::codec::{MessageDecoder, MessageStreamError, MsgAppDecoder, MsgAppError, StreamEnds, StreamEvent};
 use crate::core::{Channel, StreamKind};
-use crate::limits::REFUSAL_LEN_MAX;
+use crate::limits::REJECTION_LEN_MAX;
 use crate::logged::Logged;
 
 /// Why a stream ended or failed to open.
@@ -24,7 +24,7 @@ enum StreamEnd {
     #[error("the stream request failed")]
     Dial(#[source] dunlin_http::Error),
     #[error("the peer rejected the stream")]
-    Refused(#[source] PeerRefusal),
+    Rejected(#[source] PeerRejection),
     #[error("the stream's connection failed")]
     Broken(#[source] dunlin_http::Error),
     #[error("the message stream is invalid")]
@@ -58,14 +58,14 @@ fn record_end(link: &Link, kind: StreamKind, url: &Uri, end: &StreamEnd) {
     let reason = chain(end);
     match end {
         StreamEnd::Ended => link.stopped_reading(kind),
-        StreamEnd::Refused(PeerRefusal::UnsupportedStream(_)) => link.url_failed(url),
+        StreamEnd::Rejected(PeerRejection::UnsupportedStream(_)) => link.url_failed(url),
         _ => {
             link.url_failed(url);
             link.record_reader_status(kind, Err(&reason));
         }
     }
 
-    if let StreamEnd::Refused(PeerRefusal::Removed) = end {
+    if let StreamEnd::Rejected(PeerRejection::Removed) = end {
         link.node.handle_own_removal(link.id);
     }
     tracing::debug!(peer = %Logged(link.id), %channel, %url, reason, "stream ended; reconnecting");
@@ -88,26 +88,26 @@ async fn open(link: &Link, kind: StreamKind, url: &Uri) -> Result<ResponseBody, 
     let (head, body) = response.into_parts();
     if head.status == http::StatusCode::OK {
         let result = headers::stream_result(&link.node, kind, head.status, &head.headers, &[]);
-        result.map_err(StreamEnd::Refused)?;
+        result.map_err(StreamEnd::Rejected)?;
         return Ok(body);
     }
 
     let text = read_body_prefix(body).await;
     match headers::stream_result(&link.node, kind, head.status, &head.headers, &text) {
-        Err(refusal) => Err(StreamEnd::Refused(refusal)),
+        Err(rejection) => Err(StreamEnd::Rejected(rejection)),
         // This doesn't happen, because `stream_result` accepts no other status than 200.
         Ok(()) => Err(StreamEnd::Ended),
     }
 }
 
-/// Reads up to [`REFUSAL_LEN_MAX`] bytes of a response body, enough to identify the reason for a rejection.
+/// Reads up to [`REJECTION_LEN_MAX`] bytes of a response body, enough to identify the reason for a rejection.
 pub(crate) async fn read_body_prefix(mut body: ResponseBody) -> Vec<u8> {
     let mut text = Vec::new();
-    while text.len() < REFUSAL_LEN_MAX
+    while text.len() < REJECTION_LEN_MAX
         && let Some(Ok(frame)) = body.frame().await
     {
         let data = frame.into_data().unwrap_or_default();
-        text.extend_from_slice(data.get(..REFUSAL_LEN_MAX - text.len()).unwrap_or(&data));
+        text.extend_from_slice(data.get(..REJECTION_LEN_MAX - text.len()).unwrap_or(&data));
     }
     text
 }

@@ -17,8 +17,8 @@ use super::snapshot::Incoming;
 use super::tls::Identity;
 use crate::codec::{SnapshotDecoder, SnapshotError, SnapshotEvent};
 use crate::core::{
-    Admission, GROUP_MISMATCH_BODY, MemberId, PeerUrls, ProbeResponse, Refusal, StreamKind, check_compatible,
-    check_group,
+    Admission, AdmitError, GROUP_MISMATCH_BODY, MemberId, PeerUrls, ProbeResponse, StreamKind,
+    check_compatible, check_group,
 };
 use crate::node::{Node, Rejection};
 use crate::raft::ProcessError;
@@ -125,7 +125,7 @@ fn mismatch(node: &Node, headers: &http::HeaderMap) -> Option<PeerResponse> {
     }
     let other = check_group(node.group(), headers).err()?;
     let urls = headers::text(headers, &headers::PEER_URLS).unwrap_or_default();
-    node.refused_group(headers::sender(headers), urls, other);
+    node.rejected_group(headers::sender(headers), urls, other);
     Some(error_response(StatusCode::PRECONDITION_FAILED, GROUP_MISMATCH_BODY))
 }
 
@@ -149,8 +149,8 @@ where
     if request.method() != Method::POST {
         return wrong_method("POST");
     }
-    if let Some(refusal) = mismatch(node, request.headers()) {
-        return refusal;
+    if let Some(rejection) = mismatch(node, request.headers()) {
+        return rejection;
     }
     let Some(sender) = headers::sender(request.headers()) else {
         return error_response(StatusCode::BAD_REQUEST, "the request does not say which member it is from");
@@ -195,7 +195,7 @@ async fn handle_message(node: Arc<Node>, sender: MemberId, mut body: RequestByte
 
     match node.handle_posted(sender, message, len).await {
         Ok(()) => no_content(),
-        Err(Rejection::Refused(refusal)) => reject_message(&node, sender, &refusal),
+        Err(Rejection::NotAdmitted(rejection)) => reject_message(&node, sender, &rejection),
         Err(Rejection::Raft(error)) => not_processed(error, "error processing raft message"),
     }
 }
@@ -210,12 +210,12 @@ fn not_processed(error: ProcessError, failure: &str) -> PeerResponse {
     }
 }
 
-fn reject_message(node: &Node, sender: MemberId, refusal: &Refusal) -> PeerResponse {
-    node.log_refusal(sender, refusal);
+fn reject_message(node: &Node, sender: MemberId, rejection: &AdmitError) -> PeerResponse {
+    node.log_admit_error(sender, rejection);
     if let Some(link) = node.peer(sender) {
         link.traffic.not_received();
     }
-    error_response(refusal.status(), &refusal.to_string())
+    error_response(rejection.status(), &rejection.to_string())
 }
 
 async fn handle_snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) -> PeerResponse {
@@ -238,7 +238,7 @@ async fn handle_snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) 
         Err(NotReceived::Head(error)) => {
             error_response(StatusCode::BAD_REQUEST, &format!("failed to decode raft message ({error})"))
         }
-        Err(NotReceived::Message(refusal)) => reject_message(&node, sender, &refusal),
+        Err(NotReceived::Message(rejection)) => reject_message(&node, sender, &rejection),
         Err(NotReceived::WrongType) => error_response(StatusCode::BAD_REQUEST, "wrong raft message type"),
         Err(NotReceived::Save(what)) => {
             error_response(StatusCode::INTERNAL_SERVER_ERROR, &format!("failed to save KV snapshot ({what})"))
@@ -250,7 +250,7 @@ async fn handle_snapshot(node: Arc<Node>, sender: MemberId, body: RequestBytes) 
 enum NotReceived {
     Head(SnapshotError),
     WrongType,
-    Message(Refusal),
+    Message(AdmitError),
     Save(&'static str),
 }
 
@@ -311,8 +311,8 @@ fn handle_stream(node: &Arc<Node>, request: &Request<RequestBytes>, rest: &str) 
     if request.method() != Method::GET {
         return wrong_method("GET");
     }
-    if let Some(refusal) = mismatch(node, request.headers()) {
-        return refusal;
+    if let Some(rejection) = mismatch(node, request.headers()) {
+        return rejection;
     }
     let mut response = open_stream(node, request.headers(), rest);
     headers::add_cluster(node, &mut response);

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::headers::{self, PeerRefusal, SNAPSHOT_PATH};
+use super::headers::{self, PeerRejection, SNAPSHOT_PATH};
 use super::link::Link;
 use super::pipeline::{PostError, exchange};
 use crate::codec::{SnapshotBody, encode_snapshot_head};
@@ -153,7 +153,7 @@ pub(crate) async fn send(link: Arc<Link>, snapshot: Snapshot) -> bool {
             true
         }
         Err(error) => {
-            if let SendSnapshotError::Post(PostError::Refused(PeerRefusal::Removed)) = error {
+            if let SendSnapshotError::Post(PostError::Rejected(PeerRejection::Removed)) = error {
                 link.node.handle_own_removal(link.id);
             }
 

@@ -22,11 +22,11 @@ fn written(value: &impl Raftpb) -> Vec<u8> {
 }
 
 /// A rejected vote as etcd 3.4 and 3.5 encode it, with every numeric field and an empty snapshot.
-const REFUSAL: &str = "0806 1001 1803 2002 2800 3000 4000 4a0a12080a0228001000 1800 5001 5800";
+const REJECTION: &str = "0806 1001 1803 2002 2800 3000 4000 4a0a12080a0228001000 1800 5001 5800";
 
 #[test]
 fn a_message_decodes_to_the_same_value_in_every_dialect() {
-    let refusal = Message {
+    let rejection = Message {
         msg_type: MessageType::VoteResp.into(),
         to: 1,
         from: 3,
@@ -35,7 +35,7 @@ fn a_message_decodes_to_the_same_value_in_every_dialect() {
         ..Message::default()
     };
     for (writer, digits) in [
-        ("etcd 3.4 and 3.5", REFUSAL),
+        ("etcd 3.4 and 3.5", REJECTION),
         ("etcd 3.6", "0806 1001 1803 2002 2800 3000 4000 5001 5800 6800"),
         ("etcd 3.7", "0806 1001 1803 2002 5001"),
         ("etcd 3.7 with a zero that was set", "0806 1001 1803 2002 4000 5001"),
@@ -43,9 +43,9 @@ fn a_message_decodes_to_the_same_value_in_every_dialect() {
         ("the crate raft with its commit", "0806 1001 1803 2002 4000 5001 7802"),
         ("no known program, in another order", "5001 2002 1803 1001 0806"),
     ] {
-        assert_eq!(read::<Message>(digits), refusal, "{writer}");
+        assert_eq!(read::<Message>(digits), rejection, "{writer}");
     }
-    assert_eq!(written(&refusal), hex(REFUSAL), "the encoding is that of etcd 3.4 and 3.5");
+    assert_eq!(written(&rejection), hex(REJECTION), "the encoding is that of etcd 3.4 and 3.5");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn the_link_heartbeat_is_recognised_in_every_dialect() {
 
 #[test]
 fn fields_with_different_meanings_in_different_programs_are_skipped() {
-    let bare = read::<Message>(REFUSAL);
+    let bare = read::<Message>(REJECTION);
     for (field, digits) in [
         ("13, a vote or a snapshot asked for", "6807"),
         ("14, a priority", "7007"),
@@ -70,9 +70,9 @@ fn fields_with_different_meanings_in_different_programs_are_skipped() {
         ("15, a term", "7807"),
         ("16, a priority below zero", "8001 ffffffffffffffffff01"),
     ] {
-        let message = read::<Message>(&format!("{REFUSAL} {digits}"));
+        let message = read::<Message>(&format!("{REJECTION} {digits}"));
         assert_eq!(message, bare, "field {field}");
-        assert_eq!(written(&message), hex(REFUSAL), "field {field}");
+        assert_eq!(written(&message), hex(REJECTION), "field {field}");
     }
     let entry = read::<Entry>("1002 1807 2201aa 2801 3202bbbb");
     assert_eq!(entry, Entry { term: 2, index: 7, data: Bytes::from_static(&[0xAA]), ..Entry::default() });
@@ -99,7 +99,7 @@ fn nested_messages_in_the_skipped_field_14_are_not_parsed() {
 
 #[test]
 fn unknown_fields_of_every_wire_type_are_skipped() {
-    let bare = read::<Message>(REFUSAL);
+    let bare = read::<Message>(REJECTION);
     for unknown in [
         "a006 8001",
         "a106 0102030405060708",
@@ -107,7 +107,7 @@ fn unknown_fields_of_every_wire_type_are_skipped() {
         "a506 01020304",
         "a306 0801 a306 a406 1202ffff a406",
     ] {
-        assert_eq!(read::<Message>(&format!("{unknown} {REFUSAL} {unknown}")), bare, "{unknown}");
+        assert_eq!(read::<Message>(&format!("{unknown} {REJECTION} {unknown}")), bare, "{unknown}");
     }
 }
 

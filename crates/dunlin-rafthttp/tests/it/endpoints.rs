@@ -74,7 +74,7 @@ fn encoded(message: &Message) -> Bytes {
 }
 
 #[tokio::test]
-async fn the_pipeline_accepts_a_message_and_refuses_malformed_ones() {
+async fn the_pipeline_accepts_a_message_and_rejects_malformed_ones() {
     let mut member = Member::start(1).await;
     let peer = TestPeer::of(&member);
     let sent = Message { to: 1, from: 2, ..message(MessageType::Heartbeat) };
@@ -111,7 +111,7 @@ async fn a_stopped_raft_is_reported_as_an_internal_error() {
 }
 
 #[tokio::test]
-async fn messages_and_snapshots_in_the_name_of_another_member_are_refused() {
+async fn messages_and_snapshots_in_the_name_of_another_member_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let mut member = Member::start_with(1, |builder| builder.snapshot_dir(dir.path())).await;
     let liar = TestPeer::of(&member);
@@ -134,7 +134,7 @@ async fn messages_and_snapshots_in_the_name_of_another_member_are_refused() {
 }
 
 #[tokio::test]
-async fn requests_without_a_sender_are_refused() {
+async fn requests_without_a_sender_are_rejected() {
     let member = Member::start(1).await;
     let sent = Message { to: 1, from: 2, ..message(MessageType::Heartbeat) };
     let response = TestPeer::of(&member).without("x-server-from").post("/raft", encoded(&sent)).await;
@@ -142,7 +142,7 @@ async fn requests_without_a_sender_are_refused() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_cluster_is_refused_and_does_not_learn_the_cluster_id() {
+async fn a_node_of_another_cluster_is_rejected_and_does_not_learn_the_cluster_id() {
     let member = Member::start(1).await;
     for stranger in [
         TestPeer::of(&member).with("x-etcd-cluster-id", "1001"),
@@ -151,14 +151,14 @@ async fn a_node_of_another_cluster_is_refused_and_does_not_learn_the_cluster_id(
     ] {
         let response = stranger.ask(Method::POST, "/raft", "").await;
         assert!(!response.headers().contains_key("x-etcd-cluster-id"));
-        let refused = (StatusCode::PRECONDITION_FAILED, "cluster ID mismatch".to_owned());
-        assert_eq!(received(response).await, refused);
-        assert_eq!(stranger.get("/raft/stream/message/2").await, refused);
+        let rejected = (StatusCode::PRECONDITION_FAILED, "cluster ID mismatch".to_owned());
+        assert_eq!(received(response).await, rejected);
+        assert_eq!(stranger.get("/raft/stream/message/2").await, rejected);
     }
 }
 
 #[tokio::test]
-async fn a_member_of_another_group_is_refused_before_the_check_for_removal() {
+async fn a_member_of_another_group_is_rejected_before_the_check_for_removal() {
     let member = Member::start(1).await;
     member.transport.add_peer(MemberId(2), ["http://127.0.0.1:9"]).unwrap();
     member.removed.lock().unwrap().push(MemberId(2));
@@ -167,9 +167,9 @@ async fn a_member_of_another_group_is_refused_before_the_check_for_removal() {
     let gone = (StatusCode::GONE, "removed member".to_owned());
     assert_eq!(peer(theirs).get("/raft/stream/msgapp/2").await, gone, "this member does not know its group");
     member.transport.set_group(ours);
-    let refused = (StatusCode::PRECONDITION_FAILED, "group identity mismatch".to_owned());
-    assert_eq!(peer(theirs).get("/raft/stream/msgapp/2").await, refused);
-    assert_eq!(peer(theirs).post("/raft", "").await, refused);
+    let rejected = (StatusCode::PRECONDITION_FAILED, "group identity mismatch".to_owned());
+    assert_eq!(peer(theirs).get("/raft/stream/msgapp/2").await, rejected);
+    assert_eq!(peer(theirs).post("/raft", "").await, rejected);
     for known in [peer(ours), TestPeer::of(&member)] {
         let response = known.ask(Method::GET, "/raft/stream/msgapp/2", "").await;
         assert_eq!(response.headers()["x-dunlin-group"], ours.to_string());
@@ -184,16 +184,16 @@ async fn two_members_of_different_groups_do_not_connect() {
     let two = Member::start_with(2, |builder| builder.group(group(8))).await;
     one.transport.add_peer(MemberId(2), [two.url.as_str()]).unwrap();
     two.transport.add_peer(MemberId(1), [one.url.as_str()]).unwrap();
-    let is_refused = |member: &Member, id| {
+    let is_rejected = |member: &Member, id| {
         let channels = member.transport.channels(MemberId(id));
         channels.iter().filter(|(_, state)| format!("{state:?}").contains("another Raft group")).count() == 2
     };
-    until(|| is_refused(&one, 2) && is_refused(&two, 1)).await;
+    until(|| is_rejected(&one, 2) && is_rejected(&two, 1)).await;
     assert_eq!((one.transport.active_peers(), two.transport.active_peers()), (0, 0));
 }
 
 #[tokio::test]
-async fn a_stream_is_refused_to_unknown_and_removed_members() {
+async fn a_stream_is_denied_to_unknown_and_removed_members() {
     let member = Member::start(1).await;
     let peer = TestPeer::of(&member);
     let unknown = (StatusCode::NOT_FOUND, "error sender not found".to_owned());

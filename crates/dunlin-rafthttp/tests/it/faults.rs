@@ -107,7 +107,7 @@ async fn raft_is_told_of_each_unreachable_peer() {
     let received = timeout(PATIENCE, one.received.recv()).await.unwrap();
     assert_eq!(received, Some(Call::Unreachable(MemberId(2))));
     let wire = Wire::to("http://127.0.0.1:9").await;
-    wire.refuse(true);
+    wire.reject(true);
     one.transport.update_peer(MemberId(2), [wire.url.as_str()]).unwrap();
     one.transport.send([message(MessageType::Snap)]);
     let received = timeout(PATIENCE, one.received.recv()).await.unwrap();

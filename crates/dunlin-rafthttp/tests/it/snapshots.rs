@@ -88,7 +88,7 @@ async fn a_failed_or_truncated_database_leaves_no_file_and_is_reported() {
 }
 
 #[tokio::test]
-async fn an_implausible_snapshot_is_refused_before_its_database_is_received() {
+async fn an_implausible_snapshot_is_rejected_before_its_database_is_received() {
     let (sender, mut receiver, dir) = members().await;
     let mut sent = snapshot(zeroes(1 << 40), 1 << 40);
     sent.message.snapshot.metadata.term = 0;
@@ -98,7 +98,7 @@ async fn an_implausible_snapshot_is_refused_before_its_database_is_received() {
 }
 
 #[tokio::test]
-async fn a_node_without_a_folder_refuses_databases() {
+async fn a_node_without_a_folder_rejects_databases() {
     let (sender, receiver) = (Member::start(1).await, Member::start(2).await);
     sender.transport.add_peer(MemberId(2), [receiver.url.as_str()]).unwrap();
     assert!(!sender.transport.send_snapshot(snapshot(&b"hello"[..], 5)).await);

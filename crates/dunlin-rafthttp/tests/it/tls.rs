@@ -109,7 +109,7 @@ async fn replaced_certificates_are_used_for_new_connections() {
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_authority_is_refused() {
+async fn a_certificate_of_another_authority_is_rejected() {
     let stranger = Member::start_tls(1, Authority::new().tls("1.cluster.test")).await;
     let mut two = Member::start_tls(2, Authority::new().tls("2.cluster.test")).await;
     stranger.transport.add_peer(MemberId(2), [two.url.as_str()]).unwrap();

@@ -19,7 +19,7 @@ struct Shared {
     /// The number of cuts so far.
     cuts: watch::Sender<usize>,
     is_stalled: watch::Sender<bool>,
-    refuses: AtomicBool,
+    rejects: AtomicBool,
     accepted: AtomicUsize,
 }
 
@@ -32,13 +32,13 @@ impl Wire {
         let shared = Arc::new(Shared {
             cuts: watch::channel(0).0,
             is_stalled: watch::channel(false).0,
-            refuses: AtomicBool::new(false),
+            rejects: AtomicBool::new(false),
             accepted: AtomicUsize::new(0),
         });
         let accepting = shared.clone();
         tokio::spawn(async move {
             while let Ok((near, _)) = listener.accept().await {
-                if accepting.refuses.load(Ordering::SeqCst) {
+                if accepting.rejects.load(Ordering::SeqCst) {
                     continue;
                 }
                 accepting.accepted.fetch_add(1, Ordering::SeqCst);
@@ -60,8 +60,8 @@ impl Wire {
     }
 
     /// Refuses new connections from now on.
-    pub(crate) fn refuse(&self, refuses: bool) {
-        self.shared.refuses.store(refuses, Ordering::SeqCst);
+    pub(crate) fn reject(&self, rejects: bool) {
+        self.shared.rejects.store(rejects, Ordering::SeqCst);
     }
 }
 

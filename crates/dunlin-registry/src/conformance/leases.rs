@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::place::Place;
-use super::violation::{Done, Violation, holds, refused, same, soon};
+use super::violation::{Done, Violation, holds, rejected, same, soon};
 use crate::registry::RegistryExt as _;
 use crate::store::{Answer, EventKind, LeaseGrant, Operation, StoreError};
 
@@ -34,7 +34,7 @@ pub(super) async fn expires(place: &Place) -> Result<(), Violation> {
     holds("a lease does not expire before its time", begin.elapsed() >= SHORT)?;
     place.must_have("the keys after it", &["stays"]).await?;
     let error = StoreError::LeaseUnknown { lease };
-    refused("keeping an expired lease alive", place.one.keep_alive(lease).await, error)
+    rejected("keeping an expired lease alive", place.one.keep_alive(lease).await, error)
 }
 
 pub(super) async fn kept_alive(place: &Place) -> Result<(), Violation> {
@@ -118,7 +118,7 @@ pub(super) async fn ids(place: &Place) -> Result<(), Violation> {
     let lease = fastrand::u64(1 << 40..1 << 62);
     let grant = || Operation::LeaseGrant(LeaseGrant { lease, ttl_ms: 60_000 });
     same("the requested lease ID", place.execute(grant()).await?.answer, Some(Answer::Lease(lease)))?;
-    refused(
+    rejected(
         "a second lease with the same ID",
         place.one.execute(grant()).await,
         StoreError::LeaseExists { lease },

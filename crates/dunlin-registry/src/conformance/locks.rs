@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::place::Place;
-use super::violation::{Done, SOON, Violation, holds, refused, same, soon, within};
+use super::violation::{Done, SOON, Violation, holds, rejected, same, soon, within};
 use crate::lock::Lock;
 use crate::registry::{Consistency, Registry, RegistryExt as _};
 use crate::store::{KeyRange, KeyValue, StoreError};
@@ -102,7 +102,7 @@ pub(super) async fn lost_place(place: &Place) -> Result<(), Violation> {
     let Ok(second) = soon("the end of a wait without a lease", second).await? else {
         return Err(Violation::DoesNotHold { what: "a client whose lease ended stops waiting for the lock" });
     };
-    refused("a lock without a lease", second.map(|held| held.token()), StoreError::LeaseUnknown { lease })?;
+    rejected("a lock without a lease", second.map(|held| held.token()), StoreError::LeaseUnknown { lease })?;
 
     let Ok(third) = soon("acquiring a lock that others have released", third).await? else {
         return Err(Violation::DoesNotHold { what: "the client that waits for the lock is still running" });

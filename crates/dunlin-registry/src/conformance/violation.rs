@@ -65,7 +65,7 @@ pub(super) const fn holds(what: &'static str, does: bool) -> Result<(), Violatio
 }
 
 /// Checks that a request was rejected with this error.
-pub(super) fn refused<T: Debug>(
+pub(super) fn rejected<T: Debug>(
     what: &'static str,
     done: Result<T, RegistryError>,
     expected: impl Into<RegistryError>,

@@ -148,7 +148,7 @@ pub(super) async fn never_reached(place: &Place) -> Result<(), Violation> {
     // Other claims write concurrently, but far less than this.
     let ended = match place.other.watch(place.all(), last + 1_000_000).await {
         Ok(mut watch) => soon("the end of a watch", watch.next()).await?.map(drop),
-        refused => refused.map(drop),
+        rejected => rejected.map(drop),
     };
     let is_compacted = matches!(ended, Err(RegistryError::Compacted(_)));
     holds("a watch from a revision of the future ends as compacted", is_compacted)?;

@@ -78,7 +78,7 @@ impl Numbered for RemoteRegistry {
 
         match self.ask(lane, execute).await?.executed {
             Some(Executed::Answered(executed)) => Ok(executed),
-            Some(Executed::Refused(refusal)) => match StoreError::try_from(refusal) {
+            Some(Executed::Refused(rejection)) => match StoreError::try_from(rejection) {
                 // An earlier attempt may have been applied before the store dropped the client's record.
                 Ok(StoreError::ClientForgotten { .. }) if uncertain.load(Ordering::Relaxed) > 0 => {
                     Err(RegistryError::TimedOut)
@@ -99,10 +99,10 @@ fn was_not_proposed(status: &Status) -> bool {
         source = error.source();
         Some(error.is::<ConnectError>())
     });
-    let is_refused = match status.code() {
+    let is_rejected = match status.code() {
         // A connection that was closed for too many requests has the same code, but also a source.
         Code::ResourceExhausted => status.source().is_none(),
         _ => group_in(status.metadata()).is_some(),
     };
-    is_refused || is_unreached.any(|is| is)
+    is_rejected || is_unreached.any(|is| is)
 }

@@ -56,16 +56,16 @@ pub(super) fn group_in(metadata: &MetadataMap) -> Option<GroupId> {
 
 /// Rejects and logs clients of other groups.
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
+pub(super) struct Rejections {
     log_limit: LogLimit,
 }
 
-impl Refusals {
+impl Rejections {
     pub(super) fn check(&self, registry: &LocalRegistry, metadata: &MetadataMap) -> Result<(), Status> {
-        let Err(refusal) = check_group(registry.group(), metadata) else { return Ok(()) };
+        let Err(rejection) = check_group(registry.group(), metadata) else { return Ok(()) };
         if self.log_limit.admit().is_some() {
             let id = registry.member_id();
-            let why = refusal.message();
+            let why = rejection.message();
             let me = registry.members().into_iter().find(|known| known.id == id);
             let urls = me.map_or_else(Vec::new, |me| me.urls);
             tracing::warn!(
@@ -75,7 +75,7 @@ impl Refusals {
                 "rejected a client that expects another Raft group at this address"
             );
         }
-        Err(refusal)
+        Err(rejection)
     }
 }
 
@@ -85,13 +85,13 @@ fn check_group(own: Option<GroupId>, metadata: &MetadataMap) -> Result<(), Statu
     if own == asked {
         return Ok(());
     }
-    let mut refusal = Status::failed_precondition(format!(
+    let mut rejection = Status::failed_precondition(format!(
         "this is Raft group {own}, but the request is for group {asked}"
     ));
     if let Ok(value) = own.to_string().parse() {
-        refusal.metadata_mut().insert(GROUP, value);
+        rejection.metadata_mut().insert(GROUP, value);
     }
-    Err(refusal)
+    Err(rejection)
 }
 
 #[cfg(test)]
@@ -105,11 +105,11 @@ mod tests {
     }
 
     #[test]
-    fn a_client_of_another_group_is_refused_with_the_id_of_this_one() {
+    fn a_client_of_another_group_is_rejected_with_the_id_of_this_one() {
         for (own, known) in [(0, 0), (0, 7), (7, 0), (7, 7)] {
             assert!(asked_of(own, known).is_ok(), "{own} {known}");
         }
-        let refusal = asked_of(8, 7).unwrap_err();
-        assert_eq!(group_in(refusal.metadata()), GroupId::new(8));
+        let rejection = asked_of(8, 7).unwrap_err();
+        assert_eq!(group_in(rejection.metadata()), GroupId::new(8));
     }
 }

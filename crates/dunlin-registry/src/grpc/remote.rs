@@ -293,7 +293,7 @@ impl RemoteRegistry {
                     self.note_failure(reason(&status));
                     has_reason = true;
                 }
-                Ok(Err(status)) => return Err(refusal(&status)),
+                Ok(Err(status)) => return Err(rejection(&status)),
                 Err(_) => {
                     // The last member may have had almost no time to respond, so an earlier reason is more
                     // useful.
@@ -351,7 +351,7 @@ pub(super) const fn is_transient(code: Code) -> bool {
 }
 
 /// Converts a status that any other member would return as well.
-pub(super) fn refusal(status: &Status) -> RegistryError {
+pub(super) fn rejection(status: &Status) -> RegistryError {
     let compacted =
         status.metadata().get(COMPACTED_REVISION).and_then(|value| value.to_str().ok()?.parse().ok());
     match compacted {

@@ -6,7 +6,7 @@ use tonic::{Status, Streaming};
 
 use super::lanes::{Client, Lane};
 use super::messages::{WatchEvent, WatchRequest, WatchResponse};
-use super::remote::{RemoteRegistry, is_transient, refusal};
+use super::remote::{RemoteRegistry, is_transient, rejection};
 use crate::error::RegistryError;
 use crate::limits::REMOTE_WATCHES_MAX;
 use crate::store::{Compacted, Event, EventKind, KeyRange, Revision};
@@ -111,7 +111,7 @@ impl WatchSource for RemoteSource {
                         self.check_group(response.group)?;
                         return Ok((response.events.into_iter().map(event).collect(), self.next));
                     }
-                    Err(status) if !is_transient(status.code()) => return Err(refusal(&status)),
+                    Err(status) if !is_transient(status.code()) => return Err(rejection(&status)),
                     Ok(None) | Err(_) => self.begin_again().await?,
                 }
             }
@@ -130,15 +130,15 @@ mod tests {
     use crate::registry::Registry as _;
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_over_the_limit_of_a_client_is_refused_at_once() {
+    async fn a_watch_over_the_limit_of_a_client_is_rejected_at_once() {
         let registry = RemoteRegistry::new(["http://127.0.0.1:1"]).unwrap();
         let all = u32::try_from(REMOTE_WATCHES_MAX).unwrap();
         let others = registry.watches().clone().try_acquire_many_owned(all).unwrap();
         let begin = tokio::time::Instant::now();
-        let refused = registry.watch(KeyRange::all(), 0).await.unwrap_err();
+        let rejected = registry.watch(KeyRange::all(), 0).await.unwrap_err();
         assert!(
-            matches!(&refused, RegistryError::Refused { reason } if reason.contains("16384")),
-            "{refused:?}"
+            matches!(&rejected, RegistryError::Refused { reason } if reason.contains("16384")),
+            "{rejected:?}"
         );
         assert!(begin.elapsed().is_zero());
         drop(others);

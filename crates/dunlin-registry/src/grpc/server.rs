@@ -12,7 +12,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::backup::{self, Backups};
 use super::generated::registry_server::{Registry as Service, RegistryServer};
-use super::group::Refusals;
+use super::group::Rejections;
 use super::messages::{
     BackupRequest, ChangeMemberRequest, ChangeMemberResponse, ExecuteRequest, ExecuteResponse, Executed,
     Heard, MemberChange, RangeRequest, RangeResponse, StatusRequest, StatusResponse, WatchRequest,
@@ -30,9 +30,9 @@ use crate::store::{RangeAnswer, Refusal};
 #[must_use]
 pub fn service(registry: LocalRegistry) -> RegistryServer<impl Service> {
     let watches = Arc::new(Semaphore::new(SERVED_WATCHES_MAX));
-    let refusals = Refusals::default();
+    let rejections = Rejections::default();
     let backups = Backups::default();
-    RegistryServer::new(Served { registry, watches, refusals, backups })
+    RegistryServer::new(Served { registry, watches, rejections, backups })
         .max_decoding_message_size(MESSAGE_LEN_MAX)
         .max_encoding_message_size(MESSAGE_LEN_MAX)
 }
@@ -42,7 +42,7 @@ struct Served {
     registry: LocalRegistry,
     /// Permits for watches.
     watches: Arc<Semaphore>,
-    refusals: Refusals,
+    rejections: Rejections,
     backups: Backups,
 }
 
@@ -61,7 +61,7 @@ impl Served {
 #[tonic::async_trait]
 impl Service for Served {
     async fn execute(&self, request: Request<ExecuteRequest>) -> Result<Response<ExecuteResponse>, Status> {
-        self.refusals.check(&self.registry, request.metadata())?;
+        self.rejections.check(&self.registry, request.metadata())?;
         let ExecuteRequest { client, sequence, operation, timeout_ms } = request.into_inner();
         let operation =
             operation.ok_or_else(|| Status::invalid_argument("the command contains no operation"))?;
@@ -75,7 +75,7 @@ impl Service for Served {
     }
 
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        self.refusals.check(&self.registry, request.metadata())?;
+        self.rejections.check(&self.registry, request.metadata())?;
         let RangeRequest { range, limit, is_stale, timeout_ms, created_max, newest_max } =
             request.into_inner();
         let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
@@ -92,7 +92,7 @@ impl Service for Served {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        self.refusals.check(&self.registry, request.metadata())?;
+        self.rejections.check(&self.registry, request.metadata())?;
         let WatchRequest { range, from_revision } = request.into_inner();
         // A stalled member can resume a watch, but doesn't know which revision is the next one.
         if from_revision == 0
@@ -115,7 +115,7 @@ impl Service for Served {
     type BackupStream = backup::Chunks;
 
     async fn backup(&self, request: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        self.refusals.check(&self.registry, request.metadata())?;
+        self.rejections.check(&self.registry, request.metadata())?;
         let BackupRequest { is_stale, timeout_ms } = request.into_inner();
         let permit = self.backups.reserve()?;
         let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
@@ -137,7 +137,7 @@ impl Service for Served {
         &self,
         request: Request<ChangeMemberRequest>,
     ) -> Result<Response<ChangeMemberResponse>, Status> {
-        self.refusals.check(&self.registry, request.metadata())?;
+        self.rejections.check(&self.registry, request.metadata())?;
         let ChangeMemberRequest { change, member, timeout_ms } = request.into_inner();
         let registry = self.registry(timeout_ms);
 

@@ -28,7 +28,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn refusal(&self) -> Status {
+    fn rejection(&self) -> Status {
         Status::unavailable(format!("voter {} is waiting for the other voters", self.status.id))
     }
 }
@@ -36,28 +36,28 @@ impl Waiting {
 #[tonic::async_trait]
 impl Service for Waiting {
     async fn execute(&self, _: Request<ExecuteRequest>) -> Result<Response<ExecuteResponse>, Status> {
-        Err(self.refusal())
+        Err(self.rejection())
     }
 
     async fn range(&self, _: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
-        Err(self.refusal())
+        Err(self.rejection())
     }
 
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
     async fn watch(&self, _: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        Err(self.refusal())
+        Err(self.rejection())
     }
 
     type BackupStream = Chunks;
 
     async fn backup(&self, _: Request<BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        Err(self.refusal())
+        Err(self.rejection())
     }
 
     async fn status(&self, request: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         if !request.get_ref().is_from_voter {
-            return Err(self.refusal());
+            return Err(self.rejection());
         }
         Ok(Response::new(self.status.clone()))
     }
@@ -66,6 +66,6 @@ impl Service for Waiting {
         &self,
         _: Request<ChangeMemberRequest>,
     ) -> Result<Response<ChangeMemberResponse>, Status> {
-        Err(self.refusal())
+        Err(self.rejection())
     }
 }

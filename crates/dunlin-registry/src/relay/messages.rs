@@ -77,8 +77,8 @@ impl Response {
 
     pub(super) fn read(bytes: Bytes) -> Result<Self, RegistryError> {
         match ResponseBody::decode(bytes).ok().and_then(|body| body.response) {
-            Some(Self::Rejected(refusal)) => {
-                Err(StoreError::try_from(refusal).map_or(RegistryError::NoAnswer, RegistryError::Store))
+            Some(Self::Rejected(rejection)) => {
+                Err(StoreError::try_from(rejection).map_or(RegistryError::NoAnswer, RegistryError::Store))
             }
             Some(Self::Compacted(compacted)) => Err(Compacted { compacted }.into()),
             response => response.ok_or(RegistryError::NoAnswer),

@@ -175,13 +175,13 @@ impl Follower {
         self.status.replica.send_replace(None);
         self.status.halted.cancel();
         self.replica.outdated.cancel();
-        self.refuse_waiting(&reason);
+        self.reject_waiting(&reason);
         while let Some(Request { responder, .. }) = inbox.recv().await {
             responder.send(Err(RegistryError::Refused { reason: reason.clone() })).ok();
         }
     }
 
-    fn refuse_waiting(&mut self, reason: &str) {
+    fn reject_waiting(&mut self, reason: &str) {
         let commands = std::mem::take(&mut self.proposals).into_values().map(|(_, responder)| responder);
         for responder in commands.chain(self.reads.drain(..)) {
             responder.send(Err(RegistryError::Refused { reason: reason.to_owned() })).ok();
@@ -253,7 +253,7 @@ impl Follower {
         let (position, store) = match self.log.load_image().await? {
             Some((position, image)) => {
                 let store = Store::from_image(&mut &*image);
-                (position, store.map_err(|error| SharedLogError::Refused(error.into()))?)
+                (position, store.map_err(|error| SharedLogError::Rejected(error.into()))?)
             }
             None => Default::default(),
         };
@@ -342,8 +342,8 @@ impl Follower {
         self.status.failure.send_replace(Some(reason.clone()));
         // Lease holders may be affected by the same failure.
         self.clock.forget();
-        if matches!(error, SharedLogError::Refused(_)) && !self.has_reached_log {
-            self.refuse_waiting(&reason);
+        if matches!(error, SharedLogError::Rejected(_)) && !self.has_reached_log {
+            self.reject_waiting(&reason);
         } else if self.warnings.admit().is_some() {
             self.has_warned = true;
             tracing::warn!(error = reason, "the registry log is unavailable; retrying");

@@ -18,7 +18,7 @@ pub(super) enum Remembered {
     Gone {
         revision: Revision,
     },
-    Refused(StoreError),
+    Rejected(StoreError),
 }
 
 impl Remembered {
@@ -28,7 +28,7 @@ impl Remembered {
                 Self::Gone { revision: executed.revision }
             }
             Ok(executed) => Self::Succeeded(executed.clone()),
-            Err(error) => Self::Refused(error.clone()),
+            Err(error) => Self::Rejected(error.clone()),
         }
     }
 
@@ -36,7 +36,7 @@ impl Remembered {
         match self {
             Self::Succeeded(executed) => Ok(executed.clone()),
             Self::Gone { revision } => Err(StoreError::ResponseGone { revision: *revision }),
-            Self::Refused(error) => Err(error.clone()),
+            Self::Rejected(error) => Err(error.clone()),
         }
     }
 }

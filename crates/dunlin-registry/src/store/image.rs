@@ -18,7 +18,7 @@ use super::client::{Clients, Last, Remembered};
 use super::command::{Answered, KeyValue};
 use super::history::History;
 use super::lease::LeaseStatus;
-use super::refusal::Refusal;
+use super::rejection::Refusal;
 use super::{LeaseId, Store, StoreError};
 
 /// One of the store's records in an image.
@@ -197,7 +197,7 @@ fn store_client(client: u64, last: &Last) -> StoredClient {
     let outcome = match &last.outcome {
         Remembered::Succeeded(executed) => StoredOutcome::Answered(executed.clone()),
         Remembered::Gone { revision } => StoredOutcome::Gone(*revision),
-        Remembered::Refused(error) => StoredOutcome::Refused(Refusal::of(error)),
+        Remembered::Rejected(error) => StoredOutcome::Refused(Refusal::of(error)),
     };
     StoredClient { client, sequence: last.sequence, index: last.index, outcome: Some(outcome) }
 }
@@ -207,7 +207,7 @@ fn restore_client(clients: &mut Clients, stored: StoredClient) -> Option<()> {
     let outcome = match outcome? {
         StoredOutcome::Answered(executed) => Remembered::Succeeded(executed),
         StoredOutcome::Gone(revision) => Remembered::Gone { revision },
-        StoredOutcome::Refused(error) => Remembered::Refused(StoreError::try_from(error).ok()?),
+        StoredOutcome::Refused(error) => Remembered::Rejected(StoreError::try_from(error).ok()?),
     };
     clients.insert(client, Last { sequence, index, outcome });
     Some(())

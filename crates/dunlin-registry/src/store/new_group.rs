@@ -122,8 +122,8 @@ mod tests {
     fn a_client_ahead_of_the_backup_can_start_again() {
         let mut new = store([put("key", 0)]).into_new_group(new_group(1), is_node).unwrap();
         let ahead = Command { client: 7, sequence: 90, operation: Some(put("key", 0)), ..Command::default() };
-        let refused = new.apply(new.applied() + 1, &ahead).unwrap_err();
-        assert_eq!(refused, StoreError::ClientForgotten { client: 7 });
+        let rejected = new.apply(new.applied() + 1, &ahead).unwrap_err();
+        assert_eq!(rejected, StoreError::ClientForgotten { client: 7 });
     }
 
     #[test]

@@ -234,9 +234,9 @@ fn a_repeated_command_gets_the_first_response_and_is_applied_once() {
     store.apply(put("a", "2")).unwrap();
     assert_eq!(store.apply_for(9, 1, put("a", "1")), first);
     assert_eq!(store.get("a").unwrap().value, "2");
-    let refused = store.apply_for(9, 2, put("", ""));
-    assert_eq!(store.apply_for(9, 2, put("", "")), refused);
-    assert_eq!(refused, Err(StoreError::KeyEmpty));
+    let rejected = store.apply_for(9, 2, put("", ""));
+    assert_eq!(store.apply_for(9, 2, put("", "")), rejected);
+    assert_eq!(rejected, Err(StoreError::KeyEmpty));
     let gap = |sequence| Err(StoreError::SequenceGap { client: 9, sequence, last: 2 });
     assert_eq!(store.apply_for(9, 1, put("a", "1")), gap(1));
     assert_eq!(store.apply_for(9, 4, put("a", "1")), gap(4));

@@ -148,8 +148,8 @@ async fn without_a_quorum_only_a_stale_backup_is_possible() {
     let (registry, dir) =
         (served.client().with_timeout(Duration::from_secs(1)), tempfile::tempdir().unwrap());
     let file = dir.path().join("backup");
-    let refused = save(&registry, Consistency::Linearizable, &file).await.unwrap_err();
-    assert!(matches!(refused, BackupError::Begin(RegistryError::TimedOut)), "{refused:?}");
+    let rejected = save(&registry, Consistency::Linearizable, &file).await.unwrap_err();
+    assert!(matches!(rejected, BackupError::Begin(RegistryError::TimedOut)), "{rejected:?}");
     assert_eq!(save(&registry.with_timeout(PATIENCE), Consistency::Stale, &file).await.unwrap().keys, 1);
 }
 
@@ -160,8 +160,8 @@ async fn a_voter_without_support_for_backups_is_named_and_the_next_one_asked() {
     // This server returns "unimplemented" for every method.
     let router = tonic::transport::Server::builder().add_routes(tonic::service::Routes::default());
     let serving = tokio::spawn(router.serve_with_incoming(TcpListenerStream::new(listener)));
-    let refused = RemoteRegistry::new([&*old]).unwrap().backup(Consistency::Linearizable).await.unwrap_err();
-    assert!(matches!(refused, BackupError::Unsupported), "{refused:?}");
+    let rejected = RemoteRegistry::new([&*old]).unwrap().backup(Consistency::Linearizable).await.unwrap_err();
+    assert!(matches!(rejected, BackupError::Unsupported), "{rejected:?}");
     let served = Served::of(1).await;
     let both = RemoteRegistry::new([&*old, &*served.urls[0]]).unwrap().with_timeout(PATIENCE);
     both.backup(Consistency::Linearizable).await.unwrap();

@@ -115,13 +115,13 @@ async fn a_rejection_over_grpc_is_that_of_the_store_and_further_commands_work() 
     let served = Served::of(1).await;
     let client = served.client();
     let grant = Operation::LeaseGrant(LeaseGrant { lease: 5, ttl_ms: 10 });
-    let refused = client.execute(grant).await.unwrap_err();
-    assert!(matches!(refused, RegistryError::Store(StoreError::LeaseTtl { ttl_ms: 10 })), "{refused:?}");
+    let rejected = client.execute(grant).await.unwrap_err();
+    assert!(matches!(rejected, RegistryError::Store(StoreError::LeaseTtl { ttl_ms: 10 })), "{rejected:?}");
     client.execute(put("key", "value")).await.unwrap();
     let nothing = TxnStep::Put(Put::default()).into();
     let txn = dunlin_registry::store::Txn { then: vec![nothing], ..Default::default() };
-    let refused = client.execute(Operation::Txn(txn)).await.unwrap_err();
-    assert!(matches!(refused, RegistryError::Store(StoreError::KeyEmpty)), "{refused:?}");
+    let rejected = client.execute(Operation::Txn(txn)).await.unwrap_err();
+    assert!(matches!(rejected, RegistryError::Store(StoreError::KeyEmpty)), "{rejected:?}");
 }
 
 #[tokio::test]

@@ -67,9 +67,12 @@ async fn a_group_from_before_the_guards_gets_them_and_rejects_an_emptied_member(
 
     std::fs::remove_dir_all(site.root.path().join("2")).unwrap();
     let _behind = site.open(3).await.unwrap();
-    let refused = site.open(2).await.unwrap_err().to_string();
-    assert!(refused.contains("member 2 was started from another directory"), "{refused}");
-    assert!(refused.contains("remove member 2 from its group") && !refused.contains("dunlin"), "{refused}");
+    let rejected = site.open(2).await.unwrap_err().to_string();
+    assert!(rejected.contains("member 2 was started from another directory"), "{rejected}");
+    assert!(
+        rejected.contains("remove member 2 from its group") && !rejected.contains("dunlin"),
+        "{rejected}"
+    );
 }
 
 #[tokio::test]

@@ -68,8 +68,9 @@ async fn a_directory_without_a_member_is_rejected_and_left_unchanged() {
     assert!(NodeConfig::recover(&nobody).unwrap().is_none());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = NodeConfig::new(MemberId(1), ClusterId(1), &nobody);
-    let refused = Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
-    assert!(matches!(&refused, StartError::NoMember { path } if *path == nobody), "{refused:?}");
+    let rejected =
+        Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
+    assert!(matches!(&rejected, StartError::NoMember { path } if *path == nobody), "{rejected:?}");
     assert!(!nobody.exists());
 }
 
@@ -85,10 +86,10 @@ async fn a_directory_in_use_cannot_be_read_and_one_of_another_member_is_named() 
         NodeConfig { cluster: ClusterId(0x78), ..found.clone() },
     ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let refused =
+        let rejected =
             Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
-        let StartError::Log(LogError::OtherIdentity { .. }) = &refused else { panic!("{refused:?}") };
-        let said = std::error::Error::source(&refused).unwrap().to_string();
+        let StartError::Log(LogError::OtherIdentity { .. }) = &rejected else { panic!("{rejected:?}") };
+        let said = std::error::Error::source(&rejected).unwrap().to_string();
         let asked = format!("member {:x} of cluster {:x}", config.id.0, config.cluster.0);
         assert!(said.contains("member 1 of cluster 77") && said.contains(&asked), "{said}");
     }

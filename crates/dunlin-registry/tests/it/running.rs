@@ -199,8 +199,8 @@ async fn a_member_joins_and_gets_a_vote_and_another_is_removed_permanently() {
     assert!(matches!(&stopped.health, Health::Stopped(Some(why)) if why.contains("removed")), "{stopped:?}");
     drop(stopped);
     let again = group.members.iter().find(|member| member.id == leaver).unwrap().clone();
-    let refused = group.registry(leader).add_learner(&again).await.unwrap_err();
-    assert!(matches!(refused, RegistryError::Member(_)), "{refused:?}");
+    let rejected = group.registry(leader).add_learner(&again).await.unwrap_err();
+    assert!(matches!(rejected, RegistryError::Member(_)), "{rejected:?}");
     group.registry(newcomer).put("after", "2", 0).await.unwrap();
 }
 
@@ -278,7 +278,7 @@ async fn a_follower_responds_to_configuration_changes_after_it_has_applied_them(
 }
 
 #[tokio::test]
-async fn a_follower_reports_a_configuration_change_that_the_leader_refused() {
+async fn a_follower_reports_a_configuration_change_that_the_leader_rejected() {
     let group = Group::of(3).await;
     let leader = group.leader().await;
     let registry = group.registry(group.others(leader)[0]);
@@ -369,7 +369,7 @@ async fn a_stopped_member_responds_to_all_waiting_requests() {
 }
 
 #[tokio::test]
-async fn a_directory_of_another_member_or_in_use_is_refused() {
+async fn a_directory_of_another_member_or_in_use_is_rejected() {
     let mut group = Group::of(1).await;
     let start = |id: u64, cluster: u64| {
         let dir = group.dir_of(1);
@@ -382,8 +382,8 @@ async fn a_directory_of_another_member_or_in_use_is_refused() {
     assert!(matches!(start(1, 0x77).await, Err(StartError::LogDirectory(_))), "the directory is in use");
     let (another_member, another_cluster) = (start(2, 0x77), start(1, 0x78));
     group.kill(1).await;
-    for refused in [another_member.await, another_cluster.await] {
-        assert!(matches!(refused, Err(StartError::Log(LogError::OtherIdentity { .. }))), "{refused:?}");
+    for rejected in [another_member.await, another_cluster.await] {
+        assert!(matches!(rejected, Err(StartError::Log(LogError::OtherIdentity { .. }))), "{rejected:?}");
     }
 }
 

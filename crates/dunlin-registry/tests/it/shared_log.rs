@@ -30,7 +30,7 @@ enum Fault {
     Full,
     /// Some exchanges fail before taking effect, some fail afterward, and some take effect late.
     Cuts,
-    Refused,
+    Rejected,
 }
 
 /// A connection to a log, shared by some of the nodes.
@@ -65,7 +65,7 @@ impl SharedLog for Link {
             let latency =
                 || sleep(Duration::from_millis(if fault == Fault::Cuts { fastrand::u64(..9) } else { 0 }));
             match (fault, fastrand::u8(..16)) {
-                (Fault::Refused, _) => return Err(SharedLogError::Refused("wrong password".into())),
+                (Fault::Rejected, _) => return Err(SharedLogError::Rejected("wrong password".into())),
                 (Fault::Silent, _) => sleep(Duration::from_millis(2_400)).await,
                 (Fault::Full, _) if !entries.is_empty() => {}
                 (Fault::Down, _) | (Fault::Cuts, 0) => {}
@@ -152,7 +152,7 @@ async fn with_cut_connections_each_command_is_applied_once_and_reads_are_lineari
 #[tokio::test(start_paused = true)]
 #[ignore = "slow: runs in CI"]
 async fn an_outage_of_five_minutes_expires_only_the_lease_of_a_node_that_died() {
-    for fault in [Fault::Down, Fault::Silent, Fault::Frozen, Fault::Full, Fault::Refused] {
+    for fault in [Fault::Down, Fault::Silent, Fault::Frozen, Fault::Full, Fault::Rejected] {
         let link = Link::to(&MemoryLog::default());
         let mut nodes = Vec::new();
         for id in 1..=4 {
@@ -282,16 +282,16 @@ async fn long_values_shorten_the_log_early_and_the_store_is_limited_also_after_a
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_fails_requests_at_once_only_before_the_log_was_reached() {
+async fn a_rejection_fails_requests_at_once_only_before_the_log_was_reached() {
     let link = Link::to(&MemoryLog::default());
     let registry = link.registry();
-    link.set(Fault::Refused);
-    let refused = RegistryError::Refused { reason: "wrong password".to_owned() };
-    assert_eq!(registry.get("key", Consistency::Stale).await, Err(refused.clone()));
-    assert_eq!(registry.put("key", "", 0).await, Err(refused));
+    link.set(Fault::Rejected);
+    let rejected = RegistryError::Refused { reason: "wrong password".to_owned() };
+    assert_eq!(registry.get("key", Consistency::Stale).await, Err(rejected.clone()));
+    assert_eq!(registry.put("key", "", 0).await, Err(rejected));
     link.set(Fault::None);
     registry.put("key", "", 0).await.unwrap();
-    link.set(Fault::Refused);
+    link.set(Fault::Rejected);
     assert_eq!(registry.put("key", "", 0).await, Err(RegistryError::TimedOut));
 }
 
@@ -307,8 +307,8 @@ async fn an_entry_that_cannot_be_read_completely_halts_the_registry() {
         let page = log.exchange(Position::default(), vec![Entry::new(1, Bytes::from_static(command))]).await;
         let reason = tokio::time::timeout(TTL, registry.halted()).await.unwrap();
         assert!(reason.starts_with(&format!("entry {} of", page.unwrap().unwrap().last)), "{reason}");
-        let refused = RegistryError::Refused { reason };
-        assert_eq!(registry.get("key", Consistency::Stale).await, Err(refused.clone()));
-        assert_eq!(registry.put("key", "", 0).await, Err(refused));
+        let rejected = RegistryError::Refused { reason };
+        assert_eq!(registry.get("key", Consistency::Stale).await, Err(rejected.clone()));
+        assert_eq!(registry.put("key", "", 0).await, Err(rejected));
     }
 }

@@ -38,7 +38,7 @@ enum Fault {
     EndsLongBacklogs,
     ShowsDeletedEntries,
     BlocksWithManyWatches,
-    RefusesWithOtherErrors,
+    RejectsWithOtherErrors,
 }
 
 use Fault::*;
@@ -67,7 +67,7 @@ const FAULTS: [(Fault, &str); 23] = [
     (EndsLongBacklogs, "watches/a slow watch"),
     (ShowsDeletedEntries, "locks/a client whose lease ends"),
     (BlocksWithManyWatches, "many/commands do not wait"),
-    (RefusesWithOtherErrors, "refusals/"),
+    (RejectsWithOtherErrors, "refusals/"),
 ];
 
 #[derive(Debug, Clone)]
@@ -117,7 +117,7 @@ impl FaultyRegistry {
                 Ok(Answered { revision: 1, answer: Some(Answer::Lease(lease)) })
             }
             (_, Operation::Txn(txn)) => self.transact_faulty(txn).await,
-            (RefusesWithOtherErrors, operation) => execute(operation).await.map_err(|error| match error {
+            (RejectsWithOtherErrors, operation) => execute(operation).await.map_err(|error| match error {
                 RegistryError::Store(StoreError::LeaseUnknown { .. }) => RegistryError::TimedOut,
                 error => error,
             }),

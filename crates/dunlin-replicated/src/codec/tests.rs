@@ -50,8 +50,8 @@ fn a_later_version_can_insert_variants_and_fields() {
 fn an_earlier_version_reads_a_new_field_only_while_it_is_none() {
     assert_eq!(convert(&New::Pay { fee: None, amount: 3 }), Ok(Old::Pay { amount: 3 }));
     for fee in [0, 3] {
-        let refused = convert::<Old>(&New::Pay { fee: Some(fee), amount: 3 });
-        assert_eq!(refused.unwrap_err(), "decoding it would drop the field `fee`");
+        let rejected = convert::<Old>(&New::Pay { fee: Some(fee), amount: 3 });
+        assert_eq!(rejected.unwrap_err(), "decoding it would drop the field `fee`");
     }
     assert!(convert::<Old>(&New::Close).unwrap_err().starts_with("unknown variant `Close`"));
 }
@@ -88,8 +88,8 @@ fn a_renamed_field_is_not_replaced_by_its_default() {
         total: u64,
     }
 
-    let refused = convert::<Renamed>(&BTreeMap::from([("count", 0)]));
-    assert_eq!(refused.unwrap_err(), "decoding it would drop the field `count`");
+    let rejected = convert::<Renamed>(&BTreeMap::from([("count", 0)]));
+    assert_eq!(rejected.unwrap_err(), "decoding it would drop the field `count`");
 }
 
 #[test]

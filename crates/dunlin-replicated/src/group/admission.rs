@@ -29,7 +29,7 @@ impl<S: Replicable> Group<S> {
                 Verdict::Readable => {
                     return Ok(readers.borrow().versions.news_in(running.build, &command.shape));
                 }
-                Verdict::Refused { member, reason } => return Err(refused(member, &reason)),
+                Verdict::Rejected { member, reason } => return Err(rejected(member, &reason)),
                 Verdict::Awaited(members) => members,
             };
 
@@ -80,7 +80,7 @@ impl<S: Replicable> Running<S> {
     }
 }
 
-fn refused(member: u64, reason: &str) -> Error {
+fn rejected(member: u64, reason: &str) -> Error {
     Error::Rejected(format!(
         "cannot commit the command: member {member} runs a version that can't read it ({reason}); upgrade all \
          members first"

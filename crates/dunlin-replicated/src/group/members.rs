@@ -31,7 +31,7 @@ enum Setback {
     /// It may have made a change, but the goal has to be checked again.
     Again,
     /// The change is invalid or unsafe, for this reason.
-    Refused(String),
+    Rejected(String),
     /// This attempt has proposed nothing.
     Unproposed(NodeError),
     /// The host failed while it was making the change.
@@ -46,7 +46,7 @@ impl From<NodeError> for Setback {
             NodeError::Overloaded | NodeError::Change(ChangeError::Overloaded) => Self::Unproposed(error),
             // Another change has come first.
             NodeError::Member(MemberError::Exists { .. } | MemberError::Removed { .. }) => Self::Again,
-            NodeError::Member(_) | NodeError::Change(_) => Self::Refused(error.to_string()),
+            NodeError::Member(_) | NodeError::Change(_) => Self::Rejected(error.to_string()),
             error => Self::Failed(error),
         }
     }
@@ -125,7 +125,7 @@ impl<S: Replicable> Group<S> {
         let planned = &Mutex::new(None);
         let replace = |running: Running<S>, deadline| async move {
             if id == running.handle.id().0 {
-                return Err(Setback::Refused("a member can't replace itself; ask another one".to_owned()));
+                return Err(Setback::Rejected("a member can't replace itself; ask another one".to_owned()));
             }
 
             let roster = running.handle.roster();
@@ -148,9 +148,9 @@ impl<S: Replicable> Group<S> {
                     running.change(&roster, change).await.and(Err(Setback::Again))
                 }
                 Err(MemberError::NoUrl { .. }) => {
-                    Err(Setback::Refused("it was already removed; unless the status shows a successor at its URL, add a new member".to_owned()))
+                    Err(Setback::Rejected("it was already removed; unless the status shows a successor at its URL, add a new member".to_owned()))
                 }
-                Err(error) => Err(Setback::Refused(error.to_string())),
+                Err(error) => Err(Setback::Rejected(error.to_string())),
             }
         };
 
@@ -169,9 +169,9 @@ impl<S: Replicable> Group<S> {
     pub async fn transfer_leadership(&self, id: u64) -> Result<()> {
         let transfer = |running: Running<S>, deadline| async move {
             let voter = voters(&running.handle.roster()).into_iter().find(|voter| voter.id == id);
-            let voter = voter.ok_or_else(|| Setback::Refused("it is no voter".to_owned()))?;
+            let voter = voter.ok_or_else(|| Setback::Rejected("it is no voter".to_owned()))?;
             if running.majority_of(&[voter]).await.is_empty() {
-                return Err(Setback::Refused("it doesn't respond".to_owned()));
+                return Err(Setback::Rejected("it doesn't respond".to_owned()));
             }
             Ok(running.transfer(id, deadline).await?)
         };
@@ -180,10 +180,10 @@ impl<S: Replicable> Group<S> {
 
     async fn add(&self, id: u64, url: &str, role: Role) -> Result<()> {
         let add = |running: Running<S>, _| async move {
-            let added = member(id, url, running.has_tls).map_err(Setback::Refused)?;
+            let added = member(id, url, running.has_tls).map_err(Setback::Rejected)?;
             let added = Member { is_learner: true, wants_vote: role == Role::Joining, ..added };
             let roster = running.handle.roster();
-            if needs_adding(&roster, &added).map_err(Setback::Refused)? {
+            if needs_adding(&roster, &added).map_err(Setback::Rejected)? {
                 let is_new = roster.member(id).is_none();
                 let context = if is_new { added.to_context_if_new() } else { added.encode_to_vec().into() };
                 running.change(&roster, (ConfChangeType::AddLearnerNode, MemberId(id), context)).await?;
@@ -222,7 +222,9 @@ impl<S: Replicable> Group<S> {
                         return Err(self.with_unknown_outcome(operation, error).await);
                     }
                     Err(Setback::Unproposed(error)) => self.without_effect(operation, error).await,
-                    Err(Setback::Refused(reason)) => Error::Rejected(format!("cannot {operation}: {reason}")),
+                    Err(Setback::Rejected(reason)) => {
+                        Error::Rejected(format!("cannot {operation}: {reason}"))
+                    }
                 },
             };
 
@@ -247,14 +249,14 @@ impl<S: Replicable> Running<S> {
     /// Checks that the group can work without a member, and makes another one the leader.
     async fn prepare_to_remove(&self, id: u64, deadline: Instant) -> Result<(), Setback> {
         let roster = self.handle.roster();
-        let member = roster.member(id).ok_or_else(|| Setback::Refused("it doesn't exist".to_owned()))?;
+        let member = roster.member(id).ok_or_else(|| Setback::Rejected("it doesn't exist".to_owned()))?;
         if member.is_learner {
             return Ok(());
         }
         let mut remaining = voters(&roster);
         remaining.retain(|voter| voter.id != id);
         let live = self.majority_of(&remaining).await;
-        let successor = check_quorum(&remaining, &live).map_err(Setback::Refused)?;
+        let successor = check_quorum(&remaining, &live).map_err(Setback::Rejected)?;
         if self.handle.report().leader == id {
             self.transfer(successor, deadline).await.map_err(Setback::Unproposed)?;
         }

@@ -94,7 +94,7 @@ pub struct Probe {
 
 impl Probe {
     /// Returns why this program can't read the command, if it can't.
-    pub(crate) fn refusal<C: Serialize + DeserializeOwned>(&self) -> Option<String> {
+    pub(crate) fn rejection<C: Serialize + DeserializeOwned>(&self) -> Option<String> {
         Format::of_number(self.format).and_then(|format| codec::decode::<C>(&self.command, format)).err()
     }
 }

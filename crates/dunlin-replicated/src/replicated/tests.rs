@@ -87,8 +87,8 @@ fn the_time_never_goes_back_also_after_a_snapshot() {
 fn a_newer_format_and_a_panic_fail_with_their_index() {
     let mut machine = Replicated::default();
     let newer = Envelope { format: Some(5), ..envelope((7, 1), "a", 0) };
-    let refused = apply(&mut machine, &newer).unwrap_err().to_string();
-    assert!(refused.contains("entry 1: ") && refused.contains("it has format 5"), "{refused}");
+    let rejected = apply(&mut machine, &newer).unwrap_err().to_string();
+    assert!(rejected.contains("entry 1: ") && rejected.contains("it has format 5"), "{rejected}");
     let failed = apply(&mut machine, &envelope((7, 1), "panic", 0)).unwrap_err().to_string();
     assert!(failed.contains("panicked in entry 1") && failed.contains("as requested"), "{failed}");
 }

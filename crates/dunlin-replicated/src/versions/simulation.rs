@@ -82,7 +82,7 @@ impl<S: StateMachine> Process for (u64, Replicated<S>) {
                 Notice::Reply(reply) => readers.handle_reply(reply),
                 Notice::Probe(probe) => {
                     let mut reply = Reply { build: *build, ..Reply::default() };
-                    match probe.refusal::<S::Command>() {
+                    match probe.rejection::<S::Command>() {
                         None => reply.readable.push(probe.key),
                         Some(reason) => drop(reply.refusals.insert(probe.key, reason)),
                     }
@@ -192,7 +192,7 @@ impl World<'_> {
                 self.counts.new += usize::from(pending.needs_upgrade);
                 self.can_roll_back &= !pending.needs_upgrade;
             }
-            Verdict::Refused { .. } => {
+            Verdict::Rejected { .. } => {
                 assert!(pending.needs_upgrade, "a command that all can read was rejected");
                 self.counts.rejected += 1;
             }

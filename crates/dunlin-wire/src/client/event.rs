@@ -33,7 +33,7 @@ pub enum ClientEvent {
         outstanding: Vec<u64>,
     },
     /// The server rejected the client. The connection has ended.
-    Refused {
+    Rejected {
         /// The response's status code.
         code: u16,
         /// The server's handshake.

@@ -67,7 +67,7 @@ impl ClientProtocol {
     fn handle_response(&mut self, now: Millis, mut response: HandshakeResponse) -> Result<(), ClientError> {
         if !response.is_ok() {
             let code = response.code;
-            self.events.push_back(ClientEvent::Refused { code, response });
+            self.events.push_back(ClientEvent::Rejected { code, response });
             // After any other rejection, the server may still hold the session.
             if code == HandshakeResponse::CODE_GONE {
                 self.end_session();

@@ -71,8 +71,8 @@ fn handshake_goes_out_first_and_the_ack_after_the_response() {
     };
     let sys = HandshakeRequest::parse(&handshake[4..]).expect("a handshake").sys;
     assert_eq!(sys.caps, ["away/1", "err/1", "member/1", "stay/1", "utf8/1", "zlib/1"]);
-    let refused = client.request(Millis::ZERO, "a", b"", 1);
-    assert_eq!(refused, Err(SendError::NotConnected));
+    let rejected = client.request(Millis::ZERO, "a", b"", 1);
+    assert_eq!(rejected, Err(SendError::NotConnected));
     let response = packet(PacketKind::Handshake, RESPONSE);
     client.handle_bytes(Millis::ZERO, &response).expect("a good server");
     assert_eq!(transmits(&mut client), [ACK_PACKET]);
@@ -80,11 +80,11 @@ fn handshake_goes_out_first_and_the_ack_after_the_response() {
 }
 
 #[test]
-fn refusal_and_late_response_end_the_connection() {
+fn rejection_and_late_response_end_the_connection() {
     let mut client = fresh();
     let response = packet(PacketKind::Handshake, br#"{"code":501,"message":"old"}"#);
     client.handle_bytes(Millis::ZERO, &response).expect("a good server");
-    assert!(matches!(events(&mut client)[..], [ClientEvent::Refused { code: 501, .. }]));
+    assert!(matches!(events(&mut client)[..], [ClientEvent::Rejected { code: 501, .. }]));
     assert_eq!((client.state(), client.poll_deadline()), (ClientState::Closed, None));
 
     let mut client = fresh();
@@ -125,8 +125,8 @@ fn cancelled_request_has_no_event_and_frees_its_place() {
     let config = ClientConfig { in_flight_max: 1, ..ClientConfig::default() };
     let mut client = connected_with(config);
     let id = client.request(Millis::ZERO, "a", b"", 100).expect("sent");
-    let refused = client.request(Millis::ZERO, "a", b"", 100);
-    assert_eq!(refused, Err(SendError::TooManyInFlight { in_flight_max: 1 }));
+    let rejected = client.request(Millis::ZERO, "a", b"", 100);
+    assert_eq!(rejected, Err(SendError::TooManyInFlight { in_flight_max: 1 }));
     assert!(client.cancel(id) && !client.cancel(id));
     assert_eq!(client.request(Millis::ZERO, "a", b"", 100), Ok(id + 1));
     let late = message(&MessageHead::Response { id, is_error: false }, false, b"x");
@@ -168,14 +168,14 @@ fn unsent_packets_are_bounded_but_one_always_fits() {
 }
 
 #[test]
-fn message_over_the_limit_is_refused_and_takes_no_id() {
+fn message_over_the_limit_is_rejected_and_takes_no_id() {
     let config = ClientConfig { body_len_out_max: 10, ..ClientConfig::default() };
-    let refused = ClientProtocol::new(config, Millis::ZERO);
-    assert!(matches!(refused, Err(SendError::Handshake { .. })));
+    let rejected = ClientProtocol::new(config, Millis::ZERO);
+    assert!(matches!(rejected, Err(SendError::Handshake { .. })));
     let mut client = connected();
     client.config.body_len_out_max = 10;
-    let refused = client.request(Millis::ZERO, "a", &[0; 10], 100);
-    assert!(matches!(refused, Err(SendError::Encode { .. })));
+    let rejected = client.request(Millis::ZERO, "a", &[0; 10], 100);
+    assert!(matches!(rejected, Err(SendError::Encode { .. })));
     assert_eq!((client.in_flight(), client.unsent_len()), (0, 0));
     assert_eq!(client.request(Millis::ZERO, "a", b"", 100), Ok(1));
 }

@@ -47,8 +47,8 @@ fn every_truncation_is_an_error() {
     for stream in [zlib(b"hello hello hello"), gzip(b"hello hello hello")] {
         for len in 0..stream.len() {
             let result = inflate(&stream[..len], 1000);
-            let is_refused = matches!(result, Err(InflateError::Truncated | InflateError::Corrupt));
-            assert!(is_refused, "{len} bytes give {result:?}");
+            let is_rejected = matches!(result, Err(InflateError::Truncated | InflateError::Corrupt));
+            assert!(is_rejected, "{len} bytes give {result:?}");
         }
     }
 }

@@ -18,9 +18,9 @@ fn names_and_codes_are_found_in_both_directions() {
 }
 
 #[test]
-fn duplicates_empty_long_and_zero_are_refused() {
+fn duplicates_empty_long_and_zero_are_rejected() {
     let long = "r".repeat(256);
-    let refusals = [
+    let rejections = [
         from(&[("a", 2), ("b", 3), ("a ", 1)]),
         from(&[("b", 1), ("c", 2), ("a", 1)]),
         from(&[(" ", 1)]),
@@ -34,7 +34,7 @@ fn duplicates_empty_long_and_zero_are_refused() {
         DictionaryError::ZeroCode { route: "a".to_owned() },
         DictionaryError::RouteTooLong { route: long },
     ];
-    assert_eq!(refusals, expected.map(Err));
+    assert_eq!(rejections, expected.map(Err));
 }
 
 #[test]

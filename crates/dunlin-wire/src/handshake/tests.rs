@@ -118,8 +118,8 @@ fn response_has_sorted_keys_and_an_integer_heartbeat() {
     };
     let expected = r#"{"code":200,"sys":{"dict":{"Room.Echo":1,"onPush":7},"heartbeat":30,"servertime":1795175989},"user":"\uD83D\uDE00é"}"#;
     assert_eq!(encoded(&response), expected);
-    let refusal = HandshakeResponse { code: 500, ..HandshakeResponse::default() };
-    assert_eq!(encoded(&refusal), r#"{"code":500}"#);
+    let rejection = HandshakeResponse { code: 500, ..HandshakeResponse::default() };
+    assert_eq!(encoded(&rejection), r#"{"code":500}"#);
 }
 
 #[test]

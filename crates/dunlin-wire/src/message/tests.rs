@@ -105,7 +105,7 @@ fn meaningless_flag_bits_are_ignored() {
 }
 
 #[test]
-fn route_of_256_bytes_is_refused_and_nothing_is_written() {
+fn route_of_256_bytes_is_rejected_and_nothing_is_written() {
     let fits = "r".repeat(ROUTE_LEN_MAX);
     let mut out = Vec::new();
     let head = MessageHead::Push { route: Route::from(&*fits) };
@@ -123,7 +123,7 @@ fn route_of_256_bytes_is_refused_and_nothing_is_written() {
 }
 
 #[test]
-fn message_over_24_bits_is_refused_whatever_the_limit() {
+fn message_over_24_bits_is_rejected_whatever_the_limit() {
     let payload = vec![0; PACKET_BODY_LEN_MAX];
     let head = MessageHead::Response { id: 1, is_error: false };
     let mut out = vec![7];

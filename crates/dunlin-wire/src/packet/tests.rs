@@ -104,7 +104,7 @@ fn empty_packets_need_no_byte_after_their_header() {
 }
 
 #[test]
-fn longest_body_is_encoded_and_one_byte_more_is_refused_untouched() {
+fn longest_body_is_encoded_and_one_byte_more_is_rejected_untouched() {
     let mut body = vec![0; PACKET_BODY_LEN_MAX];
     let mut out = Vec::new();
     encode_packet(PacketKind::Data, &body, &mut out).expect("it fits");

@@ -113,15 +113,15 @@ fn dropped_response_keeps_the_session_from_continuing_until_it_is_acknowledged()
 }
 
 #[test]
-fn impossible_counts_are_refused() {
+fn impossible_counts_are_rejected() {
     let mut buffer = SentPackets::<Vec<u8>>::default();
     (0..5).for_each(|byte| buffer.record(vec![byte], true, 1000));
     assert_eq!(buffer.handle_ack(6), Err(AckError::AboveSent { count: 6, sent: 5 }));
     assert_eq!(buffer.handle_ack(3), Ok(()));
     assert_eq!(buffer.handle_ack(2), Err(AckError::Backwards { count: 2, acked: 3 }));
     for received in [2, 6] {
-        let refused = buffer.replay_after(Some(received));
-        assert_eq!(refused, Err(ReplayError::Invalid { received, acked: 3, sent: 5 }));
+        let rejected = buffer.replay_after(Some(received));
+        assert_eq!(rejected, Err(ReplayError::Invalid { received, acked: 3, sent: 5 }));
     }
 }
 
@@ -211,7 +211,7 @@ fn no_debug_text_contains_a_token() {
 }
 
 #[test]
-fn replay_buffer_continues_in_another_process_and_an_inconsistent_state_is_refused() {
+fn replay_buffer_continues_in_another_process_and_an_inconsistent_state_is_rejected() {
     let mut sent = SentPackets::default();
     for packet in ["one", "two", "three", "four"] {
         sent.record(packet, packet != "three", usize::MAX);

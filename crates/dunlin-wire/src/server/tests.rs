@@ -98,7 +98,7 @@ fn accept_without_a_handshake_changes_nothing() {
     let mut protocol = ServerProtocol::new(Millis::ZERO);
     protocol.accept(Millis::ZERO);
     assert_eq!(protocol.state(), ServerState::Start);
-    protocol.refuse();
+    protocol.reject();
     protocol.accept(Millis::ZERO);
     assert_eq!(protocol.state(), ServerState::Closed);
 }

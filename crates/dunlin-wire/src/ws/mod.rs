@@ -4,7 +4,7 @@
 //!
 //! 1. collects bytes until [`parse_request`] returns a request head (a client: [`parse_response`]), checks it
 //!    with [`RequestHead::check_upgrade`] and an [`OriginPolicy`], and responds with [`encode_accept`] or
-//!    [`encode_refusal`];
+//!    [`encode_rejection`];
 //! 2. feeds received bytes to a [`WsDecoder`], responds to pings, and consumes the payloads of data messages;
 //! 3. encodes messages with [`encode_binary`] and similar functions into its own buffer; a client chooses the
 //!    masking keys;
@@ -47,5 +47,5 @@ pub use origin::OriginPolicy;
 pub use upgrade::request::{HttpError, RequestHead, UpgradeError, header_values, parse_request};
 pub use upgrade::response::{ResponseError, ResponseHead, parse_response};
 pub use upgrade::{
-    UpgradeRequest, UpgradeRequestError, encode_accept, encode_refusal, encode_request, websocket_key,
+    UpgradeRequest, UpgradeRequestError, encode_accept, encode_rejection, encode_request, websocket_key,
 };

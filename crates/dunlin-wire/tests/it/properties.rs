@@ -115,7 +115,7 @@ proptest! {
     }
 
     #[test]
-    fn an_encoded_data_packet_is_within_the_limit_and_refused_ones_leave_no_bytes(
+    fn an_encoded_data_packet_is_within_the_limit_and_rejected_ones_leave_no_bytes(
         head in any_head(),
         payload in vec(any::<u8>(), 0..100),
         body_len_max in 0..200_usize,
@@ -152,7 +152,7 @@ proptest! {
     }
 
     #[test]
-    fn decode_incoming_agrees_with_decode_message_and_refuses_messages_of_servers(
+    fn decode_incoming_agrees_with_decode_message_and_rejects_messages_of_servers(
         bytes in vec(any::<u8>(), 0..60),
         repair in any::<bool>(),
     ) {
@@ -294,7 +294,7 @@ proptest! {
                     }
                 }
                 10 => protocol.accept(now),
-                11 if elapsed > 60 => { protocol.refuse(); is_over = true; }
+                11 if elapsed > 60 => { protocol.reject(); is_over = true; }
                 _ => match protocol.handle_tick(now, 30) {
                     Some(Liveness::Dead) => is_over = true,
                     Some(Liveness::SendHeartbeat) => prop_assert!(is_established && !is_over),

@@ -182,7 +182,7 @@ pub type Admission = Result<Admitted, Refusal>;
 #[derive(Debug)]
 pub(crate) enum Verdict {
     Admitted(Admitted),
-    Refused(Refusal),
+    Rejected(Refusal),
     /// The client tried to resume a session that belongs to another user.
     OtherUser,
 }
@@ -193,7 +193,7 @@ impl Verdict {
         match self {
             Self::Admitted(_) => false,
             Self::OtherUser => true,
-            Self::Refused(Refusal { code, user, .. }) => {
+            Self::Rejected(Refusal { code, user, .. }) => {
                 let is_stale = user.as_ref().is_some_and(|details| details["reason"] == STALE_TOKEN);
                 matches!(code, 401 | 403) && !is_stale
             }
@@ -203,7 +203,7 @@ impl Verdict {
 
 impl From<Admission> for Verdict {
     fn from(admission: Admission) -> Self {
-        admission.map_or_else(Self::Refused, Self::Admitted)
+        admission.map_or_else(Self::Rejected, Self::Admitted)
     }
 }
 

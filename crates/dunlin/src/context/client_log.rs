@@ -15,17 +15,17 @@ use crate::session::{ClientLoss, CloseReason, Session};
 #[derive(Debug, Default)]
 pub(crate) struct ClientLog {
     broken_streams: LogLimit<1>,
-    refused_requests: LogLimit<1>,
-    refused_origins: LogLimit<1>,
-    refused_logins: LogLimit<1>,
-    refused_openings: LogLimit<1>,
+    rejected_requests: LogLimit<1>,
+    rejected_origins: LogLimit<1>,
+    rejected_logins: LogLimit<1>,
+    rejected_openings: LogLimit<1>,
     late_handshakes: LogLimit<1>,
     protocol_faults: LogLimit<1>,
     floods: LogLimit<1>,
     slow_clients: LogLimit<1>,
     unhandled_calls: LogLimit<1>,
     absent_clients: LogLimit<1>,
-    refused_claims: LogLimit<1>,
+    rejected_claims: LogLimit<1>,
     kept_sessions: LogLimit<1>,
     stranded_clients: LogLimit<1>,
     failed_recoveries: LogLimit<1>,
@@ -47,14 +47,14 @@ impl ClientLog {
 
     /// Logs a WebSocket upgrade or a malformed request that is rejected with an HTTP status.
     #[cold]
-    pub(crate) fn refused_request(
+    pub(crate) fn rejected_request(
         &self,
         status: u16,
         reason: &str,
         path: Option<&str>,
         client: Option<SocketAddr>,
     ) {
-        let Some(left_out) = self.refused_requests.admit() else { return };
+        let Some(left_out) = self.rejected_requests.admit() else { return };
         let path = path.map(|path| display(printable(path.as_bytes())));
         tracing::info!(
             status,
@@ -69,8 +69,8 @@ impl ClientLog {
     /// Logs a browser that is rejected for its origin. A common cause is a proxy that rewrites the `Host`
     /// header.
     #[cold]
-    pub(crate) fn refused_origin(&self, origin: Option<&str>, host: Option<&str>, setting: &str) {
-        let Some(left_out) = self.refused_origins.admit() else { return };
+    pub(crate) fn rejected_origin(&self, origin: Option<&str>, host: Option<&str>, setting: &str) {
+        let Some(left_out) = self.rejected_origins.admit() else { return };
         let text = |header: Option<&str>| header.map(|text| display(printable(text.as_bytes())));
         let origin = text(origin);
         let host = text(host);
@@ -83,24 +83,24 @@ impl ClientLog {
     }
 
     #[cold]
-    pub(crate) fn refused_login(&self, refusal: &Refusal, client: Option<SocketAddr>) {
-        let Some(left_out) = self.refused_logins.admit() else { return };
-        let code = refusal.code();
-        let message = printable(refusal.message().as_bytes());
+    pub(crate) fn rejected_login(&self, rejection: &Refusal, client: Option<SocketAddr>) {
+        let Some(left_out) = self.rejected_logins.admit() else { return };
+        let code = rejection.code();
+        let message = printable(rejection.message().as_bytes());
         let client = client.map(display);
         tracing::info!(code, %message, client, left_out, "rejected a client's handshake");
     }
 
     #[cold]
-    pub(crate) fn refused_opening(&self, address: IpAddr, setting: &str) {
-        let Some(left_out) = self.refused_openings.admit() else { return };
+    pub(crate) fn rejected_opening(&self, address: IpAddr, setting: &str) {
+        let Some(left_out) = self.rejected_openings.admit() else { return };
         tracing::warn!(%address, left_out, "an address may not open more rooms; see `{setting}`");
     }
 
     /// Logs a client that reconnects from another gate but can't resume its session.
     #[cold]
-    pub(crate) fn refused_claim(&self, reason: &str, gate: Option<&str>, session: u64) {
-        let Some(left_out) = self.refused_claims.admit() else { return };
+    pub(crate) fn rejected_claim(&self, reason: &str, gate: Option<&str>, session: u64) {
+        let Some(left_out) = self.rejected_claims.admit() else { return };
         tracing::info!(
             reason,
             gate,

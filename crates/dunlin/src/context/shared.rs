@@ -108,7 +108,7 @@ impl AppContext {
         let is_allowed = policy.unwrap_or(&self.gate.origin).allows(request.origin, request.host);
         if !is_allowed {
             self.stats.origins_refused.add(1);
-            self.client_log.refused_origin(request.origin, request.host, setting);
+            self.client_log.rejected_origin(request.origin, request.host, setting);
         }
         is_allowed
     }

@@ -64,7 +64,7 @@ pub(crate) enum SessionGate {
 pub(crate) enum ClaimOutcome {
     Granted(Box<Arrival>),
     /// The client gets a new session, and is given this reason.
-    Refused(Ending),
+    Rejected(Ending),
     /// The client must retry.
     Busy,
 }
@@ -145,7 +145,7 @@ pub(crate) struct MovedCall {
 
 pub(crate) enum ClaimResponse<'a> {
     Granted(&'a Departure<'a>),
-    Refused(Ending),
+    Rejected(Ending),
     Moved(NodeId),
     Busy,
 }
@@ -167,8 +167,8 @@ impl ClaimReply {
         }
     }
 
-    pub(crate) fn refuse(self, ending: impl Into<Ending>) {
-        self.send(ClaimResponse::Refused(ending.into()));
+    pub(crate) fn reject(self, ending: impl Into<Ending>) {
+        self.send(ClaimResponse::Rejected(ending.into()));
     }
 }
 

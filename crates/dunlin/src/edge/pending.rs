@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn over_the_limit_a_pending_call_is_refused_and_one_that_is_ready_gets_a_response() {
+    async fn over_the_limit_a_pending_call_is_rejected_and_one_that_is_ready_gets_a_response() {
         let key = SlotKey { index: 0, generation: 0 };
         let mut pending = PendingSet::<u32, u32>::new(Duration::from_secs(10));
         for label in 0..u32::try_from(PENDING_MAX).unwrap() {
@@ -316,8 +316,8 @@ mod tests {
                 pending.submit(key, || label, Started::polled(Box::pin(std::future::pending()))).is_pending()
             );
         }
-        let refused = pending.submit(key, || 0, Started::polled(Box::pin(std::future::pending())));
-        assert!(matches!(refused, Poll::Ready(RunResult::Overloaded)), "{refused:?}");
+        let rejected = pending.submit(key, || 0, Started::polled(Box::pin(std::future::pending())));
+        assert!(matches!(rejected, Poll::Ready(RunResult::Overloaded)), "{rejected:?}");
         let served = pending.submit(key, || 0, Started::polled(Box::pin(async { 7 })));
         assert!(matches!(served, Poll::Ready(RunResult::Returned(7))), "{served:?}");
         tokio::time::advance(Duration::from_millis(10_100)).await;

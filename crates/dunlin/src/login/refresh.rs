@@ -44,9 +44,9 @@ async fn refresh(call: Call) -> Result<Reply> {
             let user = admitted.into_user().unwrap_or_else(|| json!({}));
             Ok(Reply::text(user.to_string()))
         }
-        Verdict::Refused(refusal) => {
-            let error = Error::new(refusal.code().into(), refusal.message().to_owned());
-            Err(match refusal.user() {
+        Verdict::Rejected(rejection) => {
+            let error = Error::new(rejection.code().into(), rejection.message().to_owned());
+            Err(match rejection.user() {
                 Some(user) => error.with_details(user),
                 None => error,
             })

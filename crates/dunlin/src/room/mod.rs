@@ -44,7 +44,7 @@ pub(crate) use self::{
     limits::KEY_LEN_MAX,
     state::samples::{Mismatch, Sample, Source},
     state::strikes::StrikeRecord,
-    state::{followers::FollowerCounts, followers::Followers, refusal},
+    state::{followers::FollowerCounts, followers::Followers, rejection},
     utilization::{FULL, Monitor, Pressure, Reserve},
 };
 pub use actor::draining::{Drain, ExternalRooms};

@@ -41,7 +41,7 @@ struct Limit {
     /// Calls per period, or 0 for no limit.
     calls: AtomicU32,
     per: Duration,
-    requests_refused: AtomicU64,
+    requests_rejected: AtomicU64,
     notifies_dropped: AtomicU64,
 }
 
@@ -58,7 +58,7 @@ impl RateLimit {
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             calls: AtomicU32::new(calls.max(1)),
             per,
-            requests_refused: AtomicU64::new(0),
+            requests_rejected: AtomicU64::new(0),
             notifies_dropped: AtomicU64::new(0),
         }))
     }
@@ -70,9 +70,8 @@ impl RateLimit {
 
     /// Returns how many requests were rejected with code 429.
     #[must_use]
-    #[doc(alias = "requests_rejected")]
-    pub fn requests_refused(&self) -> u64 {
-        self.0.requests_refused.load(Ordering::Relaxed)
+    pub fn requests_rejected(&self) -> u64 {
+        self.0.requests_rejected.load(Ordering::Relaxed)
     }
 
     /// Returns how many notifications were dropped.
@@ -101,9 +100,9 @@ impl Limit {
         call.session().with_scratch(Buckets::default, take).unwrap_or(true)
     }
 
-    fn refuse(&self, kind: CallKind) -> Error {
+    fn reject(&self, kind: CallKind) -> Error {
         let count = match kind {
-            CallKind::Request => &self.requests_refused,
+            CallKind::Request => &self.requests_rejected,
             CallKind::Notify => &self.notifies_dropped,
         };
         count.fetch_add(1, Ordering::Relaxed);
@@ -136,7 +135,7 @@ impl Layered for RateLimited {
         if self.limit.admits(&call) {
             return self.inner.start(call, handler);
         }
-        Started::Done(Err(self.limit.refuse(call.kind())))
+        Started::Done(Err(self.limit.reject(call.kind())))
     }
 }
 
@@ -153,6 +152,6 @@ impl tower_service::Service<Call> for RateLimited {
         if self.limit.admits(&call) {
             return self.inner.call(call);
         }
-        Box::pin(std::future::ready(Err(self.limit.refuse(call.kind()))))
+        Box::pin(std::future::ready(Err(self.limit.reject(call.kind()))))
     }
 }

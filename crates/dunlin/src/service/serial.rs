@@ -153,7 +153,7 @@ pub(crate) trait Job<S>: Send {
         Self: 'a;
 
     /// Rejects the job with `error`, or with `None` because the service has stopped.
-    fn refuse(self: Box<Self>, error: Option<&Error>);
+    fn reject(self: Box<Self>, error: Option<&Error>);
 }
 
 impl<S> dyn Job<S> {
@@ -161,7 +161,7 @@ impl<S> dyn Job<S> {
     pub(crate) fn in_time(mut self: Box<Self>, room: Option<&str>) -> Option<Box<Self>> {
         let is_abandoned = self.is_abandoned();
         if let Some(Err(error)) = self.take_wait().map(|wait| wait.end(room, is_abandoned)) {
-            self.refuse(Some(&error));
+            self.reject(Some(&error));
             return None;
         }
         if is_abandoned { None } else { Some(self) }
@@ -189,7 +189,7 @@ where
         self.wait.take()
     }
 
-    fn refuse(self: Box<Self>, error: Option<&Error>) {
+    fn reject(self: Box<Self>, error: Option<&Error>) {
         // Without an error, dropping the sender tells the caller that the service has stopped.
         if let Some(error) = error {
             drop(self.responder.send(Err(error.copied())));
@@ -300,8 +300,8 @@ impl Component for SerialComponent {
         let (control, controls) = mpsc::channel(1);
         self.control = Some(control);
         let actor = Actor::new(self.name.clone(), unstarted, controls, parts.clone());
-        let refused = |_| Error::unavailable("the application is stopping");
-        parts.tasks.spawn_actor(actor.run()).map_err(refused)
+        let rejected = |_| Error::unavailable("the application is stopping");
+        parts.tasks.spawn_actor(actor.run()).map_err(rejected)
     }
 
     fn enter(&mut self, stage: Stage) -> BoxFuture<'_, Result<()>> {

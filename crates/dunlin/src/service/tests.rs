@@ -73,7 +73,7 @@ impl Harness {
         Ok(())
     }
 
-    async fn refused(&self, route: &str, body: &str) -> Error {
+    async fn rejected(&self, route: &str, body: &str) -> Error {
         self.request(route, body).await.unwrap_err()
     }
 

@@ -82,7 +82,7 @@ pub enum Pushed {
 
 /// Why a packet was not queued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum Rejected {
     /// The queue is full and the policy keeps the client.
     Full,
     /// Older pushes were dropped, but the queued responses still leave no room for the packet.
@@ -149,7 +149,7 @@ impl Outbox {
         packet: Bytes,
         key: Option<u64>,
         limits: &SendQueue,
-    ) -> Result<Pushed, Refused> {
+    ) -> Result<Pushed, Rejected> {
         let len = packet_len(&packet);
         let queued = Queued { packet, kind: QueuedKind::Push { key } };
         if self.has_room(len, limits) {
@@ -157,8 +157,8 @@ impl Outbox {
             return Ok(Pushed::Queued);
         }
         match limits.when_full {
-            WhenFull::Disconnect => Err(Refused::Disconnect),
-            WhenFull::DropNewest => Err(Refused::Full),
+            WhenFull::Disconnect => Err(Rejected::Disconnect),
+            WhenFull::DropNewest => Err(Rejected::Full),
             WhenFull::DropOldest => self.displace(queued, len, limits),
             WhenFull::Coalesce => self.coalesce(queued, len, limits),
         }
@@ -170,7 +170,7 @@ impl Outbox {
         packet: Bytes,
         key: Option<u64>,
         limits: &SendQueue,
-    ) -> Result<Pushed, Refused> {
+    ) -> Result<Pushed, Rejected> {
         let queued = Queued { packet: packet.clone(), kind: QueuedKind::Push { key } };
         let len = packet_len(&packet);
         match self.coalesce(queued, len, limits) {
@@ -204,10 +204,10 @@ impl Outbox {
 
     /// Queues a response. Open requests are already limited, so only the byte limit applies. Beyond it, the
     /// client must be disconnected under every policy, because a response must never be lost silently.
-    pub(crate) fn queue_response(&mut self, packet: Bytes, limits: &SendQueue) -> Result<(), Refused> {
+    pub(crate) fn queue_response(&mut self, packet: Bytes, limits: &SendQueue) -> Result<(), Rejected> {
         let len = packet_len(&packet);
         if !self.has_bytes_for(len, limits) {
-            return Err(Refused::Disconnect);
+            return Err(Rejected::Disconnect);
         }
         self.append(Queued { packet, kind: QueuedKind::Response }, len);
         Ok(())
@@ -304,14 +304,14 @@ impl Outbox {
     }
 
     #[cold]
-    fn displace(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Refused> {
+    fn displace(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Rejected> {
         if !self.fits(u64::from(self.unsent) + u64::from(len), len, limits) {
-            return Err(Refused::Full);
+            return Err(Rejected::Full);
         }
         let mut dropped = 0;
         while !self.has_room(len, limits) {
             if !self.drop_oldest_push() {
-                return Err(if dropped == 0 { Refused::Full } else { Refused::FullAfterDrops { dropped } });
+                return Err(if dropped == 0 { Rejected::Full } else { Rejected::FullAfterDrops { dropped } });
             }
             dropped += 1;
         }
@@ -337,15 +337,15 @@ impl Outbox {
     }
 
     #[cold]
-    fn coalesce(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Refused> {
-        let QueuedKind::Push { key: Some(key) } = queued.kind else { return Err(Refused::Full) };
+    fn coalesce(&mut self, queued: Queued, len: u32, limits: &SendQueue) -> Result<Pushed, Rejected> {
+        let QueuedKind::Push { key: Some(key) } = queued.kind else { return Err(Rejected::Full) };
         let has_key = |old: &Queued| old.kind == QueuedKind::Push { key: Some(key) };
-        let Some(old) = self.iter().rfind(|old| has_key(old)) else { return Err(Refused::Full) };
+        let Some(old) = self.iter().rfind(|old| has_key(old)) else { return Err(Rejected::Full) };
         let old_len = packet_len(&old.packet);
         let total = self.total_bytes() - u64::from(old_len) + u64::from(len);
         let longest = if old_len == self.longest() { len } else { self.longest().max(len) };
         if !self.fits(total, longest, limits) {
-            return Err(Refused::Full);
+            return Err(Rejected::Full);
         }
 
         if let Some(rest) = &mut self.rest

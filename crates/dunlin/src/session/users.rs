@@ -321,14 +321,14 @@ pub(crate) enum UserAction<'a> {
 pub(crate) struct ReachedUser {
     pub(crate) sessions: Vec<SessionId>,
     /// The number of sessions that rejected the push.
-    pub(crate) refused: usize,
+    pub(crate) rejected: usize,
     /// Names of the gates that have not confirmed the push or the kick.
     pub(crate) missing: Vec<String>,
 }
 
 impl ReachedUser {
     pub(crate) const fn delivery(&self) -> Delivery {
-        Delivery { queued: self.sessions.len().saturating_sub(self.refused), refused: self.refused }
+        Delivery { queued: self.sessions.len().saturating_sub(self.rejected), refused: self.rejected }
     }
 }
 

@@ -139,8 +139,8 @@ async fn a_session_cannot_pile_up_timers_without_end() {
     for _ in 0..SESSION_TIMERS_MAX {
         set.timers().after(Duration::from_secs(1), std::future::pending).unwrap();
     }
-    let refused = set.timers().after(Duration::from_secs(1), std::future::pending);
-    assert_eq!(refused.unwrap_err(), TimerError::TooMany { timers_max: SESSION_TIMERS_MAX });
+    let rejected = set.timers().after(Duration::from_secs(1), std::future::pending);
+    assert_eq!(rejected.unwrap_err(), TimerError::TooMany { timers_max: SESSION_TIMERS_MAX });
 }
 
 #[tokio::test(start_paused = true)]
@@ -155,8 +155,8 @@ async fn application_timers_are_waited_for_at_the_end() {
 #[test]
 fn a_timer_without_a_runtime_is_a_typed_error() {
     let set = TimerSet::default();
-    let refused = set.timers().after(Duration::ZERO, std::future::pending);
-    assert_eq!(refused.unwrap_err(), TimerError::NoRuntime);
+    let rejected = set.timers().after(Duration::ZERO, std::future::pending);
+    assert_eq!(rejected.unwrap_err(), TimerError::NoRuntime);
     assert_eq!(set.timers().every(Duration::ZERO, std::future::pending).unwrap_err(), TimerError::ZeroPeriod);
     assert_eq!(set.timers().count(), 0);
 }

@@ -18,10 +18,10 @@ fn zip(victim: &Victim) -> Row {
     let bomb = deflated.finish().unwrap();
     let mut client = victim.connect();
     client.come_in();
-    let (before, start, mut refused) = (resident(), Instant::now(), 0);
+    let (before, start, mut rejected) = (resident(), Instant::now(), 0);
     for _ in 0..100 {
         client.send(&request(0x10, 1, "Echo.ping", &bomb));
-        refused +=
+        rejected +=
             usize::from(client.response().is_some_and(|body| String::from_utf8_lossy(&body).contains("400")));
     }
     let (took, grown) = (start.elapsed(), (resident() - before).max(0) / 1024);
@@ -30,8 +30,8 @@ fn zip(victim: &Victim) -> Row {
         attack: "zip bomb",
         tried: format!("100 requests of {} KiB that inflate to 50 MiB each", bomb.len() / 1024),
         wanted: "code 400 at the 256 KiB limit; the client stays connected",
-        happened: format!("{refused} got 400, {} ms each, {grown} KiB more memory", took.as_millis() / 100),
-        is_held: refused == 100 && is_served && grown < 4 * 1024,
+        happened: format!("{rejected} got 400, {} ms each, {grown} KiB more memory", took.as_millis() / 100),
+        is_held: rejected == 100 && is_served && grown < 4 * 1024,
     }
 }
 
@@ -42,7 +42,7 @@ fn json(victim: &Victim) -> Row {
     let mut client = victim.connect();
     client.come_in();
     let response = client.send(&request(0, 1, "Json.len", deep.as_bytes())).response().unwrap_or_default();
-    let is_refused = String::from_utf8_lossy(&response).contains("400");
+    let is_rejected = String::from_utf8_lossy(&response).contains("400");
     let is_served = client.ping().is_some();
     let over = |bytes: &[u8]| {
         let mut client = victim.connect();
@@ -60,10 +60,10 @@ fn json(victim: &Victim) -> Row {
         wanted: "code 400, or closed; no stack overflow",
         happened: format!(
             "the payload {}, the others {}",
-            if is_refused { "got 400" } else { "not rejected" },
+            if is_rejected { "got 400" } else { "not rejected" },
             if handshakes { "rejected and closed" } else { "still open" }
         ),
-        is_held: is_refused && is_served && handshakes && victim.honest().is_some(),
+        is_held: is_rejected && is_served && handshakes && victim.honest().is_some(),
     }
 }
 

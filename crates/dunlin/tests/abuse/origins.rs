@@ -28,7 +28,7 @@ pub(crate) fn attack(victim: &Victim) -> Vec<Row> {
         victim.connect().upgrade(&header)
     };
     let accepted: Vec<_> = FOREIGN.iter().filter(|origin| status(origin) == Some(101)).collect();
-    let refused: Vec<_> = OWN.iter().filter(|origin| status(origin) != Some(101)).collect();
+    let rejected: Vec<_> = OWN.iter().filter(|origin| status(origin) != Some(101)).collect();
     let two =
         victim.connect().upgrade("Origin: http://game.example:3250\r\nOrigin: https://evil.example\r\n");
     let counted = victim.stats().origins_refused;
@@ -42,8 +42,8 @@ pub(crate) fn attack(victim: &Victim) -> Vec<Row> {
         happened: format!(
             "{} foreign accepted, {} own rejected, {counted} counted",
             accepted.len(),
-            refused.len()
+            rejected.len()
         ),
-        is_held: accepted.is_empty() && refused.is_empty() && two != Some(101),
+        is_held: accepted.is_empty() && rejected.is_empty() && two != Some(101),
     }]
 }

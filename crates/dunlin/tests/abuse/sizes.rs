@@ -44,7 +44,7 @@ fn lengths(victim: &Victim) -> Row {
     }
     let grown = (resident() - before).max(0);
     codes.sort_unstable();
-    let refused = codes.len() + closed;
+    let rejected = codes.len() + closed;
     codes.dedup();
     Row {
         attack: "oversized lengths",
@@ -53,19 +53,19 @@ fn lengths(victim: &Victim) -> Row {
         ),
         wanted: "each rejected by its header, using under 1 MiB in total",
         happened: format!(
-            "{refused} rejected in {:.1} s, close codes {codes:?}; {} KiB more memory",
+            "{rejected} rejected in {:.1} s, close codes {codes:?}; {} KiB more memory",
             begun.elapsed().as_secs_f64(),
             grown / 1024
         ),
-        is_held: refused == TRIES && grown < 1 << 20 && codes.iter().all(|code| matches!(code, 1002 | 1009)),
+        is_held: rejected == TRIES && grown < 1 << 20 && codes.iter().all(|code| matches!(code, 1002 | 1009)),
     }
 }
 
 fn handshake(victim: &Victim) -> Row {
     let mut client = victim.connect();
     let long = format!("{{\"user\":\"{}\"}}", "x".repeat(1 << 20));
-    let refused = client.send(&packet(PacketKind::Handshake, long.as_bytes())).end(PATIENCE);
-    let is_held = refused != End::Open && victim.honest().is_some();
+    let rejected = client.send(&packet(PacketKind::Handshake, long.as_bytes())).end(PATIENCE);
+    let is_held = rejected != End::Open && victim.honest().is_some();
     Row {
         attack: "oversized handshake",
         tried: "a handshake of 1 MiB".to_owned(),
@@ -99,11 +99,11 @@ fn routes(victim: &Victim) -> Row {
     let mut client = victim.connect();
     client.come_in();
     let before = (victim.stats().unknown_routes, resident());
-    let (mut refused, count) = (0, 1_500_u32);
+    let (mut rejected, count) = (0, 1_500_u32);
     for n in 0..count {
         let route = format!("{n:x}.{}", "r".repeat(240));
         client.send(&request(0, 1, &route, b"{}"));
-        refused +=
+        rejected +=
             u64::from(client.response().is_some_and(|body| String::from_utf8_lossy(&body).contains("404")));
     }
     let inner = client.send(&request(0, 1, "Inner.secret", b"{}")).response().unwrap_or_default();
@@ -115,9 +115,9 @@ fn routes(victim: &Victim) -> Row {
         tried: format!("{count} routes of 250 bytes, and an internal route"),
         wanted: "code 404 for each, no memory kept",
         happened: format!(
-            "{refused} got 404, {counted} counted, {grown} KiB more memory; the internal route {}",
+            "{rejected} got 404, {counted} counted, {grown} KiB more memory; the internal route {}",
             if is_inner_hidden { "404" } else { "answered" }
         ),
-        is_held: refused == u64::from(count) && is_inner_hidden && grown < 2048,
+        is_held: rejected == u64::from(count) && is_inner_hidden && grown < 2048,
     }
 }

@@ -50,12 +50,12 @@ pub(crate) fn attack(victim: &Victim) -> Vec<Row> {
         victim.comes_down_to(0, Duration::from_millis(2500));
         (honest, victim.stats().connections())
     });
-    let refused = honest.iter().filter(|took| took.is_none()).count();
+    let rejected = honest.iter().filter(|took| took.is_none()).count();
     let slowest = honest.iter().flatten().max().copied().unwrap_or_default();
     let timed_out = victim.stats().handshakes_timed_out;
     drop(silent);
     let happened = format!(
-        "{timed_out} closed by the deadline, {alive} still open; {} honest clients, {refused} rejected, the slowest {} ms",
+        "{timed_out} closed by the deadline, {alive} still open; {} honest clients, {rejected} rejected, the slowest {} ms",
         honest.len(),
         slowest.as_millis()
     );
@@ -66,6 +66,6 @@ pub(crate) fn attack(victim: &Victim) -> Vec<Row> {
         ),
         wanted: "all closed after 10 s plus `linger`; no honest client rejected",
         happened,
-        is_held: alive == 0 && refused == 0 && timed_out == (SLOW + SILENT) as u64,
+        is_held: alive == 0 && rejected == 0 && timed_out == (SLOW + SILENT) as u64,
     }]
 }

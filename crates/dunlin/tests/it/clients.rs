@@ -131,16 +131,16 @@ async fn one_setting_lets_clients_of_pitaya_upload_more_compressed_or_not() {
 
 #[tokio::test]
 #[ignore = "measures: runs alone"]
-async fn refused_logins_and_late_handshakes_are_no_protocol_faults() {
+async fn rejected_logins_and_late_handshakes_are_no_protocol_faults() {
     let app = echo()
         .validate(|_, _| async { Err::<dunlin::Admitted, _>(Refusal::new(401, "the token is expired")) })
         .configure(|gate| gate.handshake_timeout = std::time::Duration::from_millis(300));
     let (node, addr) = serve(app).await;
-    let (mut refused, mut late) = (Wire::ws(addr).await, Wire::ws(addr).await);
-    refused.send_packet(b"\x01\x00\x00\x02{}").await;
-    refused.expect_closed().await;
+    let (mut rejected, mut late) = (Wire::ws(addr).await, Wire::ws(addr).await);
+    rejected.send_packet(b"\x01\x00\x00\x02{}").await;
+    rejected.expect_closed().await;
     late.expect_closed().await;
-    assert_eq!((refused.close_code, late.close_code), (Some(1008), Some(1008)));
+    assert_eq!((rejected.close_code, late.close_code), (Some(1008), Some(1008)));
     eventually("both are gone", || node.stats().connections() == 0).await;
     let stats = node.stats();
     assert_eq!((stats.handshakes_refused, stats.handshakes_timed_out, stats.protocol_faults), (1, 1, 0));

@@ -194,12 +194,12 @@ fn observed(app: App, queue: SendQueue) -> (App, mpsc::UnboundedReceiver<Session
 /// packet.
 async fn fill(session: &Session) {
     for len in [50_000, 1000, 1] {
-        let mut refusals = 0;
-        while refusals < 20 {
+        let mut rejections = 0;
+        while rejections < 20 {
             match session.push_raw("onBlob", vec![0; len]) {
-                Ok(_) => refusals = 0,
+                Ok(_) => rejections = 0,
                 Err(PushError::QueueFull { disconnecting: false }) => {
-                    refusals += 1;
+                    rejections += 1;
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
                 Err(error) => panic!("{error}"),

@@ -102,7 +102,7 @@ async fn a_repeated_handshake_closes_the_connection_at_any_time() {
 }
 
 #[tokio::test]
-async fn a_handshake_that_is_not_json_is_refused_with_a_code() {
+async fn a_handshake_that_is_not_json_is_rejected_with_a_code() {
     let gate = Gate::new().await;
     let mut wire = Wire::tcp(gate.addr).await;
     wire.send(b"\x01\x00\x00\x03{{{").await;
@@ -289,7 +289,7 @@ async fn a_flood_of_pings_closes_the_websocket() {
 }
 
 #[tokio::test]
-async fn a_foreign_origin_is_refused_and_ones_own_is_not() {
+async fn a_foreign_origin_is_rejected_and_ones_own_is_not() {
     let gate = Gate::new().await;
     let mut wire = Wire::tcp(gate.addr).await;
     assert_eq!(wire.upgrade("Origin: http://evil.example\r\n").await, 403);
@@ -338,7 +338,7 @@ async fn a_client_silent_after_its_upgrade_or_its_handshake_is_closed() {
 }
 
 #[tokio::test]
-async fn an_http_head_without_end_is_refused() {
+async fn an_http_head_without_end_is_rejected() {
     let (node, addr) = serve(echo()).await;
     let mut wire = Wire::tcp(addr).await;
     wire.send(b"GET / HTTP/1.1\r\nX: ").await;

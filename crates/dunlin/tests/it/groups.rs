@@ -101,7 +101,7 @@ async fn a_multicast_reaches_only_members_that_pass_the_filter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_that_ended_is_counted_as_refused_or_gone_and_cannot_join() {
+async fn a_session_that_ended_is_counted_as_rejected_or_gone_and_cannot_join() {
     let app = App::for_tests().service(Room);
     let clients = members(&app, 2).await;
     let room = room(&app).await;

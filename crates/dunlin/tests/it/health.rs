@@ -30,7 +30,7 @@ async fn thousands_of_probes_at_the_same_time_all_get_responses() {
 }
 
 #[tokio::test]
-async fn an_address_that_another_server_has_is_refused_at_the_start() {
+async fn an_address_that_another_server_has_is_rejected_at_the_start() {
     let addr = dunlin_test_ports::reserve().unwrap();
     let node = echo().listen(addr).start().await.unwrap();
     let error = echo().listen(addr.to_string()).start().await.unwrap_err();

@@ -56,7 +56,7 @@ async fn a_second_uid_for_a_bound_session_is_a_typed_error() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_validator_sees_the_handshake_responds_to_it_and_may_refuse_it() {
+async fn a_validator_sees_the_handshake_responds_to_it_and_may_reject_it() {
     let app = App::for_tests()
         .route("Who.ami", |session: Session| async move { Ok(session.uid().map(|uid| uid.to_string())) })
         .validate(|session, handshake| async move {
@@ -67,8 +67,8 @@ async fn a_validator_sees_the_handshake_responds_to_it_and_may_refuse_it() {
             }
             Ok(Admitted::with_user(json!({ "motd": "welcome" })))
         });
-    let refused = app.connect().await.unwrap_err();
-    assert_eq!(refused, ConnectError::Refused { code: 426, message: Some("update first".to_owned()) });
+    let rejected = app.connect().await.unwrap_err();
+    assert_eq!(rejected, ConnectError::Refused { code: 426, message: Some("update first".to_owned()) });
     let config = dunlin::ClientConfig { user: json!({ "token": "secret" }), ..Default::default() };
     let client = app.connect_with(config).await.unwrap();
     assert_eq!(client.welcome().user, Some(json!({ "motd": "welcome" })));

@@ -134,7 +134,7 @@ async fn pitaya_251_the_late_end_of_an_old_session_leaves_the_new_one_logged_in(
 
 /// Kicking a dead session used to fail, and that error rejected the new login.
 #[tokio::test(start_paused = true)]
-async fn pitaya_452_a_dead_client_cannot_refuse_the_next_login() {
+async fn pitaya_452_a_dead_client_cannot_reject_the_next_login() {
     let app = chat(Logins::newest_wins(), &Journal::default());
     for _ in 0..20 {
         let client = app.connect().await.unwrap();
@@ -258,7 +258,7 @@ async fn devices_that_displace_each_other_without_end_are_slowed_down() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_that_is_too_long_is_refused_and_another_login_of_the_session_too() {
+async fn a_name_that_is_too_long_is_rejected_and_another_login_of_the_session_too() {
     let app = chat(Logins::newest_wins(), &Journal::default());
     let client = app.connect().await.unwrap();
     assert_eq!(code_of(login(&client, &"a".repeat(257)).await), 400);

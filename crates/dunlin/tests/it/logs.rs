@@ -96,7 +96,7 @@ async fn a_misspelt_route_a_wrong_payload_and_a_failed_notify_are_logged_with_ro
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_that_the_server_fails_are_logged_with_route_and_user_and_refusals_of_handlers_are_not() {
+async fn requests_that_the_server_fails_are_logged_with_route_and_user_and_rejections_of_handlers_are_not() {
     let (lines, _guard) = Lines::caught();
     let app = room()
         .route("Room.break", |Raw(_): Raw| async { Err::<(), _>(Error::internal("the door is broken")) })
@@ -128,7 +128,7 @@ async fn requests_that_the_server_fails_are_logged_with_route_and_user_and_refus
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_login_is_logged_with_what_the_client_is_told() {
+async fn a_rejected_login_is_logged_with_what_the_client_is_told() {
     let (lines, _guard) = Lines::caught();
     let app = room().validate(|_, _| async { Err::<Admitted, _>(Refusal::new(401, "the token is expired")) });
     for _ in 0..3 {

@@ -74,7 +74,7 @@ async fn two_people_talk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_has_not_logged_in_is_refused_by_the_argument_uid() {
+async fn a_client_that_has_not_logged_in_is_rejected_by_the_argument_uid() {
     let app = App::for_tests().service(Chat);
     let client = app.connect().await.unwrap();
     assert_eq!(code(client.request::<()>("Chat.say", "hi").await), Error::UNAUTHENTICATED);

@@ -165,7 +165,7 @@ async fn session_of_a_user_who_logs_in_elsewhere_ends_while_its_client_is_away()
     phone.protocol.reconnect(Millis::ZERO).unwrap();
     phone.stream = TcpStream::connect(addr).await.unwrap();
     let ended = phone.event().await;
-    assert!(matches!(ended, ClientEvent::Refused { code: 410, .. }), "{ended:?}");
+    assert!(matches!(ended, ClientEvent::Rejected { code: 410, .. }), "{ended:?}");
     assert_eq!(node.stats().sessions(), 1);
     node.stop().await;
 }

@@ -124,18 +124,18 @@ pub(crate) fn tables() -> (App, Journal) {
 
 pub(crate) async fn join(client: &LocalClient, table: &str, name: &str) -> Result<usize, (u32, String)> {
     let response = client.request::<Vec<String>>("Table.join", json!({ "table": table, "name": name })).await;
-    response.map(|players| players.len()).map_err(|error| refusal(&error))
+    response.map(|players| players.len()).map_err(|error| rejection(&error))
 }
 
 /// A rejected call's code and reason.
-pub(crate) fn refusal(error: &CallError) -> (u32, String) {
+pub(crate) fn rejection(error: &CallError) -> (u32, String) {
     let CallError::Server { code, details, .. } = error else { panic!("{error}") };
     let reason = details.as_ref().and_then(|details| details["reason"].as_str());
     (*code, reason.unwrap_or_default().to_owned())
 }
 
-pub(crate) async fn refused(client: &LocalClient, route: &str, body: impl Serialize) -> (u32, String) {
-    refusal(&client.request::<IgnoredAny>(route, body).await.unwrap_err())
+pub(crate) async fn rejected(client: &LocalClient, route: &str, body: impl Serialize) -> (u32, String) {
+    rejection(&client.request::<IgnoredAny>(route, body).await.unwrap_err())
 }
 
 pub(crate) fn because(code: u32, reason: &str) -> (u32, String) {
@@ -167,7 +167,7 @@ async fn a_session_leaves_its_room_before_the_next_ones_handler_decides() {
     join(&ann, "pond", "ann").await.unwrap();
     join(&bob, "pond", "bob").await.unwrap();
     assert_eq!(join(&ann, "lake", "nobody").await, Err(because(1002, "")));
-    assert_eq!(refused(&ann, "Table.count", ()).await, because(409, "not_in_room"));
+    assert_eq!(rejected(&ann, "Table.count", ()).await, because(409, "not_in_room"));
     join(&ann, "lake", "ann").await.unwrap();
     assert_eq!(ann.request::<(String, usize)>("Table.count", ()).await.unwrap(), ("lake".to_owned(), 1));
     assert_eq!(bob.request::<(String, usize)>("Table.count", ()).await.unwrap(), ("pond".to_owned(), 1));
@@ -198,18 +198,18 @@ async fn a_room_never_exceeds_its_limit_and_a_leaving_member_frees_a_place() {
     let joined = futures_util::future::join_all(joining).await;
     assert_eq!(joined, [Ok(1), Ok(2), Ok(3), Err(because(409, "full")), Err(because(409, "full"))]);
     assert!(clients[0].request::<bool>("Table.stand_up", ()).await.unwrap());
-    assert_eq!(refused(&clients[0], "Table.count", ()).await, because(409, "not_in_room"));
+    assert_eq!(rejected(&clients[0], "Table.count", ()).await, because(409, "not_in_room"));
     assert_eq!(join(&clients[3], "pond", "cid").await, Ok(3));
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_without_a_room_or_to_a_wrong_one_are_refused_with_a_reason() {
+async fn calls_without_a_room_or_to_a_wrong_one_are_rejected_with_a_reason() {
     let (app, journal) = tables();
     let client = app.connect().await.unwrap();
-    assert_eq!(refused(&client, "Table.count", ()).await, because(409, "not_in_room"));
-    assert_eq!(refused(&client, "Table.rejoin", "pond").await, because(404, "no_room"));
+    assert_eq!(rejected(&client, "Table.count", ()).await, because(409, "not_in_room"));
+    assert_eq!(rejected(&client, "Table.rejoin", "pond").await, because(404, "no_room"));
     let watch = json!({ "table": "pond", "name": "ann" });
-    assert_eq!(refused(&client, "Table.watch", &watch).await, because(404, "no_room"));
+    assert_eq!(rejected(&client, "Table.watch", &watch).await, because(404, "no_room"));
     for key in [String::new(), "x".repeat(129)] {
         assert_eq!(join(&client, &key, "ann").await, Err(because(400, "")), "{} bytes", key.len());
     }
@@ -236,7 +236,7 @@ async fn an_error_of_init_reaches_all_who_wanted_the_room_and_leaves_nothing() {
     let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
     let both = tokio::join!(join(&ann, "cursed", "ann"), join(&bob, "cursed", "bob"));
     assert_eq!(both, (Err(because(1001, "")), Err(because(1001, ""))));
-    assert_eq!(refused(&ann, "Table.rejoin", "cursed").await, because(404, "no_room"));
+    assert_eq!(rejected(&ann, "Table.rejoin", "cursed").await, because(404, "no_room"));
     assert_eq!(journal.entries(), [""; 0]);
 }
 
@@ -249,7 +249,7 @@ async fn a_session_opens_ten_rooms_a_minute_and_enters_as_many_as_it_likes() {
         keys.insert(client.request::<String>("Table.create", ()).await.unwrap());
     }
     assert!(keys.len() == 10 && keys.iter().all(|key| key.len() == 32), "{keys:?}");
-    assert_eq!(refused(&client, "Table.create", ()).await, because(429, "rooms"));
+    assert_eq!(rejected(&client, "Table.create", ()).await, because(429, "rooms"));
     join(&other, "pond", "ann").await.unwrap();
     join(&client, "pond", "bob").await.unwrap();
     sleep(Duration::from_secs(61)).await;
@@ -261,10 +261,10 @@ async fn other_services_call_rooms_by_their_keys_and_clients_cannot_call_what_is
     for variant in Variant::ALL {
         let app = variant.apply(tables().0);
         let client = app.connect().await.unwrap();
-        assert_eq!(refused(&client, "Shop.pay", "pond").await, because(404, "no_room"));
+        assert_eq!(rejected(&client, "Shop.pay", "pond").await, because(404, "no_room"));
         join(&client, "pond", "ann").await.unwrap();
         assert_eq!(client.request::<u32>("Shop.pay", "pond").await.unwrap(), 5);
-        assert_eq!(refused(&client, "Table.pay", 5).await.0, 404);
+        assert_eq!(rejected(&client, "Table.pay", 5).await.0, 404);
         let rooms = app.local().await.unwrap().rooms();
         let players =
             rooms.call::<Vec<String>>("Table.join", &json!({ "table": "lake", "name": "bot" })).await;

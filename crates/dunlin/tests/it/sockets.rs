@@ -135,7 +135,7 @@ async fn a_connection_over_the_limit_is_turned_away_and_counted() {
 }
 
 #[tokio::test]
-async fn a_port_in_use_is_refused_by_name_and_not_shared_by_accident() {
+async fn a_port_in_use_is_rejected_by_name_and_not_shared_by_accident() {
     let (node, addr) = serve(echo()).await;
     let error = echo().configure(|gate| gate.shards = 2).listen(addr).start().await.unwrap_err();
     assert!(error.to_string().contains(&addr.to_string()), "{error}");

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use self::viewer::{Viewer, pause};
-use crate::rooms::{because, refusal};
+use crate::rooms::{because, rejection};
 
 /// A card game of teams.
 #[derive(Default, Serialize, Deserialize)]
@@ -237,9 +237,9 @@ async fn only_members_may_ask_for_the_state() {
     let eve = app.connect().await.unwrap();
     for body in ["", "{}", "null", r#"{"room":"pond"}"#] {
         let error = eve.request_raw("Table.$sync", body).await.unwrap_err();
-        assert_eq!(refusal(&error), because(409, "not_in_room"), "{body}");
+        assert_eq!(rejection(&error), because(409, "not_in_room"), "{body}");
     }
-    assert_eq!(refusal(&eve.request_raw("Table.$sync", "[1").await.unwrap_err()).0, 400);
+    assert_eq!(rejection(&eve.request_raw("Table.$sync", "[1").await.unwrap_err()).0, 400);
     eve.notify_raw("Table.$ack", r#"{"time":1}"#).await.unwrap();
     pause(10_000).await;
     assert_eq!(eve.try_push(), None);

@@ -188,7 +188,7 @@ async fn rooms_of_a_service_with_many_have_their_own_values() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusal_ends_the_synchronization_with_its_route_and_code() {
+async fn rejection_ends_the_synchronization_with_its_route_and_code() {
     let app = app();
     let member = app.connect().await.unwrap();
     member.request::<String>("Pond.join", "a").await.unwrap();

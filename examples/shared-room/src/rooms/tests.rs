@@ -92,8 +92,8 @@ async fn when_an_owner_dies_its_rooms_start_again_on_the_other_node() {
             assert_eq!(say(client, "still here").await.unwrap(), 2);
             continue;
         }
-        let refused = say(client, "still here").await.unwrap_err();
-        assert!(matches!(refused, CallError::Server { code: ENTER_FIRST, .. }), "{refused}");
+        let rejected = say(client, "still here").await.unwrap_err();
+        assert!(matches!(rejected, CallError::Server { code: ENTER_FIRST, .. }), "{rejected}");
         assert_eq!(enter(client, &format!("room-{n}"), name).await, []);
         assert_eq!(say(client, "a new beginning").await.unwrap(), 1);
     }

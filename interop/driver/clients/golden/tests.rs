@@ -57,7 +57,7 @@ fn malformed_step_is_an_error_and_not_a_comment() {
 }
 
 #[test]
-fn a_claim_that_expects_nothing_is_refused() {
+fn a_claim_that_expects_nothing_is_rejected() {
     assert!(matches!(Script::parse("== a on b\n> 03 000000\n"), Err(ScriptError::Empty { .. })));
 }
 

@@ -209,7 +209,7 @@ impl ChannelHistory {
                 self.check_reset()?;
             }
             // Otherwise a token can expire in a suspended gate, and all nodes with the channel can be gone.
-            AtReader::Refused(ref status) => {
+            AtReader::Rejected(ref status) => {
                 let may_happen = !self.is_deployment && matches!(status.get(..3), Some("401" | "404"));
                 ensure!(may_happen, "was refused with {status}");
             }
@@ -242,7 +242,7 @@ impl ChannelHistory {
 
     fn handle_send(&mut self, user: usize, line: u64) {
         let expected = if self.members[user].forbidden.is_some() {
-            Expected::Refusal
+            Expected::Rejection
         } else if self.stays(user) && !self.chat.visitors.contains(&user) {
             Expected::Success
         } else {

@@ -116,7 +116,7 @@ fn a_removed_user_gets_only_items_from_before_the_removal() {
 }
 
 #[test]
-fn a_sent_line_has_its_user_and_one_position_and_is_refused_after_a_removal() {
+fn a_sent_line_has_its_user_and_one_position_and_is_rejected_after_a_removal() {
     let sending = || Seen::InChannel(InChannel::Sending(1));
     let item = |number| {
         let position = ChannelPosition { number, time_us: number };

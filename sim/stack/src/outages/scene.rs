@@ -247,7 +247,7 @@ impl Scene {
 
             let (barrier, way) = match cell.fault {
                 Fault::Freeze | Fault::Kill | Fault::Shutdown => continue,
-                Fault::Reset | Fault::Refusal => (Barrier::Refused, MemoryNetwork::REGISTRY_CONNECTION),
+                Fault::Reset | Fault::Refusal => (Barrier::Rejected, MemoryNetwork::REGISTRY_CONNECTION),
                 Fault::Silence => (Barrier::Stalled, MemoryNetwork::REGISTRY_CONNECTION),
                 Fault::Disk => (Barrier::WritesStalled, MemoryNetwork::REGISTRY_WRITES),
             };

@@ -26,8 +26,8 @@ async fn request_without_a_key_or_permission_or_from_a_web_page_has_no_effect() 
         (&[("authorization", &*reader)], 403),
         (&[("authorization", &*root), ("origin", "https://game.example")], 403),
     ] {
-        let (refused, body) = rig.post_with(0, "push", headers, push.clone()).await;
-        assert_eq!((refused, &body["code"]), (status, &json!(status)), "{headers:?}");
+        let (rejected, body) = rig.post_with(0, "push", headers, push.clone()).await;
+        assert_eq!((rejected, &body["code"]), (status, &json!(status)), "{headers:?}");
         let batch = json!({ "commands": [{ "online": { "users": [] } }, { "push": push }] });
         assert_eq!(rig.post_with(0, "batch", headers, batch).await.0, status, "{headers:?}");
     }

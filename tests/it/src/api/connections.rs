@@ -121,7 +121,7 @@ async fn request_that_arrives_just_before_a_stop_gets_its_response() {
 }
 
 #[tokio::test]
-async fn other_paths_and_methods_are_refused_and_close_the_connection() {
+async fn other_paths_and_methods_are_rejected_and_close_the_connection() {
     let rig = Rig::start(&["one"], gate).await;
     for (line, status, header) in [
         ("GET /v1/push", 405, "allow: POST"),

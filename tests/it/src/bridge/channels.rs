@@ -118,7 +118,7 @@ async fn unset_fields_of_any_framework_grant_nothing_more_and_false_overrides_ma
 }
 
 #[tokio::test]
-async fn every_response_but_a_clear_permission_refuses_the_subscription() {
+async fn every_response_but_a_clear_permission_rejects_the_subscription() {
     let (app, log) = (application().await, Log::begin());
     let gate = gate(&app);
     let client = log_in(gate.connect().await.unwrap(), "ann").await;
@@ -223,15 +223,15 @@ async fn failed_item_is_the_response_and_later_entries_are_not_sent() {
 }
 
 #[tokio::test]
-async fn reply_to_a_login_publishes_and_a_failure_refuses_the_client() {
+async fn reply_to_a_login_publishes_and_a_failure_rejects_the_client() {
     let app = application().await;
     let gate = gate(&app).http_login(login_at(app.service())).unwrap();
     let publishing = |channel: &str| {
         let user = json!({ "uid": "ann", "push": [{ "event": "onArrived", "channel": channel }] });
         ClientConfig { user, ..ClientConfig::default() }
     };
-    let refused = gate.connect_with(publishing("news:pond")).await.unwrap_err();
-    assert!(matches!(refused, ConnectError::Refused { code: 404, .. }), "{refused}");
+    let rejected = gate.connect_with(publishing("news:pond")).await.unwrap_err();
+    assert!(matches!(rejected, ConnectError::Refused { code: 404, .. }), "{rejected}");
     let client = gate.connect_with(publishing("chat:pond")).await.unwrap();
     assert_eq!(events_of(&subscribe(&client, 200, "{}").await.unwrap()), json!(["onArrived"]));
 }

@@ -50,7 +50,7 @@ async fn calls_of_one_session_are_handled_in_order_one_at_a_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused_at_once() {
+async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_rejected_at_once() {
     let (app, most) = slow(Duration::from_millis(200)).await;
     let gate = App::for_tests()
         .http_service("Chat", HttpService { requests_max: 4, waiting_max: 4, ..app.on_paused_clock() })
@@ -65,10 +65,10 @@ async fn sessions_overlap_up_to_the_limit_and_calls_beyond_the_queue_are_refused
         });
     }
     let responses = calls.join_all().await;
-    let refused: Vec<_> =
+    let rejected: Vec<_> =
         responses.iter().filter(|(response, _)| *response == Err(Error::OVERLOADED)).collect();
-    assert_eq!(refused.len(), 4, "{responses:?}");
-    assert!(refused.iter().all(|(_, time)| *time < Duration::from_millis(100)), "{refused:?}");
+    assert_eq!(rejected.len(), 4, "{responses:?}");
+    assert!(rejected.iter().all(|(_, time)| *time < Duration::from_millis(100)), "{rejected:?}");
     assert_eq!(responses.iter().filter(|(response, _)| response.is_ok()).count(), 8);
     assert_eq!(most.load(Ordering::SeqCst), 4);
 }
@@ -116,8 +116,8 @@ async fn idempotent_call_is_repeated_with_its_id_and_others_are_not() {
         .http_service("Chat", HttpService { idempotent: vec!["look".to_owned()], ..app.service() })
         .unwrap();
     let client = gate.connect().await.unwrap();
-    let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
-    assert_eq!((code(&refused), app.received().len()), (Error::UNAVAILABLE, 1));
+    let rejected = client.request::<Value>("Chat.say", 1).await.unwrap_err();
+    assert_eq!((code(&rejected), app.received().len()), (Error::UNAVAILABLE, 1));
     assert_eq!(client.request::<String>("Chat.look", 1).await.unwrap(), "here");
     let calls = &app.received()[1..];
     assert_eq!(calls.len(), 3);

@@ -39,8 +39,8 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
     let client = gate.connect().await.unwrap();
     for _ in 0..100 {
         assert!(client.request::<bool>("Game.move", ()).await.unwrap());
-        let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
-        assert_eq!(code(&refused), Error::OVERLOADED);
+        let rejected = client.request::<Value>("Chat.say", 1).await.unwrap_err();
+        assert_eq!(code(&rejected), Error::OVERLOADED);
     }
     assert_eq!(begin.elapsed(), Duration::ZERO);
     while app.received().len() < requests_max {
@@ -48,12 +48,12 @@ async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() 
     }
 
     advance(timeout - Duration::from_millis(1)).await;
-    let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
-    assert_eq!(code(&refused), Error::OVERLOADED);
+    let rejected = client.request::<Value>("Chat.say", 1).await.unwrap_err();
+    assert_eq!(code(&rejected), Error::OVERLOADED);
     advance(Duration::from_millis(2)).await;
     // The calls timed out, and their failures opened the circuit.
-    let refused = client.request::<Value>("Chat.say", 1).await.unwrap_err();
-    assert_eq!(code(&refused), Error::UNAVAILABLE);
+    let rejected = client.request::<Value>("Chat.say", 1).await.unwrap_err();
+    assert_eq!(code(&rejected), Error::UNAVAILABLE);
     assert_eq!(app.received().len(), requests_max);
 }
 
@@ -131,7 +131,7 @@ async fn response_that_is_too_long_or_an_error_page_becomes_an_internal_error() 
 }
 
 #[tokio::test]
-async fn name_of_a_method_cannot_lead_to_another_path_and_a_payload_that_is_not_json_is_refused() {
+async fn name_of_a_method_cannot_lead_to_another_path_and_a_payload_that_is_not_json_is_rejected() {
     let app = WebApp::start(|_| async { Json(json!({})) }).await;
     let gate = app.gate();
     let client = gate.connect().await.unwrap();
@@ -144,7 +144,7 @@ async fn name_of_a_method_cannot_lead_to_another_path_and_a_payload_that_is_not_
 }
 
 #[tokio::test]
-async fn service_without_a_usable_secret_or_url_is_refused_when_the_application_is_built() {
+async fn service_without_a_usable_secret_or_url_is_rejected_when_the_application_is_built() {
     let app = WebApp::own("127.0.0.1:9".parse().unwrap());
     let error = |service| App::for_tests().http_service("Chat", service).unwrap_err().to_string();
     assert!(error(HttpService::new("http://127.0.0.1:9")).contains("no secret to sign requests"));

@@ -37,7 +37,7 @@ async fn cookie_of_the_application_logs_its_player_in() {
 }
 
 #[tokio::test]
-async fn application_lets_clients_in_or_refuses_them_with_its_own_code() {
+async fn application_lets_clients_in_or_rejects_them_with_its_own_code() {
     let app = WebApp::start(|request| async move {
         match request.call["body"]["name"].as_str() {
             Some(name) => Ok(Json(json!({ "uid": name, "body": { "coins": 7 } }))),
@@ -51,15 +51,15 @@ async fn application_lets_clients_in_or_refuses_them_with_its_own_code() {
     assert_eq!(client.request::<String>("Me.uid", ()).await.unwrap(), "ann");
     let request = &app.received()[0];
     assert_eq!((&*request.path, &request.call["kind"]), ("/chat", &"login".into()));
-    let refused = gate.connect_with(with_user(json!({}))).await.unwrap_err();
-    assert_eq!(refused, ConnectError::Refused { code: 401, message: Some("log in first".to_owned()) });
+    let rejected = gate.connect_with(with_user(json!({}))).await.unwrap_err();
+    assert_eq!(rejected, ConnectError::Refused { code: 401, message: Some("log in first".to_owned()) });
 }
 
 #[tokio::test]
-async fn refusal_without_a_message_has_its_status_so_that_clients_do_not_retry() {
+async fn rejection_without_a_message_has_its_status_so_that_clients_do_not_retry() {
     let app = WebApp::start(|_| async { StatusCode::FORBIDDEN }).await;
-    let refused = App::for_tests().http_login(login_at(app.service())).unwrap().connect().await.unwrap_err();
-    assert_eq!(refused, ConnectError::Refused { code: 403, message: Some("Forbidden".to_owned()) });
+    let rejected = App::for_tests().http_login(login_at(app.service())).unwrap().connect().await.unwrap_err();
+    assert_eq!(rejected, ConnectError::Refused { code: 403, message: Some("Forbidden".to_owned()) });
 }
 
 #[tokio::test]
@@ -72,7 +72,7 @@ async fn later_login_of_a_user_ends_the_earlier_session() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when_it_refuses() {
+async fn login_is_renewed_although_the_application_hangs_and_fails_and_ends_when_it_rejects() {
     let count = Arc::new(AtomicUsize::new(0));
     let app = WebApp::start(move |_| {
         let number = count.fetch_add(1, Ordering::SeqCst);

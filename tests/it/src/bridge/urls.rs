@@ -104,7 +104,7 @@ async fn log_of_a_redirect_names_url_location_and_remedy_but_no_value_of_the_que
 }
 
 #[tokio::test]
-async fn refusal_is_a_warning_only_if_the_setup_may_be_its_cause() {
+async fn rejection_is_a_warning_only_if_the_setup_may_be_its_cause() {
     let log = Log::begin();
     let app = WebApp::start(|request| async move {
         let text = request.call["body"].as_str().unwrap().to_owned();

@@ -262,7 +262,7 @@ async fn logout_is_reported_with_the_user_whom_the_end_of_the_session_no_longer_
 }
 
 #[tokio::test]
-async fn unknown_event_is_refused_with_the_names_of_all() {
+async fn unknown_event_is_rejected_with_the_names_of_all() {
     let webhook = Webhook {
         events: vec!["session.open".to_owned()],
         ..webhook_at(WebApp::own("127.0.0.1:9".parse().unwrap()).service())

@@ -71,7 +71,7 @@ async fn history_has_pages_until_its_items_expire_and_the_channel_ends_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn items_past_a_limit_are_refused_and_change_nothing() {
+async fn items_past_a_limit_are_rejected_and_change_nothing() {
     let node = chat(ChannelRules::anyone().history(100, HOUR)).local().await.unwrap();
     let (channels, long) = (channels(&node), "x".repeat(64 * 1024 - 2));
     for _ in 0..5 {

@@ -53,7 +53,7 @@ async fn the_rules_admit_anyone_users_or_the_owner() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refused_or_removed_client_gets_no_item_history_or_presence() {
+async fn a_rejected_or_removed_client_gets_no_item_history_or_presence() {
     let node = chat(ChannelRules::allow(as_asked).history(9, HOUR).presence()).local().await.unwrap();
     let (mut ann, mut bob) = (Member::subscribed(&node, "ann").await, Member::subscribed(&node, "bob").await);
     let mut eve = Member::connect(&node, "eve", false).await;

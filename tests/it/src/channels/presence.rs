@@ -92,7 +92,7 @@ async fn a_second_device_does_not_end_the_subscription_of_a_detached_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_info_that_would_break_the_list_is_refused() {
+async fn an_info_that_would_break_the_list_is_rejected() {
     let node = chat(ChannelRules::users().presence()).local().await.unwrap();
     let ann = Member::subscribed(&node, "ann").await;
     let deep = (0..33).fold(json!(1), |inner, _| json!([inner]));

@@ -76,7 +76,7 @@ async fn cut_passing_events_and_updates_of_the_info_reach_the_program() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusal_of_a_misspelled_namespace_names_it() {
+async fn rejection_of_a_misspelled_namespace_names_it() {
     let node = chat(ChannelRules::anyone()).local().await.unwrap();
     let ann = Member::connect(&node, "", false).await;
     let error = ann.client.channel("caht:pond", SubscribeOptions::new()).ready().await.unwrap_err();

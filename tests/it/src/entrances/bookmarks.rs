@@ -119,7 +119,7 @@ async fn parked(nodes: &mut Nodes) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bookmark_outlasts_a_refused_upgrade_and_is_taken_once_and_only_with_the_permission() {
+async fn a_bookmark_outlasts_a_rejected_upgrade_and_is_taken_once_and_only_with_the_permission() {
     let mut nodes = Nodes::start(app).await;
     parked(&mut nodes).await;
     nodes.add("d").await;

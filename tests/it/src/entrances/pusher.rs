@@ -9,7 +9,7 @@ use crate::entrances::support::{Nodes, Wire, app, app_with, pause, publish, push
 const NOTHING: [&str; 0] = [];
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_is_refused_after_its_upgrade_with_the_code_of_the_cause() {
+async fn a_connection_is_rejected_after_its_upgrade_with_the_code_of_the_cause() {
     let app = app();
     let strict = app_with(Pusher { origins: vec!["https://other.example".to_owned()], ..pusher() });
     for (app, path, code) in
@@ -76,8 +76,8 @@ async fn a_signature_for_another_socket_channel_or_user_gives_nothing() {
         socket.send(json!({"event": "pusher:subscribe", "data": {"channel": channel, "auth": auth, "channel_data": data}})).await;
         trigger(&node, json!({"name": "n", "channel": channel, "data": "secret"})).await;
         let got = socket.take().await;
-        let refusal = (&got[0]["event"], &got[0]["channel"], &got[0]["data"]["status"], got.len());
-        assert_eq!(refusal, (&json!("pusher:subscription_error"), &json!(channel), &json!(status), 1));
+        let rejection = (&got[0]["event"], &got[0]["channel"], &got[0]["data"]["status"], got.len());
+        assert_eq!(rejection, (&json!("pusher:subscription_error"), &json!(channel), &json!(status), 1));
     }
     let native = node.connect_with(dunlin::ClientConfig::default()).await.unwrap();
     let forged = json!({"key": "public", "last": 9, "data": {"ticket": sign("ticket of the session 1"), "socket": "1.1"}});

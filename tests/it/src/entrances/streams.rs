@@ -287,8 +287,8 @@ async fn only_an_allowed_origin_gets_events_and_its_preflight() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_take_no_slot_of_a_login_and_end_with_a_removal_or_a_kick() {
-    let refusal = Arc::new(AtomicU32::new(0));
-    let code = refusal.clone();
+    let rejection = Arc::new(AtomicU32::new(0));
+    let code = rejection.clone();
     let check = move |_, _, _| {
         std::future::ready(
             Some(code.load(Ordering::Relaxed))
@@ -305,7 +305,7 @@ async fn streams_take_no_slot_of_a_login_and_end_with_a_removal_or_a_kick() {
     assert_eq!(node.users().sessions("ann").len(), 3);
     ann.request::<Value>("$channel:news.subscribe", json!({"key": "a"})).await.unwrap();
 
-    refusal.store(403, Ordering::Relaxed);
+    rejection.store(403, Ordering::Relaxed);
     channels(&node).remove("team:a", "ann").await.unwrap();
     publish(&node, "team:a", "n", 1).await;
     assert!(Source::of(&team.text().await).shown().is_empty() && team.is_closed);
@@ -360,8 +360,8 @@ async fn retry_is_a_part_of_the_first_event() {
         assert!(body.starts_with("retry: "), "{text}");
         assert!(body.split_once("\n\n").is_none_or(|(first, _)| first.contains("\ndata: ")), "{text}");
     }
-    let refused = get(&node, "channel=news:a&token=503").await.text().await;
-    assert!(refused.ends_with("\n\n"), "sse.js reads `retry` only from a whole block: {refused}");
+    let rejected = get(&node, "channel=news:a&token=503").await.text().await;
+    assert!(rejected.ends_with("\n\n"), "sse.js reads `retry` only from a whole block: {rejected}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -72,8 +72,8 @@ async fn a_key_set_is_used_by_key_ids_and_purpose_and_secrets_only_if_configured
     let secret: Vec<u8> = (0..32).collect();
     assert!(connect(&app, json!({ "token": sign("sig", &secret) })).await.is_ok());
     for name in ["enc", "pinned"] {
-        let refused = connect(&app, json!({ "token": sign(name, &secret) })).await.unwrap_err();
-        assert_eq!(refused.1, "the token is signed with an unknown key", "{name}");
+        let rejected = connect(&app, json!({ "token": sign(name, &secret) })).await.unwrap_err();
+        assert_eq!(rejected.1, "the token is signed with an unknown key", "{name}");
     }
     assert!(
         connect(&app, json!({ "token": sign("short", &[0, 1, 2]) })).await.is_err(),
@@ -117,8 +117,8 @@ async fn each_of_several_keys_in_one_file_is_used() {
         for signer in &signers {
             assert_eq!(connect(&app, json!({ "token": signer.sign(&claims()) })).await, Ok("ann".to_owned()));
         }
-        let refused = connect(&app, json!({ "token": Signer::ec("k1").sign(&claims()) })).await.unwrap_err();
-        assert_eq!(refused, (401, "the token is invalid".to_owned()));
+        let rejected = connect(&app, json!({ "token": Signer::ec("k1").sign(&claims()) })).await.unwrap_err();
+        assert_eq!(rejected, (401, "the token is invalid".to_owned()));
     }
 }
 

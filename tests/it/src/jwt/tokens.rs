@@ -55,7 +55,7 @@ async fn a_valid_token_binds_its_user_and_passes_on_its_claims_with_each_type_of
 }
 
 #[tokio::test]
-async fn each_reason_to_refuse_a_token_has_its_own_message() {
+async fn each_reason_to_reject_a_token_has_its_own_message() {
     let (signer, other) = (Signer::ec("k1"), Signer::ec("k1"));
     let unknown = Signer { name: "k2", ..Signer::ec("k2") };
     let folder = Folder::of(&signer);
@@ -82,12 +82,12 @@ async fn each_reason_to_refuse_a_token_has_its_own_message() {
         (String::new(), "log in first: there is no token"),
     ];
     for (token, words) in cases {
-        let refused = connect(&app, json!({ "token": token })).await.unwrap_err();
-        assert_eq!(refused, (401, words.to_owned()), "{token}");
+        let rejected = connect(&app, json!({ "token": token })).await.unwrap_err();
+        assert_eq!(rejected, (401, words.to_owned()), "{token}");
     }
     for user in [Value::Null, json!({}), json!({ "token": 5 }), json!("token")] {
-        let refused = connect(&app, user).await.unwrap_err();
-        assert_eq!(refused, (401, "log in first: there is no token".to_owned()));
+        let rejected = connect(&app, user).await.unwrap_err();
+        assert_eq!(rejected, (401, "log in first: there is no token".to_owned()));
     }
 }
 
@@ -109,8 +109,8 @@ async fn a_token_does_not_choose_the_algorithm_of_its_verification() {
     ];
     for algorithms in [vec![Algorithm::Rs256], vec![Algorithm::Rs256, Algorithm::Hs256]] {
         let app = app(&folder.jwt().algorithms(algorithms).build().unwrap());
-        let refused = connect(&app, json!({ "token": confused })).await.unwrap_err();
-        assert_eq!(refused, (401, "the token is signed with an algorithm that is not accepted".to_owned()));
+        let rejected = connect(&app, json!({ "token": confused })).await.unwrap_err();
+        assert_eq!(rejected, (401, "the token is signed with an algorithm that is not accepted".to_owned()));
         for header in none {
             for signature in ["", signature] {
                 let token = format!("{header}.{body}.{signature}");
@@ -121,29 +121,29 @@ async fn a_token_does_not_choose_the_algorithm_of_its_verification() {
     }
     // A valid signature with an algorithm that is not accepted.
     let app = app(&folder.jwt().algorithms([Algorithm::Ps256]).build().unwrap());
-    let refused = connect(&app, json!({ "token": rsa.sign(&claims()) })).await.unwrap_err();
-    assert_eq!(refused, (401, "the token is signed with an algorithm that is not accepted".to_owned()));
+    let rejected = connect(&app, json!({ "token": rsa.sign(&claims()) })).await.unwrap_err();
+    assert_eq!(rejected, (401, "the token is signed with an algorithm that is not accepted".to_owned()));
 }
 
 #[tokio::test]
-async fn a_token_with_critical_extensions_is_refused() {
+async fn a_token_with_critical_extensions_is_rejected() {
     let signer = Signer::ec("k1");
     let folder = Folder::of(&signer);
     let app = app(&folder.jwt().build().unwrap());
     let mut header = signer.header();
     header.crit = Some(vec!["http://example.invalid/UNDEFINED".to_owned()]);
     let token = signer.sign_with(&header, &claims());
-    let refused = connect(&app, json!({ "token": token })).await.unwrap_err();
-    assert_eq!(refused, (401, "the token is invalid".to_owned()));
+    let rejected = connect(&app, json!({ "token": token })).await.unwrap_err();
+    assert_eq!(rejected, (401, "the token is invalid".to_owned()));
 }
 
 #[tokio::test]
-async fn a_token_with_an_audience_is_refused_by_a_server_that_has_none() {
+async fn a_token_with_an_audience_is_rejected_by_a_server_that_has_none() {
     let signer = Signer::ec("k1");
     let folder = Folder::of(&signer);
     let jwt = JwtAuth::from_file(folder.file("k1.pem")).unwrap();
-    let refused = connect(&app(&jwt), json!({ "token": signer.sign(&claims()) })).await.unwrap_err();
-    assert_eq!(refused, (401, "the token is for another audience".to_owned()));
+    let rejected = connect(&app(&jwt), json!({ "token": signer.sign(&claims()) })).await.unwrap_err();
+    assert_eq!(rejected, (401, "the token is for another audience".to_owned()));
     let token = signer.sign(&without("aud"));
     assert_eq!(connect(&app(&jwt), json!({ "token": token })).await, Ok("ann".to_owned()));
 }
@@ -155,8 +155,8 @@ async fn the_path_of_the_token_and_the_claim_of_the_uid_can_be_configured() {
     let app = app(&folder.jwt().token_at("login.jwt").uid_claim("player").build().unwrap());
     let token = signer.sign(&with("player", "bob"));
     assert_eq!(connect(&app, json!({ "login": { "jwt": token } })).await, Ok("bob".to_owned()));
-    let refused = connect(&app, json!({ "token": token })).await.unwrap_err();
-    assert_eq!(refused.1, Refused::Missing.to_string());
+    let rejected = connect(&app, json!({ "token": token })).await.unwrap_err();
+    assert_eq!(rejected.1, Refused::Missing.to_string());
 }
 
 #[test]
@@ -179,8 +179,8 @@ fn no_log_contains_a_token_or_a_key() {
             let (app, good) = (app(&jwt), signer.sign(&claims()));
             let bad = signer.sign(&with("exp", in_secs(-60)));
             connect(&app, json!({ "token": good })).await.unwrap();
-            let refused = connect(&app, json!({ "token": bad })).await.unwrap_err();
-            tracing::info!(?jwt, ?refused, "said");
+            let rejected = connect(&app, json!({ "token": bad })).await.unwrap_err();
+            tracing::info!(?jwt, refused = ?rejected, "said");
             (good, bad)
         })
     });
@@ -260,9 +260,9 @@ async fn a_token_needs_each_required_claim_with_one_of_its_values() {
         let lacking = connect(&app, json!({ "token": signer.sign(&claims) })).await;
         assert_eq!(lacking, Err((401, format!("the token lacks the claim `{name}`"))));
         claims[name] = value;
-        let refusal = (401, format!("the token's `{name}` claim has a value that is not accepted"));
-        let refused = connect(&app, json!({ "token": signer.sign(&claims) })).await.err();
-        assert_eq!(refused, (!is_accepted).then_some(refusal), "{claims}");
+        let rejection = (401, format!("the token's `{name}` claim has a value that is not accepted"));
+        let rejected = connect(&app, json!({ "token": signer.sign(&claims) })).await.err();
+        assert_eq!(rejected, (!is_accepted).then_some(rejection), "{claims}");
     }
 }
 

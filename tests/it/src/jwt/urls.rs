@@ -97,7 +97,7 @@ impl Write for Log {
 }
 
 #[tokio::test]
-async fn logins_with_a_new_key_share_one_fetch_and_the_withdrawn_key_is_refused() {
+async fn logins_with_a_new_key_share_one_fetch_and_the_withdrawn_key_is_rejected() {
     let (issuer, old, new) = (Issuer::start(None).await, Signer::ed("old"), Signer::ed("new"));
     issuer.respond("200 OK", &key_set(&[&old]));
     let app = app(&auth(&issuer.url()));
@@ -198,11 +198,11 @@ async fn while_the_issuer_hangs_at_the_start_logins_get_503_and_the_keys_are_fet
     let (issuer, signer) = (Issuer::start(None).await, Signer::ed("k1"));
     let jwt = auth(&issuer.url());
     let app = app(&jwt);
-    let (refused, ()) = tokio::join!(code(&app, &signer), async {
+    let (rejected, ()) = tokio::join!(code(&app, &signer), async {
         issuer.wait_for_requests(1).await;
         jump(5).await;
     });
-    assert_eq!(refused, 503);
+    assert_eq!(rejected, 503);
     assert_eq!(connect(&app, json!({ "token": "nonsense" })).await.unwrap_err().0, 401);
     assert!(
         log.text().contains("rejected with code 503") && log.text().contains("within 5s"),

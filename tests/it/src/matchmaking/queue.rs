@@ -160,8 +160,8 @@ async fn a_party_waits_for_all_friends_and_is_one_team() {
 
         let zoe = Player::new(&site, "zoe", party()).await;
         let wish = json!({ "mode": "duel", "party": party() });
-        let refused = singles[2].client.request::<_, Value>("Ranked.wait", &wish).await.unwrap_err();
-        assert!(format!("{refused:?}").contains("party_complete"), "{refused:?}");
+        let rejected = singles[2].client.request::<_, Value>("Ranked.wait", &wish).await.unwrap_err();
+        assert!(format!("{rejected:?}").contains("party_complete"), "{rejected:?}");
         pause(1.5).await;
         assert_eq!(stages(&singles), [Stage::Found, Stage::Found, Stage::Waiting]);
         let teams = [ann.join().await, zoe.join().await, singles[0].join().await, singles[1].join().await];

@@ -93,8 +93,8 @@ fn function_that_is_not_a_test_may_have_the_prefix() {
 
 #[test]
 fn file_name_that_describes_nothing_is_found() {
-    assert!(refused_name(&source("src/util.rs", "")).is_some());
-    assert!(refused_name(&source("src/utf8.rs", "")).is_none());
+    assert!(vague_name(&source("src/util.rs", "")).is_some());
+    assert!(vague_name(&source("src/utf8.rs", "")).is_none());
 }
 
 #[test]

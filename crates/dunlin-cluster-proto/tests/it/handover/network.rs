@@ -60,7 +60,7 @@ pub(crate) enum ClaimResponse {
     Moved(NodeId),
     Busy,
     /// The client gets another session.
-    Refused,
+    Rejected,
 }
 
 /// An event at a node.

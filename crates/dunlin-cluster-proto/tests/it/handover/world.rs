@@ -363,13 +363,13 @@ impl World {
         let (gate, Claim { session, connection, token, .. }) = (way.to, *claim);
         let Some(copy) = self.copies.get(&(gate, session)) else { return ClaimResponse::Busy };
         if copy.is_discarded {
-            return ClaimResponse::Refused;
+            return ClaimResponse::Rejected;
         }
         if let Some(to) = copy.residence.gate_for(copy.state.tokens.contains(&token)) {
             return ClaimResponse::Moved(to);
         }
         if !copy.state.tokens.contains(&token) {
-            return ClaimResponse::Refused;
+            return ClaimResponse::Rejected;
         }
         if connection <= copy.state.connection || !self.reclaim(gate, session) {
             return ClaimResponse::Busy;
@@ -393,10 +393,10 @@ impl World {
         let Some(mut claim) = client.claim.take() else { return Ok(()) };
         match response {
             ClaimResponse::Busy => client.retry_at = self.now + 50,
-            ClaimResponse::Refused if self.trouble == Trouble::Delays => {
+            ClaimResponse::Rejected if self.trouble == Trouble::Delays => {
                 return Err(format!("gate {from} refused client {session}"));
             }
-            ClaimResponse::Refused => client.has_ended = true,
+            ClaimResponse::Rejected => client.has_ended = true,
             ClaimResponse::Moved(to) => {
                 if claim.search.handle_moved(to) {
                     client.claim = Some(claim);

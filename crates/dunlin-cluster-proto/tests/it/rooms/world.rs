@@ -357,7 +357,7 @@ impl World {
                 Ok(())
             }
             RoomOutput::Open(room) if self.node(id).stops_at.is_some_and(|at| at <= now) => {
-                self.node(id).directory.handle_opened(time, &room, Err(OpenError::Refused));
+                self.node(id).directory.handle_opened(time, &room, Err(OpenError::Rejected));
                 Ok(())
             }
             RoomOutput::Open(room) => {

@@ -48,7 +48,7 @@ pub(super) struct Rig {
 pub(super) enum Served {
     By(ConnId, Reuse),
     Failed(ConnId),
-    Refused,
+    Rejected,
 }
 
 impl Rig {
@@ -79,7 +79,7 @@ impl Rig {
             match action {
                 Action::Deliver { waiter, conn, reuse } => self.serve(waiter, Served::By(conn, reuse)),
                 Action::Fail { waiter, conn } => self.serve(waiter, Served::Failed(conn)),
-                Action::Reject { waiter } => self.serve(waiter, Served::Refused),
+                Action::Reject { waiter } => self.serve(waiter, Served::Rejected),
                 Action::Dial { conn, .. } => {
                     self.dialing.push(conn);
                     let key = self.pool.key_of(conn);

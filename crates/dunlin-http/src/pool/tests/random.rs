@@ -186,7 +186,7 @@ impl World {
                     assert_eq!(self.rig.key_of.get(conn), Some(&key), "a connection to another host");
                     self.held.push(*conn);
                 }
-                Some(Served::Failed(_) | Served::Refused) => {}
+                Some(Served::Failed(_) | Served::Rejected) => {}
             }
         }
     }

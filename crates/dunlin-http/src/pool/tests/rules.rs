@@ -319,13 +319,13 @@ fn warm_dials_at_most_as_many_connections_as_are_kept() {
 }
 
 #[test]
-fn request_beyond_the_waiting_limit_is_refused() {
+fn request_beyond_the_waiting_limit_is_rejected() {
     let mut rig =
         Rig::new(PoolConfig { waiting_max: 1, max_conns_per_host: NonZeroUsize::new(1), ..config() });
     rig.open("a");
     rig.ask("a");
-    let refused = rig.ask("a");
-    assert_eq!(rig.served.get(&refused), Some(&Served::Refused));
+    let rejected = rig.ask("a");
+    assert_eq!(rig.served.get(&rejected), Some(&Served::Rejected));
 }
 
 #[test]

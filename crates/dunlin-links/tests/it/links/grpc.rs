@@ -9,15 +9,15 @@ use crate::rig::{Node, Rig, until};
 
 const BAD_REQUEST: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\r\n";
 
-/// Starts a backend behind a proxy that responds to anything but HTTP/2 with `refusal`.
-async fn proxied_backend(rig: &Rig, refusal: &'static [u8]) -> Node {
+/// Starts a backend behind a proxy that responds to anything but HTTP/2 with `rejection`.
+async fn proxied_backend(rig: &Rig, rejection: &'static [u8]) -> Node {
     let (mut config, proxy) = (rig.config("backend"), rig.network.addr_of("proxy"));
     let mut listening = rig.network.listen(&proxy).await.unwrap();
     let (network, addr) = (rig.network.clone(), config.listen.clone());
     tokio::spawn(async move {
         while let Ok(mut client) = listening.accept().await {
             if client.read_u8().await.unwrap() != b'P' {
-                client.write_all(refusal).await.unwrap();
+                client.write_all(rejection).await.unwrap();
                 continue;
             }
             let mut node = network.dial("proxy", &addr).await.unwrap();
@@ -46,7 +46,7 @@ async fn calls_and_pushes_pass_and_a_new_link_continues_the_last_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refusal_has_its_reason_with_and_without_grpc() {
+async fn a_rejection_has_its_reason_with_and_without_grpc() {
     for has_only_grpc in [true, false] {
         let rig = Rig::new();
         let backend = if has_only_grpc {
@@ -71,9 +71,9 @@ async fn a_refusal_has_its_reason_with_and_without_grpc() {
 async fn a_node_behind_a_proxy_that_passes_only_http_gets_its_link() {
     let empty_settings = b"\0\0\0\x04\0\0\0\0\0";
     let settings = b"\0\0\x06\x04\0\0\0\0\0\0\x03\0\0\0\x80";
-    for refusal in [BAD_REQUEST, empty_settings, settings] {
+    for rejection in [BAD_REQUEST, empty_settings, settings] {
         let rig = Rig::new();
-        let (backend, gate) = (proxied_backend(&rig, refusal).await, rig.node("gate", &[]).await);
+        let (backend, gate) = (proxied_backend(&rig, rejection).await, rig.node("gate", &[]).await);
         gate.peer(&backend).await.call(call("Echo.say", 1)).unwrap().await.unwrap();
     }
 }

@@ -77,7 +77,7 @@ async fn a_node_that_has_given_up_a_link_is_forgotten_before_its_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_overload_causes_one_gap_for_the_sessions_of_the_refused_pushes() {
+async fn an_overload_causes_one_gap_for_the_sessions_of_the_rejected_pushes() {
     let (rig, backend, gate) = linked().await;
     rig.network.cut_one_way("backend", "gate");
     let accepted = (0..100).take_while(|_| link(&backend).send(push(1, 1 << 20)).is_ok()).count();

@@ -98,8 +98,8 @@ impl Checker {
         let has_voters = cluster.registry.is_none() && cluster.etcd.is_none();
         if has_voters && !voter.join && !cluster.voters.contains_key(&voter.id.to_string()) {
             self.add("cluster.voter.id", format!("{} is not in cluster.voters", voter.id));
-        } else if let Err(refusal) = cluster_config("", listen, cluster).check_voter() {
-            self.add("cluster.voter.id", refusal.to_string());
+        } else if let Err(rejection) = cluster_config("", listen, cluster).check_voter() {
+            self.add("cluster.voter.id", rejection.to_string());
         }
         self.not_zero("cluster.voter.tick", voter.tick);
 

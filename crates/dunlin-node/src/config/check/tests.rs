@@ -78,7 +78,7 @@ fn voters_and_etcd_cannot_both_be_the_registry() {
 }
 
 #[test]
-fn the_id_of_another_voter_is_refused_and_an_address_that_cannot_be_compared_is_not() {
+fn the_id_of_another_voter_is_rejected_and_an_address_that_cannot_be_compared_is_not() {
     let said = |own: &str| {
         found(&format!(
             "[cluster]\n{own}\nvoters = {{ 1 = 'http://10.0.0.1:7001', 3 = 'http://10.0.0.3:7001' }}\nvoter = {{ id = 3, dir = 'log' }}\n"
@@ -99,14 +99,14 @@ fn the_id_of_another_voter_is_refused_and_an_address_that_cannot_be_compared_is_
 }
 
 /// Asserts that the settings produce exactly one error, for `key` and containing `words`.
-fn refused(text: &str, key: &str, words: &str) {
+fn rejected(text: &str, key: &str, words: &str) {
     let said = found(text);
     let is_it = said.len() == 1 && said[0].starts_with(&format!("`{key}`: ")) && said[0].contains(words);
     assert!(is_it, "{text}: {said:#?}");
 }
 
 #[test]
-fn settings_of_clients_that_can_never_match_are_refused_with_the_right_form() {
+fn settings_of_clients_that_can_never_match_are_rejected_with_the_right_form() {
     for (set, key, words) in [
         ("origins = ['https://game.example/']", "origins", "write `https://game.example`"),
         ("origins = 'game.example:8443'", "origins", "write `https://game.example:8443`"),
@@ -123,7 +123,7 @@ fn settings_of_clients_that_can_never_match_are_refused_with_the_right_form() {
         ("request_timeout = '0s'", "request_timeout", "longer than zero"),
         ("resume_url = 'gate-2:3250'", "resume_url", "such as wss://"),
     ] {
-        refused(&format!("clients.listen = '127.0.0.1:0'\nclients.{set}"), &format!("clients.{key}"), words);
+        rejected(&format!("clients.listen = '127.0.0.1:0'\nclients.{set}"), &format!("clients.{key}"), words);
     }
     assert_eq!(
         found("clients = { listen = '127.0.0.1:0', origins = '', proxies = '10.0.0.0/8,::1' }"),
@@ -133,7 +133,7 @@ fn settings_of_clients_that_can_never_match_are_refused_with_the_right_form() {
 }
 
 #[test]
-fn settings_of_a_cluster_that_a_node_cannot_start_with_are_refused() {
+fn settings_of_a_cluster_that_a_node_cannot_start_with_are_rejected() {
     for (set, key, words) in [
         ("advertise = '127.0.0.1'", "advertise", "not a valid host and port"),
         ("advertise = 'http://127.0.0.1:7001'", "advertise", "not a valid host and port"),
@@ -152,14 +152,14 @@ fn settings_of_a_cluster_that_a_node_cannot_start_with_are_refused() {
             "[cluster]\nlisten = '127.0.0.1:7001'\nvoters = {{ 1 = 'http://127.0.0.1:7001' }}\nvoter.{}\n{}\n{set}\n",
             voter[0], voter[1]
         );
-        refused(&text, &format!("cluster.{key}"), words);
+        rejected(&text, &format!("cluster.{key}"), words);
     }
-    refused(
+    rejected(
         "cluster = { listen = '[::]:7001', voters = { 1 = 'http://a:1' } }",
         "cluster.advertise",
         "is required",
     );
-    refused("cluster = { listen = '127.0.0.1:1', voters = { 1 = 'http://a' } }", "cluster.voters", "a port");
+    rejected("cluster = { listen = '127.0.0.1:1', voters = { 1 = 'http://a' } }", "cluster.voters", "a port");
 }
 
 #[test]
@@ -179,8 +179,8 @@ fn a_key_from_a_pipe_is_not_read_by_the_check() {
 }
 
 #[test]
-fn ports_of_two_kinds_with_one_address_are_refused() {
-    refused("clients.listen = '0.0.0.0:7070'", "admin.listen", "already used by `clients.listen`");
+fn ports_of_two_kinds_with_one_address_are_rejected() {
+    rejected("clients.listen = '0.0.0.0:7070'", "admin.listen", "already used by `clients.listen`");
     assert_eq!(
         found("clients.listen = ['127.0.0.1:0', '127.0.0.1:3250']\nadmin.listen = '127.0.0.1:0'"),
         [""; 0]
@@ -249,7 +249,7 @@ fn exact_origins_warn_without_a_list() {
 #[test]
 fn pacing_cannot_delay_a_message_by_more_than_a_millisecond() {
     let gate = "clients.listen = '0.0.0.0:3250'";
-    refused(&format!("{gate}\nclients.pacing = '2ms'"), "clients.pacing", "at most 1ms");
+    rejected(&format!("{gate}\nclients.pacing = '2ms'"), "clients.pacing", "at most 1ms");
     for value in ["1ms", "250us", "none"] {
         assert_eq!(found(&format!("{gate}\nclients.pacing = '{value}'")), [""; 0]);
     }

@@ -176,10 +176,10 @@ async fn a_node_starts_while_its_keys_cannot_be_fetched_and_clients_are_to_try_a
     ]);
     assert_eq!(problems(&config), []);
     let node = started(&config, App::new()).await.unwrap();
-    let refused = client(&node, "game").connect().await.unwrap_err();
+    let rejected = client(&node, "game").connect().await.unwrap_err();
     assert!(
-        matches!(refused, ConnectError::Refused { code: 503, .. }) && refused.is_retryable(),
-        "{refused:?}"
+        matches!(rejected, ConnectError::Refused { code: 503, .. }) && rejected.is_retryable(),
+        "{rejected:?}"
     );
     node.stop().await;
 }

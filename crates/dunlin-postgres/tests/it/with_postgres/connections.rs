@@ -10,7 +10,7 @@ use super::server::{Server, Way};
 use super::support::eventually;
 
 /// The error that would prevent a node from starting.
-async fn refusal(url: &str) -> Option<String> {
+async fn rejection(url: &str) -> Option<String> {
     let error = Postgres::new(url).unwrap().prepare(true).await.err()?;
     assert!(!error.is_retryable(), "{error:?}");
     Some(chain(&error))
@@ -45,10 +45,10 @@ async fn each_sslmode_checks_what_it_promises_and_wrong_logins_are_not_retried()
     let mut server = Server::new(Way::Direct);
     let url = server.url();
     assert!(
-        refusal(&format!("{url}?sslmode=require")).await.unwrap().contains("server does not support TLS")
+        rejection(&format!("{url}?sslmode=require")).await.unwrap().contains("server does not support TLS")
     );
-    assert!(refusal(&format!("{url}x")).await.unwrap().contains("database \"appx\" does not exist"));
-    let wrong = refusal(&url.replace("hunter2", "hunter3")).await.unwrap();
+    assert!(rejection(&format!("{url}x")).await.unwrap().contains("database \"appx\" does not exist"));
+    let wrong = rejection(&url.replace("hunter2", "hunter3")).await.unwrap();
     assert!(wrong.contains("password authentication failed") && !wrong.contains("hunter"), "{wrong}");
 
     let ((issuer, ours), (_, foreign)) = (authority(&server, "ours"), authority(&server, "foreign"));
@@ -73,7 +73,7 @@ async fn each_sslmode_checks_what_it_promises_and_wrong_logins_are_not_retried()
         (format!("{url}?sslmode=require&sslrootcert={foreign}"), Some("UnknownIssuer")),
         (format!("{by_name}&sslmode=verify-full"), Some("UnknownIssuer")),
     ] {
-        match (refusal(&url).await, expected) {
+        match (rejection(&url).await, expected) {
             (None, None) => {}
             (Some(error), Some(expected)) if error.contains(expected) => {}
             (error, _) => panic!("{url}: {error:?}"),

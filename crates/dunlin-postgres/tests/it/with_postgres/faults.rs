@@ -13,7 +13,7 @@ use super::server::{Server, Way};
 use super::support::{Reader, chat, eventually, line, publish, recovery, subscribe};
 
 /// The promised 3 s, doubled for a busy machine.
-const REFUSAL_TIME: Duration = Duration::from_secs(6);
+const REJECTION_TIME: Duration = Duration::from_secs(6);
 
 /// A gate and two hosts, and a reader whose channel is on `first`.
 async fn cluster(server: &Server) -> (TestCluster, Reader) {
@@ -38,7 +38,7 @@ async fn expect_503(cluster: &TestCluster, reader: &Reader, number: u64) {
     let nodes = ["gate", "first", "second"].repeat(12);
     let publishes = join_all(nodes.iter().map(|node| publish(cluster.node(node), number)));
     let (publishes, opening) = tokio::join!(publishes, subscribe(&reader.client, "lake", None));
-    assert!(began.elapsed() < REFUSAL_TIME, "{:?}", began.elapsed());
+    assert!(began.elapsed() < REJECTION_TIME, "{:?}", began.elapsed());
     assert!(matches!(opening, Err(CallError::Server { code: 503, .. })), "{opening:?}");
     for error in publishes.into_iter().map(Result::unwrap_err) {
         assert_eq!((error.code(), error.details().unwrap()["reason"].as_str()), (503, Some("no_store")));
@@ -164,7 +164,7 @@ async fn a_server_that_is_out_of_connections_gives_503_and_one_free_connection_i
     let node = chat(store.clone()).local().await.unwrap();
     let began = Instant::now();
     assert_eq!(publish(&node, 1).await.unwrap_err().code(), 503);
-    assert!(began.elapsed() < REFUSAL_TIME);
+    assert!(began.elapsed() < REJECTION_TIME);
     let error = store.prepare(false).await.unwrap_err();
     assert!(error.is_retryable() && dunlin_files::chain(&error).contains("too many clients"), "{error:?}");
 

@@ -103,7 +103,7 @@ async fn a_used_id_accepts_only_the_same_item_from_a_node_and_from_sql() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
-async fn the_function_refuses_the_same_names_and_sizes_as_a_node_with_the_same_words() {
+async fn the_function_rejects_the_same_names_and_sizes_as_a_node_with_the_same_words() {
     let server = Server::new(Way::Direct);
     let (store, client) = (server.store().await, server.connect("dunlin").await);
     let longest_namespace = "N_-9".repeat(8);

@@ -41,9 +41,9 @@ async fn pay(client: &LocalClient) -> u32 {
     client.request("Vault.pay", ()).await.unwrap()
 }
 
-async fn assert_refused(client: &LocalClient) {
-    let refusal = enter(client, "pond").await;
-    assert!(matches!(refusal, Err(CallError::Server { code: 503, .. })), "{refusal:?}");
+async fn assert_rejected(client: &LocalClient) {
+    let rejection = enter(client, "pond").await;
+    assert!(matches!(rejection, Err(CallError::Server { code: 503, .. })), "{rejection:?}");
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn a_server_that_starts_before_the_first_one_stops_loses_no_call_and_names
     assert_eq!((enter(&ann, "pond").await.unwrap(), pay(&ann).await), (0, 1));
     // The room was never saved, so only renewals keep it held.
     sleep(RoomHolder::TIME).await;
-    assert_refused(&bob).await;
+    assert_rejected(&bob).await;
     assert_eq!(enter(&bob, "lake").await.unwrap(), 0, "other rooms open");
     assert_eq!(pay(&ann).await, 2);
 
@@ -104,7 +104,7 @@ async fn a_cluster_keeps_its_rooms_from_another_one_while_they_move_and_reopen()
     cluster.start("second", vaults(&server).await).await.unwrap();
     cluster.stop("first").await;
     sleep(RoomHolder::TIME).await;
-    assert_refused(&bob).await;
+    assert_rejected(&bob).await;
     assert_eq!(pay(&ann).await, 1);
 
     cluster.start("third", vaults(&server).await).await.unwrap();
@@ -112,7 +112,7 @@ async fn a_cluster_keeps_its_rooms_from_another_one_while_they_move_and_reopen()
     server.sql("UPDATE dunlin.holders SET until = now() + interval '1 hour'");
     cluster.kill("second");
     eventually(async || enter(&ann, "pond").await).await;
-    assert_refused(&bob).await;
+    assert_rejected(&bob).await;
 }
 
 #[tokio::test]

@@ -199,10 +199,10 @@ async fn the_role_of_nodes_can_use_the_registry_and_that_of_an_application_canno
     for (login, cause) in
         [("web:hunter2", "permission denied"), ("node:wrong", "password authentication failed")]
     {
-        let refused = of(login).put("key", "", 0).await;
+        let rejected = of(login).put("key", "", 0).await;
         assert!(
-            matches!(&refused, Err(RegistryError::Refused { reason }) if reason.contains(cause)),
-            "{refused:?}"
+            matches!(&rejected, Err(RegistryError::Refused { reason }) if reason.contains(cause)),
+            "{rejected:?}"
         );
     }
     let web = server.connect("web").await;

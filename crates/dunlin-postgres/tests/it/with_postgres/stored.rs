@@ -62,10 +62,10 @@ async fn a_stored_hold_keeps_its_room_while_its_holder_is_live() {
         store.hold_room("Duel", "pond", RoomToken::new(1, 1), &RoomHolder::new(1, "other")).await.unwrap()
     };
     server.sql("UPDATE dunlin.holders SET until = now() + interval '1 hour'");
-    let refusal = hold().await;
+    let rejection = hold().await;
     assert!(
-        matches!(&refusal, Hold::Refused { name, .. } if name.starts_with("process 15368")),
-        "{refusal:?}"
+        matches!(&rejection, Hold::Refused { name, .. } if name.starts_with("process 15368")),
+        "{rejection:?}"
     );
     server.sql("UPDATE dunlin.holders SET until = '-infinity'");
     assert_eq!(hold().await, Hold::Granted);

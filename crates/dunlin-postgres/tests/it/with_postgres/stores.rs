@@ -39,7 +39,7 @@ async fn postgres_passes_the_suite_behind_pgbouncer() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
-async fn a_long_statement_directly_after_a_refused_one_passes_pgbouncer() {
+async fn a_long_statement_directly_after_a_rejected_one_passes_pgbouncer() {
     let server = Server::new(Way::Pooled);
     let (store, token) = (server.store().await, RoomToken::new(1, 1));
     // The server reports the error first, and then takes some time to drop the tables.
@@ -105,7 +105,7 @@ async fn a_long_transaction_delays_only_its_own_channels() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
-async fn items_share_transactions_and_a_refused_one_fails_alone() {
+async fn items_share_transactions_and_a_rejected_one_fails_alone() {
     let server = Server::new(Way::Direct);
     let (store, item) = (server.store().await, line(1));
     let name = |n: usize| match n % 50 {

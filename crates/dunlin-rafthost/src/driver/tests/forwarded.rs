@@ -34,11 +34,11 @@ fn followers_and_learners_forward_configuration_changes() {
     assert_eq!(voters(&mut group, follower), [1, 2, 3, 4]);
     ask(&mut group, follower, RemoveNode, 4).unwrap();
     assert_eq!((voters(&mut group, leader), voters(&mut group, follower)), (vec![1, 2, 3], vec![1, 2, 3]));
-    assert!(group.members.values().all(|member| member.refused_forwarded.is_empty()));
+    assert!(group.members.values().all(|member| member.rejected_forwarded.is_empty()));
 }
 
 #[test]
-fn a_follower_refuses_invalid_changes_without_forwarding_them() {
+fn a_follower_rejects_invalid_changes_without_forwarding_them() {
     use ConfChangeType::{AddNode, RemoveNode};
     let (mut group, leader) = Group::led(2);
     let follower = group.others(leader)[0];
@@ -50,7 +50,7 @@ fn a_follower_refuses_invalid_changes_without_forwarding_them() {
 }
 
 #[test]
-fn the_leader_refuses_invalid_forwarded_changes_without_proposing_them() {
+fn the_leader_rejects_invalid_forwarded_changes_without_proposing_them() {
     use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
     let (mut group, leader) = Group::led(3);
     let [asked, gone] = group.others(leader)[..] else { panic!() };
@@ -58,7 +58,7 @@ fn the_leader_refuses_invalid_forwarded_changes_without_proposing_them() {
 
     let last_index = group.driver(leader).status().last_index;
     ask(&mut group, asked, AddNode, 4).unwrap();
-    let behind = group.member(leader).refused_forwarded.pop();
+    let behind = group.member(leader).rejected_forwarded.pop();
     assert!(
         matches!(behind, Some(ForwardedChangeError::Change(ChangeError::Behind { id: 4, .. }))),
         "{behind:?}"
@@ -67,7 +67,7 @@ fn the_leader_refuses_invalid_forwarded_changes_without_proposing_them() {
     group.cut.insert(gone);
     group.tick(25);
     ask(&mut group, asked, RemoveNode, asked).unwrap();
-    let quorum = group.member(leader).refused_forwarded.pop();
+    let quorum = group.member(leader).rejected_forwarded.pop();
     assert!(
         matches!(quorum, Some(ForwardedChangeError::Change(ChangeError::Quorum { active: 1, .. }))),
         "{quorum:?}"
@@ -92,10 +92,10 @@ fn a_leader_validates_forwarded_changes_one_by_one_against_its_state() {
 
     let driver = group.driver(leader);
     let removed = MemberError::Removed { id: 4 };
-    let refused = driver.handle_message(forwarded(vec![change.clone(), command]), |_| Err(removed));
-    assert_eq!(refused, Err(ForwardedChangeError::Member(removed)));
-    let refused = driver.handle_message(forwarded(vec![unreadable]), |_| Ok(()));
-    assert_eq!(refused, Err(ForwardedChangeError::Unreadable));
+    let rejected = driver.handle_message(forwarded(vec![change.clone(), command]), |_| Err(removed));
+    assert_eq!(rejected, Err(ForwardedChangeError::Member(removed)));
+    let rejected = driver.handle_message(forwarded(vec![unreadable]), |_| Ok(()));
+    assert_eq!(rejected, Err(ForwardedChangeError::Unreadable));
 
     driver.handle_message(forwarded(vec![change]), |_| Ok(())).unwrap();
     group.tick(2);
@@ -164,10 +164,10 @@ fn a_change_that_waits_for_a_leader_is_validated_by_the_new_leader() {
     }
     group.cut.insert(3);
     let leader = group.wait_for_leader();
-    let refused: Vec<_> = group.members[&leader].refused.clone();
+    let rejected: Vec<_> = group.members[&leader].rejected.clone();
     let still_three = voters(&mut group, leader) == [1, 2, 3];
     let is_known =
         |error: &ChangeError| matches!(error, ChangeError::Quorum { .. } | ChangeError::OneAtATime);
-    assert!(still_three && refused.len() == 1, "{refused:?}");
-    assert!(refused.iter().all(|(request, error)| *request == 7 && is_known(error)));
+    assert!(still_three && rejected.len() == 1, "{rejected:?}");
+    assert!(rejected.iter().all(|(request, error)| *request == 7 && is_known(error)));
 }

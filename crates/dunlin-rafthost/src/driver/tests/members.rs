@@ -60,13 +60,13 @@ fn a_member_joins_as_a_learner_and_is_promoted_after_it_has_caught_up() {
 fn a_learner_that_is_inactive_or_lagging_is_not_promoted() {
     let (mut group, leader) = Group::led(1);
     group.change(leader, ConfChangeType::AddLearnerNode, 2).unwrap();
-    let refused = group.change(leader, ConfChangeType::AddNode, 2);
-    assert!(matches!(refused, Err(ChangeError::Behind { id: 2, matched: 0, .. })), "{refused:?}");
+    let rejected = group.change(leader, ConfChangeType::AddNode, 2);
+    assert!(matches!(rejected, Err(ChangeError::Behind { id: 2, matched: 0, .. })), "{rejected:?}");
     for request in 0..=PROMOTE_LAG_MAX {
         group.propose(leader, request, "x");
     }
-    let refused = group.change(leader, ConfChangeType::AddNode, 2);
-    assert!(matches!(refused, Err(ChangeError::Behind { id: 2, matched: 0, .. })), "{refused:?}");
+    let rejected = group.change(leader, ConfChangeType::AddNode, 2);
+    assert!(matches!(rejected, Err(ChangeError::Behind { id: 2, matched: 0, .. })), "{rejected:?}");
 }
 
 #[test]
@@ -93,13 +93,13 @@ fn members_change_one_at_a_time() {
 }
 
 #[test]
-fn a_change_that_would_leave_no_quorum_is_refused() {
+fn a_change_that_would_leave_no_quorum_is_rejected() {
     let (mut group, leader) = Group::led(3);
     let [gone, alive] = group.others(leader)[..] else { panic!() };
     group.cut.insert(gone);
     group.tick(25);
-    let refused = group.change(leader, ConfChangeType::RemoveNode, alive);
-    assert_eq!(refused, Err(ChangeError::Quorum { voters: 2, active: 1, quorum: 2 }));
+    let rejected = group.change(leader, ConfChangeType::RemoveNode, alive);
+    assert_eq!(rejected, Err(ChangeError::Quorum { voters: 2, active: 1, quorum: 2 }));
     group.change(leader, ConfChangeType::RemoveNode, gone).unwrap();
     group.change(leader, ConfChangeType::RemoveNode, alive).unwrap();
     assert_eq!(
@@ -208,8 +208,8 @@ fn a_member_without_a_vote_never_starts_an_election() {
 fn a_committed_change_is_synced_and_a_leader_cannot_leave_a_group_of_two() {
     let (mut group, leader) = Group::led(2);
     let other = group.others(leader)[0];
-    let refused = group.change(leader, ConfChangeType::RemoveNode, leader);
-    assert_eq!(refused, Err(ChangeError::LeavesOne { id: leader }));
+    let rejected = group.change(leader, ConfChangeType::RemoveNode, leader);
+    assert_eq!(rejected, Err(ChangeError::LeavesOne { id: leader }));
 
     let (change, proposal) = change_entry(ConfChangeType::RemoveNode, other);
     group.driver(leader).handle_change(1, (&change, proposal)).unwrap();

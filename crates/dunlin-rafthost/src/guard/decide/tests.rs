@@ -72,20 +72,20 @@ fn a_new_group_begins_only_when_all_voters_have_responded() {
 }
 
 #[test]
-fn a_voter_that_was_started_before_is_refused_if_any_response_proves_it() {
-    let refused = Decision::Refuse(Refusal::InUse { id: 2 });
-    assert_eq!(decide_for(2, &[(3, running(&[1, 2, 3]))], false), refused);
+fn a_voter_that_was_started_before_is_rejected_if_any_response_proves_it() {
+    let rejected = Decision::Reject(Rejection::InUse { id: 2 });
+    assert_eq!(decide_for(2, &[(3, running(&[1, 2, 3]))], false), rejected);
     let later = Report { applied: 90, ..running(&[1, 3]) };
-    assert_eq!(decide_for(2, &[(1, later), (3, running(&[1, 2, 3]))], true), refused);
+    assert_eq!(decide_for(2, &[(1, later), (3, running(&[1, 2, 3]))], true), rejected);
 }
 
 #[test]
-fn a_voter_that_sent_raft_messages_is_refused_before_its_directory_is_recorded() {
+fn a_voter_that_sent_raft_messages_is_rejected_before_its_directory_is_recorded() {
     let with_traffic_of = |id, status| Report { received_from: vec![id], ..status };
-    let refused = Decision::Refuse(Refusal::InUse { id: 2 });
+    let rejected = Decision::Reject(Rejection::InUse { id: 2 });
     // It may have voted for the first leader of a new group, or acknowledged its first entries.
-    assert_eq!(decide_for(2, &[(1, with_traffic_of(2, begun())), (3, begun())], false), refused);
-    assert_eq!(decide_for(2, &[(1, with_traffic_of(2, running(&[1, 3])))], false), refused);
+    assert_eq!(decide_for(2, &[(1, with_traffic_of(2, begun())), (3, begun())], false), rejected);
+    assert_eq!(decide_for(2, &[(1, with_traffic_of(2, running(&[1, 3])))], false), rejected);
     assert_eq!(decide_for(2, &[(1, with_traffic_of(3, begun())), (3, begun())], false), Decision::Bootstrap);
     let group = with_traffic_of(3, running(&[1, 3]));
     assert_eq!(decide_for(2, &[(1, group.clone()), (3, running(&[1, 3]))], false), joined(2, &group));
@@ -129,8 +129,8 @@ fn a_group_of_a_version_without_identities_can_be_joined() {
 #[test]
 fn a_voter_that_is_no_member_joins_only_if_it_is_configured_to() {
     let led = Report { leader: 1, ..running(&[1, 2, 3]) };
-    let refused = Decision::Refuse(Refusal::NotMember { id: 4 });
-    assert_eq!(decide_for(4, &[(1, led.clone())], false), refused);
+    let rejected = Decision::Reject(Rejection::NotMember { id: 4 });
+    assert_eq!(decide_for(4, &[(1, led.clone())], false), rejected);
     assert_eq!(decide_for(4, &[(1, running(&[1, 2, 3]))], false), Decision::Wait, "it may be behind");
     let voters = members(&[1, 2, 3]);
     let me = Newcomer { id: 4, voters: &voters, is_joining: true, compares_urls: true };
@@ -150,18 +150,18 @@ fn the_replacement_of_a_lost_voter_starts_once_under_its_new_id() {
     // Raft messages from the lost voter are not attributed to its replacement.
     let with_traffic = Report { received_from: vec![2, 3], ..with(0) };
     assert_eq!(decide_for(3, &[(1, with_traffic.clone()), (2, with_traffic)], false), joined(4, &with(0)));
-    let refused = Decision::Refuse(Refusal::InUse { id: 4 });
-    assert_eq!(decide_for(3, &[(1, with(9)), (2, with(9))], false), refused);
+    let rejected = Decision::Reject(Rejection::InUse { id: 4 });
+    assert_eq!(decide_for(3, &[(1, with(9)), (2, with(9))], false), rejected);
 }
 
 #[test]
 fn voters_with_different_tables_do_not_begin_a_group() {
     let mut other = waiting();
     other.members[2].urls = vec!["http://10.0.0.9:7001".to_owned()];
-    let refused = Decision::Refuse(Refusal::OtherTable { other: 3 });
-    assert_eq!(decide_for(2, &[(1, waiting()), (3, other)], false), refused);
+    let rejected = Decision::Reject(Rejection::OtherTable { other: 3 });
+    assert_eq!(decide_for(2, &[(1, waiting()), (3, other)], false), rejected);
     let larger = Report { members: members(&[1, 2, 3, 4]), ..begun() };
-    assert_eq!(decide_for(2, &[(3, larger)], true), refused);
+    assert_eq!(decide_for(2, &[(3, larger)], true), rejected);
 }
 
 #[test]
@@ -172,6 +172,6 @@ fn founders_that_need_not_agree_on_urls_must_still_agree_on_ids() {
     other.members[2].urls = vec!["http://three:7001".to_owned()];
     assert_eq!(decide(me, &BTreeMap::from([(1, waiting()), (3, other.clone())]), true), Decision::Bootstrap);
     other.members[0].id = 9;
-    let refused = Decision::Refuse(Refusal::OtherTable { other: 3 });
-    assert_eq!(decide(me, &BTreeMap::from([(3, other)]), true), refused);
+    let rejected = Decision::Reject(Rejection::OtherTable { other: 3 });
+    assert_eq!(decide(me, &BTreeMap::from([(3, other)]), true), rejected);
 }

@@ -20,7 +20,7 @@ fn with(contents: &[(String, Vec<u8>)]) -> MemDisk {
 }
 
 #[track_caller]
-fn refusal(disk: &MemDisk) -> (String, u64, Damage) {
+fn rejection(disk: &MemDisk) -> (String, u64, Damage) {
     match open(disk) {
         Err(LogError::Damaged { file, offset, what }) => (file, offset, what),
         other => panic!("not refused as damaged: {other:?}"),
@@ -52,7 +52,7 @@ fn frame_offsets(bytes: &[u8]) -> Vec<usize> {
 }
 
 #[test]
-fn every_flipped_bit_is_refused_with_its_file_and_the_offset_of_its_frame() {
+fn every_flipped_bit_is_rejected_with_its_file_and_the_offset_of_its_frame() {
     let disk = written(&small());
     let good = contents(&disk);
     assert!(good.len() >= 3);
@@ -64,7 +64,7 @@ fn every_flipped_bit_is_refused_with_its_file_and_the_offset_of_its_frame() {
         for bit in 0..bytes.len() * 8 {
             let mut flipped = good.clone();
             flipped[at].1[bit / 8] ^= 1 << (bit % 8);
-            let (file, offset, what) = refusal(&with(&flipped));
+            let (file, offset, what) = rejection(&with(&flipped));
             let start = starts.iter().rev().find(|start| **start <= bit / 8).copied().unwrap();
             assert_eq!((&file, offset), (name, start as u64), "bit {bit}: {what}");
             flips += 1;
@@ -132,11 +132,11 @@ fn a_vote_missing_at_the_end_of_an_earlier_segment_is_detected() {
     let mut cut = contents(&disk);
     let offsets = frame_offsets(&cut[0].1);
     cut[0].1.truncate(offsets[offsets.len() - 2]);
-    assert_eq!(refusal(&with(&cut)), (cut[1].0.clone(), 16, Damage::StartDiffers));
+    assert_eq!(rejection(&with(&cut)), (cut[1].0.clone(), 16, Damage::StartDiffers));
 }
 
 #[test]
-fn zeroed_sector_is_refused_wherever_a_frame_follows() {
+fn zeroed_sector_is_rejected_wherever_a_frame_follows() {
     let good = contents(&written(&small()));
     let last_frame = {
         let offsets = frame_offsets(&good.last().unwrap().1);
@@ -147,10 +147,10 @@ fn zeroed_sector_is_refused_wherever_a_frame_follows() {
             let mut zeroed = good.clone();
             let end = (start + 512).min(bytes.len());
             zeroed[at].1[start..end].fill(0);
-            let is_refused = matches!(open(&with(&zeroed)), Err(LogError::Damaged { .. }));
+            let is_rejected = matches!(open(&with(&zeroed)), Err(LogError::Damaged { .. }));
             // In the last segment, a sector that was lost later looks like one that was never written.
             let is_at_the_end = at == good.len() - 1 && end > last_frame;
-            assert!(is_refused || is_at_the_end, "file {at}, sector at {start}");
+            assert!(is_rejected || is_at_the_end, "file {at}, sector at {start}");
         }
     }
 }
@@ -166,41 +166,41 @@ fn flipped_bit_in_a_last_frame_full_of_zeros_is_no_torn_tail() {
     for bit in offsets[offsets.len() - 2] * 8..bytes.len() * 8 {
         let mut flipped = good.clone();
         flipped[0].1[bit / 8] ^= 1 << (bit % 8);
-        assert_eq!(refusal(&with(&flipped)).1, offsets[offsets.len() - 2] as u64);
+        assert_eq!(rejection(&with(&flipped)).1, offsets[offsets.len() - 2] as u64);
     }
 }
 
 #[test]
-fn missing_doubled_swapped_and_foreign_segments_are_refused() {
+fn missing_doubled_swapped_and_foreign_segments_are_rejected() {
     let good = contents(&written(&small()));
     let names: Vec<&String> = good.iter().map(|(name, _)| name).collect();
 
     let mut missing = good.clone();
     missing.remove(1);
-    assert_eq!(refusal(&with(&missing)), (names[2].clone(), 0, Damage::MissingSegment { sequence: 1 }));
+    assert_eq!(rejection(&with(&missing)), (names[2].clone(), 0, Damage::MissingSegment { sequence: 1 }));
 
     let mut without_first = good.clone();
     without_first.remove(0);
-    let (file, offset, what) = refusal(&with(&without_first));
+    let (file, offset, what) = rejection(&with(&without_first));
     assert_eq!((&file, offset), (names[1], 0));
     assert!(matches!(what, Damage::MissingEntries { from: 3, .. }), "{what}");
 
     let mut doubled = good.clone();
     let double = names[1].replace("-0", "-1");
     doubled.push((double.clone(), good[1].1.clone()));
-    assert_eq!(refusal(&with(&doubled)), (double, 0, Damage::DuplicateSegment));
+    assert_eq!(rejection(&with(&doubled)), (double, 0, Damage::DuplicateSegment));
 
     let mut swapped = good.clone();
     (swapped[0].1, swapped[1].1) = (good[1].1.clone(), good[0].1.clone());
-    assert_eq!(refusal(&with(&swapped)), (names[0].clone(), 0, Damage::SegmentHeader));
+    assert_eq!(rejection(&with(&swapped)), (names[0].clone(), 0, Damage::SegmentHeader));
 
     let mut foreign = good.clone();
     foreign.push(("latest.log".to_owned(), Vec::new()));
-    assert_eq!(refusal(&with(&foreign)), ("latest.log".to_owned(), 0, Damage::Name));
+    assert_eq!(rejection(&with(&foreign)), ("latest.log".to_owned(), 0, Damage::Name));
 }
 
 #[test]
-fn frame_of_another_segment_or_another_place_is_refused() {
+fn frame_of_another_segment_or_another_place_is_rejected() {
     let good = contents(&written(&small()));
     let (name, bytes) = good.last().unwrap();
     let offsets = frame_offsets(bytes);
@@ -211,24 +211,24 @@ fn frame_of_another_segment_or_another_place_is_refused() {
         with(&changed)
     };
     let repeated = [bytes, &bytes[offsets[offsets.len() - 2]..]].concat();
-    let (file, offset, what) = refusal(&with_last(repeated));
+    let (file, offset, what) = rejection(&with_last(repeated));
     assert_eq!((&file, offset), (name, bytes.len() as u64));
     assert!(matches!(what, Damage::FrameNumber { .. }), "{what}");
 
     let other = &good[0].1;
     let other_frame = &other[frame_offsets(other)[1]..];
     let mixed = [bytes.as_slice(), other_frame].concat();
-    assert_eq!(refusal(&with_last(mixed)), (name.clone(), bytes.len() as u64, Damage::HeaderChecksum));
+    assert_eq!(rejection(&with_last(mixed)), (name.clone(), bytes.len() as u64, Damage::HeaderChecksum));
 }
 
 #[test]
-fn torn_frame_before_a_whole_one_is_refused() {
+fn torn_frame_before_a_whole_one_is_rejected() {
     let good = contents(&written(&small()));
     let (name, bytes) = good.last().unwrap();
     let offsets = frame_offsets(bytes);
     let mut changed = good.clone();
     changed.last_mut().unwrap().1[offsets[0]..offsets[0] + 16].fill(0);
-    let (file, offset, what) = refusal(&with(&changed));
+    let (file, offset, what) = rejection(&with(&changed));
     assert_eq!((&file, offset), (name, offsets[0] as u64));
     assert_eq!(what, Damage::FrameFollows { number: 1, offset: offsets[1] as u64 });
 }
@@ -241,7 +241,7 @@ fn frame_that_follows_on_several_torn_ones_is_found() {
     let offsets = frame_offsets(&bytes);
     bytes[offsets[2]..offsets[5]].fill(0);
     let what = Damage::FrameFollows { number: 5, offset: offsets[5] as u64 };
-    assert_eq!(refusal(&with(&[(name.clone(), bytes)])), (name, offsets[2] as u64, what));
+    assert_eq!(rejection(&with(&[(name.clone(), bytes)])), (name, offsets[2] as u64, what));
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn last_segment_without_a_frame_is_damage_when_those_before_were_removed() {
     let (name, mut bytes) = left.pop().unwrap();
     bytes.truncate(20);
     let disk = with(&[(name.clone(), bytes)]);
-    assert_eq!(refusal(&disk), (name, 0, Damage::NoFirstFrame));
+    assert_eq!(rejection(&disk), (name, 0, Damage::NoFirstFrame));
     assert!(matches!(Log::identity(&disk), Err(LogError::Damaged { what: Damage::NoFirstFrame, .. })));
 }
 
@@ -297,7 +297,7 @@ fn invalid_frames_with_valid_checksums_are_rejected() {
             segment.grow(bytes.len());
         }
         let disk = with(&[(name.to_string(), bytes)]);
-        assert_eq!(refusal(&disk), (name.to_string(), at as u64, expected));
+        assert_eq!(rejection(&disk), (name.to_string(), at as u64, expected));
     }
 }
 

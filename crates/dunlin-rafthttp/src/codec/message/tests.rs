@@ -60,18 +60,18 @@ fn a_heartbeat_of_a_leader_is_not_a_link_heartbeat() {
 }
 
 #[test]
-fn message_over_a_limit_is_refused_and_nothing_is_written() {
+fn message_over_a_limit_is_rejected_and_nothing_is_written() {
     let message = Message { context: vec![0; 40].into(), ..Message::default() };
     let too_long = EncodeError::MessageTooLong { message_len: 30 + 42, message_len_max: 64 };
-    assert_refused(&message, too_long);
+    assert_rejected(&message, too_long);
 
     let message = Message { entries: vec![Entry::default(); 3], ..Message::default() };
-    assert_refused(&message, EncodeError::TooManyEntries { entries: 3, entries_max: 2 });
+    assert_rejected(&message, EncodeError::TooManyEntries { entries: 3, entries_max: 2 });
 
     let mut message = Message::default();
     message.snapshot.metadata.conf_state.voters = vec![1, 2];
     message.snapshot.metadata.conf_state.learners_next = vec![3];
-    assert_refused(&message, EncodeError::TooManyMembers { members: 3, members_max: 2 });
+    assert_rejected(&message, EncodeError::TooManyMembers { members: 3, members_max: 2 });
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn message_of_the_longest_length_is_written_and_read() {
     assert_eq!((out.len(), decode(&out)), (8 + 64, Ok(Some(StreamEvent::Message(message)))));
 }
 
-fn assert_refused(message: &Message, expected: EncodeError) {
+fn assert_rejected(message: &Message, expected: EncodeError) {
     let mut out = BytesMut::from(&b"before"[..]);
     assert_eq!(encode_message(message, &LIMITS, &mut out), Err(expected));
     assert_eq!(out, b"before"[..]);

@@ -48,7 +48,7 @@ fn first_bytes(messages: &[Message]) -> Vec<u8> {
     first_bytes
 }
 
-fn refused(pieces: &[&[u8]]) -> MsgAppError {
+fn rejected(pieces: &[&[u8]]) -> MsgAppError {
     let mut decoder = MsgAppDecoder::new(ENDS, LIMITS);
     decoder.decode(&mut pieces.concat().as_slice()).expect_err("it is refused")
 }
@@ -117,21 +117,21 @@ fn input_that_ends_a_go_process_is_an_error() {
     let endless = number(i64::MAX.unsigned_abs());
     let entries = i64::MAX.unsigned_abs();
     let expected = MsgAppError::TooManyEntries { entries, entries_max: 3 };
-    assert_eq!(refused(&[&[APPEND], &endless]), expected);
+    assert_eq!(rejected(&[&[APPEND], &endless]), expected);
     let expected = MsgAppError::MessageTooLong { message_len: entries, message_len_max: 100 };
-    assert_eq!(refused(&[&[MESSAGE], &endless]), expected);
+    assert_eq!(rejected(&[&[MESSAGE], &endless]), expected);
     let expected = MsgAppError::EntriesTooLong { entries_len: u64::MAX, entries_len_max: 100 };
-    assert_eq!(refused(&[&[APPEND], &number(1), &[0xFF; 8]]), expected);
-    let error = refused(&[&[MESSAGE], &number(5), &[0xFF; 5]]);
+    assert_eq!(rejected(&[&[APPEND], &number(1), &[0xFF; 8]]), expected);
+    let error = rejected(&[&[MESSAGE], &number(5), &[0xFF; 5]]);
     assert!(matches!(error, MsgAppError::Message { source: DecodeError::Malformed { .. } }));
-    let error = refused(&[&[APPEND], &number(2), &number(0), &number(5), &[0xFF; 5]]);
+    let error = rejected(&[&[APPEND], &number(2), &number(0), &number(5), &[0xFF; 5]]);
     assert!(matches!(error, MsgAppError::Entry { position: 1, source: DecodeError::Malformed { .. } }));
 }
 
 #[test]
 fn unknown_first_byte_is_an_error() {
     for first_byte in [3, 0x80, 0xFF] {
-        assert_eq!(refused(&[&[first_byte]]), MsgAppError::UnknownItem { first_byte });
+        assert_eq!(rejected(&[&[first_byte]]), MsgAppError::UnknownItem { first_byte });
     }
 }
 
@@ -139,7 +139,7 @@ fn unknown_first_byte_is_an_error() {
 fn entries_of_one_append_are_limited_together() {
     let entry = [0x22, 58].iter().copied().chain([0; 58]).collect::<Vec<u8>>();
     let expected = MsgAppError::EntriesTooLong { entries_len: 101, entries_len_max: 100 };
-    assert_eq!(refused(&[&[APPEND], &number(3), &number(60), &entry, &number(41)]), expected);
+    assert_eq!(rejected(&[&[APPEND], &number(3), &number(60), &entry, &number(41)]), expected);
     let mut decoder = MsgAppDecoder::new(ENDS, LIMITS);
     let short = [&[APPEND], &number(3)[..], &number(60), &entry, &number(40)].concat();
     assert_eq!(decoder.decode(&mut short.as_slice()), Ok(None));
@@ -150,7 +150,7 @@ fn a_complete_message_of_the_greatest_length_is_accepted_and_a_longer_one_reject
     let mut decoder = MsgAppDecoder::new(ENDS, LIMITS);
     assert_eq!(decoder.decode(&mut [&[MESSAGE], number(100).as_slice()].concat().as_slice()), Ok(None));
     let expected = MsgAppError::MessageTooLong { message_len: 101, message_len_max: 100 };
-    assert_eq!(refused(&[&[MESSAGE], &number(101)]), expected);
+    assert_eq!(rejected(&[&[MESSAGE], &number(101)]), expected);
 }
 
 #[test]

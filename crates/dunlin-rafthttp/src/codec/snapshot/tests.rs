@@ -14,7 +14,7 @@ fn head(message: &Message) -> Result<BytesMut, EncodeError> {
     encode_snapshot_head(message, &LIMITS, &mut out).map(|()| out)
 }
 
-fn refused(bytes: &[u8]) -> SnapshotError {
+fn rejected(bytes: &[u8]) -> SnapshotError {
     SnapshotDecoder::new(LIMITS).decode(&mut { bytes }).expect_err("it is refused")
 }
 
@@ -50,9 +50,9 @@ fn an_end_within_the_message_is_an_error() {
 #[test]
 fn a_length_over_the_limit_is_an_error_before_anything_is_buffered() {
     let expected = SnapshotError::MessageTooLong { message_len: 41, message_len_max: 40 };
-    assert_eq!(refused(&[0, 0, 0, 0, 0, 0, 0, 41]), expected);
+    assert_eq!(rejected(&[0, 0, 0, 0, 0, 0, 0, 41]), expected);
     let expected = SnapshotError::MessageTooLong { message_len: u64::MAX, message_len_max: 40 };
-    assert_eq!(refused(&[0xFF; 8]), expected);
+    assert_eq!(rejected(&[0xFF; 8]), expected);
     let longest = SnapshotDecoder::new(LIMITS).decode(&mut [0, 0, 0, 0, 0, 0, 0, 40].as_slice());
     assert_eq!(longest, Ok(None));
 }
@@ -65,9 +65,9 @@ fn the_limit_for_messages_applies_to_snapshots() {
 }
 
 #[test]
-fn message_of_another_type_is_refused_on_both_sides() {
-    assert_eq!(refused(&[0; 8]), SnapshotError::NotSnapshot { msg_type: 0 });
-    assert_eq!(refused(&[0, 0, 0, 0, 0, 0, 0, 2, 8, 3]), SnapshotError::NotSnapshot { msg_type: 3 });
+fn message_of_another_type_is_rejected_on_both_sides() {
+    assert_eq!(rejected(&[0; 8]), SnapshotError::NotSnapshot { msg_type: 0 });
+    assert_eq!(rejected(&[0, 0, 0, 0, 0, 0, 0, 2, 8, 3]), SnapshotError::NotSnapshot { msg_type: 3 });
     let mut decoder = SnapshotDecoder::new(LIMITS);
     assert!(decoder.decode(&mut [0; 8].as_slice()).is_err());
     assert!(decoder.handle_end().is_err(), "the end after an error is an error");
@@ -77,7 +77,7 @@ fn message_of_another_type_is_refused_on_both_sides() {
 
 #[test]
 fn a_malformed_message_is_an_error_with_its_cause() {
-    let error = refused(&[0, 0, 0, 0, 0, 0, 0, 1, 8]);
+    let error = rejected(&[0, 0, 0, 0, 0, 0, 0, 1, 8]);
     assert!(matches!(error, SnapshotError::Message { source: DecodeError::Malformed { .. } }));
 }
 

@@ -59,11 +59,11 @@ impl Node {
     }
 
     /// Checks a message sent directly by its author.
-    fn admit(&self, message: Message) -> Result<Outcome, Refusal> {
+    fn admit(&self, message: Message) -> Result<Outcome, AdmitError> {
         self.admit_from(MemberId(message.from), message)
     }
 
-    fn admit_from(&self, sender: MemberId, mut message: Message) -> Result<Outcome, Refusal> {
+    fn admit_from(&self, sender: MemberId, mut message: Message) -> Result<Outcome, AdmitError> {
         let Self { members, joining, removed, strangers } = self;
         let view = LocalView {
             me: MemberId(1),
@@ -89,8 +89,8 @@ impl Node {
                 Ok(Outcome::Deliver(_)) => delivered.push(msg_type),
                 Ok(Outcome::Ignore(Ignored::ResponseFromUnknownPeer)) => ignored.push(msg_type),
                 Ok(Outcome::Ignore(ignored)) => panic!("{msg_type:?}: {ignored}"),
-                Err(refusal) => {
-                    assert_eq!(refusal, Refusal::Stranger { from: MemberId(from), msg_type });
+                Err(rejection) => {
+                    assert_eq!(rejection, AdmitError::Stranger { from: MemberId(from), msg_type });
                 }
             }
         }
@@ -130,7 +130,7 @@ fn append(index: u64, log_term: u64, entries: &[(u64, u64)]) -> Message {
     Message { index, log_term, entries, ..message(MessageType::App) }
 }
 
-fn ignored(reason: Ignored) -> Result<Outcome, Refusal> {
+fn ignored(reason: Ignored) -> Result<Outcome, AdmitError> {
     Ok(Outcome::Ignore(reason))
 }
 
@@ -163,13 +163,13 @@ fn local_and_unknown_types_are_ignored_from_any_sender() {
 }
 
 #[test]
-fn messages_to_another_node_without_a_sender_or_from_this_node_are_refused() {
+fn messages_to_another_node_without_a_sender_or_from_this_node_are_rejected() {
     let node = Node::member();
     for msg_type in BETWEEN_NODES {
-        let not_for_me = Refusal::NotForMe { to: MemberId(3) };
+        let not_for_me = AdmitError::NotForMe { to: MemberId(3) };
         assert_eq!(node.admit(Message { to: 3, ..message(msg_type) }), Err(not_for_me));
         let from_nobody = node.admit(Message { from: 0, ..message(msg_type) });
-        assert_eq!(from_nobody, Err(Refusal::NoSender { msg_type }));
+        assert_eq!(from_nobody, Err(AdmitError::NoSender { msg_type }));
         assert_eq!(node.admit(Message { from: 1, ..message(msg_type) }), ignored(Ignored::FromMyself));
     }
 }
@@ -183,11 +183,11 @@ fn a_member_may_forward_only_requests_to_the_leader() {
         let by_stranger = node.admit_from(MemberId(9), message(msg_type));
         if [Prop, ReadIndex, TransferLeader].contains(&msg_type) {
             assert!(matches!(by_member, Ok(Outcome::Deliver(_))), "{msg_type:?}");
-            assert_eq!(by_stranger, Err(Refusal::Stranger { from: MemberId(9), msg_type }));
+            assert_eq!(by_stranger, Err(AdmitError::Stranger { from: MemberId(9), msg_type }));
         } else {
-            let refusal = by_member.unwrap_err();
-            assert_eq!(refusal.status().as_u16(), 401);
-            assert_eq!(refusal, Refusal::InAnothersName { from: MemberId(2), sender: MemberId(3) });
+            let rejection = by_member.unwrap_err();
+            assert_eq!(rejection.status().as_u16(), 401);
+            assert_eq!(rejection, AdmitError::InAnothersName { from: MemberId(2), sender: MemberId(3) });
             assert!(by_stranger.is_err());
         }
     }
@@ -197,7 +197,7 @@ fn a_member_may_forward_only_requests_to_the_leader() {
 fn only_a_removed_member_learns_that_it_was_removed() {
     let node = Node::member();
     let removed = node.admit(Message { from: 5, ..message(MessageType::Vote) }).unwrap_err();
-    assert_eq!((removed.status().as_u16(), removed), (403, Refusal::Removed { from: MemberId(5) }));
+    assert_eq!((removed.status().as_u16(), removed), (403, AdmitError::Removed { from: MemberId(5) }));
     for other in [
         Message { from: 9, ..message(MessageType::Vote) },
         Message { to: 9, ..message(MessageType::Vote) },
@@ -241,13 +241,13 @@ fn a_term_is_present_where_required_and_not_too_far_ahead() {
     for msg_type in BETWEEN_NODES {
         let with_term = |term| node.admit(Message { term, ..message(msg_type) });
         if matches!(msg_type, MessageType::Prop | MessageType::ReadIndex) {
-            assert_eq!(with_term(1), Err(Refusal::UnexpectedTerm { msg_type, term: 1 }));
+            assert_eq!(with_term(1), Err(AdmitError::UnexpectedTerm { msg_type, term: 1 }));
             continue;
         }
-        assert_eq!(with_term(0), Err(Refusal::NoTerm { msg_type }));
+        assert_eq!(with_term(0), Err(AdmitError::NoTerm { msg_type }));
         assert!(with_term(TERM + TERM_JUMP_MAX).is_ok(), "{msg_type:?}");
         for term in [TERM + TERM_JUMP_MAX + 1, u64::MAX] {
-            assert_eq!(with_term(term), Err(Refusal::TermJump { term, local_term: TERM }));
+            assert_eq!(with_term(term), Err(AdmitError::TermJump { term, local_term: TERM }));
         }
     }
     let earlier = Message { term: 1, ..message(MessageType::Heartbeat) };
@@ -274,11 +274,11 @@ fn entries_of_an_append_are_contiguous_and_follow_a_possible_position() {
     ] {
         assert_eq!(node.admit(good.clone()), Ok(Outcome::Deliver(good)));
     }
-    let place = |index, log_term| Refusal::Place { term: TERM, index, log_term };
-    let index = |position, index, expected| Refusal::EntryIndex { position, index, expected };
-    let term = |position, term, term_min| Refusal::EntryTerm { position, term, term_min, term_max: TERM };
+    let place = |index, log_term| AdmitError::Place { term: TERM, index, log_term };
+    let index = |position, index, expected| AdmitError::EntryIndex { position, index, expected };
+    let term = |position, term, term_min| AdmitError::EntryTerm { position, term, term_min, term_max: TERM };
     let commit = 12 + COMMIT_JUMP_MAX;
-    for (bad, refusal) in [
+    for (bad, rejection) in [
         (append(9, 0, &[]), place(9, 0)),
         (append(0, 4, &[]), place(0, 4)),
         (append(9, 6, &[]), place(9, 6)),
@@ -289,10 +289,10 @@ fn entries_of_an_append_are_contiguous_and_follow_a_possible_position() {
         (append(9, 4, &[(5, 10), (4, 11)]), term(1, 4, 5)),
         (append(9, 4, &[(6, 10)]), term(0, 6, 4)),
         (append(0, 0, &[(0, 1)]), term(0, 0, 1)),
-        (Message { commit, ..append(10, 4, &[(5, 11)]) }, Refusal::CommitJump { commit, index_last: 11 }),
-        (append(INDEX_MAX, 4, &[(5, 1)]), Refusal::IndexTooLarge { index: INDEX_MAX + 1 }),
+        (Message { commit, ..append(10, 4, &[(5, 11)]) }, AdmitError::CommitJump { commit, index_last: 11 }),
+        (append(INDEX_MAX, 4, &[(5, 1)]), AdmitError::IndexTooLarge { index: INDEX_MAX + 1 }),
     ] {
-        assert_eq!(node.admit(bad), Err(refusal));
+        assert_eq!(node.admit(bad), Err(rejection));
     }
 }
 
@@ -300,21 +300,21 @@ fn entries_of_an_append_are_contiguous_and_follow_a_possible_position() {
 fn no_index_is_near_the_end_of_its_range() {
     for msg_type in BETWEEN_NODES {
         for index in [INDEX_MAX + 1, u64::MAX] {
-            let refusal = Err(Refusal::IndexTooLarge { index });
-            assert_eq!(Node::member().admit(Message { index, ..message(msg_type) }), refusal);
-            assert_eq!(Node::member().admit(Message { commit: index, ..message(msg_type) }), refusal);
-            assert_eq!(Node::member().admit(Message { reject_hint: index, ..message(msg_type) }), refusal);
+            let rejection = Err(AdmitError::IndexTooLarge { index });
+            assert_eq!(Node::member().admit(Message { index, ..message(msg_type) }), rejection);
+            assert_eq!(Node::member().admit(Message { commit: index, ..message(msg_type) }), rejection);
+            assert_eq!(Node::member().admit(Message { reject_hint: index, ..message(msg_type) }), rejection);
         }
     }
 }
 
 #[test]
-fn entries_of_unknown_types_are_refused_in_every_message() {
+fn entries_of_unknown_types_are_rejected_in_every_message() {
     for msg_type in BETWEEN_NODES {
         let strange = Entry { entry_type: 3, ..entry(TERM, 1) };
-        let refused = Node::member().admit(Message { entries: vec![strange], ..message(msg_type) });
+        let rejected = Node::member().admit(Message { entries: vec![strange], ..message(msg_type) });
         let source = UnknownValue::EntryType { value: 3 };
-        assert_eq!(refused, Err(Refusal::EntryType { position: 0, source }));
+        assert_eq!(rejected, Err(AdmitError::EntryType { position: 0, source }));
     }
 }
 
@@ -323,7 +323,7 @@ fn a_heartbeat_commits_no_entry_beyond_the_log() {
     let heartbeat = |commit| Node::member().admit(Message { commit, ..message(MessageType::Heartbeat) });
     assert!(heartbeat(LAST_INDEX).is_ok());
     let (commit, last_index) = (LAST_INDEX + 1, LAST_INDEX);
-    assert_eq!(heartbeat(commit), Err(Refusal::CommitBeyondLog { commit, last_index }));
+    assert_eq!(heartbeat(commit), Err(AdmitError::CommitBeyondLog { commit, last_index }));
 }
 
 #[test]
@@ -347,11 +347,11 @@ fn read_index_requests_have_one_entry_and_proposals_at_least_one() {
         |msg_type, count| node.admit(Message { entries: vec![entry(0, 0); count], ..message(msg_type) });
     for msg_type in [MessageType::ReadIndex, MessageType::ReadIndexResp] {
         for entries in [0, 2] {
-            assert_eq!(with(msg_type, entries), Err(Refusal::EntryCount { msg_type, entries }));
+            assert_eq!(with(msg_type, entries), Err(AdmitError::EntryCount { msg_type, entries }));
         }
     }
     let msg_type = MessageType::Prop;
-    assert_eq!(with(msg_type, 0), Err(Refusal::EntryCount { msg_type, entries: 0 }));
+    assert_eq!(with(msg_type, 0), Err(AdmitError::EntryCount { msg_type, entries: 0 }));
     assert!(with(msg_type, 3).is_ok());
 }
 
@@ -379,11 +379,11 @@ fn a_proposed_configuration_change_must_be_known() {
         assert!(propose(good).is_ok());
     }
     for bad in [v1(4), v1(-1), v2(3, 0), v2(0, 4)] {
-        assert!(matches!(propose(bad), Err(Refusal::ChangeType { position: 0, .. })));
+        assert!(matches!(propose(bad), Err(AdmitError::ChangeType { position: 0, .. })));
     }
     for entry_type in [EntryType::ConfChange, EntryType::ConfChangeV2] {
         let torn = propose((entry_type, Bytes::from_static(&[0x08])));
-        assert!(matches!(torn, Err(Refusal::Change { position: 0, .. })), "{torn:?}");
+        assert!(matches!(torn, Err(AdmitError::Change { position: 0, .. })), "{torn:?}");
     }
     // A node doesn't reject changes that are already in the log.
     let committed = Entry { entry_type: EntryType::ConfChange.into(), data: v1(4).1, ..entry(TERM, 1) };
@@ -404,10 +404,10 @@ fn a_snapshot_has_a_position_and_contains_this_node() {
         with(|metadata| metadata.term = 0),
         with(|metadata| metadata.term = TERM + 1),
     ] {
-        assert!(matches!(bad, Err(Refusal::SnapshotPlace { term: TERM, .. })), "{bad:?}");
+        assert!(matches!(bad, Err(AdmitError::SnapshotPlace { term: TERM, .. })), "{bad:?}");
     }
     let far = with(|metadata| metadata.index = INDEX_MAX + 1);
-    assert_eq!(far, Err(Refusal::IndexTooLarge { index: INDEX_MAX + 1 }));
+    assert_eq!(far, Err(AdmitError::IndexTooLarge { index: INDEX_MAX + 1 }));
     assert_eq!(with(|metadata| metadata.conf_state.voters = vec![2, 3]), ignored(Ignored::SnapshotWithoutUs));
     let learner = with(|metadata| {
         metadata.conf_state.voters = vec![2];
@@ -423,35 +423,35 @@ fn a_snapshot_has_a_position_and_contains_this_node() {
 }
 
 #[test]
-fn an_inconsistent_configuration_is_refused() {
-    let refused = |conf_state| {
+fn an_inconsistent_configuration_is_rejected() {
+    let rejected = |conf_state| {
         let mut snap = message(MessageType::Snap);
         snap.snapshot.metadata.conf_state = conf_state;
         match Node::member().admit(snap) {
-            Err(Refusal::Configuration { source }) => source,
+            Err(AdmitError::Configuration { source }) => source,
             other => panic!("{other:?}"),
         }
     };
     let voters = || ConfState { voters: vec![1, 2], ..ConfState::default() };
-    assert_eq!(refused(ConfState::default()), ConfigurationError::NoVoter);
+    assert_eq!(rejected(ConfState::default()), ConfigurationError::NoVoter);
     let nobody = ConfState { learners: vec![0], ..voters() };
-    assert_eq!(refused(nobody), ConfigurationError::Nobody);
+    assert_eq!(rejected(nobody), ConfigurationError::Nobody);
     let twice = ConfState { voters_outgoing: vec![3, 3], ..voters() };
-    assert_eq!(refused(twice), ConfigurationError::Twice { member: MemberId(3) });
+    assert_eq!(rejected(twice), ConfigurationError::Twice { member: MemberId(3) });
     for both in [
         ConfState { learners: vec![2], ..voters() },
         ConfState { learners: vec![3], voters_outgoing: vec![3], ..voters() },
     ] {
-        assert!(matches!(refused(both), ConfigurationError::LearnerVotes { .. }));
+        assert!(matches!(rejected(both), ConfigurationError::LearnerVotes { .. }));
     }
     for unchanging in
         [ConfState { auto_leave: true, ..voters() }, ConfState { learners_next: vec![3], ..voters() }]
     {
-        assert_eq!(refused(unchanging), ConfigurationError::NotChanging);
+        assert_eq!(rejected(unchanging), ConfigurationError::NotChanging);
     }
     for next in [2, 4] {
         let staying = ConfState { learners_next: vec![next], voters_outgoing: vec![2, 3], ..voters() };
-        assert_eq!(refused(staying), ConfigurationError::NotOutgoing { member: MemberId(next) });
+        assert_eq!(rejected(staying), ConfigurationError::NotOutgoing { member: MemberId(next) });
     }
     let mut snap = message(MessageType::Snap);
     snap.snapshot.metadata.conf_state =

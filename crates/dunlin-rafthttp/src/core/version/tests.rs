@@ -48,13 +48,13 @@ fn a_missing_version_counts_as_2_0_and_a_present_one_is_parsed() {
 }
 
 #[test]
-fn an_invalid_version_is_refused_as_incompatible() {
+fn an_invalid_version_is_rejected_as_incompatible() {
     let long = format!("3.5.0-{}", "a".repeat(VERSION_LEN_MAX));
     for bad in ["3", "3.5", "v3.5.0", "3.5.0.0", "99999999999999999999.0.0", "-1.0.0", "3.05.0", "x", &long] {
         for headers in [headers(bad, "3.0.0", "1000"), headers("3.5.0", bad, "1000")] {
-            let refused = check_compatible(&local(), &headers).expect_err(bad);
-            assert!(matches!(refused, Incompatible::Malformed { .. }), "{bad}: {refused}");
-            assert_eq!(refused.body(), "incompatible version");
+            let rejected = check_compatible(&local(), &headers).expect_err(bad);
+            assert!(matches!(rejected, Incompatible::Malformed { .. }), "{bad}: {rejected}");
+            assert_eq!(rejected.body(), "incompatible version");
         }
     }
     let mut binary = headers("3.5.0", "3.0.0", "1000");
@@ -76,16 +76,16 @@ fn nodes_are_compatible_if_neither_is_too_old_for_the_other() {
     assert!(matches!(too_new, Incompatible::TooNew { .. }), "{too_new}");
     let unannounced = check_compatible(&local(), &HeaderMap::new()).unwrap_err();
     assert!(matches!(unannounced, Incompatible::TooOld { .. }), "{unannounced}");
-    for refused in [too_old, too_new, unannounced] {
-        assert_eq!(refused.body(), "incompatible version");
+    for rejected in [too_old, too_new, unannounced] {
+        assert_eq!(rejected.body(), "incompatible version");
     }
 }
 
 #[test]
 fn cluster_ids_are_compared_as_text_and_after_the_versions() {
     for other in ["1001", "", "01000", "0x1000"] {
-        let refused = check_compatible(&local(), &headers("3.5.0", "3.0.0", other)).expect_err(other);
-        assert_eq!(refused.body(), "cluster ID mismatch", "{other}");
+        let rejected = check_compatible(&local(), &headers("3.5.0", "3.0.0", other)).expect_err(other);
+        assert_eq!(rejected.body(), "cluster ID mismatch", "{other}");
     }
     let mut letters = local();
     letters.cluster = ClusterId(0xabc);
@@ -107,8 +107,8 @@ fn every_minor_of_etcd_from_2_1_on_has_both_streams() {
             assert_eq!(check_stream_support(&ours, &version(known), kind), Ok(()), "{known}");
         }
         for unknown in ["2.0.0", "0.1.0", "2.4.0"] {
-            let refused = UnsupportedStream { remote: version(unknown), kind };
-            assert_eq!(check_stream_support(&ours, &version(unknown), kind), Err(refused));
+            let rejected = UnsupportedStream { remote: version(unknown), kind };
+            assert_eq!(check_stream_support(&ours, &version(unknown), kind), Err(rejected));
         }
         assert_eq!(check_stream_support(&ours, &version("3.99.0"), kind), Ok(()), "newer than ours");
     }

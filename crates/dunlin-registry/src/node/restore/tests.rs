@@ -74,8 +74,8 @@ fn a_directory_is_rejected_only_if_it_contains_registry_files() {
     fs::create_dir_all(target.join("lost+found")).unwrap();
     fs::create_dir_all(target.join("restoring").join("of a restore that did not end")).unwrap();
     restore(&target).from_backup(&file).unwrap();
-    let refused = restore(&target).from_backup(&file).unwrap_err();
-    assert!(matches!(refused, RestoreError::NotEmpty { .. }), "{refused:?}");
+    let rejected = restore(&target).from_backup(&file).unwrap_err();
+    assert!(matches!(rejected, RestoreError::NotEmpty { .. }), "{rejected:?}");
     assert_eq!(keys(&target), 30);
 }
 
@@ -89,8 +89,8 @@ fn a_damaged_or_foreign_file_changes_nothing() {
     let longer = [&*bytes, b"x"].concat();
     for damaged in [&*changed, &bytes[..600], &longer, b"", b"a text without any format"] {
         fs::write(&file, damaged).unwrap();
-        let refused = restore(&target).from_backup(&file).unwrap_err();
-        assert!(matches!(refused, RestoreError::Backup { .. }), "{refused:?}");
+        let rejected = restore(&target).from_backup(&file).unwrap_err();
+        assert!(matches!(rejected, RestoreError::Backup { .. }), "{rejected:?}");
         assert!(!target.exists());
     }
 }
@@ -101,8 +101,8 @@ fn running_unnamed_and_missing_voters_are_rejected() {
     let (left, new) = (dir.path().join("left"), dir.path().join("new"));
     voter(&left, 1, 1);
     let running = FsDisk::open(log_dir(&left)).unwrap();
-    let refused = restore(&new).from_voter(&left).unwrap_err();
-    assert!(matches!(refused, RestoreError::Voter { .. }), "{refused:?}");
+    let rejected = restore(&new).from_voter(&left).unwrap_err();
+    assert!(matches!(rejected, RestoreError::Voter { .. }), "{rejected:?}");
     drop(running);
     let unnamed = Restore { id: MemberId(7), ..restore(&new) };
     assert!(matches!(unnamed.from_voter(&left), Err(RestoreError::NotNamed { id: 7 })));

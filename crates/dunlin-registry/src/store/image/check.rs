@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_record_over_the_limit_is_rejected_by_its_length() {
-        let refused = check([b"This is a letter"]).unwrap_err();
-        assert!(matches!(refused, ImageError::RecordTooLong { position: 0, .. }), "{refused:?}");
+        let rejected = check([b"This is a letter"]).unwrap_err();
+        assert!(matches!(rejected, ImageError::RecordTooLong { position: 0, .. }), "{rejected:?}");
     }
 }

@@ -18,12 +18,12 @@ fn close_is_decoded_without_code_with_code_and_with_reason() {
 }
 
 #[test]
-fn close_payload_of_one_byte_is_refused() {
+fn close_payload_of_one_byte_is_rejected() {
     assert_eq!(decode(&close_frame(b"\x03")), Err(WsError::CloseLengthOne));
 }
 
 #[test]
-fn close_codes_are_decoded_or_refused_as_rfc_6455_lists_them() {
+fn close_codes_are_decoded_or_rejected_as_rfc_6455_lists_them() {
     for code in
         [1000, 1001, 1002, 1003, 1007, 1008, 1009, 1010, 1011, 1012, 1013, 1014, 3000, 3999, 4000, 4999]
     {

@@ -65,7 +65,7 @@ fn control_frames_are_decoded_inside_a_fragmented_message() {
 }
 
 #[test]
-fn each_reserved_bit_is_refused() {
+fn each_reserved_bit_is_rejected() {
     for bit in 0..3 {
         let bytes = [0x82 | 0x10 << bit];
         assert_eq!(decode(&bytes), Err(WsError::ReservedBits { bits: 1 << bit }));
@@ -73,20 +73,20 @@ fn each_reserved_bit_is_refused() {
 }
 
 #[test]
-fn each_unknown_opcode_is_refused_at_its_first_byte() {
+fn each_unknown_opcode_is_rejected_at_its_first_byte() {
     for opcode in (0x3..0x8).chain(0xb..=0xf) {
         assert_eq!(decode(&[0x80 | opcode]), Err(WsError::UnknownOpcode { opcode }));
     }
 }
 
 #[test]
-fn unmasked_frame_is_refused_by_a_server_and_masked_one_by_a_client() {
+fn unmasked_frame_is_rejected_by_a_server_and_masked_one_by_a_client() {
     assert_eq!(decode(b"\x82\x01"), Err(WsError::Unmasked));
     assert_eq!(decode_as(Role::Client, b"\x82\x81"), Err(WsError::Masked));
 }
 
 #[test]
-fn control_frame_over_125_bytes_or_in_fragments_is_refused() {
+fn control_frame_over_125_bytes_or_in_fragments_is_rejected() {
     for opcode in [Opcode::Close, Opcode::Ping, Opcode::Pong] {
         assert_eq!(decode(&frame(opcode, true, &[0; 126])), Err(WsError::ControlTooLong));
         assert_eq!(decode(&frame(opcode, false, b"")), Err(WsError::ControlFragmented));
@@ -96,14 +96,14 @@ fn control_frame_over_125_bytes_or_in_fragments_is_refused() {
 }
 
 #[test]
-fn continuation_without_a_beginning_is_refused() {
+fn continuation_without_a_beginning_is_rejected() {
     assert_eq!(decode(&frame(Opcode::Continuation, true, b"x")), Err(WsError::ContinuationOutsideMessage));
     let after_end = [frame(Opcode::Text, true, b"x"), frame(Opcode::Continuation, false, b"x")].concat();
     assert_eq!(decode(&after_end), Err(WsError::ContinuationOutsideMessage));
 }
 
 #[test]
-fn message_begun_inside_another_is_refused() {
+fn message_begun_inside_another_is_rejected() {
     for opcode in [Opcode::Text, Opcode::Binary] {
         let bytes = [frame(Opcode::Text, false, b"x"), frame(opcode, true, b"y")].concat();
         assert_eq!(decode(&bytes), Err(WsError::StartInsideMessage));
@@ -111,20 +111,20 @@ fn message_begun_inside_another_is_refused() {
 }
 
 #[test]
-fn length_in_more_bytes_than_it_needs_is_refused() {
+fn length_in_more_bytes_than_it_needs_is_rejected() {
     let error = |payload_len| Err(WsError::LengthNotShortest { payload_len });
     assert_eq!(decode(b"\x82\xfe\x00\x7d"), error(125));
     assert_eq!(decode(b"\x82\xff\x00\x00\x00\x00\x00\x00\xff\xff"), error(65_535));
 }
 
 #[test]
-fn length_of_64_bits_is_refused() {
+fn length_of_64_bits_is_rejected() {
     let bytes = b"\x82\xff\x80\x00\x00\x00\x00\x00\x00\x00";
     assert_eq!(decode(bytes), Err(WsError::LengthOverflow { payload_len: 1 << 63 }));
 }
 
 #[test]
-fn announced_length_over_the_limit_is_refused_before_any_payload() {
+fn announced_length_over_the_limit_is_rejected_before_any_payload() {
     let bytes = b"\x82\xff\x7f\xff\xff\xff\xff\xff\xff\xff\x01\x02\x03\x04";
     let error = decode(bytes).unwrap_err();
     assert!(matches!(error, WsError::MessageTooLong { .. }), "{error}");
@@ -144,7 +144,7 @@ fn message_limit_counts_all_fragments() {
 }
 
 #[test]
-fn whole_message_over_the_limit_is_refused_though_all_of_it_is_there() {
+fn whole_message_over_the_limit_is_rejected_though_all_of_it_is_there() {
     let limits = WsLimits { message_len_max: 5, ..WsLimits::DEFAULT };
     for opcode in [Opcode::Binary, Opcode::Text] {
         let mut collector = Collector::with_limits(Role::Server, limits);
@@ -167,7 +167,7 @@ fn longest_packet_fits_the_default_message_limit() {
 }
 
 #[test]
-fn endless_empty_fragments_are_refused_at_the_limit() {
+fn endless_empty_fragments_are_rejected_at_the_limit() {
     let limits = WsLimits { fragments_max: 3, ..WsLimits::DEFAULT };
     let mut collector = Collector::with_limits(Role::Server, limits);
     collector.feed(&frame(Opcode::Binary, false, b"")).unwrap();
@@ -179,7 +179,7 @@ fn endless_empty_fragments_are_refused_at_the_limit() {
 }
 
 #[test]
-fn ping_flood_is_refused_at_the_limit_and_a_message_resets_the_count() {
+fn ping_flood_is_rejected_at_the_limit_and_a_message_resets_the_count() {
     let limits = WsLimits { control_frames_max: 2, ..WsLimits::DEFAULT };
     let mut collector = Collector::with_limits(Role::Server, limits);
     for _ in 0..3 {

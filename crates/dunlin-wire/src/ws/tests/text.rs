@@ -22,7 +22,7 @@ fn valid_text_is_decoded_in_any_two_fragments_cut_inside_characters() {
 }
 
 #[test]
-fn invalid_text_is_refused_whole_in_fragments_and_bytewise() {
+fn invalid_text_is_rejected_whole_in_fragments_and_bytewise() {
     let invalid: [&[u8]; 9] = [
         b"\xce\xba\xe1\xbd\xb9\xcf\x83\xce\xbc\xce\xb5\xed\xa0\x80edited",
         b"\xf8\x88\x80\x80\x80",
@@ -49,7 +49,7 @@ fn invalid_text_is_refused_whole_in_fragments_and_bytewise() {
 }
 
 #[test]
-fn invalid_text_is_refused_before_its_frame_ends() {
+fn invalid_text_is_rejected_before_its_frame_ends() {
     // F4 90 is beyond the last code point, whatever follows.
     let bytes = frame(Opcode::Text, true, b"\xce\xba\xf4\x90\x80\x80edited");
     let mut collector = Collector::new(Role::Server);

@@ -71,7 +71,7 @@ fn upgrade_and_connection_are_read_in_any_case_and_over_several_lines() {
 }
 
 #[test]
-fn repeated_header_that_decides_is_refused() {
+fn repeated_header_that_decides_is_rejected() {
     for name in ["Host", "Origin", "Sec-WebSocket-Key", "Sec-WebSocket-Version"] {
         let request = REQUEST.replace("\r\n\r\n", &format!("\r\n{name}: x\r\n\r\n"));
         assert_eq!(parse_request(request.as_bytes()), Err(HttpError::HeaderRepeated { name }));
@@ -86,7 +86,7 @@ fn header_that_decides_must_be_text() {
 }
 
 #[test]
-fn head_over_8_kib_is_refused_whether_it_ends_or_not() {
+fn head_over_8_kib_is_rejected_whether_it_ends_or_not() {
     let endless = format!("GET / HTTP/1.1\r\nCookie: {}", "x".repeat(HEAD_LEN_MAX));
     assert_eq!(parse_request(endless.as_bytes()), Err(HttpError::HeadTooLong));
     assert_eq!(parse_request(&endless.as_bytes()[..HEAD_LEN_MAX]), Err(HttpError::HeadTooLong));
@@ -98,7 +98,7 @@ fn head_over_8_kib_is_refused_whether_it_ends_or_not() {
 }
 
 #[test]
-fn more_than_64_headers_are_refused() {
+fn more_than_64_headers_are_rejected() {
     let request = |count| format!("GET / HTTP/1.1\r\n{}\r\n", "A: b\r\n".repeat(count));
     assert!(parse_request(request(HEADER_COUNT_MAX).as_bytes()).unwrap().is_some());
     let error = parse_request(request(HEADER_COUNT_MAX + 1).as_bytes()).unwrap_err();
@@ -107,7 +107,7 @@ fn more_than_64_headers_are_refused() {
 }
 
 #[test]
-fn bytes_that_are_no_http_are_refused_at_once() {
+fn bytes_that_are_no_http_are_rejected_at_once() {
     let error = parse_request(b"\x16\x03\x01\x02\x00").unwrap_err();
     assert!(matches!(error, HttpError::Malformed(_)), "{error}");
     assert_eq!(error.status(), 400);
@@ -140,7 +140,7 @@ fn accepted_upgrade_satisfies_the_client_that_asked() {
 }
 
 #[test]
-fn response_that_accepts_no_upgrade_is_refused_by_the_client() {
+fn response_that_accepts_no_upgrade_is_rejected_by_the_client() {
     let key = "dGhlIHNhbXBsZSBub25jZQ==";
     let mut accept = Vec::new();
     encode_accept(key, &mut accept);
@@ -154,31 +154,31 @@ fn response_that_accepts_no_upgrade_is_refused_by_the_client() {
     );
     let chosen = accept.replace("\r\n\r\n", "\r\nSec-WebSocket-Extensions: permessage-deflate\r\n\r\n");
     assert_eq!(check(&chosen), Err(ResponseError::UnofferedChoice));
-    let mut refusal = Vec::new();
-    encode_refusal(403, "not this page", &mut refusal);
-    let refused = ResponseError::Refused { status: 403, reason: "Forbidden".to_owned() };
-    assert_eq!(check(std::str::from_utf8(&refusal).unwrap()), Err(refused));
+    let mut rejection = Vec::new();
+    encode_rejection(403, "not this page", &mut rejection);
+    let rejected = ResponseError::Rejected { status: 403, reason: "Forbidden".to_owned() };
+    assert_eq!(check(std::str::from_utf8(&rejection).unwrap()), Err(rejected));
 }
 
 #[test]
-fn refusal_is_a_whole_response_that_says_what_would_be_accepted() {
-    let refusal = |status| {
+fn rejection_is_a_whole_response_that_says_what_would_be_accepted() {
+    let rejection = |status| {
         let mut out = Vec::new();
-        encode_refusal(status, "why", &mut out);
+        encode_rejection(status, "why", &mut out);
         String::from_utf8(out).unwrap()
     };
     for status in [400, 403, 404, 405, 408, 426, 431, 503, 599] {
-        let text = refusal(status);
+        let text = rejection(status);
         let (head, len) = parse_response(text.as_bytes()).unwrap().unwrap();
         assert_eq!((head.status, &text[len..]), (status, "why"));
         assert!(text.contains("close\r\n") && text.contains("Content-Length: 3\r\n"));
     }
-    assert!(refusal(426).contains("Sec-WebSocket-Version: 13\r\n"));
-    assert!(refusal(405).contains("Allow: GET\r\n"));
+    assert!(rejection(426).contains("Sec-WebSocket-Version: 13\r\n"));
+    assert!(rejection(405).contains("Allow: GET\r\n"));
 }
 
 #[test]
-fn request_part_that_would_break_out_of_its_line_is_refused() {
+fn request_part_that_would_break_out_of_its_line_is_rejected() {
     let base = UpgradeRequest { host: "h", path: "/", key: "k", origin: None, headers: &[] };
     let fails = |request: UpgradeRequest<'_>| {
         let mut out = Vec::new();

@@ -1,6 +1,6 @@
 //! The HTTP/1.1 upgrade to WebSocket for both sides, with `httparse`.
 //!
-//! Server: `request.rs` parses and checks the request; [`encode_accept`] and [`encode_refusal`] respond.
+//! Server: `request.rs` parses and checks the request; [`encode_accept`] and [`encode_rejection`] respond.
 //! Client: [`encode_request`] writes the request; `response.rs` parses and checks the response.
 
 pub(super) mod request;
@@ -40,7 +40,7 @@ pub fn encode_accept(key: &str, out: &mut Vec<u8>) {
 /// then close the connection.
 ///
 /// A 405 response contains the allowed method, and a 426 response the protocol and its version.
-pub fn encode_refusal(status: u16, reason: &str, out: &mut Vec<u8>) {
+pub fn encode_rejection(status: u16, reason: &str, out: &mut Vec<u8>) {
     let phrase = status_phrase(status);
     let extra = match status {
         405 => "Allow: GET\r\n",

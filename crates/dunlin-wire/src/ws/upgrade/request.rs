@@ -118,7 +118,7 @@ pub enum UpgradeError {
 }
 
 impl UpgradeError {
-    /// The HTTP status to pass to [`encode_refusal`](super::encode_refusal).
+    /// The HTTP status to pass to [`encode_rejection`](super::encode_rejection).
     #[must_use]
     pub const fn status(self) -> u16 {
         match self {

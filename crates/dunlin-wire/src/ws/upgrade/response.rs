@@ -26,7 +26,7 @@ pub struct ResponseHead<'a> {
 pub enum ResponseError {
     /// The status is not 101: a rejection, a redirect, or a page from a server without WebSocket support.
     #[error("server responded with {status} {reason:?}")]
-    Refused {
+    Rejected {
         /// The status.
         status: u16,
         /// Reason phrase of the status.
@@ -98,7 +98,7 @@ impl ResponseHead<'_> {
     /// [`ResponseError`] if the server did not accept it.
     pub fn check_response(&self, key: &str) -> Result<(), ResponseError> {
         if self.status != 101 {
-            return Err(ResponseError::Refused { status: self.status, reason: self.reason.to_owned() });
+            return Err(ResponseError::Rejected { status: self.status, reason: self.reason.to_owned() });
         }
         if !self.is_upgrade {
             return Err(ResponseError::NotAnUpgrade);

@@ -105,16 +105,16 @@ fn maps_take_the_keys_that_json_takes() {
 }
 
 #[test]
-fn keys_that_are_null_in_json_are_refused() {
-    fn refuses(key: impl Serialize) {
+fn keys_that_are_null_in_json_are_rejected() {
+    fn rejects(key: impl Serialize) {
         let map = Entries(vec![(key, 0)]);
         assert!(to_json(&map).is_err());
         assert_eq!(Encoded::new(&map, None), Err(SerializeError::InvalidKey));
     }
-    refuses(());
-    refuses(None::<u8>);
-    refuses(f32::NAN);
-    refuses(f64::INFINITY);
+    rejects(());
+    rejects(None::<u8>);
+    rejects(f32::NAN);
+    rejects(f64::INFINITY);
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -163,7 +163,7 @@ fn a_map_in_a_tagged_enum_has_its_keys() {
 }
 
 #[test]
-fn json_with_such_keys_is_refused_for_its_real_mistake() {
+fn json_with_such_keys_is_rejected_for_its_real_mistake() {
     let error = |json: &str| from_json::<BTreeMap<(u8, u8), Cell>>(json.as_bytes()).unwrap_err().to_string();
     assert_eq!(error(r#"{"[1,2]":{"x":1}}"#), "missing field `y`");
     assert_eq!(error(r#"{"[1,2]":{"x":1,"x":2,"y":3}}"#), "duplicate field `x`");

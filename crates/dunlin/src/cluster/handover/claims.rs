@@ -80,7 +80,7 @@ impl Handovers {
                 Response::Moved(to) if to != self.mesh.id() && self.mesh.has_node(to) => next = Some(to),
                 // Most gates have never had the session, and reject it as unknown.
                 Response::Rejected(ending) if ending.reason != ResumeReason::Unknown => {
-                    return Some(ClaimOutcome::Refused(ending));
+                    return Some(ClaimOutcome::Rejected(ending));
                 }
                 Response::Moved(_) | Response::Rejected(_) | Response::Unrecognized(_) => {}
             }
@@ -113,7 +113,7 @@ impl Handovers {
                     let state = handovers.write_departure(departure, gate);
                     Claimed { state: Some(Box::new(state)), ..empty(ClaimStatus::Ok) }
                 }
-                ClaimResponse::Refused(Ending { reason, text }) => {
+                ClaimResponse::Rejected(Ending { reason, text }) => {
                     Claimed { reason: reason.to_string(), kick: text.into(), ..empty(ClaimStatus::Refused) }
                 }
                 ClaimResponse::Moved(NodeId(node)) => Claimed { node, ..empty(ClaimStatus::Moved) },
@@ -131,7 +131,7 @@ impl Handovers {
         let responder = self.responder(gate.clone(), claim);
         let token = token_of(&claim.resume_token);
         let (Some(mut token), Some(app)) = (token, self.mesh.app.upgrade()) else {
-            return responder.refuse(ResumeReason::Unknown);
+            return responder.reject(ResumeReason::Unknown);
         };
 
         if gate.queued_len() > LINK_QUEUE_LEN_MAX {
@@ -150,9 +150,9 @@ impl Handovers {
         match app.check_shard(&token) {
             Ok(()) => {}
             // When a gate is gone, claims go to all gates. A blocked shard here must not stall those clients.
-            Err(_) if !may_be_here => return responder.refuse(ResumeReason::Unknown),
+            Err(_) if !may_be_here => return responder.reject(ResumeReason::Unknown),
             Err(ShardBlocked::TryAgain) => return responder.send(ClaimResponse::Busy),
-            Err(ShardBlocked::Abandoned) => return responder.refuse(ResumeReason::GateLost),
+            Err(ShardBlocked::Abandoned) => return responder.reject(ResumeReason::GateLost),
         }
 
         let mut request = ResumeRequest::new(claim.client, claim.connection);
@@ -167,7 +167,7 @@ impl Handovers {
 
         match app.inboxes.get(usize::from(token.shard)) {
             Some(inbox) => inbox.send(ShardMessage::Claim(Box::new(claim))),
-            None => claim.responder.refuse(ResumeReason::Unknown),
+            None => claim.responder.reject(ResumeReason::Unknown),
         }
     }
 
@@ -191,19 +191,19 @@ impl Handovers {
             let (from, claimed) = match response {
                 Ok(Some(response)) => response,
                 Err(_) if may_respond(&self.mesh, search.gate()) => return ClaimOutcome::Busy,
-                _ => return ClaimOutcome::Refused(ResumeReason::GateLost.into()),
+                _ => return ClaimOutcome::Rejected(ResumeReason::GateLost.into()),
             };
 
             let next = match Response::from(claimed) {
                 Response::Granted(state) => {
                     return match read_arrival(*state, from, abilities, &claim.resume_token) {
                         Some(arrival) => ClaimOutcome::Granted(Box::new(arrival)),
-                        None => ClaimOutcome::Refused(ResumeReason::Invalid.into()),
+                        None => ClaimOutcome::Rejected(ResumeReason::Invalid.into()),
                     };
                 }
                 Response::Busy => return ClaimOutcome::Busy,
                 Response::Rejected(ending) | Response::Unrecognized(ending) => {
-                    return ClaimOutcome::Refused(ending);
+                    return ClaimOutcome::Rejected(ending);
                 }
                 // The client's previous attempt brought the session here, and a later one may have moved it
                 // on.
@@ -211,7 +211,7 @@ impl Handovers {
                 Response::Moved(to) => to,
             };
             if next == own {
-                return ClaimOutcome::Refused(ResumeReason::Unknown.into());
+                return ClaimOutcome::Rejected(ResumeReason::Unknown.into());
             }
 
             let may_follow = search.handle_moved(next);
@@ -251,12 +251,12 @@ pub(super) fn count_claim(mesh: &Mesh, gate: NodeId, id: SessionId, outcome: &Cl
     let result = match outcome {
         ClaimOutcome::Granted(_) => "ok",
         ClaimOutcome::Busy => "busy",
-        ClaimOutcome::Refused(ending) => ending.reason.as_str(),
+        ClaimOutcome::Rejected(ending) => ending.reason.as_str(),
     };
     metrics::counter!("dunlin_claims_total", "result" => result).increment(1);
-    let (ClaimOutcome::Refused(_), Some(app)) = (outcome, mesh.app.upgrade()) else { return };
+    let (ClaimOutcome::Rejected(_), Some(app)) = (outcome, mesh.app.upgrade()) else { return };
     let gate = mesh.nodes().get(gate).map(|node| node.name.clone());
-    app.client_log.refused_claim(result, gate.as_deref(), id.get());
+    app.client_log.rejected_claim(result, gate.as_deref(), id.get());
 }
 
 pub(super) fn token_of(bytes: &Bytes) -> Option<Token> {

@@ -99,17 +99,17 @@ impl GateCluster for Handovers {
         Box::pin(async move {
             let mut outcome = self.search(id, gate, frame.clone(), abilities).await;
             // A stopped gate may still be listed, or may be a later hop on the session's path.
-            if let ClaimOutcome::Refused(Ending { reason, .. }) = &outcome
+            if let ClaimOutcome::Rejected(Ending { reason, .. }) = &outcome
                 && (!self.mesh.has_node(gate) || *reason == ResumeReason::GateLost)
             {
                 outcome = self.ask_all(id, gate, frame, abilities).await.unwrap_or(outcome);
             }
-            if let ClaimOutcome::Refused(ending) = &outcome
+            if let ClaimOutcome::Rejected(ending) = &outcome
                 && self.session_if(id, is_here).is_some()
             {
                 outcome = match (ending.reason, was_here) {
                     // Another browser page is using the session on this gate.
-                    (ResumeReason::Unknown, true) => ClaimOutcome::Refused(ResumeReason::Moved.into()),
+                    (ResumeReason::Unknown, true) => ClaimOutcome::Rejected(ResumeReason::Moved.into()),
                     // This client's previous attempt has just brought the session here.
                     (ResumeReason::Unknown | ResumeReason::GateLost, false) => ClaimOutcome::Busy,
                     _ => outcome,

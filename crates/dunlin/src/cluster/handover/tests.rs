@@ -204,7 +204,7 @@ async fn a_client_of_a_dead_gate_gets_a_new_session_at_once_and_the_reason() {
     let killed = Instant::now();
     // The first claim times out just as the link between the gates is given up.
     let mut event = player.return_to(cluster.node("two")).await;
-    if matches!(event, ClientEvent::Refused { code: 503, .. }) {
+    if matches!(event, ClientEvent::Rejected { code: 503, .. }) {
         sleep(Duration::from_millis(50)).await;
         event = player.return_to(cluster.node("two")).await;
     }
@@ -222,7 +222,7 @@ async fn a_client_tries_again_and_keeps_its_session_while_the_gate_that_has_it_i
     let mut player = Player::connect(one).await;
     player.link_gates(one, two).await;
     cluster.cut_one_way("one", "two");
-    assert!(matches!(player.return_to(two).await, ClientEvent::Refused { code: 503, .. }));
+    assert!(matches!(player.return_to(two).await, ClientEvent::Rejected { code: 503, .. }));
     cluster.heal();
     sleep(Duration::from_secs(1)).await;
     player.resume_at(two).await;
@@ -238,7 +238,7 @@ async fn a_client_of_a_frozen_gate_gets_a_new_session_when_the_link_has_ended() 
     let frozen = Instant::now();
     let reason = loop {
         match player.return_to(cluster.node("two")).await {
-            ClientEvent::Refused { code: 503, .. } => sleep(Duration::from_millis(100)).await,
+            ClientEvent::Rejected { code: 503, .. } => sleep(Duration::from_millis(100)).await,
             ClientEvent::SessionLost { reason, .. } => break reason,
             other => panic!("{other:?}"),
         }
@@ -371,7 +371,7 @@ async fn a_client_tries_again_while_more_than_8_mib_wait_between_the_gates() {
         cluster.heal();
     };
     let (response, ()) = tokio::join!(returning, healing);
-    assert!(matches!(response, ClientEvent::Refused { code: 503, .. }), "{response:?}");
+    assert!(matches!(response, ClientEvent::Rejected { code: 503, .. }), "{response:?}");
     player.resume_at(cluster.node("two")).await;
 }
 

@@ -82,14 +82,14 @@ impl ClusterHub {
         // These sessions have closed in the meantime, or were filtered out above.
         let missing = ids.len() - sessions.len();
         let mut outgoing = Outgoing::relayed(&app, convert::content(push));
-        let refused = match deliver(&app, &sessions, &mut outgoing, |_| true) {
+        let rejected = match deliver(&app, &sessions, &mut outgoing, |_| true) {
             Ok(delivery) => delivery.refused,
             Err(error) => {
                 tracing::warn!(%error, route = %push.route, "dropped a push from another node");
                 sessions.len()
             }
         };
-        tracing::trace!(route = %push.route, missing, refused, "sent a push of another node");
+        tracing::trace!(route = %push.route, missing, refused = rejected, "sent a push of another node");
     }
 
     /// Removes the receivers whose user has logged out, which the push's sender didn't know yet.

@@ -49,7 +49,7 @@ impl UserLogins {
         Ok(ReachedUser {
             missing,
             sessions: result.sessions.into_iter().map(SessionId::of).collect(),
-            refused: usize::try_from(result.refused).unwrap_or(usize::MAX),
+            rejected: usize::try_from(result.refused).unwrap_or(usize::MAX),
         })
     }
 
@@ -109,7 +109,7 @@ impl UserLogins {
         }
 
         // The next owner may only retry if no session can have received the push.
-        let mut refused = 0;
+        let mut rejected = 0;
         let mut is_owner = pushes.is_empty();
         let mut missing = Vec::new();
         for (gate, push) in pushes {
@@ -118,12 +118,16 @@ impl UserLogins {
                 // A gate without a record has no clients anymore.
                 missing.extend(self.mesh.nodes().get(gate).map(|record| record.name.clone()));
             }
-            refused += u32::from(outcome != Outcome::Queued);
+            rejected += u32::from(outcome != Outcome::Queued);
             is_owner |= outcome != Outcome::NotOwner;
         }
 
         let sessions = places.iter().map(|place| place.session.get()).collect();
-        if is_owner { Ok(Some(ToUserResult { is_owner, sessions, refused, missing })) } else { Ok(None) }
+        if is_owner {
+            Ok(Some(ToUserResult { is_owner, sessions, refused: rejected, missing }))
+        } else {
+            Ok(None)
+        }
     }
 
     fn kick(&self, Place { gate, session }: Place, reason: CloseReason) {

@@ -21,7 +21,7 @@ const PROTOCOL: u32 = 6;
 const SHUTDOWN: u32 = 7;
 const GATE_LOST: u32 = 8;
 const FLOODING: u32 = 9;
-const REFUSED: u32 = 10;
+const REJECTED: u32 = 10;
 const HANDSHAKE_TIMEOUT: u32 = 11;
 const REPLACED: u32 = 12;
 const EXPIRED: u32 = 13;
@@ -41,12 +41,12 @@ pub(in crate::cluster) fn outcome(result: Result<Reply>) -> Outcome {
                 Outcome::Reply(SentReply { body: reply.into_body(), is_text })
             }
         },
-        Err(error) => Outcome::Refusal(refusal(&error)),
+        Err(error) => Outcome::Refusal(rejection(&error)),
     }
 }
 
 /// Converts an error for the wire, dropping its cause.
-pub(in crate::cluster) fn refusal(error: &Error) -> Refusal {
+pub(in crate::cluster) fn rejection(error: &Error) -> Refusal {
     Refusal {
         code: error.code(),
         message: error.message().to_owned(),
@@ -107,9 +107,9 @@ pub(in crate::cluster) fn ended(session: SessionId, reason: &CloseReason, has_cl
         CloseReason::TooSlow => (TOO_SLOW, left),
         CloseReason::Silent => (SILENT, left),
         CloseReason::Flooding => (FLOODING, ""),
-        CloseReason::Refused { code: refusal } => {
-            code = refusal.to_string();
-            (REFUSED, &*code)
+        CloseReason::Refused { code: rejection } => {
+            code = rejection.to_string();
+            (REJECTED, &*code)
         }
         CloseReason::HandshakeTimeout => (HANDSHAKE_TIMEOUT, ""),
         CloseReason::Protocol { fault } => (PROTOCOL, &**fault),
@@ -147,7 +147,7 @@ pub(in crate::cluster) fn reason(ended: Ended) -> CloseReason {
         SILENT => CloseReason::Silent,
         PROTOCOL => CloseReason::Protocol { fault: ended.detail },
         FLOODING => CloseReason::Flooding,
-        REFUSED => CloseReason::Refused { code: ended.detail.parse().unwrap_or(500) },
+        REJECTED => CloseReason::Refused { code: ended.detail.parse().unwrap_or(500) },
         HANDSHAKE_TIMEOUT => CloseReason::HandshakeTimeout,
         SHUTDOWN => CloseReason::Shutdown,
         GATE_LOST if ended.detail == STRANDED => CloseReason::Stranded,
@@ -270,10 +270,10 @@ mod tests {
         let blames = |sent, targets_application| {
             attributed_result(Outcome::Refusal(sent), targets_application).unwrap_err().is_from_application()
         };
-        let unattributed = |error: Error| Refusal { is_from_application: None, ..refusal(&error) };
+        let unattributed = |error: Error| Refusal { is_from_application: None, ..rejection(&error) };
         let lost = || Error::unavailable("gone").with_details(serde_json::json!({ "reason": "lost" }));
-        assert!(blames(refusal(&lost().blame_application_if(true)), false));
-        assert!(!blames(refusal(&Error::timeout("late")), true));
+        assert!(blames(rejection(&lost().blame_application_if(true)), false));
+        assert!(!blames(rejection(&Error::timeout("late")), true));
         assert!(blames(unattributed(Error::unavailable("busy")), true));
         assert!(blames(unattributed(Error::timeout("late")), true));
         assert!(!blames(unattributed(lost()), true));

@@ -43,12 +43,12 @@ pub(super) fn push_of(frame: Broadcast) -> Push {
     Push { content, to, except: except.into_iter().collect() }
 }
 
-pub(super) fn response_of(Delivery { queued, refused }: Delivery) -> Bytes {
-    format!("[{queued},{refused}]").into()
+pub(super) fn response_of(Delivery { queued, refused: rejected }: Delivery) -> Bytes {
+    format!("[{queued},{rejected}]").into()
 }
 
 /// An empty response stands for a node without recipients.
 pub(super) fn delivery_of(response: &[u8]) -> Delivery {
-    let (queued, refused) = serde_json::from_slice(response).unwrap_or_default();
-    Delivery { queued, refused }
+    let (queued, rejected) = serde_json::from_slice(response).unwrap_or_default();
+    Delivery { queued, refused: rejected }
 }

@@ -23,8 +23,8 @@ use crate::cluster::mesh::{Mesh, convert};
 use crate::context::{AppContext, OwnCall};
 use crate::error::Result;
 use crate::room::{
-    KEY_LEN_MAX, Membership, OpeningCharge, RoomAddress, is_unseated, refusal as room_refusal, synced_room,
-    with_session_rooms,
+    KEY_LEN_MAX, Membership, OpeningCharge, RoomAddress, is_unseated, rejection as room_rejection,
+    synced_room, with_session_rooms,
 };
 use crate::service::codegen::{RouteFn, route_fn};
 use crate::service::{Call, CallOrigin, Reply, Router, service_name};
@@ -110,10 +110,10 @@ impl DistributedRooms {
         let mut response = call_from(&self.mesh, app, call, first).await.transpose();
         if response.is_none() {
             sleep(SEARCH_PAUSE).await;
-            let next = any().map_err(|_| room_refusal::lost())?;
+            let next = any().map_err(|_| room_rejection::lost())?;
             response = call_from(&self.mesh, app, call, next).await.transpose();
         }
-        let response = response.unwrap_or_else(|| Err(room_refusal::lost()));
+        let response = response.unwrap_or_else(|| Err(room_rejection::lost()));
 
         if let Some(cached) = cached {
             let host = match &response {
@@ -148,11 +148,11 @@ impl DistributedRooms {
                     // Nothing was sent, so a call that names its room can safely look it up once more.
                     None if std::mem::take(&mut may_search) => {
                         sleep(SEARCH_PAUSE).await;
-                        let other = || any_node(&self.mesh, &call).map_err(|_| room_refusal::lost());
+                        let other = || any_node(&self.mesh, &call).map_err(|_| room_rejection::lost());
                         node = if here.is_some() { self.mesh.id() } else { other()? };
                         continue;
                     }
-                    None => return Err(room_refusal::lost()),
+                    None => return Err(room_rejection::lost()),
                 },
             };
 
@@ -164,7 +164,7 @@ impl DistributedRooms {
             }
             node = host;
         }
-        Err(room_refusal::moved())
+        Err(room_rejection::moved())
     }
 
     /// Routes a session's call: to its room's host if the session knows that, or else to any node that can
@@ -259,7 +259,7 @@ async fn call_from(
             None => return Ok(Some((reply, node))),
         }
     }
-    Err(room_refusal::moved())
+    Err(room_rejection::moved())
 }
 
 /// Whether a service has rooms, according to the nodes that run it.

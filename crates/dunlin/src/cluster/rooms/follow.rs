@@ -17,7 +17,7 @@ use super::followers::send_absent;
 use super::memberships::{lose_rooms, state_of};
 use crate::cluster::mesh::{Mesh, convert};
 use crate::error::{Error, Result};
-use crate::room::{Membership, RemoteRoom, Room, refusal as room_refusal, with_session_rooms};
+use crate::room::{Membership, RemoteRoom, Room, rejection as room_rejection, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, CallOrigin, Reply};
 use crate::session::{Session, SessionId};
@@ -158,7 +158,7 @@ fn lose_room(session: &Session, room: &RemoteRoom) {
 
 fn enter_again(session: &Session, room: &RemoteRoom) -> Result<()> {
     let room = session.app().own_routes()?.parts().rooms.room(&room.service, &room.key, room.token);
-    room.ok_or_else(room_refusal::no_room)?.follow(session)
+    room.ok_or_else(room_rejection::no_room)?.follow(session)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use super::entries;
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::forward::overloaded;
 use crate::error::Result;
-use crate::room::{Left, Membership, RemoteRoom, refusal, with_session_rooms};
+use crate::room::{Left, Membership, RemoteRoom, rejection, with_session_rooms};
 use crate::service::codegen::route_fn;
 use crate::service::{Call, CallKind, CallOrigin, Reply, RoomOrder};
 use crate::session::{Session, SessionId};
@@ -154,15 +154,15 @@ impl DistributedRooms {
             return Ok(());
         }
 
-        let peer = reached_by(&self.mesh, session, room.host).ok_or_else(refusal::lost)?;
+        let peer = reached_by(&self.mesh, session, room.host).ok_or_else(rejection::lost)?;
         let cause = Cause { is_released: why == Left::Released, is_awaited: true, entry: None };
         let pending_response = match self.mesh.send(&self.leave_call(session, room, origin, cause), &peer)? {
             Ok(pending_response) => pending_response,
-            Err(SendError::Unreachable) => return Err(refusal::lost()),
+            Err(SendError::Unreachable) => return Err(rejection::lost()),
             Err(_) => return Err(overloaded()),
         };
 
-        let outcome = pending_response.await.map_err(|_| refusal::lost())?;
+        let outcome = pending_response.await.map_err(|_| rejection::lost())?;
         convert::result(outcome).map(drop)
     }
 

@@ -157,7 +157,7 @@ impl RoomNode {
         let id = room.clone();
         let node = self.weak.clone();
         let on_opened = move |result: Result<()>| {
-            let result = result.map_err(|error| OpenError::Failed(convert::refusal(&error).into()));
+            let result = result.map_err(|error| OpenError::Failed(convert::rejection(&error).into()));
             change_node(&node, |state, now| state.directory.handle_opened(now, &id, result));
         };
         let service = self.service(room);
@@ -165,9 +165,9 @@ impl RoomNode {
         let error = match opening {
             Some(Ok(())) => return,
             Some(Err(error)) if error.has_reason(&["node_full"]) => {
-                OpenError::Failed(convert::refusal(&error).into())
+                OpenError::Failed(convert::rejection(&error).into())
             }
-            Some(Err(_)) | None => OpenError::Refused,
+            Some(Err(_)) | None => OpenError::Rejected,
         };
         self.with(|state, now| state.directory.handle_opened(now, room, Err(error)));
     }

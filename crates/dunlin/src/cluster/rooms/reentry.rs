@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::{Error, Result};
-use crate::room::refusal;
+use crate::room::rejection;
 use crate::service::{Call, CallRole, PerRoomCall, Reply, RouteEntry, Strand};
 use crate::session::{Home, Session};
 
@@ -54,10 +54,10 @@ impl Reentry {
             }
             // The owner may learn of the crash before this gate does.
             (CallRole::Write, Err(error))
-                if error.details() == refusal::no_room().details()
+                if error.details() == rejection::no_room().details()
                     && (is_awaited || session.has_membership(|membership| membership.strand() == strand)) =>
             {
-                return Err(refusal::lost());
+                return Err(rejection::lost());
             }
             _ => {}
         }

@@ -32,7 +32,7 @@ use crate::cluster::owners::{self, HasOwners as _};
 use crate::cluster::subsystem::{Link, Sender, Subsystem};
 use crate::context::Directory as _;
 use crate::error::Result;
-use crate::room::{Left, RemoteRoom, Room, RoomCluster, SETTLE_ROUTE, refusal as room_refusal};
+use crate::room::{Left, RemoteRoom, Room, RoomCluster, SETTLE_ROUTE, rejection as room_rejection};
 use crate::service::{
     BoxFuture, CallOrigin, Reply, RoomOrder, RouteEntry, Router, codegen::route_fn, is_application_name,
 };
@@ -119,18 +119,19 @@ impl RoomCluster for DistributedRooms {
 
     fn find_room(&self, key: RoomKey, mode: FindMode) -> BoxFuture<'_, Result<Option<NodeId>>> {
         Box::pin(async move {
-            let node = self.node.as_ref().ok_or_else(|| room_refusal::no_host("the node hosts no rooms"))?;
+            let node =
+                self.node.as_ref().ok_or_else(|| room_rejection::no_host("the node hosts no rooms"))?;
             let targets_application = is_application_name(&key.service);
             match node.find(key, mode).await {
                 Found::At { host, .. } => Ok(Some(host)),
                 Found::NoRoom => Ok(None),
-                Found::Lost => Err(room_refusal::lost()),
+                Found::Lost => Err(room_rejection::lost()),
                 Found::Failed(error) => {
                     convert::attributed_result(Outcome::Refusal(error.into()), targets_application)
                         .map(|_| None)
                 }
                 Found::NoHost | Found::NewerView | Found::Unavailable => {
-                    Err(room_refusal::no_host("no node is available to host the room"))
+                    Err(room_rejection::no_host("no node is available to host the room"))
                 }
             }
         })

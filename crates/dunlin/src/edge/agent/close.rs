@@ -170,7 +170,7 @@ impl Agent {
         }
         ctx.app().stats.handshakes_timed_out.add(1);
         if self.state == ConnState::HttpHead {
-            return self.refuse_http(408, "the request took too long", ctx);
+            return self.reject_http(408, "the request took too long", ctx);
         }
         self.close(&CloseReason::HandshakeTimeout, ctx);
     }
@@ -203,7 +203,7 @@ impl Agent {
         }
 
         self.backlog = None;
-        self.protocol.refuse();
+        self.protocol.reject();
         if matches!(reason, CloseReason::Protocol { .. }) {
             ctx.app().stats.protocol_faults.add(1);
         }

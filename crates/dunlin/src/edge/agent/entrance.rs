@@ -112,7 +112,7 @@ impl Agent {
         ctx: &mut AgentContext<'_>,
     ) {
         let entrance = (path.open)();
-        let refusal = if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(bytes)) {
+        let rejection = if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(bytes)) {
             Some(Error::rate_limited("too many connections from this address"))
         } else if !ctx.app().allows_origin(path.origin.as_ref(), head, entrance.origins_setting()) {
             Some(Error::forbidden("origin not allowed"))
@@ -122,7 +122,7 @@ impl Agent {
 
         // The lookup costs a system call, so skip it for requests with a body.
         let address = if head.has_body { None } else { ctx.peer().map(|peer| peer.ip()) };
-        let request = Request { head, bytes, address, unix_ms: unix_ms(), refusal };
+        let request = Request { head, bytes, address, unix_ms: unix_ms(), rejection };
 
         let actions = Vec::new();
         let message = Vec::new();
@@ -181,10 +181,10 @@ impl Agent {
                     self.entered = None;
                     self.state = ConnState::Sending(AfterResponse::KeepAlive);
                 }
-                Action::Refuse(error) => {
+                Action::Reject(error) => {
                     let code = u16::try_from(error.code()).unwrap_or(500);
                     ctx.app().stats.handshakes_refused.add(1);
-                    ctx.app().client_log.refused_request(code, error.message(), None, ctx.peer());
+                    ctx.app().client_log.rejected_request(code, error.message(), None, ctx.peer());
                     self.close(&CloseReason::Refused { code }, ctx);
                 }
                 Action::Close(reason) => self.close(&reason, ctx),
@@ -223,7 +223,7 @@ impl Agent {
         let Some(headers) = UpgradeHeaders::of(head, &gate.upgrade_headers, gate.upgrade_headers_len_max)
         else {
             let error = Error::new(431, "the login headers exceed upgrade_headers_len_max");
-            return self.refuse_entrance(error, ctx);
+            return self.reject_entrance(error, ctx);
         };
         self.backlog.get_or_insert_default().upgrade_headers = Some(headers);
         self.validate(validator, session, HandshakeRequest { user, ..HandshakeRequest::default() }, ctx);
@@ -247,7 +247,7 @@ impl Agent {
         self.enforce_recheck(ctx);
     }
 
-    pub(super) fn refuse_entrance(&mut self, error: Error, ctx: &mut AgentContext<'_>) {
+    pub(super) fn reject_entrance(&mut self, error: Error, ctx: &mut AgentContext<'_>) {
         self.run_entrance(ctx, |entrance, effects| entrance.handle_admission(Err(error), effects));
     }
 

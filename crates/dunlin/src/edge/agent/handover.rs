@@ -212,7 +212,7 @@ impl Agent {
     pub(crate) fn arrive(&mut self, arrival: Arrival, ctx: &mut AgentContext<'_>) {
         // This agent has no connection. It starts out closed, so that an early return frees its slot.
         ctx.is_blocked = true;
-        self.protocol.refuse();
+        self.protocol.reject();
         self.state = ConnState::Closed;
 
         let Some(limits) = ctx.shard.app.gate.resume else { return };
@@ -308,7 +308,7 @@ impl Agent {
         }
 
         self.backlog = None;
-        self.protocol.refuse();
+        self.protocol.reject();
         self.state = if self.is_detached() { ConnState::Closed } else { ConnState::Closing };
         self.deadline = ctx.now.plus(ctx.app().gate.linger_ms);
     }

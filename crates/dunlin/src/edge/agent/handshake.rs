@@ -23,7 +23,7 @@ impl Agent {
             Ok(request) => request,
             Err(error) => {
                 let reason = CloseReason::Protocol { fault: error.to_string() };
-                return self.refuse(&Refusal::new(500, "the handshake is not JSON"), &reason, ctx);
+                return self.reject(&Refusal::new(500, "the handshake is not JSON"), &reason, ctx);
             }
         };
         if let Some(request) = self.take_resume_request(request, ctx) {
@@ -93,7 +93,7 @@ impl Agent {
             session.take::<UpgradeHeaders>();
             match admission {
                 Ok(admitted) => session.accept_first_proof(attempt).map(|()| admitted).into(),
-                Err(refusal) => Verdict::Refused(refusal),
+                Err(rejection) => Verdict::Rejected(rejection),
             }
         };
         self.start_validation(Box::pin(validation), wanted, ctx);
@@ -123,7 +123,7 @@ impl Agent {
         }
 
         let stats = &ctx.app().stats;
-        let refusal = match outcome {
+        let rejection = match outcome {
             RunResult::Returned(Verdict::Admitted(admitted)) => {
                 return match self.take_validated_claim() {
                     Some(claim) => self.restore_claim(claim, admitted),
@@ -134,7 +134,7 @@ impl Agent {
                 let Some(claim) = self.take_validated_claim() else { return };
                 return self.start_for_other_user(*claim, ctx);
             }
-            RunResult::Returned(Verdict::Refused(refusal)) => refusal,
+            RunResult::Returned(Verdict::Rejected(rejection)) => rejection,
             RunResult::Panicked => {
                 stats.panics.add(1);
                 Refusal::new(500, "internal error")
@@ -149,7 +149,7 @@ impl Agent {
             }
         };
 
-        self.refuse(&refusal, &CloseReason::Refused { code: refusal.code() }, ctx);
+        self.reject(&rejection, &CloseReason::Refused { code: rejection.code() }, ctx);
     }
 
     fn admit(&mut self, admitted: Admitted, wanted: Wanted, ctx: &mut AgentContext<'_>) {
@@ -169,25 +169,25 @@ impl Agent {
     }
 
     /// Sends the rejection and closes the connection.
-    pub(super) fn refuse(&mut self, refusal: &Refusal, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
+    pub(super) fn reject(&mut self, rejection: &Refusal, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         if self.entered.is_some() {
-            let mut error = Error::new(refusal.code().into(), refusal.message().to_owned());
-            if let Some(details) = refusal.user() {
+            let mut error = Error::new(rejection.code().into(), rejection.message().to_owned());
+            if let Some(details) = rejection.user() {
                 error = error.with_details(details);
             }
-            return self.refuse_entrance(error, ctx);
+            return self.reject_entrance(error, ctx);
         }
 
         ctx.app().stats.handshakes_refused.add(1);
-        ctx.app().client_log.refused_login(refusal, ctx.peer());
+        ctx.app().client_log.rejected_login(rejection, ctx.peer());
 
         let is_pitaya = self.session.as_ref().is_some_and(Session::is_pitaya);
         // pitaya uses 400 where pomelo uses 500.
-        let code = if is_pitaya && refusal.code() == 500 { 400 } else { refusal.code() };
+        let code = if is_pitaya && rejection.code() == 500 { 400 } else { rejection.code() };
         let response = HandshakeResponse {
             code,
-            message: Some(refusal.message().to_owned()),
-            user: refusal.user().cloned(),
+            message: Some(rejection.message().to_owned()),
+            user: rejection.user().cloned(),
             sys: if is_pitaya { Some(Default::default()) } else { None },
         };
 

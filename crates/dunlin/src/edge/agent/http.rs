@@ -56,7 +56,7 @@ impl Agent {
     /// Responds to a request that is neither an upgrade nor meant for a protocol adapter.
     pub(super) fn serve_page(&mut self, head: &RequestHead<'_>, bytes: &[u8], ctx: &mut AgentContext<'_>) {
         if !matches!(head.method, "GET" | "HEAD") {
-            return self.refuse_http(405, "only GET is served here", ctx);
+            return self.reject_http(405, "only GET is served here", ctx);
         }
 
         let pages = &ctx.shard.edge.pages;
@@ -86,19 +86,19 @@ impl Agent {
     }
 
     /// Logs and rejects a request. `path` is `None` if the head is malformed.
-    pub(super) fn refuse_request(
+    pub(super) fn reject_request(
         &mut self,
         path: Option<&str>,
         status: u16,
         reason: &str,
         ctx: &mut AgentContext<'_>,
     ) {
-        ctx.app().client_log.refused_request(status, reason, path, ctx.peer());
-        self.refuse_http(status, reason, ctx);
+        ctx.app().client_log.rejected_request(status, reason, path, ctx.peer());
+        self.reject_http(status, reason, ctx);
     }
 
-    pub(super) fn refuse_http(&mut self, status: u16, reason: &str, ctx: &mut AgentContext<'_>) {
-        ws::encode_refusal(status, reason, &mut ctx.out.bytes);
+    pub(super) fn reject_http(&mut self, status: u16, reason: &str, ctx: &mut AgentContext<'_>) {
+        ws::encode_rejection(status, reason, &mut ctx.out.bytes);
         self.state = ConnState::Sending(AfterResponse::Close);
         self.backlog = None;
     }

@@ -35,7 +35,7 @@ impl Agent {
         }
 
         self.leave_tombstone(None, ctx);
-        self.protocol.refuse();
+        self.protocol.reject();
         self.drop_input();
         self.discard_queued_responses();
         self.state = ConnState::Leaving;

@@ -285,7 +285,7 @@ impl Agent {
 
         self.state = ConnState::Detached;
         ctx.edge().api_versions.remove_client(&mut self.api_label);
-        self.protocol.refuse();
+        self.protocol.reject();
         self.packets = PacketDecoder::new();
         self.frames = dunlin_wire::ws::WsDecoder::new();
         self.is_throttled = false;
@@ -440,7 +440,7 @@ impl Agent {
             let code = if is_final { 1008 } else { 1001 };
             dunlin_wire::ws::encode_close(&mut ctx.out.bytes, code, TAKEN_OVER, None);
         }
-        self.protocol.refuse();
+        self.protocol.reject();
         self.linger(ctx);
     }
 }

@@ -132,7 +132,7 @@ impl Agent {
         let validator = if step == Step::Validate { ctx.app().validator.clone() } else { None };
         match validator {
             // A recheck has overtaken the validation, and needs newer credentials than this connection's.
-            Some(_) if claim.admitted.is_some() => self.refuse_for_now(ctx),
+            Some(_) if claim.admitted.is_some() => self.reject_for_now(ctx),
             Some(validator) => self.validate_resume(validator, session, claim, ctx),
             None => self.start_new_session(claim, ResumeReason::OtherUser.into(), ctx),
         }
@@ -180,9 +180,9 @@ impl Agent {
     }
 
     /// Tells the client to retry, because its session is moving or its shard is blocked.
-    pub(crate) fn refuse_for_now(&mut self, ctx: &mut AgentContext<'_>) {
-        let refusal = Refusal::new(503, "the session is moving or its node is busy; try again later");
-        self.refuse(&refusal, &CloseReason::Refused { code: 503 }, ctx);
+    pub(crate) fn reject_for_now(&mut self, ctx: &mut AgentContext<'_>) {
+        let rejection = Refusal::new(503, "the session is moving or its node is busy; try again later");
+        self.reject(&rejection, &CloseReason::Refused { code: 503 }, ctx);
     }
 
     /// Starts a new session for a client that can't resume. Rejects it if its session ended permanently.

@@ -60,7 +60,7 @@ impl Agent {
                 consumed
             }
             Ok(None) if head.len() >= HEAD_LEN_MAX => {
-                return self.refuse_request(None, 431, "request head too long", ctx);
+                return self.reject_request(None, 431, "request head too long", ctx);
             }
             Ok(None) => {
                 if let Some(backlog) = self.backlog.as_mut() {
@@ -68,7 +68,7 @@ impl Agent {
                 }
                 return;
             }
-            Err(error) => return self.refuse_request(None, error.status(), &error.to_string(), ctx),
+            Err(error) => return self.reject_request(None, error.status(), &error.to_string(), ctx),
         };
         self.free_empty_backlog();
 
@@ -82,7 +82,7 @@ impl Agent {
         if let Some(path) = ctx.shard.edge.entrance_for(request) {
             return match request.check_upgrade() {
                 Err(error) if request.is_upgrade => {
-                    self.refuse_request(Some(request.path_only()), error.status(), &error.to_string(), ctx);
+                    self.reject_request(Some(request.path_only()), error.status(), &error.to_string(), ctx);
                 }
                 _ => self.enter(path, request, head, ctx),
             };
@@ -92,33 +92,33 @@ impl Agent {
         }
 
         if self.drain_phase != DrainPhase::Inactive {
-            return self.refuse_http(503, "the node is stopping", ctx);
+            return self.reject_http(503, "the node is stopping", ctx);
         }
         if ctx.app().rejects_clients() {
-            return self.refuse_http(503, "the node is cut off from its cluster", ctx);
+            return self.reject_http(503, "the node is cut off from its cluster", ctx);
         }
         if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(head)) {
-            return self.refuse_http(429, "too many connections from this address", ctx);
+            return self.reject_http(429, "too many connections from this address", ctx);
         }
 
         if let Err(error) = request.check_upgrade() {
-            return self.refuse_request(Some(request.path_only()), error.status(), &error.to_string(), ctx);
+            return self.reject_request(Some(request.path_only()), error.status(), &error.to_string(), ctx);
         }
         let gate = &ctx.app().gate;
         if gate.websocket_path.as_deref().is_some_and(|path| path != request.path_only()) {
-            return self.refuse_request(Some(request.path_only()), 404, "no WebSocket at this path", ctx);
+            return self.reject_request(Some(request.path_only()), 404, "no WebSocket at this path", ctx);
         }
         if !ctx.app().allows_origin(None, request, "clients.origins") {
-            return self.refuse_http(403, "origin not allowed", ctx);
+            return self.reject_http(403, "origin not allowed", ctx);
         }
         let Some(key) = request.websocket_key else {
-            return self.refuse_request(Some(request.path_only()), 400, "no WebSocket key", ctx);
+            return self.reject_request(Some(request.path_only()), 400, "no WebSocket key", ctx);
         };
 
         if ctx.app().validator.is_some() && !gate.upgrade_headers.is_empty() {
             let Some(headers) = UpgradeHeaders::of(head, &gate.upgrade_headers, gate.upgrade_headers_len_max)
             else {
-                return self.refuse_request(
+                return self.reject_request(
                     Some(request.path_only()),
                     431,
                     "the login headers exceed upgrade_headers_len_max",

@@ -29,7 +29,7 @@ impl<N: Net> EventLoop<N> {
         match cluster.find_session(&mut claim.token) {
             SessionGate::Own => return Some(claim),
             SessionGate::Other(gate) => self.claim_from(gate, key, claim, now),
-            SessionGate::Changing => self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx)),
+            SessionGate::Changing => self.run_agent(key, now, |agent, ctx| agent.reject_for_now(ctx)),
         }
         None
     }
@@ -54,7 +54,7 @@ impl<N: Net> EventLoop<N> {
 
         // The token may be from the gate that the session is moving to.
         if is_frozen || owner.agent.has_left() {
-            self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
+            self.run_agent(key, now, |agent, ctx| agent.reject_for_now(ctx));
             return None;
         }
 
@@ -72,7 +72,7 @@ impl<N: Net> EventLoop<N> {
     fn reclaim(&mut self, key: SlotKey, claim: ResumeClaim, now: Millis) -> Option<ResumeClaim> {
         let Some(cluster) = self.shard.app.gate_cluster.get() else { return Some(claim) };
         let Some(waiting) = cluster.reclaim(claim.token.session, &claim.request) else {
-            self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
+            self.run_agent(key, now, |agent, ctx| agent.reject_for_now(ctx));
             return None;
         };
 
@@ -110,9 +110,9 @@ impl<N: Net> EventLoop<N> {
             }
             _ if !self.awaits_response(key) => return,
             RunResult::Returned(ClaimOutcome::Busy) => {
-                return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
+                return self.run_agent(key, now, |agent, ctx| agent.reject_for_now(ctx));
             }
-            RunResult::Returned(ClaimOutcome::Refused(ending)) => ending,
+            RunResult::Returned(ClaimOutcome::Rejected(ending)) => ending,
             RunResult::Panicked | RunResult::TimedOut | RunResult::Overloaded => {
                 ResumeReason::GateLost.into()
             }
@@ -138,10 +138,10 @@ impl<N: Net> EventLoop<N> {
         let is_other_page = claim.is_other_page();
 
         if let Some(ending) = self.ending_of(&token, is_other_page, now) {
-            return claim.responder.refuse(ending);
+            return claim.responder.reject(ending);
         }
         let Some(owner) = self.table.owner_of(&token) else {
-            return claim.responder.refuse(ResumeReason::Unknown);
+            return claim.responder.reject(ResumeReason::Unknown);
         };
         if let Some(gate) = cluster.gate_for(token.session, owner.agent.opens_with(&token.secret)) {
             return claim.responder.send(ClaimResponse::Moved(gate));
@@ -149,11 +149,11 @@ impl<N: Net> EventLoop<N> {
 
         match owner.agent.check_claim(&claim, is_stopping) {
             Ok(()) => {}
-            Err(Denied::Moved) => return claim.responder.refuse(ResumeReason::Moved),
+            Err(Denied::Moved) => return claim.responder.reject(ResumeReason::Moved),
             Err(Denied::Over(reason)) => {
                 // The client will start a new session and never ask for this one again.
                 self.run_agent(token.slot, now, |agent, ctx| agent.end_detached(reason, is_other_page, ctx));
-                return claim.responder.refuse(reason);
+                return claim.responder.reject(reason);
             }
         }
 

@@ -44,7 +44,7 @@ impl<N: Net> EventLoop<N> {
             self.resume_claim(key, claim, now);
         } else if let Err(blocked) = self.shard.app.check_shard(&claim.token) {
             self.run_agent(key, now, |agent, ctx| match blocked {
-                ShardBlocked::TryAgain => agent.refuse_for_now(ctx),
+                ShardBlocked::TryAgain => agent.reject_for_now(ctx),
                 ShardBlocked::Abandoned => agent.start_new_session(claim, ResumeReason::GateLost.into(), ctx),
             });
         } else if let Some(inbox) = self.shard.app.inboxes.get(usize::from(claim.token.shard)) {
@@ -122,7 +122,7 @@ impl<N: Net> EventLoop<N> {
         // Another gate may have claimed the session. Settle who owns it before anything changes it.
         let Some(claim) = self.take_back(key, claim, now) else { return };
         if self.is_back_by_own_url(&claim) {
-            return self.run_agent(key, now, |agent, ctx| agent.refuse_for_now(ctx));
+            return self.run_agent(key, now, |agent, ctx| agent.reject_for_now(ctx));
         }
 
         let token = claim.token;

@@ -81,7 +81,7 @@ fn client_that_has_the_response_returns_with_its_new_token_alone() {
 }
 
 #[test]
-fn older_connection_of_the_same_client_is_refused() {
+fn older_connection_of_the_same_client_is_rejected() {
     let mut session = attached();
     session.handle_reconnect(&request(3, Some(0)), &secret(1), secret(2), 0).unwrap();
     let overtaken = session.handle_reconnect(&request(2, Some(0)), &secret(1), secret(3), 0);

@@ -109,7 +109,7 @@ impl Proxied {
             match decoder.decode(&mut room.get(..len).unwrap_or_default()) {
                 Ok(Some(header)) => break header,
                 Ok(None) => {}
-                Err(error) => break self.refuse(io::Error::new(io::ErrorKind::InvalidData, error))?,
+                Err(error) => break self.reject(io::Error::new(io::ErrorKind::InvalidData, error))?,
             }
         };
         self.accept_header(header).map(|()| true)
@@ -161,7 +161,7 @@ impl Proxied {
     }
 
     /// Rejects the connection because of a malformed header.
-    fn refuse(&mut self, error: io::Error) -> io::Result<ProxyHeader> {
+    fn reject(&mut self, error: io::Error) -> io::Result<ProxyHeader> {
         if let Stage::Header { stream, .. } = std::mem::replace(&mut self.stage, Stage::Between) {
             self.limiter.count_shed();
             self.stage = Stage::Over(stream);

@@ -55,7 +55,7 @@ async fn page_at_another_gate_continues_only_the_session_of_its_own_user() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn page_that_another_gate_refuses_does_not_cost_the_first_tab_its_session() {
+async fn page_that_another_gate_rejects_does_not_cost_the_first_tab_its_session() {
     let cluster = two_gates(|| gate(Resume::default())).await;
     let mut tab = Tab::open(cluster.node("one"), named("ann")).await;
     let before = tab.me().await;

@@ -14,13 +14,14 @@ async fn every_validator_decides_on_a_client() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_renewal_changes_nothing() {
+async fn rejected_renewal_changes_nothing() {
     let app = gate(Resume::default());
     let node = started(&app).await;
     let begin = Instant::now();
     let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "user", "secs": 3 })).await;
-    let refused = tab.renew(json!({ "name": "ann", "role": "banned", "secs": 3600, "group": "staff" })).await;
-    assert_eq!((&refused["code"], &tab.me().await["role"]), (&json!(403), &json!("user")));
+    let rejected =
+        tab.renew(json!({ "name": "ann", "role": "banned", "secs": 3600, "group": "staff" })).await;
+    assert_eq!((&rejected["code"], &tab.me().await["role"]), (&json!(403), &json!("user")));
     assert_eq!(session_of(&node, "ann").shared::<String>("role").unwrap(), "user");
     assert_eq!((node.groups().group("staff").local().count(), tab.expiries().await), (0, vec![Some(3)]));
     assert_eq!(tab.kick().await.unwrap(), json!({ "code": "expired", "reason": "the login has expired" }));
@@ -28,7 +29,7 @@ async fn refused_renewal_changes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_renewal_does_not_log_a_guest_in_and_an_admitted_one_does() {
+async fn rejected_renewal_does_not_log_a_guest_in_and_an_admitted_one_does() {
     let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, json!({ "guest": true })).await;

@@ -25,7 +25,7 @@ async fn next_user_of_a_tab_gets_a_new_session_and_nothing_of_the_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn page_without_a_token_is_refused_and_the_user_keeps_the_session() {
+async fn page_without_a_token_is_rejected_and_the_user_keeps_the_session() {
     let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, named("ann")).await;
@@ -89,7 +89,7 @@ async fn reconnect_as_another_user_gets_a_new_session_and_does_not_learn_the_fir
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_reload_does_not_extend_the_session() {
+async fn rejected_reload_does_not_extend_the_session() {
     let app = gate(Resume::default());
     let node = started(&app).await;
     let mut tab = Tab::open(&node, json!({ "name": "ann", "role": "user", "secs": 3 })).await;

@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 use crate::room::handle::node::LocalService as _;
 use crate::room::handle::node::table::OpenRooms;
 use crate::room::limits::{ADMISSION_TIME, NEW_ADMISSION_TIME, ROOMS_MAX_DEFAULT};
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::room::utilization::{Activity, Priority, Shortage, Ticket};
 use crate::service::{AppParts, is_application_name};
 
@@ -30,17 +30,17 @@ impl MountedService {
         // Only a full or crowded node pays for this lookup, so that a saved room never waits behind new ones.
         // A room with its own database may always exist.
         let exists = match self.table.storage() {
-            Some(storage) => storage.contains(&self.table.name, key).await.map_err(refusal::not_loaded)?,
+            Some(storage) => storage.contains(&self.table.name, key).await.map_err(rejection::not_loaded)?,
             None => self.table.options.is_durable,
         };
 
         let admit = |priority, time| monitor.admit(priority, self.activity(), began + time, children);
         let admitted = if exists {
             let admitted = admit(Priority::Stored, ADMISSION_TIME).await;
-            admitted.map_err(|shortage| self.reject(shortage, refusal::waits_in_store()))
+            admitted.map_err(|shortage| self.reject(shortage, rejection::waits_in_store()))
         } else {
             let admitted = admit(Priority::New, NEW_ADMISSION_TIME).await;
-            admitted.map_err(|shortage| self.reject(shortage, refusal::node_full()))
+            admitted.map_err(|shortage| self.reject(shortage, rejection::node_full()))
         };
         admitted.map(Some)
     }
@@ -81,8 +81,8 @@ impl MountedService {
         }
 
         let error = match origin {
-            _ if !self.rejects_when_full() => refusal::no_host("the node has too many rooms"),
-            Origin::New(_) => refusal::node_full(),
+            _ if !self.rejects_when_full() => rejection::no_host("the node has too many rooms"),
+            Origin::New(_) => rejection::node_full(),
             // A deployment must not end a running match.
             Origin::Moved(_) => return Ok(()),
         };

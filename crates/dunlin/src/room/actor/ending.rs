@@ -63,7 +63,7 @@ impl Actor {
             if let Some(session) = job.entering() {
                 self.instance.room.handle_return(session);
             }
-            job.refuse(None);
+            job.reject(None);
         }
     }
 

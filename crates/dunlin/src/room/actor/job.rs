@@ -18,7 +18,7 @@ use super::mounted::MountedService;
 use crate::error::{Error, Result};
 use crate::room::handle::places::HeldSeat;
 use crate::room::handle::{DueCall, Instance, Room};
-use crate::room::state::{Role, refusal};
+use crate::room::state::{Role, rejection};
 use crate::service::{
     AnyValue, AppParts, BoxFuture, Call, CallOrigin, Code, Job, MailboxWait, Reply, attribute_run,
     run_limited,
@@ -218,13 +218,13 @@ impl RoomCall {
         }
 
         match self.entering_role() {
-            Some(_) if room.is_wrong_for(&self.call, self.is_creator) => Err(refusal::no_room()),
-            Some(_) if room.rejects_outdated(session) => Err(refusal::logged_out()),
+            Some(_) if room.is_wrong_for(&self.call, self.is_creator) => Err(rejection::no_room()),
+            Some(_) if room.rejects_outdated(session) => Err(rejection::logged_out()),
             // After a logout, the seat would be the next user's.
             None if self.access == Access::Members
                 && (!room.contains(session) || room.rejects_outdated(session)) =>
             {
-                Err(refusal::not_in_room())
+                Err(rejection::not_in_room())
             }
             _ => Ok(()),
         }
@@ -247,7 +247,7 @@ impl Sent {
             Self::Waits(response) => match response.await {
                 Ok(Response::Outcome(outcome)) => outcome,
                 Ok(Response::Unloaded) => CallOutcome::Done(Err(reject_unloaded(room).await)),
-                Err(_) => CallOutcome::Done(Err(refusal::no_host("the node is stopping"))),
+                Err(_) => CallOutcome::Done(Err(rejection::no_host("the node is stopping"))),
             },
         }
     }
@@ -303,7 +303,7 @@ impl QueuedRoomCall {
 
         let entry = if result.is_ok() { Some(Entry::seat(room, &self.room_call, role, user)) } else { None };
         if entry.is_some() && room.rejects_outdated(call.session()) {
-            result = Err(refusal::logged_out());
+            result = Err(rejection::logged_out());
         }
         // If the handler removed its own session, that removal takes effect only now, after the entry.
         room.finish_entry(call.session());
@@ -386,7 +386,7 @@ impl Job<Instance> for QueuedRoomCall {
         }
     }
 
-    fn refuse(self: Box<Self>, error: Option<&Error>) {
+    fn reject(self: Box<Self>, error: Option<&Error>) {
         let outcome = match error {
             Some(error) => CallOutcome::Done(Err(error.copied())),
             None => CallOutcome::NotRun(Box::new(self.room_call)),
@@ -401,10 +401,10 @@ impl Job<Instance> for QueuedRoomCall {
 /// Clients treat `no_room` as final, so ask the store again. Usually the room was removed after the call had
 /// looked it up, or never existed. But if this node was slow to open it, another may have created it since.
 async fn reject_unloaded(room: &Room) -> Error {
-    let Some(storage) = room.table().storage() else { return refusal::no_room() };
+    let Some(storage) = room.table().storage() else { return rejection::no_room() };
     match storage.look_up(room.id().key).await {
-        Ok(true) => refusal::moved(),
-        Ok(false) => refusal::no_room(),
-        Err(error) => refusal::not_loaded(error),
+        Ok(true) => rejection::moved(),
+        Ok(false) => rejection::no_room(),
+        Err(error) => rejection::not_loaded(error),
     }
 }

@@ -21,7 +21,7 @@ use crate::room::state::followers::Followers;
 use crate::room::state::packed::PackedRoom;
 use crate::room::state::presence::PresenceChange;
 use crate::room::state::samples::{Mismatch, Sample};
-use crate::room::state::{Left, refusal};
+use crate::room::state::{Left, rejection};
 use crate::room::sync::SyncSpec;
 use crate::room::utilization::{ExternalUsage, TaskTimer};
 use crate::service::{AnyValue, AppParts, BoxFuture, Hooks, Mailbox, Tasks};
@@ -99,12 +99,12 @@ impl MountedService {
         origin: Origin,
     ) -> Result<Room> {
         if rooms.is_stopping {
-            return Err(refusal::no_host("the node is stopping"));
+            return Err(rejection::no_host("the node is stopping"));
         }
 
         self.make_space(rooms, &origin)?;
         if rooms.by_key.contains_key(&key) {
-            return Err(refusal::no_host("the previous room with this key has not ended"));
+            return Err(rejection::no_host("the previous room with this key has not ended"));
         }
 
         let started = self.table.started()?;
@@ -123,7 +123,7 @@ impl MountedService {
         let task = timed(&started.parts, task);
         let tasks = &started.parts.tasks;
         let spawned = if self.table.options.is_light { tasks.spawn(task) } else { tasks.spawn_actor(task) };
-        spawned.map_err(|_| refusal::no_host("the node is stopping"))?;
+        spawned.map_err(|_| rejection::no_host("the node is stopping"))?;
         rooms.by_key.insert(key, room.clone());
         started.meter.rooms.increment(1.0);
         Ok(room)

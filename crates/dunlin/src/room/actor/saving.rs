@@ -19,7 +19,7 @@ use crate::room::limits::{HOLD_TIME, ORIGIN_EVERY, RENEW_EVERY};
 use crate::room::state::codec;
 use crate::room::state::life::{Beginning, Content, Event};
 use crate::room::state::packed::PackedRoom;
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::room::state::saves::{Saved, Saves};
 use crate::room::store::RoomStoreError;
 use crate::room::store::storage::Storage;
@@ -67,7 +67,7 @@ impl MountedService {
 
                 if value.is_none() && storage.is_behind() && !room.is_built_in() {
                     storage.log_backlog();
-                    return Err(NotLoaded::Rejected(refusal::node_full()));
+                    return Err(NotLoaded::Rejected(rejection::node_full()));
                 }
 
                 let error = match value.map(|value| self.decode(codec, &room.id(), &value)).transpose() {
@@ -78,17 +78,17 @@ impl MountedService {
                     Err(error) => error,
                 };
                 self.table.handle_unreadable(room, &error.to_string()).await;
-                refusal::not_loaded(error)
+                rejection::not_loaded(error)
             }
             // The directory already has a newer room, and the calls will go there.
             Err(RoomStoreError::Superseded) if room.is_ending() => return Err(NotLoaded::Outdated),
             Err(RoomStoreError::Superseded) => match raise_tokens(storage, room).await {
                 Ok(()) => return Err(NotLoaded::Outdated),
                 Err(error) => {
-                    refusal::not_loaded(format!("the store has a higher fencing token: {}", chain(&error)))
+                    rejection::not_loaded(format!("the store has a higher fencing token: {}", chain(&error)))
                 }
             },
-            Err(error) => refusal::not_loaded(error),
+            Err(error) => rejection::not_loaded(error),
         };
 
         self.table.log_unloadable(room, &chain(&error));
@@ -134,7 +134,7 @@ pub(in crate::room) async fn keep_holding(storage: Weak<Storage>, parts: Weak<Ap
 
 /// Makes the next room's token exceed the stored one. This room keeps its token, since it may be superseded.
 async fn raise_tokens(storage: &Storage, room: &Room) -> Result<()> {
-    let stored = storage.token(&room.id()).await.map_err(refusal::not_loaded)?;
+    let stored = storage.token(&room.id()).await.map_err(rejection::not_loaded)?;
     let raise = match stored {
         Some(stored) if stored > room.token() => Raise::above(stored.view(), unix_ms()),
         _ => Raise::guess(room.token().view(), unix_ms()),
@@ -243,7 +243,7 @@ impl Actor {
         if let Some(saver) = &mut self.saver
             && saver.storage.token(&room.id()).await.is_ok_and(|stored| stored > Some(room.token()))
         {
-            room.record(Event::Saved(Saved::Refused));
+            room.record(Event::Saved(Saved::Rejected));
         }
     }
 
@@ -359,7 +359,7 @@ impl Actor {
     fn report_write(&mut self, room: &Room, content: Content, saved: Saved) {
         if content == Content::Value && saved != Saved::Ok {
             let cause =
-                if saved == Saved::Refused { SUPERSEDED } else { "the store is failing or not responding" };
+                if saved == Saved::Rejected { SUPERSEDED } else { "the store is failing or not responding" };
             self.parts.report_lost_room(room, cause);
         } else if saved == Saved::Failed && self.parts.losses.is_stopping() && !self.saver().has_committed {
             self.parts.report_lost_room(room, "the store has not recorded its end, so it can open again");

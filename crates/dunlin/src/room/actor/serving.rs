@@ -8,7 +8,7 @@ use super::draining::Drain;
 use super::{Actor, let_other_rooms_go};
 use crate::room::limits::{CROWDED_DELAY, PANIC_TIME};
 use crate::room::state::life::Event;
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::room::state::turns::{TurnClock, TurnEffect};
 use crate::service::{EndedTick, TickOwner, Ticks, hand_over_timers};
 
@@ -45,7 +45,7 @@ impl Actor {
     pub(super) async fn run_call(&mut self, has_begun: bool) {
         let Some(job) = self.jobs.take() else { return };
         if self.instance.room.is_cut_off() {
-            return job.refuse(Some(&refusal::cut_off()));
+            return job.reject(Some(&rejection::cut_off()));
         }
 
         let Some(job) = job.in_time(Some(self.instance.room.key())) else { return };
@@ -65,7 +65,7 @@ impl Actor {
             self.drain(Drain::Posted).await;
             self.run_left_hooks().await;
             if self.instance.room.is_ending() {
-                return job.refuse(None);
+                return job.reject(None);
             }
         }
 
@@ -73,12 +73,12 @@ impl Actor {
             && !job.is_for_other_room(&self.instance)
         {
             let session = session.clone();
-            if let Err(refusal) = self.instance.room.make_place(&session) {
-                return job.refuse(Some(&refusal));
+            if let Err(rejection) = self.instance.room.make_place(&session) {
+                return job.reject(Some(&rejection));
             }
             self.run_left_hooks().await;
             if self.instance.room.is_ending() {
-                return job.refuse(None);
+                return job.reject(None);
             }
         }
 
@@ -100,7 +100,7 @@ impl Actor {
         }
         tokio::select! {
             () = self.instance.room.changed() => {}
-            Some(job) = self.jobs.recv() => job.refuse(Some(&refusal::cut_off())),
+            Some(job) = self.jobs.recv() => job.reject(Some(&rejection::cut_off())),
         }
     }
 

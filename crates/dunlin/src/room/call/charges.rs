@@ -15,7 +15,7 @@ use crate::room::handle::limited_address;
 use crate::room::handle::membership::with_session_rooms;
 use crate::room::handle::node::OnOpened;
 use crate::room::state::openings::{Allowance, Attempt, Exceeded, Ledger, LimitScope, Opener, hash};
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::service::{Reply, is_application_name};
 use crate::session::Session;
 
@@ -40,9 +40,9 @@ impl Opener {
             Exceeded::Held => Some("rooms_per_address_max"),
         };
         if let (Some(setting), Some(address)) = (setting, self.address) {
-            app.client_log.refused_opening(address, setting);
+            app.client_log.rejected_opening(address, setting);
         }
-        refusal::opener_limited(exceeded)
+        rejection::opener_limited(exceeded)
     }
 }
 
@@ -110,7 +110,7 @@ impl OpeningCharge {
     fn bill_session(&self, session: &Session) -> Result<()> {
         let max = self.allowance.opened_max;
         match with_session_rooms(session, |rooms| rooms.opened.charge(self.attempt, max)) {
-            Some(false) => Err(refusal::too_many_opened(max)),
+            Some(false) => Err(rejection::too_many_opened(max)),
             Some(true) | None => Ok(()),
         }
     }
@@ -147,7 +147,7 @@ impl MountedService {
     pub(super) async fn charge(&self, key: &str, session: &Session, mode: FindMode) -> Result<OpeningCharge> {
         let ledger = self.table.started()?.parts.rooms.ledger.clone();
         if mode == FindMode::Look && !self.table.is_saved() {
-            return Err(refusal::no_room());
+            return Err(rejection::no_room());
         }
 
         let own_max = self.table.options.rooms_per_minute_max;
@@ -177,7 +177,7 @@ impl MountedService {
 
     async fn require_stored(&self, key: &str, session: &Session, attempt: Attempt) -> Result<()> {
         if with_session_rooms(session, |rooms| rooms.opened.has_missed_too_often(attempt)) == Some(true) {
-            return Err(refusal::too_many_misses());
+            return Err(rejection::too_many_misses());
         }
         if self.is_in_store(key).await? {
             return Ok(());
@@ -186,7 +186,7 @@ impl MountedService {
         if self.opener(session).is_some() {
             with_session_rooms(session, |rooms| rooms.opened.handle_miss(attempt));
         }
-        Err(refusal::no_room())
+        Err(rejection::no_room())
     }
 
     /// Whether the opening continues a stored room. A `Look` has already found it there.
@@ -196,6 +196,6 @@ impl MountedService {
 
     async fn is_in_store(&self, key: &str) -> Result<bool> {
         let Some(storage) = self.table.storage() else { return Ok(false) };
-        storage.look_up(self.key_of(key)).await.map_err(refusal::not_loaded)
+        storage.look_up(self.key_of(key)).await.map_err(rejection::not_loaded)
     }
 }

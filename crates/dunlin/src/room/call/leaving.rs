@@ -17,7 +17,7 @@ use crate::room::handle::Room;
 use crate::room::handle::membership::{Membership, with_session_rooms};
 use crate::room::handle::places::HeldSeat;
 use crate::room::state::session_rooms::SessionRooms;
-use crate::room::state::{Left, refusal};
+use crate::room::state::{Left, rejection};
 use crate::service::{Call, CallOrigin, CallingRoom, Reply};
 use crate::session::{Caller, Session, SessionClosed, user_changed};
 
@@ -203,7 +203,7 @@ impl Vacate {
             with_session_rooms(session, |rooms| self.next_in(rooms)).ok_or(SessionClosed)?
         {
             if calling_room.is_some_and(|room| room.service == self.service && room.key == membership.key()) {
-                return Err(refusal::own_room(&self.service));
+                return Err(rejection::own_room(&self.service));
             }
 
             if !has_left && matches!(self.keys, Keys::Except(_)) {
@@ -242,7 +242,7 @@ impl Vacate {
         match membership {
             Membership::Here(room) => room.leave_and_wait(session, why).await,
             Membership::Away(room) => {
-                let cluster = session.app().room_cluster.get().ok_or_else(refusal::lost)?;
+                let cluster = session.app().room_cluster.get().ok_or_else(rejection::lost)?;
                 cluster.leave_and_wait(session, room, why, self.requester.origin_for(room.host)).await
             }
         }

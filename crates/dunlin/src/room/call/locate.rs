@@ -14,7 +14,7 @@ use crate::room::handle::node::OnOpened;
 use crate::room::handle::node::cluster::RoomCluster;
 use crate::room::handle::{Room, RoomAddress, own_room};
 use crate::room::limits::{ATTEMPTS_MAX, LOCATE_PAUSES_MS};
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::service::Strand;
 use crate::session::Session;
 
@@ -56,11 +56,11 @@ impl MountedService {
             // The server's own calls have a placeholder session, which carries the room's key.
             RoomTarget::OfSession if session.is_placeholder() => match session.get::<RoomAddress>() {
                 Some(RoomAddress::Key(key)) => self.locate(&key, session, FindMode::Look).await,
-                _ => Err(refusal::no_room()),
+                _ => Err(rejection::no_room()),
             },
             RoomTarget::Open => match session.get::<RoomAddress>() {
                 Some(RoomAddress::Key(key)) => self.locate(&room_key(&*key)?, session, FindMode::Enter).await,
-                _ => Err(refusal::no_room()),
+                _ => Err(rejection::no_room()),
             },
             RoomTarget::OfSession => self.room_of(session).await,
             RoomTarget::Join(key) | RoomTarget::To(key) | RoomTarget::Watch(key) => {
@@ -121,7 +121,7 @@ impl MountedService {
                 _ => break,
             }
         }
-        Err(refusal::not_in_room())
+        Err(rejection::not_in_room())
     }
 
     /// Enforces the limit on rooms per session. Returns `false` if the result depends on entering calls that
@@ -142,7 +142,7 @@ impl MountedService {
         });
 
         match is_full {
-            Some(true) if running == 0 => Err(refusal::too_many_entered(rooms_max)),
+            Some(true) if running == 0 => Err(rejection::too_many_entered(rooms_max)),
             Some(true) => Ok(false),
             Some(false) | None => Ok(true),
         }
@@ -159,7 +159,7 @@ impl MountedService {
         let mut attempts = 0;
         loop {
             let key =
-                app.tokens.room_key().ok_or_else(|| refusal::no_host("cannot generate a random key"))?;
+                app.tokens.room_key().ok_or_else(|| rejection::no_host("cannot generate a random key"))?;
             attempts += 1;
             let is_good = |cluster: &Arc<dyn RoomCluster>| cluster.reaches_owner(&self.key_of(&key));
             if attempts >= ATTEMPTS_MAX || app.room_cluster.get().is_none_or(is_good) {
@@ -173,7 +173,7 @@ impl MountedService {
     async fn locate(self: &Arc<Self>, key: &str, session: &Session, mode: FindMode) -> Result<Located> {
         // Other nodes have replaced this one's rooms, so whatever a call did here would be lost.
         if session.app().rejects_clients() {
-            return Err(refusal::no_host("the node is cut off from its cluster"));
+            return Err(rejection::no_host("the node is cut off from its cluster"));
         }
 
         let mut pauses = LOCATE_PAUSES_MS.iter();
@@ -198,14 +198,14 @@ impl MountedService {
                 tokio::time::sleep(Duration::from_millis(*pause)).await;
             }
         }
-        Err(refusal::moved())
+        Err(rejection::moved())
     }
 
     /// Returns a room of this node if it takes calls. Otherwise, waits for its end and returns `None`.
     async fn use_or_outwait(&self, room: Room, session: &Session, mode: FindMode) -> Result<Option<Room>> {
         // The room would deadlock waiting for itself.
         if own_room().as_ref() == Some(&room) {
-            return Err(refusal::own_room(room.service()));
+            return Err(rejection::own_room(room.service()));
         }
         if !room.is_ending() || room.is_lingering() {
             return Ok(Some(room));
@@ -216,7 +216,7 @@ impl MountedService {
             room.handle_return(session);
         } else if mode == FindMode::Look && !room.has_moved() && !self.table.outlasts_end() {
             // Nothing of this room will remain, so a call that can't create one fails right away.
-            return Err(refusal::no_room());
+            return Err(rejection::no_room());
         }
         room.wait_until_over().await;
         Ok(None)
@@ -231,7 +231,7 @@ impl MountedService {
         mode: FindMode,
     ) -> Result<Option<Located>> {
         if !session.app().wait_until_joined().await {
-            return Err(refusal::no_host("the node is starting"));
+            return Err(rejection::no_host("the node is starting"));
         }
 
         let cluster = session.app().room_cluster.get();
@@ -268,7 +268,7 @@ impl MountedService {
     ) -> Result<Option<Located>> {
         // A `Look` only gets here if the room is in the store, so it has to be opened.
         let mode = if mode == FindMode::Look { FindMode::Enter } else { mode };
-        let host = cluster.find_room(self.key_of(key), mode).await?.ok_or_else(refusal::no_room)?;
+        let host = cluster.find_room(self.key_of(key), mode).await?.ok_or_else(rejection::no_room)?;
         Ok(Located::if_remote(host, cluster))
     }
 

@@ -25,7 +25,7 @@ use super::actor::mounted::MountedService;
 use super::handle::tickets::{may_start_over, ticket_of};
 use super::handle::{DueCall, Room, due_call};
 use super::limits::KEY_LEN_MAX;
-use super::state::refusal;
+use super::state::rejection;
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Call, CallOrigin, Reply, RouteEntry};
 use crate::session::EntryAttempt;
@@ -207,7 +207,7 @@ fn send_scheduled(mut room_call: RoomCall, target: RoomTarget, due: DueCall) -> 
         match room_call.send(&room).outcome(&room).await {
             CallOutcome::Done(result) => result,
             // The call is still in the room's schedule, wherever the room is now.
-            CallOutcome::NotRun(_) | CallOutcome::Held(..) => Err(refusal::no_room()),
+            CallOutcome::NotRun(_) | CallOutcome::Held(..) => Err(rejection::no_room()),
         }
     })
 }
@@ -267,7 +267,7 @@ impl RoomTarget {
 async fn leave_schedule(due: DueCall) -> Result<()> {
     let room = due.room.clone();
     let has_started = room.mailbox().ask(None, move |_| Box::pin(std::future::ready(due.start())))?.await?;
-    if has_started { Ok(()) } else { Err(refusal::no_room()) }
+    if has_started { Ok(()) } else { Err(rejection::no_room()) }
 }
 
 /// Rejects a call to the room that makes it, because the room would wait for itself.
@@ -284,5 +284,5 @@ fn check_caller(call: &Call, target: &RoomTarget) -> Result<()> {
         }
         RoomTarget::New | RoomTarget::Open => false,
     };
-    if is_own { Err(refusal::own_room(&caller.service)) } else { Ok(()) }
+    if is_own { Err(rejection::own_room(&caller.service)) } else { Ok(()) }
 }

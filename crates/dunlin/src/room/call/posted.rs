@@ -92,5 +92,5 @@ impl Job<Instance> for AfterPosted {
         Box::pin(std::future::ready(()))
     }
 
-    fn refuse(self: Box<Self>, _: Option<&Error>) {}
+    fn reject(self: Box<Self>, _: Option<&Error>) {}
 }

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::room::actor::job::{Access, Borrowing, RoomCall, Work};
 use crate::room::handle::SyncRequest;
 use crate::room::handle::membership::{Membership, with_session_rooms};
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::service::{Call, Reply, RouteKind, RouteSpec, route_fn};
 
 /// Returns one service's routes. If `has_many`, a session can be in several rooms, so payloads carry a key.
@@ -40,7 +40,7 @@ async fn request_snapshot(call: Call) -> Result<Reply> {
     let key = if call.info().names_room { body.and_then(|body| body.room) } else { None };
     let target = match key {
         None => RoomTarget::OfSession,
-        Some(key) => match locate(&call, Some(&key)).await?.ok_or_else(refusal::not_in_room)? {
+        Some(key) => match locate(&call, Some(&key)).await?.ok_or_else(rejection::not_in_room)? {
             Located::Here(_) => RoomTarget::To(key),
             Located::At(node) => return Ok(Reply::address(node)),
         },

@@ -62,7 +62,7 @@ impl Room {
         let is_lost = |is_deadline: bool| match why {
             EndReason::Idle => !self.is_built_in(),
             EndReason::Stopped => is_deadline && !self.0.table.is_saved(),
-            EndReason::Closed | EndReason::Refused | EndReason::Superseded | EndReason::Aborted => false,
+            EndReason::Closed | EndReason::Rejected | EndReason::Superseded | EndReason::Aborted => false,
         };
 
         let mut dropped: Vec<_> = self.lock().schedule.calls().map(|(_, call)| call.clone()).collect();

@@ -17,7 +17,7 @@ use crate::group::deliver;
 use crate::room::state::codec::write_finished;
 use crate::room::state::life::Event;
 use crate::room::state::packed::{Finished, PackedMember, PackedRoom};
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::service::Call;
 use crate::session::{Outgoing, Session};
 
@@ -101,7 +101,7 @@ impl Room {
     /// its final state.
     pub(in crate::room) fn reject_finished(&self, call: &Call, is_entering: bool, is_creator: bool) -> Error {
         if self.is_wrong_for(call, is_creator) {
-            return refusal::no_room();
+            return rejection::no_room();
         }
         // A crash may have undone the client's calls before the room finished.
         if self.accepts_ticket(call, is_creator) == Some(true) {
@@ -123,7 +123,7 @@ impl Room {
                 }
             }
         }
-        refusal::finished(self.key())
+        rejection::finished(self.key())
     }
 
     /// Serializes a finished room for another node or a store. Logs any failure and returns `None`.

@@ -60,7 +60,7 @@ use super::state::packed::{Finished, Opening, PastTimeline};
 use super::state::presence::Presence;
 use super::state::schedule::Schedule;
 use super::state::ticket::Identity;
-use super::state::{EndReason, Parting, RoomState, refusal};
+use super::state::{EndReason, Parting, RoomState, rejection};
 use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
@@ -431,7 +431,7 @@ impl Room {
 
     pub(super) fn app(&self) -> Result<Arc<AppContext>> {
         let app = self.0.table.started()?.parts.groups().app();
-        app.upgrade().ok_or_else(|| refusal::no_host("the node has stopped"))
+        app.upgrade().ok_or_else(|| rejection::no_host("the node has stopped"))
     }
 
     pub(super) fn cluster(&self) -> Option<Arc<dyn RoomCluster>> {

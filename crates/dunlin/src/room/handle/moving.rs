@@ -25,7 +25,7 @@ use crate::room::state::followers::Followers;
 use crate::room::state::life::Event;
 use crate::room::state::packed::{PackedMember, PackedRoom};
 use crate::room::state::ticket::Identity;
-use crate::room::state::{EndReason, Left, Role, refusal};
+use crate::room::state::{EndReason, Left, Role, rejection};
 use crate::session::Session;
 
 /// Interval for polling whether the responses to entering calls have been sent.
@@ -358,7 +358,7 @@ impl Room {
     /// Code 409 if the session wasn't in the room, or followed too late.
     pub(crate) fn follow(&self, session: &Session) -> Result<()> {
         let follower = self.lock().moving().following.get(&session.id()).cloned();
-        let Follower { role, uid } = follower.ok_or_else(refusal::not_in_room)?;
+        let Follower { role, uid } = follower.ok_or_else(rejection::not_in_room)?;
         self.accept(session, role);
         self.lock().moving().take_follower(session.id());
         if uid.is_some() && session.uid().as_deref() != uid.as_deref() {

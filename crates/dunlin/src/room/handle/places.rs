@@ -10,7 +10,7 @@ use super::Room;
 use crate::error::Result;
 use crate::room::limits::SEAT_TIME_MAX;
 use crate::room::state::succession::{Outdated, Predecessor, replaced};
-use crate::room::state::{Full, Left, Role, refusal};
+use crate::room::state::{Full, Left, Role, rejection};
 use crate::session::{Session, SessionId};
 
 /// A place that a room keeps free while a session leaves its previous room. Dropping it frees the place,
@@ -44,7 +44,7 @@ impl Room {
         let now = Instant::now();
         let reserved = self.lock().state.reserve(users, now + time.min(SEAT_TIME_MAX), now);
         self.wake();
-        reserved.map_err(|Full| refusal::full())
+        reserved.map_err(|Full| rejection::full())
     }
 
     /// Returns the room's current maximum number of members.
@@ -66,7 +66,7 @@ impl Room {
             Role::Spectator => self.lock().state.hold_for_spectator(session.id().get(), spectators_max),
         };
 
-        held.map_err(|Full| refusal::full())?;
+        held.map_err(|Full| rejection::full())?;
         Ok(HeldSeat { room: self.clone(), session: session.id() })
     }
 
@@ -90,7 +90,7 @@ impl Room {
         let members = members.map(predecessor).collect();
         let is_full = !self.lock().state.has_place(session, Instant::now());
         let replaced = replaced(session.login().as_ref(), members, is_full);
-        for member in replaced.map_err(|Outdated| refusal::later_login())? {
+        for member in replaced.map_err(|Outdated| rejection::later_login())? {
             if self.leave(&member, Left::Replaced) {
                 self.lock().state.promise_place(session.id().get());
             }

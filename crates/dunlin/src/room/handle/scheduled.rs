@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::Room;
 use crate::error::{Error, Result};
 use crate::room::limits::{SCHEDULED_LEN_MAX, SCHEDULED_MAX};
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::room::state::schedule::{CallId, Outcome, ScheduledCall};
 use crate::serializer::{SerializerKind, ToPayload};
 use crate::service::service_name;
@@ -205,7 +205,7 @@ impl Room {
             Kind::Deadline(name) | Kind::Turn(name) => (Some(name), Some(0)),
         };
         if failures.is_some() && self.lock().life.has_ended() {
-            return Err(refusal::no_room());
+            return Err(rejection::no_room());
         }
         if service_name(route) != &*self.0.table.name {
             return Err(self.foreign_route(route));

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::room::state::event::{RoomEnded, RoomLeft, RoomLost};
 use crate::room::state::life;
 use crate::room::state::presence::Player;
-use crate::room::state::{EndReason, Entered, Full, Left, Member, Parting, Role, refusal};
+use crate::room::state::{EndReason, Entered, Full, Left, Member, Parting, Role, rejection};
 use crate::session::{Home, Session, SessionId};
 
 /// Tells, without a lock, whether a member has left since the watch began, even if it has entered again.
@@ -57,7 +57,7 @@ impl Room {
     pub(in crate::room) fn admit(&self, session: &Session, role: Role) -> Result<()> {
         // `#[left]` must run first, so the client has to retry.
         if self.end_previous_users_seat(session) {
-            return Err(refusal::revoked());
+            return Err(rejection::revoked());
         }
 
         let admitted = match role {
@@ -66,7 +66,7 @@ impl Room {
                 self.lock().state.admit_spectator(session, self.0.table.options.spectators_max)
             }
         };
-        admitted.map_err(|Full| refusal::full())
+        admitted.map_err(|Full| rejection::full())
     }
 
     /// Makes a session a member or spectator, and removes it from its previous room of this service. Returns

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Room;
 use super::node::cluster::RoomCluster;
 use crate::error::Result;
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 
 impl Room {
     /// Returns whether another node may be running a newer room with this key. That is the case if this room
@@ -49,7 +49,7 @@ impl Room {
             tokio::select! {
                 biased;
                 result = work => result,
-                () = cluster.lease_lost(self.id()) => Err(refusal::cut_off()),
+                () = cluster.lease_lost(self.id()) => Err(rejection::cut_off()),
             }
         });
         limited.await

@@ -17,7 +17,7 @@ use crate::room::limits::SYNC_EVENTS_MAX;
 use crate::room::state::event::{RoomCalled, RoomLeft, RoomOpened};
 use crate::room::state::packed::{Opening, PackedRoom};
 use crate::room::state::receipts::Receipts;
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::room::state::session_rooms::SessionRooms;
 use crate::service::{Call, CallKind};
 use crate::session::{Outgoing, PushContent, PushError, SendQueue, Session, SessionId};
@@ -216,12 +216,12 @@ impl Room {
     /// Sends a member a snapshot in the next round, and patches after that. The caller must own the room's
     /// actor.
     pub(in crate::room) fn request_snapshot(&self, session: &Session, why: SyncRequest) -> Result<()> {
-        let mut inbox = self.open_inbox().ok_or_else(refusal::not_in_room)?;
+        let mut inbox = self.open_inbox().ok_or_else(rejection::not_in_room)?;
         let is_in_room = self.includes(session) || inbox.farewell_of(session).is_some();
         // A closed session can keep its seat. If it subscribed, it would receive the pushes that are meant
         // for the session's next copy, which has the same ID.
         if !is_in_room || session.is_closed() {
-            return Err(refusal::not_in_room());
+            return Err(rejection::not_in_room());
         }
 
         inbox.calls.requests.push((session.clone(), why));

@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 use crate::room::actor::job::Work;
 use crate::room::call::{RoomTarget, call_room, room_key};
 use crate::room::handle::{Room, own_room};
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::serializer::exact;
 use crate::service::{BoxFuture, Call, Reply, RouteKind, RouteSpec, route_fn};
 
@@ -69,7 +69,7 @@ impl Reservation {
             if self.is_first && room.count() == 0 {
                 room.end();
             }
-            return Err(refusal::no_room());
+            return Err(rejection::no_room());
         }
 
         room.reserve(&self.users, self.time)?;

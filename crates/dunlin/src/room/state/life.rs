@@ -153,7 +153,7 @@ impl Life {
             }
             Event::Opened => self.enter(Phase::Running),
             Event::NotOpened { is_initialized } => {
-                self.end = Some(EndReason::Refused);
+                self.end = Some(EndReason::Rejected);
                 self.enter(if is_initialized { Phase::Ending(Step::Dismiss) } else { Phase::Ended });
             }
             Event::Began => self.has_begun = true,
@@ -201,7 +201,7 @@ impl Life {
 
     fn handle_saved(&mut self, now: Instant, result: Saved) {
         self.with_saves(|saves| saves.handle_result(result, now));
-        if result == Saved::Refused {
+        if result == Saved::Rejected {
             self.end(EndReason::Superseded);
         }
     }
@@ -209,7 +209,7 @@ impl Life {
     fn handle_committed(&mut self, now: Instant, result: Saved) {
         self.handle_saved(now, result);
         // The members continue in the newer room, so this one's result doesn't count.
-        if result == Saved::Refused {
+        if result == Saved::Rejected {
             self.end = Some(EndReason::Superseded);
         }
     }
@@ -315,7 +315,7 @@ impl Life {
 
     /// Whether the room is strict and another room with its key may be running.
     pub(in crate::room) fn may_be_replaced(&self, is_cut_off: bool) -> bool {
-        self.rules.is_strict && (is_cut_off || self.saves.as_deref().is_some_and(Saves::is_refused))
+        self.rules.is_strict && (is_cut_off || self.saves.as_deref().is_some_and(Saves::is_rejected))
     }
 
     /// Whether the room ends without its hooks, because they would act on a state that its successor has left

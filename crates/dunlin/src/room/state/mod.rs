@@ -23,7 +23,7 @@ pub(super) mod packed;
 pub(super) mod presence;
 pub(super) mod rank;
 pub(super) mod receipts;
-pub(crate) mod refusal;
+pub(crate) mod rejection;
 mod reservations;
 pub(super) mod samples;
 pub(super) mod saves;
@@ -91,7 +91,7 @@ pub(super) enum EndReason {
     Closed,
     Idle,
     /// The call that opened the room failed.
-    Refused,
+    Rejected,
     /// The node is shutting down.
     Stopped,
     /// Another node runs a newer room with this key, because this one was unreachable or has moved.
@@ -105,7 +105,7 @@ impl EndReason {
         match self {
             Self::Closed => "closed",
             Self::Idle => "idle",
-            Self::Refused => "refused",
+            Self::Rejected => "refused",
             Self::Stopped => "stopped",
             Self::Superseded => "superseded",
             Self::Aborted => "aborted",

@@ -21,7 +21,7 @@ pub(in crate::room) enum Saved {
     Ok,
     Failed,
     /// The store has a newer room with this key.
-    Refused,
+    Rejected,
 }
 
 /// Assigns a node's rooms to save groups, in the order in which they start.
@@ -60,7 +60,7 @@ pub(in crate::room) struct Saves {
     pub(super) is_requested: bool,
     is_saving: bool,
     /// Whether the store has a newer room with this key, in which case this one must end.
-    is_refused: bool,
+    is_rejected: bool,
     /// The earliest start of the next regular save.
     next: Instant,
     /// The earliest start of an urgent save. It is in the past unless a save has just failed.
@@ -79,7 +79,7 @@ impl Saves {
             is_optional: false,
             is_requested: false,
             is_saving: false,
-            is_refused: false,
+            is_rejected: false,
             next: now + interval,
             retry: now,
         }
@@ -142,7 +142,7 @@ impl Saves {
     /// room was superseded. An urgent save is due now, unless a save has just failed.
     pub(in crate::room) fn due(&self, is_urgent: bool, now: Instant) -> Option<Instant> {
         let at = if is_urgent || self.is_requested { now.max(self.retry) } else { self.next };
-        if self.has_changes && !self.is_saving && !self.is_refused { Some(at) } else { None }
+        if self.has_changes && !self.is_saving && !self.is_rejected { Some(at) } else { None }
     }
 
     pub(in crate::room) fn begin(&mut self, now: Instant) {
@@ -169,7 +169,7 @@ impl Saves {
         self.is_saving = false;
         match result {
             Saved::Ok => self.is_stored = !self.has_changes,
-            Saved::Refused => self.is_refused = true,
+            Saved::Rejected => self.is_rejected = true,
             Saved::Failed => {
                 self.has_changes = true;
                 self.must_write = true;
@@ -192,8 +192,8 @@ impl Saves {
         self.has_changes || self.is_saving
     }
 
-    pub(in crate::room) const fn is_refused(&self) -> bool {
-        self.is_refused
+    pub(in crate::room) const fn is_rejected(&self) -> bool {
+        self.is_rejected
     }
 }
 
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_save_is_repeated_after_a_pause_and_a_refused_one_is_not() {
+    fn a_failed_save_is_repeated_after_a_pause_and_a_rejected_one_is_not() {
         let start = Instant::now();
         let hour = Duration::from_secs(3_600);
         let mut saves = Saves::new(hour, true, start);
@@ -247,8 +247,8 @@ mod tests {
         }
         saves.begin(start + RETRY_PAUSE_MAX);
         saves.handle_change();
-        saves.handle_result(Saved::Refused, start + RETRY_PAUSE_MAX);
-        assert!(saves.is_refused());
+        saves.handle_result(Saved::Rejected, start + RETRY_PAUSE_MAX);
+        assert!(saves.is_rejected());
         assert_eq!(saves.due(true, start + hour), None);
     }
 

@@ -74,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_replaces_the_earlier_one_of_its_class_and_is_refused_for_a_later_one() {
+    fn a_login_replaces_the_earlier_one_of_its_class_and_is_rejected_for_a_later_one() {
         let members = vec![member(1, Some(login("phone", 1)), true), member(2, Some(login("web", 2)), false)];
         for is_full in [false, true] {
             assert_eq!(replaced(Some(&login("web", 3)), members.clone(), is_full), Ok(vec![2]));

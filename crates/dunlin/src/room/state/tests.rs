@@ -393,7 +393,7 @@ fn a_room_whose_first_call_fails_ends_at_once_unless_others_call_it() {
     assert_eq!(state.next(false, start), Next::Wait(Some(start + IDLE)), "it was used");
     let mut state = Model::new(MEMBERS_MAX, IDLE, start);
     state.finish_call(false, start);
-    assert_eq!(state.next(false, start), Next::End(EndReason::Refused));
+    assert_eq!(state.next(false, start), Next::End(EndReason::Rejected));
 }
 
 #[test]

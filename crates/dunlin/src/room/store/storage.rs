@@ -329,7 +329,7 @@ impl Storage {
         metrics::histogram!("dunlin_store_seconds", "kind" => "room_store").record(began.elapsed());
         let saved = match &result {
             Ok(()) => Saved::Ok,
-            Err(RoomStoreError::Superseded) => Saved::Refused,
+            Err(RoomStoreError::Superseded) => Saved::Rejected,
             Err(RoomStoreError::Failed(_)) => Saved::Failed,
         };
         if result.is_ok() {
@@ -434,7 +434,7 @@ pub(in crate::room) fn count_save(service: &str, result: Saved) {
     let result = match result {
         Saved::Ok => "ok",
         Saved::Failed => "error",
-        Saved::Refused => "refused",
+        Saved::Rejected => "refused",
     };
     let labels = [("service", service.to_owned()), ("result", result.to_owned())];
     metrics::counter!("dunlin_room_saves_total", &labels).increment(1);

@@ -106,7 +106,7 @@ fn each_value_comes_back_and_has_format_1_if_serde_json_keeps_it() {
 }
 
 #[test]
-fn a_damaged_text_causes_no_panic_and_an_incomplete_one_is_refused() {
+fn a_damaged_text_causes_no_panic_and_an_incomplete_one_is_rejected() {
     for seed in 0..3_000 {
         let rng = &mut Rng::with_seed(seed);
         let mut text = write(&any(rng, 3)).unwrap().into_bytes();

@@ -67,7 +67,7 @@ impl<S> Mailbox<S> {
         if queue.is_closed {
             let error = queue.error.as_ref().map(Error::copied);
             drop(queue);
-            job.refuse(error.as_ref());
+            job.reject(error.as_ref());
         } else if queue.jobs.len() < queue.len_max {
             if queue.jobs.capacity() == 0 {
                 queue.jobs.reserve_exact(1);
@@ -133,7 +133,7 @@ impl<S> Jobs<S> {
     pub(crate) fn reject_all(&mut self, error: &Error) {
         self.0.lock().error = Some(error.copied());
         for job in self.close() {
-            job.refuse(Some(error));
+            job.reject(Some(error));
         }
     }
 }

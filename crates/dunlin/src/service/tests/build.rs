@@ -5,7 +5,7 @@ use serde::Deserialize;
 use super::*;
 use crate::{Protobuf, State, Timers};
 
-fn refused(fill: impl FnOnce(&mut ServiceSet)) -> BuildError {
+fn rejected(fill: impl FnOnce(&mut ServiceSet)) -> BuildError {
     let mut set = ServiceSet::new();
     fill(&mut set);
     let by_list = set.infos().unwrap_err();
@@ -19,8 +19,8 @@ struct Join;
 struct Database;
 
 #[test]
-fn two_handlers_of_one_route_are_refused() {
-    let error = refused(|set| {
+fn two_handlers_of_one_route_are_rejected() {
+    let error = rejected(|set| {
         set.route("A.b", async || -> Result<u8> { Ok(1) });
         set.notify_route("A.b", async || {});
     });
@@ -29,7 +29,7 @@ fn two_handlers_of_one_route_are_refused() {
 
 #[test]
 fn a_missing_state_is_named_with_the_route_that_takes_it() {
-    let error = refused(|set| set.route("A.b", async |_: State<Database>| -> Result<()> { Ok(()) }));
+    let error = rejected(|set| set.route("A.b", async |_: State<Database>| -> Result<()> { Ok(()) }));
     let text = error.to_string();
     assert!(text.contains("`A.b`") && text.contains("Database"), "{text}");
 }
@@ -42,14 +42,14 @@ fn a_missing_state_of_a_hook_is_named_with_its_service() {
         #[init]
         async fn open(&self, _: State<Database>, _: Timers) {}
     }
-    let error = refused(|set| set.service_as("Storage", Idle));
+    let error = rejected(|set| set.service_as("Storage", Idle));
     assert!(matches!(error, BuildError::MissingState { user, .. } if user == "Storage"));
 }
 
 #[test]
-fn types_that_are_no_protobuf_messages_are_refused_under_protobuf() {
+fn types_that_are_no_protobuf_messages_are_rejected_under_protobuf() {
     for is_payload in [true, false] {
-        let error = refused(|set| {
+        let error = rejected(|set| {
             set.serializer(Protobuf);
             if is_payload {
                 set.route("A.b", async |_: Msg<Join>| -> Result<()> { Ok(()) });
@@ -62,9 +62,9 @@ fn types_that_are_no_protobuf_messages_are_refused_under_protobuf() {
 }
 
 #[test]
-fn routes_that_fit_no_message_are_refused() {
+fn routes_that_fit_no_message_are_rejected() {
     for name in [String::new(), "x".repeat(256)] {
-        let error = refused(|set| set.route(name.clone(), async || -> Result<()> { Ok(()) }));
+        let error = rejected(|set| set.route(name.clone(), async || -> Result<()> { Ok(()) }));
         assert_eq!(error, BuildError::RouteLength { route: name });
     }
 }

@@ -68,11 +68,11 @@ async fn an_error_keeps_its_code_through_layers_with_boxed_errors() {
         set.route("A.b", async || -> Result<()> { Err(Error::forbidden("not yours")) });
     })
     .await;
-    assert_eq!(harness.refused("A.b", "").await.code(), Error::FORBIDDEN);
+    assert_eq!(harness.rejected("A.b", "").await.code(), Error::FORBIDDEN);
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_over_the_rate_are_refused_and_notifies_are_dropped_and_counted() {
+async fn requests_over_the_rate_are_rejected_and_notifies_are_dropped_and_counted() {
     let limit = RateLimit::per_session(2, Duration::from_secs(1));
     let log = Log::default();
     let seen = log.clone();
@@ -86,13 +86,13 @@ async fn requests_over_the_rate_are_refused_and_notifies_are_dropped_and_counted
     .await;
     harness.notify("A.b", "").await.unwrap();
     harness.request("A.b", "").await.unwrap();
-    assert_eq!(harness.refused("A.b", "").await.code(), Error::RATE_LIMITED);
+    assert_eq!(harness.rejected("A.b", "").await.code(), Error::RATE_LIMITED);
     assert_eq!(harness.notify("A.b", "").await.unwrap_err().code(), Error::RATE_LIMITED);
-    assert_eq!((log.take().len(), limit.requests_refused(), limit.notifies_dropped()), (2, 1, 1));
+    assert_eq!((log.take().len(), limit.requests_rejected(), limit.notifies_dropped()), (2, 1, 1));
 
     tokio::time::advance(Duration::from_millis(500)).await;
     harness.request("A.b", "").await.unwrap();
-    assert_eq!(harness.refused("A.b", "").await.code(), Error::RATE_LIMITED);
+    assert_eq!(harness.rejected("A.b", "").await.code(), Error::RATE_LIMITED);
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,7 +105,7 @@ async fn two_limits_on_one_session_do_not_draw_from_one_bucket() {
     .await;
     for _ in 0..5 {
         harness.request("A.b", "").await.unwrap();
-        assert_eq!(harness.refused("A.b", "").await.code(), Error::RATE_LIMITED);
+        assert_eq!(harness.rejected("A.b", "").await.code(), Error::RATE_LIMITED);
         tokio::time::advance(Duration::from_secs(1)).await;
     }
 }

@@ -57,7 +57,7 @@ async fn json_goes_in_and_out() {
         Harness::new(|set| set.route("Echo.say", async |Msg(say): Msg<Say>| -> Result<Say> { Ok(say) }))
             .await;
     assert_eq!(harness.request("Echo.say", r#"{"text":"h\u00e9"}"#).await.unwrap(), r#"{"text":"hé"}"#);
-    let error = harness.refused("Echo.say", r#"{"txt":"hi"}"#).await;
+    let error = harness.rejected("Echo.say", r#"{"txt":"hi"}"#).await;
     assert_eq!(error.code(), Error::BAD_REQUEST);
     assert!(error.message().contains("missing field `text`"), "{error}");
 }
@@ -66,7 +66,7 @@ async fn json_goes_in_and_out() {
 async fn an_error_does_not_repeat_a_long_payload() {
     let harness =
         Harness::new(|set| set.route("A.b", async |Msg(_): Msg<u8>| -> Result<()> { Ok(()) })).await;
-    let error = harness.refused("A.b", &format!("\"{}\"", "x".repeat(60_000))).await;
+    let error = harness.rejected("A.b", &format!("\"{}\"", "x".repeat(60_000))).await;
     assert!(error.message().len() < 300, "{}", error.message().len());
 }
 
@@ -89,7 +89,7 @@ async fn a_uid_is_asked_for_only_where_it_is_needed() {
         set.route("A.may", async |uid: Option<Uid>| -> Result<bool> { Ok(uid.is_some()) });
     })
     .await;
-    assert_eq!(harness.refused("A.must", "").await.code(), Error::UNAUTHENTICATED);
+    assert_eq!(harness.rejected("A.must", "").await.code(), Error::UNAUTHENTICATED);
     assert_eq!(harness.request("A.may", "").await.unwrap(), "false");
     harness.session.bind("ann").await.unwrap();
     assert_eq!(harness.request("A.must", "").await.unwrap(), r#""ann""#);
@@ -100,11 +100,11 @@ async fn a_uid_is_asked_for_only_where_it_is_needed() {
 async fn eight_extractors_fit_a_closure() {
     type All = (Session, Option<Uid>, Result<Uid>, Route, CallKind, Groups, crate::Timers);
     async fn all(
-        (session, none, refused, Route(route), kind, _, timers): All,
+        (session, none, rejected, Route(route), kind, _, timers): All,
         Msg(number): Msg<u8>,
     ) -> Result<String> {
         assert!(none.is_none() && timers.count() == 0 && !session.is_closed());
-        Ok(format!("{route} {kind:?} {} {number}", refused.unwrap_err().code()))
+        Ok(format!("{route} {kind:?} {} {number}", rejected.unwrap_err().code()))
     }
     let harness = Harness::new(|set| {
         set.route(
@@ -145,7 +145,7 @@ async fn protobuf_messages_go_through_whatever_the_serializer_is() {
         })
         .await;
         assert_eq!(harness.request("Map.move", "\u{8}\u{4}").await.unwrap(), "\u{8}\u{5}");
-        assert_eq!(harness.refused("Map.move", "\u{9}").await.code(), Error::BAD_REQUEST);
+        assert_eq!(harness.rejected("Map.move", "\u{9}").await.code(), Error::BAD_REQUEST);
         let empty = if is_protobuf { "" } else { "{}" };
         assert_eq!(harness.request("Map.stop", "").await.unwrap(), empty);
     }
@@ -176,7 +176,7 @@ async fn the_cause_of_an_internal_error_stays_with_the_server() {
         set.route("A.b", async || -> Result<u8> { "secret".parse::<u8>().or_internal() });
     })
     .await;
-    let error = harness.refused("A.b", "").await;
+    let error = harness.rejected("A.b", "").await;
     assert_eq!((error.code(), error.message()), (Error::INTERNAL, "internal error"));
     assert!(error.cause().is_some());
 }

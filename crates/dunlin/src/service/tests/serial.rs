@@ -69,12 +69,12 @@ async fn calls_of_a_serial_service_do_not_overlap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_to_a_full_mailbox_is_refused_at_once() {
+async fn a_call_to_a_full_mailbox_is_rejected_at_once() {
     let (harness, doors) = harness().await;
     let _running = begin(&harness, "Room.enter").await;
     let _waiting = (begin(&harness, "Room.enter").await, begin(&harness, "Room.enter").await);
-    let refused = harness.call(CallKind::Request, "Room.enter", "").now_or_never().unwrap();
-    assert_eq!(refused.unwrap_err().code(), Error::OVERLOADED);
+    let rejected = harness.call(CallKind::Request, "Room.enter", "").now_or_never().unwrap();
+    assert_eq!(rejected.unwrap_err().code(), Error::OVERLOADED);
     drop(doors);
 }
 
@@ -99,7 +99,7 @@ async fn a_call_that_runs_is_not_cut_when_its_caller_goes() {
 #[tokio::test(start_paused = true)]
 async fn a_panic_fails_its_own_call_and_the_service_goes_on() {
     let (harness, _doors) = harness().await;
-    assert_eq!(harness.refused("Room.panic", "").await.code(), Error::INTERNAL);
+    assert_eq!(harness.rejected("Room.panic", "").await.code(), Error::INTERNAL);
     assert_eq!(harness.request("Room.count", "").await.unwrap(), "1");
 }
 
@@ -107,13 +107,13 @@ async fn a_panic_fails_its_own_call_and_the_service_goes_on() {
 async fn a_call_that_never_ends_gives_way_after_the_call_timeout() {
     let (harness, _doors) = harness().await;
     let began = Instant::now();
-    assert_eq!(harness.refused("Room.enter", "").await.code(), Error::TIMEOUT);
+    assert_eq!(harness.rejected("Room.enter", "").await.code(), Error::TIMEOUT);
     assert_eq!(began.elapsed().as_secs(), 10);
     assert_eq!(harness.request("Room.count", "").await.unwrap(), "0");
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_that_wait_at_shutdown_are_refused() {
+async fn calls_that_wait_at_shutdown_are_rejected() {
     let (mut harness, doors) = harness().await;
     let running = begin(&harness, "Room.enter").await;
     let waiting = begin(&harness, "Room.enter").await;
@@ -121,7 +121,7 @@ async fn calls_that_wait_at_shutdown_are_refused() {
     harness.stop().await;
     assert!(running.await.is_ok());
     assert_eq!(waiting.await.unwrap_err().code(), Error::UNAVAILABLE);
-    assert_eq!(harness.refused("Room.count", "").await.code(), Error::UNAVAILABLE);
+    assert_eq!(harness.rejected("Room.count", "").await.code(), Error::UNAVAILABLE);
 }
 
 #[tokio::test(start_paused = true)]

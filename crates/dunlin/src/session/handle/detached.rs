@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Home, Session, Transport};
 use crate::edge::ShardMessage;
-use crate::session::outbox::{Outbox, Refused};
+use crate::session::outbox::{Outbox, Rejected};
 use crate::session::{Pushed, SendQueue, WhenFull};
 
 /// The resumption state that shares a lock with the send queue.
@@ -43,17 +43,17 @@ impl Resumable {
         self.is_detached
     }
 
-    /// Queues a push. `Err(Refused::Disconnect)` means that the connection must close, not the session.
+    /// Queues a push. `Err(Rejected::Disconnect)` means that the connection must close, not the session.
     pub(super) fn push(
         &mut self,
         outbox: &mut Outbox,
         packet: Bytes,
         key: Option<u64>,
         limits: &SendQueue,
-    ) -> Result<Pushed, Refused> {
+    ) -> Result<Pushed, Rejected> {
         if self.has_overflowed {
             self.count_dropped(1);
-            return Err(Refused::Full);
+            return Err(Rejected::Full);
         }
 
         let result = if self.is_detached && limits.when_full == WhenFull::Coalesce {
@@ -64,9 +64,9 @@ impl Resumable {
 
         let dropped = match result {
             Ok(Pushed::Displaced { dropped }) => dropped,
-            Err(Refused::FullAfterDrops { dropped }) => dropped + 1,
-            Err(Refused::Full) => 1,
-            Err(Refused::Disconnect) => {
+            Err(Rejected::FullAfterDrops { dropped }) => dropped + 1,
+            Err(Rejected::Full) => 1,
+            Err(Rejected::Disconnect) => {
                 self.has_overflowed = true;
                 self.count_dropped(outbox.drop_pushes());
                 self.count_dropped(1);

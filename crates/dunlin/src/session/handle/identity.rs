@@ -87,7 +87,7 @@ impl Session {
     pub fn check_token_age(&self, uid: &str, claims: &Claims) -> Result<(), Refusal> {
         self.app().check_token_times(claims)?;
         let latest = self.app().rechecks.lock().latest(uid);
-        check_token(issued_ms(claims), latest).map_err(refusal_of)
+        check_token(issued_ms(claims), latest).map_err(rejection_of)
     }
 
     pub(in crate::session) fn identity(&self) -> Identity {
@@ -159,7 +159,7 @@ impl Session {
         claims.map_or(Ok(()), |claims| self.app().check_token_times(claims))?;
         before
             .after(attempt, uid, claims.and_then(issued_ms), &self.app().rechecks.lock())
-            .map_err(refusal_of)
+            .map_err(rejection_of)
     }
 
     pub(super) fn set_proof(&self, proof: Proof) {
@@ -223,7 +223,7 @@ fn time_ms(claims: &Claims, name: &str) -> Option<u64> {
     Duration::try_from_secs_f64(claims.get(name)?.as_f64()?).ok().map(ms)
 }
 
-fn refusal_of(cause: Unproven) -> Refusal {
+fn rejection_of(cause: Unproven) -> Refusal {
     match cause {
         Unproven::Overtaken => Refusal::new(503, "the user was rechecked during the validation; try again"),
         Unproven::StaleToken(stamp) => {

@@ -13,7 +13,7 @@ use super::{Home, Session, SessionClosed};
 use crate::context::AppContext;
 use crate::event::SessionGap;
 use crate::session::budget::PushBudget;
-use crate::session::outbox::{Outbox, Queued, Refused};
+use crate::session::outbox::{Outbox, Queued, Rejected};
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
 use crate::session::{CloseReason, Pushed, RemoteGate, SendQueue};
 
@@ -94,7 +94,7 @@ impl Out {
         key: Option<u64>,
         is_relayed: bool,
         limits: &SendQueue,
-    ) -> Result<Pushed, Refused> {
+    ) -> Result<Pushed, Rejected> {
         let buffered = match &mut self.rare {
             Some(rare) if !is_relayed || rare.detour.is_none() => rare.buffered.as_mut(),
             _ => None,
@@ -288,13 +288,13 @@ impl Session {
 
     /// Counts a push that the full queue rejected, and closes the session if its policy says so.
     #[inline]
-    fn reject_push(&self, out: &mut Out, cause: Refused, app: &AppContext) -> PushError {
+    fn reject_push(&self, out: &mut Out, cause: Rejected, app: &AppContext) -> PushError {
         app.stats.pushes_refused.add(1);
-        if let Refused::FullAfterDrops { dropped } = cause {
+        if let Rejected::FullAfterDrops { dropped } = cause {
             app.stats.pushes_dropped.add(u64::from(dropped));
         }
 
-        let disconnecting = cause == Refused::Disconnect;
+        let disconnecting = cause == Rejected::Disconnect;
         // A resumable session survives an overflow. The shard closes only its connection.
         if disconnecting && out.resumable.is_none() {
             self.begin_close(out, CloseReason::TooSlow);

@@ -123,7 +123,7 @@ impl Session {
         let is_logout = admission.is_ok() && staged.uid.is_none();
         let verdict = match admission {
             _ if staged.is_other_user => Verdict::OtherUser,
-            Err(refusal) => Verdict::Refused(refusal),
+            Err(rejection) => Verdict::Rejected(rejection),
             Ok(_) if trial.has_lost_user(&staged) => Verdict::OtherUser,
             Ok(admitted) => trial.apply_everywhere(staged).await.map(|()| admitted).into(),
         };

@@ -16,17 +16,17 @@ fn drain(outbox: &mut Outbox) -> Vec<String> {
 }
 
 #[test]
-fn full_by_count_or_by_bytes_refuses_and_disconnects_by_default() {
+fn full_by_count_or_by_bytes_rejects_and_disconnects_by_default() {
     let limits = limits(WhenFull::Disconnect);
     let mut outbox = Outbox::default();
     for text in ["a", "b", "c"] {
         assert_eq!(outbox.push(packet(text), None, &limits), Ok(Pushed::Queued));
     }
-    assert_eq!(outbox.push(packet("d"), None, &limits), Err(Refused::Disconnect));
+    assert_eq!(outbox.push(packet("d"), None, &limits), Err(Rejected::Disconnect));
     let mut outbox = Outbox::default();
     outbox.push(packet("01234"), None, &limits).unwrap();
     outbox.push(packet("56789"), None, &limits).unwrap();
-    assert_eq!(outbox.push(packet("d"), None, &limits), Err(Refused::Disconnect));
+    assert_eq!(outbox.push(packet("d"), None, &limits), Err(Rejected::Disconnect));
 }
 
 #[test]
@@ -34,9 +34,9 @@ fn bytes_that_the_socket_has_not_accepted_count_for_up_to_half_the_limit() {
     let limits = limits(WhenFull::DropNewest);
     let mut outbox = Outbox::default();
     outbox.set_unsent(1_000, &limits);
-    assert_eq!(outbox.push(packet("too large"), None, &limits), Err(Refused::Full));
+    assert_eq!(outbox.push(packet("too large"), None, &limits), Err(Rejected::Full));
     outbox.push(packet("01234"), None, &limits).unwrap();
-    assert_eq!(outbox.push(packet("d"), None, &limits), Err(Refused::Full));
+    assert_eq!(outbox.push(packet("d"), None, &limits), Err(Rejected::Full));
 }
 
 #[test]
@@ -51,14 +51,14 @@ fn drop_oldest_keeps_responses() {
 }
 
 #[test]
-fn coalescing_replaces_the_same_key_in_place_and_refuses_other_keys() {
+fn coalescing_replaces_the_same_key_in_place_and_rejects_other_keys() {
     let limits = limits(WhenFull::Coalesce);
     let mut outbox = Outbox::default();
     outbox.push(packet("x1"), Some(1), &limits).unwrap();
     outbox.push(packet("y1"), Some(2), &limits).unwrap();
     outbox.push(packet("z"), None, &limits).unwrap();
     assert_eq!(outbox.push(packet("x2"), Some(1), &limits), Ok(Pushed::Coalesced));
-    assert_eq!(outbox.push(packet("w"), Some(3), &limits), Err(Refused::Full));
+    assert_eq!(outbox.push(packet("w"), Some(3), &limits), Err(Rejected::Full));
     assert_eq!(drain(&mut outbox), ["x2", "y1", "z"]);
 }
 
@@ -93,7 +93,7 @@ fn pushes_dropped_for_one_that_does_not_fit_beside_responses_are_counted() {
     outbox.queue_response(packet("1234"), &limits).unwrap();
     outbox.queue_response(packet("567"), &limits).unwrap();
     outbox.push(packet("a"), None, &limits).unwrap();
-    assert_eq!(outbox.push(packet("cdef"), None, &limits), Err(Refused::FullAfterDrops { dropped: 1 }));
+    assert_eq!(outbox.push(packet("cdef"), None, &limits), Err(Rejected::FullAfterDrops { dropped: 1 }));
     assert_eq!(drain(&mut outbox), ["1234", "567"]);
 }
 
@@ -102,7 +102,7 @@ fn a_second_response_over_the_byte_limit_disconnects_the_client_under_every_poli
     for policy in [WhenFull::DropNewest, WhenFull::DropOldest, WhenFull::Coalesce, WhenFull::Disconnect] {
         let mut outbox = Outbox::default();
         outbox.queue_response(packet("0123456789x"), &limits(policy)).unwrap();
-        assert_eq!(outbox.queue_response(packet("0123456789x"), &limits(policy)), Err(Refused::Disconnect));
+        assert_eq!(outbox.queue_response(packet("0123456789x"), &limits(policy)), Err(Rejected::Disconnect));
     }
 }
 
@@ -113,8 +113,8 @@ fn one_large_packet_waits_among_small_ones() {
     for text in ["12345", "a packet over the limit", "67890"] {
         assert_eq!(outbox.push(packet(text), None, &limits), Ok(Pushed::Queued));
     }
-    assert_eq!(outbox.push(packet("x"), None, &limits), Err(Refused::Disconnect));
-    assert_eq!(outbox.follower(&limits).push(packet("x"), None, &limits), Err(Refused::Disconnect));
+    assert_eq!(outbox.push(packet("x"), None, &limits), Err(Rejected::Disconnect));
+    assert_eq!(outbox.follower(&limits).push(packet("x"), None, &limits), Err(Rejected::Disconnect));
 
     outbox.pop();
     assert_eq!(outbox.push(packet("x"), None, &limits), Ok(Pushed::Queued));

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::rooms::stored::{Mood, Shelf, enter, pay, vaults};
-use crate::rooms::{because, refused};
+use crate::rooms::{because, rejected};
 use crate::support::Journal;
 
 const NAMES: [&str; 3] = ["one", "two", "three"];
@@ -391,12 +391,12 @@ async fn a_backend_that_is_cut_off_redirects_the_lookup_of_a_sync_request() {
     for _ in 0..24 {
         // The first call binds each session to a random backend.
         let client = cluster.connect("gate").await.unwrap();
-        assert_eq!(refused(&client, "Sheet.$sync", &body).await, because(409, "not_in_room"));
+        assert_eq!(rejected(&client, "Sheet.$sync", &body).await, because(409, "not_in_room"));
         clients.push(client);
     }
     cut_off_third(&cluster).await;
     for client in &clients {
-        assert_eq!(refused(client, "Sheet.$sync", &body).await, because(409, "not_in_room"));
+        assert_eq!(rejected(client, "Sheet.$sync", &body).await, because(409, "not_in_room"));
     }
 }
 

@@ -52,8 +52,8 @@ async fn a_node_that_cannot_read_an_entry_of_the_registry_stops_with_the_cause_a
     let served = tokio::time::timeout(PATIENCE, node.run_until_signal()).await.unwrap();
     let Err(ServeError::RegistryHalted { cause }) = served else { panic!("{served:?}") };
     assert!(cause.contains("of the registry log is corrupt"), "{cause}");
-    let refusal = start().await.unwrap_err();
-    assert!(format!("{refusal:?}").contains(&cause), "{refusal:?}");
+    let rejection = start().await.unwrap_err();
+    assert!(format!("{rejection:?}").contains(&cause), "{rejection:?}");
 }
 
 #[tokio::test]

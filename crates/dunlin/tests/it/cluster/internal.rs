@@ -38,7 +38,7 @@ fn vault(ran: &Ran) -> App {
     )
 }
 
-async fn is_refused(client: &dunlin::LocalClient, route: &str) -> bool {
+async fn is_rejected(client: &dunlin::LocalClient, route: &str) -> bool {
     let response = client.request::<IgnoredAny>(route, ()).await;
     matches!(response, Err(CallError::Server { code: 404, .. }))
 }
@@ -51,11 +51,11 @@ async fn a_client_reaches_no_internal_route_neither_at_its_gate_nor_behind_it() 
     for node in ["gate", "vault"] {
         let client = cluster.connect(node).await.unwrap();
         for route in ["Vault.open", "Vault.spill", "Vault.count"] {
-            assert!(is_refused(&client, route).await, "{route} at {node}");
+            assert!(is_rejected(&client, route).await, "{route} at {node}");
             client.notify(route, ()).await.unwrap();
         }
         // A response to a later request proves that the earlier messages were handled.
-        assert!(is_refused(&client, "Vault.nothing").await);
+        assert!(is_rejected(&client, "Vault.nothing").await);
     }
     assert_eq!(ran.load(Ordering::Relaxed), 0, "an internal route ran for a client");
     assert!(cluster.node("gate").stats().unknown_routes + cluster.node("vault").stats().unknown_routes >= 12);

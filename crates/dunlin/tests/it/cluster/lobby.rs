@@ -6,7 +6,7 @@ use dunlin::{App, LocalClient, Msg, Result, Room, Rooms, Session, TestCluster, s
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use crate::rooms::{because, refused};
+use crate::rooms::{because, rejected};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Table;
@@ -138,10 +138,10 @@ async fn a_seat_is_kept_on_any_node_and_while_the_room_moves() {
     }
     cluster.stop("one").await;
     for table in tables {
-        assert_eq!(refused(&users[2], "Table.join", table.clone()).await, because(409, "full"));
+        assert_eq!(rejected(&users[2], "Table.join", table.clone()).await, because(409, "full"));
         users[0].request::<()>("Table.join", table).await.unwrap();
     }
     sleep(Duration::from_secs(15)).await;
     users[2].request::<()>("Table.join", "a19").await.unwrap();
-    assert_eq!(refused(&users[1], "Table.join", "a19").await, because(409, "full"), "the seat was not used");
+    assert_eq!(rejected(&users[1], "Table.join", "a19").await, because(409, "full"), "the seat was not used");
 }

@@ -232,8 +232,8 @@ async fn without_a_node_that_decides_users_are_let_in_and_one_session_stays_late
     let begin = Instant::now();
     let older = connect(&cluster, "one", "ann").await.unwrap();
     assert!(begin.elapsed() < Duration::from_millis(700), "{:?}", begin.elapsed());
-    let refused = connect(&cluster, "strict", "bob").await;
-    assert!(matches!(refused, Err(ConnectError::Refused { code: 503, .. })), "{refused:?}");
+    let rejected = connect(&cluster, "strict", "bob").await;
+    assert!(matches!(rejected, Err(ConnectError::Refused { code: 503, .. })), "{rejected:?}");
     let newer = connect(&cluster, "two", "ann").await.unwrap();
     assert_eq!(cluster.node("two").logins().unwrap().without_token, 1);
     assert_eq!(older.closed().await, LocalEnd::Kicked { reason: "logged in elsewhere".into() });
@@ -272,7 +272,7 @@ async fn without_a_quorum_of_voters_users_log_in_and_have_one_session_each() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backend_refuses_calls_of_an_older_login_when_it_knows_the_newer_one() {
+async fn a_backend_rejects_calls_of_an_older_login_when_it_knows_the_newer_one() {
     let mut cluster = TestCluster::new();
     cluster.start("owner", unique(game())).await.unwrap();
     // Without the setting, a node owns no logins, but knows those of the sessions that call it.

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use crate::rooms::order::{Sum, each_member_follows_the_sum};
-use crate::rooms::{because, join, refused};
+use crate::rooms::{because, join, rejected};
 use crate::support::{Journal, serve};
 
 #[derive(Default)]
@@ -120,7 +120,7 @@ async fn rooms_stay_when_nodes_start_and_stop_and_newcomers_of_all_gates_find_th
         let newcomer = cluster.connect(gates[number % gates.len()]).await.unwrap();
         if node == "two" {
             assert_eq!(client.expect::<RoomEnded>().await.unwrap().reason, "stopped");
-            assert_eq!(refused(client, "Table.add", 1).await, because(409, "not_in_room"));
+            assert_eq!(rejected(client, "Table.add", 1).await, because(409, "not_in_room"));
             assert_eq!(newcomer.request::<u32>("Table.join", table.clone()).await.unwrap(), 0, "a new room");
             continue;
         }
@@ -157,7 +157,7 @@ async fn a_session_that_enters_a_room_of_another_node_leaves_its_previous_one() 
     }
     let table = client.request::<String>("Table.create", ()).await.unwrap();
     assert_eq!(client.request::<usize>("Shop.sponsor", table).await.unwrap(), 1);
-    assert_eq!(refused(&client, "Shop.sponsor", "nowhere").await, because(404, "no_room"));
+    assert_eq!(rejected(&client, "Shop.sponsor", "nowhere").await, because(404, "no_room"));
 }
 
 /// A private game, which only its creator knows.
@@ -255,7 +255,7 @@ async fn members_of_a_killed_node_are_notified_once_and_enter_again_while_other_
         assert_eq!((&*lost.service, &lost.room), ("Table", table));
         assert_eq!(client.expect::<SessionGap>().await.unwrap().reason, SessionGap::STATE);
         assert!(killed.elapsed() < Duration::from_millis(1_100), "{:?}", killed.elapsed());
-        assert_eq!(refused(client, "Table.add", 1).await, because(409, "not_in_room"));
+        assert_eq!(rejected(client, "Table.add", 1).await, because(409, "not_in_room"));
     }
     for Member { client, node, .. } in &members {
         if node == "one" {
@@ -282,7 +282,7 @@ async fn members_behind_a_cut_link_are_notified_and_find_the_same_room_afterward
     cluster.cut("gate", "two");
     client.expect::<RoomLost>().await.unwrap();
     assert!(cut.elapsed() < Duration::from_millis(3_600), "{:?}", cut.elapsed());
-    assert_eq!(refused(client, "Table.join", table.clone()).await, because(503, "lost"));
+    assert_eq!(rejected(client, "Table.join", table.clone()).await, because(503, "lost"));
     sleep(Duration::from_secs(1)).await;
     assert_eq!(friend.request::<usize>("Table.add", 1).await.unwrap(), 1, "the session has left");
     cluster.heal();

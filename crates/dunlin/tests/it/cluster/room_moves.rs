@@ -16,7 +16,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::rooms::{because, refusal};
+use crate::rooms::{because, rejection};
 use crate::support::Journal;
 
 /// Adds up, and checks that the numbers of each session arrive once and in order.
@@ -25,7 +25,7 @@ struct Sum {
     last: BTreeMap<SessionId, u32>,
     total: u32,
     ticks: u32,
-    #[serde(deserialize_with = "refuse_cursed")]
+    #[serde(deserialize_with = "reject_cursed")]
     is_cursed: bool,
 }
 
@@ -45,7 +45,7 @@ struct Status {
 struct NodeName(&'static str);
 
 /// Such a value cannot be read on another node.
-fn refuse_cursed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
+fn reject_cursed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
     match bool::deserialize(deserializer)? {
         true => Err(D::Error::custom("cursed")),
         false => Ok(false),
@@ -213,7 +213,7 @@ async fn a_room_with_a_slow_call_moves_after_it_or_ends_with_its_node() {
             match client.request::<u32>("Sum.think", 1).await {
                 Ok(total) => assert_eq!(total, 2),
                 Err(error) => {
-                    assert_eq!((refusal(&error), think_ms), (because(409, "not_in_room"), 4_000));
+                    assert_eq!((rejection(&error), think_ms), (because(409, "not_in_room"), 4_000));
                     assert_eq!(client.expect::<RoomEnded>().await.unwrap().reason, "stopped");
                     return None;
                 }

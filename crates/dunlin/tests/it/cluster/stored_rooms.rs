@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use super::strict_rooms::Reached;
 use crate::rooms::stored::fencing::{store_ahead, view_ahead, with_logins};
 use crate::rooms::stored::{Ledger, Shelf, enter, pay, vaults};
-use crate::rooms::{because, refused};
+use crate::rooms::{because, rejected};
 use crate::support::Journal;
 
 #[tokio::test(start_paused = true)]
@@ -58,14 +58,14 @@ async fn after_a_stop_of_all_nodes_and_a_crash_rooms_go_on_from_the_store() {
         let key = format!("vault-{number}");
         assert_eq!(client.request::<u32>("Vault.visit", key).await.unwrap(), 3, "loaded by the other node");
     }
-    assert_eq!(refused(&members[0], "Vault.visit", "nowhere").await, because(404, "no_room"));
+    assert_eq!(rejected(&members[0], "Vault.visit", "nowhere").await, because(404, "no_room"));
     let built = journal.entries().iter().filter(|entry| *entry == "built").count();
-    assert_eq!((built, shelf.lock().refused), (20, 0));
+    assert_eq!((built, shelf.lock().rejected), (20, 0));
     assert!(!journal.entries().contains(&"demolished".to_owned()));
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_split_the_store_refuses_the_earlier_of_two_rooms_which_ends() {
+async fn after_a_split_the_store_rejects_the_earlier_of_two_rooms_which_ends() {
     let (network, registry) = (MemoryNetwork::new(), MemoryRegistry::new());
     let (shelf, journal) = (Shelf::default(), Journal::default());
     let mut nodes = Vec::new();
@@ -104,7 +104,7 @@ async fn after_a_split_the_store_refuses_the_earlier_of_two_rooms_which_ends() {
             superseded += 1;
         }
     }
-    assert!(superseded > 1 && shelf.lock().refused == superseded, "{superseded} rooms were superseded");
+    assert!(superseded > 1 && shelf.lock().rejected == superseded, "{superseded} rooms were superseded");
     network.heal();
     nodes[0].1.store(true, Ordering::Relaxed);
     sleep(Duration::from_secs(20)).await;
@@ -154,7 +154,7 @@ async fn a_node_that_is_cut_off_from_the_registry_gets_no_greater_token() {
     let ann = cluster.connect("one").await.unwrap();
     enter(&ann, "lake").await;
     cluster.cut_registry("one");
-    assert_eq!(refused(&ann, "Vault.enter", "pond").await, because(503, "not_loaded"));
+    assert_eq!(rejected(&ann, "Vault.enter", "pond").await, because(503, "not_loaded"));
     cluster.heal();
     sleep(Duration::from_secs(3)).await;
     assert_eq!(enter(&ann, "pond").await, (5, 1));

@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::rooms::{because, refusal};
+use crate::rooms::{because, rejection};
 use crate::support::Journal;
 
 /// A registry that can be made unreachable for a node.
@@ -161,7 +161,7 @@ async fn a_strict_room_stops_before_another_node_runs_the_next_one() {
         sleep(Duration::from_millis(50)).await;
     };
     assert!(response < Duration::from_secs(4), "{response:?}");
-    assert_eq!(refusal(&error), because(503, "cut_off"));
+    assert_eq!(rejection(&error), because(503, "cut_off"));
     assert_eq!(lines.with("a strict room is paused").len(), 1);
     // The record of the node expires. Its links work, so others get a new room only after it has had time to
     // return.

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::{because, join, refused, tables};
+use super::{because, join, rejected, tables};
 use crate::support::Journal;
 
 /// Its clones are counted, to find out which rooms still exist.
@@ -116,7 +116,7 @@ async fn members_get_an_event_when_their_room_ends_and_waiting_calls_go_to_the_n
     let (ended, waited, entered) = tokio::join!(
         ann.request::<IgnoredAny>("Match.end", ()),
         // Queued behind the call that ends the room: a member's call, and one that enters.
-        refused(&bob, "Match.begin", ()),
+        rejected(&bob, "Match.begin", ()),
         cid.request::<u32>("Match.play", "pond")
     );
     ended.unwrap();
@@ -186,13 +186,13 @@ async fn rooms_leave_nothing_behind() {
         for room in 0..10 {
             client.request::<u32>("Match.play", format!("{round}-{room}")).await.unwrap();
         }
-        assert_eq!(refused(&client, "Match.play", "refusing").await.0, 429);
+        assert_eq!(rejected(&client, "Match.play", "refusing").await.0, 429);
     }
     assert!(rooms(&witness) >= 20);
     sleep(Duration::from_secs(31)).await;
     assert_eq!(rooms(&witness), 0);
     let client = app.connect().await.unwrap();
-    assert_eq!(refused(&client, "Match.play", "refusing").await.0, 403);
+    assert_eq!(rejected(&client, "Match.play", "refusing").await.0, 403);
     sleep(Duration::from_millis(1)).await;
     assert_eq!(rooms(&witness), 0, "a room whose first call is refused ends at once");
 }

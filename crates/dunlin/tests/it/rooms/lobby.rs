@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{because, refusal, refused};
+use super::{because, rejected, rejection};
 
 const PLACES: usize = 12;
 
@@ -68,7 +68,7 @@ async fn guest(app: &App, name: &str) -> LocalClient {
 
 async fn visit(client: &LocalClient, hall: &str) -> Result<(), (u32, String)> {
     let visit = Visit { hall: hall.to_owned(), is_refused: false };
-    client.request::<()>("Hall.visit", visit).await.map_err(|error| refusal(&error))
+    client.request::<()>("Hall.visit", visit).await.map_err(|error| rejection(&error))
 }
 
 /// Enters, fails to enter and leaves at random. Returns how often the room was full.
@@ -82,7 +82,7 @@ async fn wander(client: LocalClient) -> usize {
             continue;
         }
         let visit = Visit { hall: fastrand::u8(..20).to_string(), is_refused: fastrand::bool() };
-        match client.request::<()>("Hall.visit", visit).await.map_err(|error| refusal(&error)) {
+        match client.request::<()>("Hall.visit", visit).await.map_err(|error| rejection(&error)) {
             Ok(()) => {}
             Err((1001, _)) => {}
             Err(error) => {
@@ -135,7 +135,7 @@ async fn a_reserved_seat_is_kept_for_its_user_until_its_time_is_over() {
     rooms.reserve("Hall", "pond", &users, Duration::from_secs(15)).await.unwrap();
     let (first, stranger) = (guest(&app, "0").await, guest(&app, "stranger").await);
     assert_eq!(visit(&stranger, "pond").await, Err(because(409, "full")));
-    assert_eq!(refused(&app.connect().await.unwrap(), "Hall.$reserve", ()).await.0, 404, "for nodes only");
+    assert_eq!(rejected(&app.connect().await.unwrap(), "Hall.$reserve", ()).await.0, 404, "for nodes only");
     assert_eq!(visit(&first, "pond").await, Ok(()));
     let full = rooms.reserve("Hall", "pond", &["stranger"], Duration::from_secs(1)).await.unwrap_err();
     assert_eq!(full.details().unwrap()["reason"], "full");
@@ -158,7 +158,7 @@ async fn a_client_gets_the_list_in_pages_with_the_latest_information() {
         guests[1].request::<()>("Hall.describe", json!({ "size": size })).await.unwrap();
     }
     let too_long = "i".repeat(1_024);
-    assert_eq!(refused(&guests[1], "Hall.describe", too_long).await.0, 500);
+    assert_eq!(rejected(&guests[1], "Hall.describe", too_long).await.0, 500);
     sleep(Duration::from_millis(300)).await;
     let page = async |after: Option<&str>| {
         let page: Vec<ListedRoom<Value>> = guests[0].request("Lobby.page", after).await.unwrap();

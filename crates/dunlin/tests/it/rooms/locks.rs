@@ -6,7 +6,7 @@ use dunlin::{App, LocalClient, Msg, Result, Room, Session, service};
 use serde::{Deserialize, Serialize};
 
 use super::matches::{gate, logged_in, wait};
-use super::refusal;
+use super::rejection;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -52,7 +52,7 @@ async fn enter(client: LocalClient, key: &str, user: &str) -> Option<LocalClient
     match client.request::<()>("Table.join", key).await {
         Ok(()) => Some(client),
         Err(error) => {
-            assert_eq!(refusal(&error), (409, "full".to_owned()));
+            assert_eq!(rejection(&error), (409, "full".to_owned()));
             None
         }
     }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::stored::{Mood, Shelf};
-use super::{because, refused};
+use super::{because, rejected};
 use crate::logs::Lines;
 use crate::support::Journal;
 
@@ -177,7 +177,7 @@ async fn a_confirmed_save_outlasts_a_crash_and_its_member_keeps_the_seat() {
 
     let app = after_crash(app, &shelf, &journal).await;
     let eve = logged_in(app.connect().await.unwrap(), "eve").await;
-    assert_eq!(refused(&eve, "Bout.join", "ring").await, because(409, "full"));
+    assert_eq!(rejected(&eve, "Bout.join", "ring").await, because(409, "full"));
     assert_eq!(lines.with("restored a room from its last save").len(), 1);
     let ann = logged_in(app.connect().await.unwrap(), "ann").await;
     ann.request::<()>("Bout.watch", "ring").await.unwrap();

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::matches::{gate, logged_in, wait};
 use super::stored::Shelf;
-use super::{because, refused};
+use super::{because, rejected};
 
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 
@@ -159,14 +159,14 @@ async fn calls_to_a_missing_room_share_their_queries_and_delay_no_other_call() {
     let began = Instant::now();
     let visiting = async {
         sleep(ROUND_TRIP / 4).await;
-        join_all(visitors.iter().map(|visitor| refused(visitor, "Pond.visit", "pond"))).await
+        join_all(visitors.iter().map(|visitor| rejected(visitor, "Pond.visit", "pond"))).await
     };
     let entering = async {
         sleep(ROUND_TRIP / 2).await;
         assert!(enters(&bob, "pond").await);
         began.elapsed()
     };
-    let (_, visits, time_to_enter) = tokio::join!(refused(&ann, "Pond.knock", "pond"), visiting, entering);
+    let (_, visits, time_to_enter) = tokio::join!(rejected(&ann, "Pond.knock", "pond"), visiting, entering);
 
     assert!(time_to_enter < ROUND_TRIP * 2, "{time_to_enter:?}");
     assert_eq!(visits, vec![because(404, "no_room"); 100]);
@@ -187,7 +187,7 @@ async fn a_query_that_is_older_than_a_call_does_not_deny_its_room() {
         shelf.lock().rooms = saved;
         bob.request::<()>("Pond.visit", "old").await.unwrap();
     };
-    assert_eq!(tokio::join!(refused(&ann, "Pond.visit", "old"), later).0, because(404, "no_room"));
+    assert_eq!(tokio::join!(rejected(&ann, "Pond.visit", "old"), later).0, because(404, "no_room"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -195,14 +195,14 @@ async fn a_session_can_poll_a_missing_room_but_not_flood_the_store() {
     let app = ponds(&Shelf::default());
     let ann = user(&app, "ann").await;
     for _ in 0..150 {
-        assert_eq!(refused(&ann, "Pond.visit", "polled").await, because(404, "no_room"));
+        assert_eq!(rejected(&ann, "Pond.visit", "polled").await, because(404, "no_room"));
         wait(1).await;
     }
 
     for _ in 0..60 {
-        assert_eq!(refused(&ann, "Pond.visit", "flooded").await, because(404, "no_room"));
+        assert_eq!(rejected(&ann, "Pond.visit", "flooded").await, because(404, "no_room"));
     }
-    assert_eq!(refused(&ann, "Pond.visit", "flooded").await, because(429, "rooms"));
+    assert_eq!(rejected(&ann, "Pond.visit", "flooded").await, because(429, "rooms"));
     assert!(enters(&ann, "flooded").await);
 }
 

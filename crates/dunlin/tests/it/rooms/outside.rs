@@ -55,8 +55,8 @@ async fn admitting_and_deferred_responses_delay_no_other_call() {
     let enter = async |client: &dunlin::LocalClient, name| {
         client.request::<(String, Vec<usize>)>("Desk.enter", ("a", name)).await
     };
-    let (slow, quick, refused) = tokio::join!(enter(&ann, "anna"), enter(&bob, "bo"), enter(&eve, "eve"));
-    assert_eq!((slow.unwrap().1, quick.unwrap().1, code(refused)), (vec![2, 4], vec![2], Some(403)));
+    let (slow, quick, rejected) = tokio::join!(enter(&ann, "anna"), enter(&bob, "bo"), enter(&eve, "eve"));
+    assert_eq!((slow.unwrap().1, quick.unwrap().1, code(rejected)), (vec![2, 4], vec![2], Some(403)));
     let (first, second) =
         tokio::join!(ann.request::<usize>("Desk.count", 3), bob.request::<usize>("Desk.count", 3));
     assert_eq!((first.unwrap(), second.unwrap(), began.elapsed().as_secs()), (2, 2, 7));

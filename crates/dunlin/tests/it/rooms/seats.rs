@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use super::{because, refusal, refused};
+use super::{because, rejected, rejection};
 use crate::support::Journal;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -92,7 +92,7 @@ async fn user(app: &App, user: &str) -> LocalClient {
 }
 
 async fn join(client: &LocalClient, key: &str) -> Result<(), (u32, String)> {
-    client.request("Duel.join", key).await.map_err(|error| refusal(&error))
+    client.request("Duel.join", key).await.map_err(|error| rejection(&error))
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +109,7 @@ async fn two_tabs_share_a_room_and_in_a_full_one_the_next_tab_replaces_the_oldes
     assert_eq!(journal.entries(), ["ann enters", "ann enters", "ann has left: Replaced", "ann enters"]);
     let RoomLeft { service, room, reason, .. } = tabs[0].expect().await.unwrap();
     assert_eq!([service, room, reason], ["Duel", "pond", "replaced"]);
-    assert_eq!(refused(&tabs[0], "Duel.count", ()).await, because(409, "not_in_room"));
+    assert_eq!(rejected(&tabs[0], "Duel.count", ()).await, because(409, "not_in_room"));
     assert_eq!(tabs[1].request::<usize>("Duel.count", ()).await.unwrap(), 2);
     assert_eq!(join(&user(&app, "bob").await, "pond").await, Err(because(409, "full")));
     tabs[1].request::<()>("Duel.lock", ()).await.unwrap();
@@ -179,7 +179,7 @@ async fn a_room_that_calls_itself_gets_an_error_at_once() {
     let app = with_login(duels(&Journal::default()));
     let (ann, began) = (user(&app, "ann").await, Instant::now());
     join(&ann, "pond").await.unwrap();
-    assert_eq!(refused(&ann, "Duel.recurse", ()).await, because(500, "own_room"));
+    assert_eq!(rejected(&ann, "Duel.recurse", ()).await, because(500, "own_room"));
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
 }
 
@@ -322,7 +322,7 @@ async fn a_second_tab_replaces_the_first_in_a_full_room_unless_that_keeps_sessio
         let (first, second) = (app.connect().await.unwrap(), app.connect().await.unwrap());
         first.request::<()>("Booth.enter", "a").await.unwrap();
         if keeps {
-            assert_eq!(refused(&second, "Booth.enter", "a").await, because(409, "full"));
+            assert_eq!(rejected(&second, "Booth.enter", "a").await, because(409, "full"));
         } else {
             second.request::<()>("Booth.enter", "a").await.unwrap();
         }

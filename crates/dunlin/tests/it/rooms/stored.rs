@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 
 pub(crate) use self::ledger::Ledger;
 pub(crate) use self::shelf::{Mood, Shelf};
-use super::{because, refused};
+use super::{because, rejected};
 use crate::support::Journal;
 
 /// Coins and their visitors.
@@ -137,7 +137,7 @@ async fn after_a_restart_members_enter_their_rooms_as_they_were() {
     assert_eq!(enter(&ann, "pond").await, (5, 1));
     assert_eq!(ann.request::<u32>("Vault.visit", "lake").await.unwrap(), 7);
     assert_eq!(ann.request::<u32>("Vault.watch", "sea").await.unwrap(), 9);
-    assert_eq!(refused(&ann, "Vault.visit", "ocean").await, because(404, "no_room"));
+    assert_eq!(rejected(&ann, "Vault.visit", "ocean").await, because(404, "no_room"));
     assert_eq!(ann.request::<u32>("Vault.visit", "sea").await.unwrap(), 9);
     // The scheduled call waits for the rest of its minute.
     sleep(Duration::from_secs(59)).await;
@@ -146,7 +146,7 @@ async fn after_a_restart_members_enter_their_rooms_as_they_were() {
     assert_eq!(pay(&ann, 0).await, 109);
     assert_eq!(journal.entries().iter().filter(|entry| *entry == "built").count(), 3, "once in a life");
     ann.request::<IgnoredAny>("Vault.close", ()).await.unwrap();
-    assert_eq!(refused(&ann, "Vault.visit", "sea").await, because(404, "no_room"));
+    assert_eq!(rejected(&ann, "Vault.visit", "sea").await, because(404, "no_room"));
     assert_eq!(journal.entries().last().unwrap(), "demolished");
     assert_eq!(enter(&ann, "sea").await, (0, 1));
 }
@@ -216,7 +216,7 @@ async fn a_store_that_hangs_delays_no_call_of_an_open_room_and_never_gives_an_em
         shelf.set(mood);
         for route in ["Vault.enter", "Vault.visit"] {
             let began = Instant::now();
-            assert_eq!(refused(&ann, route, "pond").await, because(503, "not_loaded"));
+            assert_eq!(rejected(&ann, route, "pond").await, because(503, "not_loaded"));
             assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
         }
     }
@@ -225,13 +225,13 @@ async fn a_store_that_hangs_delays_no_call_of_an_open_room_and_never_gives_an_em
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_room_whose_value_cannot_be_read_is_refused_and_stays_in_the_store() {
+async fn a_room_whose_value_cannot_be_read_is_rejected_and_stays_in_the_store() {
     let (shelf, journal) = (Shelf::default(), Journal::default());
     let (key, token) = (("Vault".to_owned(), "pond".to_owned()), RoomToken::from_bytes([0; 16]));
     shelf.lock().rooms.insert(key.clone(), (token, "{\"value\":7}".into()));
     let app = vaults(shelf.clone(), &journal);
     let ann = app.connect().await.unwrap();
-    assert_eq!(refused(&ann, "Vault.enter", "pond").await, because(503, "not_loaded"));
+    assert_eq!(rejected(&ann, "Vault.enter", "pond").await, because(503, "not_loaded"));
     stop(app).await;
     assert_eq!(shelf.lock().rooms[&key].1, "{\"value\":7}");
     assert_eq!(journal.entries(), [""; 0]);
@@ -249,10 +249,10 @@ async fn a_room_ends_when_the_store_has_a_later_one_with_its_key() {
     pay(&ann, 5).await;
     sleep(Duration::from_secs(10)).await;
     assert_eq!(ann.expect::<RoomEnded>().await.unwrap().reason, "superseded");
-    assert_eq!(refused(&ann, "Vault.pay", 5).await, because(409, "not_in_room"));
+    assert_eq!(rejected(&ann, "Vault.pay", 5).await, because(409, "not_in_room"));
     assert_eq!(journal.entries(), ["built"], "its hooks would act on an outdated state");
     let content = shelf.lock();
-    assert_eq!((content.saves, content.refused), (1, 1));
+    assert_eq!((content.saves, content.rejected), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -274,7 +274,7 @@ async fn no_new_room_opens_while_saves_fall_behind_but_a_stored_one_does() {
     sleep(Duration::from_secs(14)).await;
 
     let bob = app.connect().await.unwrap();
-    assert_eq!(refused(&bob, "Vault.enter", "new").await, because(529, "node_full"));
+    assert_eq!(rejected(&bob, "Vault.enter", "new").await, because(529, "node_full"));
     enter(&bob, "old").await;
     sleep(Duration::from_secs(10)).await;
     enter(&bob, "new").await;
@@ -300,11 +300,11 @@ async fn a_stop_ends_when_each_room_was_saved_or_has_run_its_shutdown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_room_whose_first_call_is_refused_is_not_stored() {
+async fn a_room_whose_first_call_is_rejected_is_not_stored() {
     let (shelf, journal) = (Shelf::default(), Journal::default());
     let app = vaults(shelf.clone(), &journal);
     let ann = app.connect().await.unwrap();
-    assert_eq!(refused(&ann, "Vault.enter", "forbidden").await.0, 403);
+    assert_eq!(rejected(&ann, "Vault.enter", "forbidden").await.0, 403);
     sleep(Duration::from_secs(60)).await;
     stop(app).await;
     assert_eq!(shelf.lock().saves, 0);

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::matches::{gate, logged_in, wait};
 use super::stored::Shelf;
 use super::stored::deadlines::calendar::Calendar;
-use super::{because, refused};
+use super::{because, rejected};
 use crate::logs::Lines;
 use crate::support::Journal;
 
@@ -332,7 +332,7 @@ async fn a_room_that_cannot_be_saved_tells_its_members_and_continues_from_its_la
     call(&ann, "break_state").await;
     wait(2).await;
     assert_eq!(ann.expect::<RoomLost>().await.unwrap().room, "pond");
-    assert_eq!(refused(&ann, "Pond.earn", ()).await, because(409, "not_in_room"));
+    assert_eq!(rejected(&ann, "Pond.earn", ()).await, because(409, "not_in_room"));
     assert_eq!(enter(&ann).await, 1);
 
     let failing = app.local().await.unwrap().failing_rooms();

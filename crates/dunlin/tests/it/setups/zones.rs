@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::{Setup, Site};
-use crate::rooms::{because, refusal, refused};
+use crate::rooms::{because, rejected, rejection};
 use crate::support::Journal;
 
 const SAVE_TIME: Duration = Duration::from_millis(50);
@@ -201,7 +201,7 @@ async fn a_leave_resolves_after_earlier_calls_and_the_hook() {
         }
 
         ann.leave_room("Zone", None).await.unwrap();
-        assert_eq!(refused(&ann, "Zone.loot", ()).await, because(409, "not_in_room"));
+        assert_eq!(rejected(&ann, "Zone.loot", ()).await, because(409, "not_in_room"));
     }
 }
 
@@ -228,7 +228,7 @@ async fn a_full_zone_does_not_cost_the_previous_seat() {
         ann.request::<u32>("Solo.enter", zone(1)).await.unwrap();
         bob.request::<u32>("Solo.enter", zone(2)).await.unwrap();
 
-        assert_eq!(refused(&ann, "Solo.enter", zone(2)).await, because(409, "full"));
+        assert_eq!(rejected(&ann, "Solo.enter", zone(2)).await, because(409, "full"));
         ann.request::<()>("Solo.loot", ()).await.unwrap();
         assert_eq!(bank.journal.entries(), ["enter 1", "enter 2"]);
     }
@@ -243,7 +243,7 @@ async fn no_one_takes_the_next_seat_while_the_previous_zone_saves() {
 
         ann.notify("Solo.enter", zone(2)).await.unwrap();
         sleep(SAVE_TIME / 2).await;
-        assert_eq!(refused(&bob, "Solo.enter", zone(2)).await, because(409, "full"));
+        assert_eq!(rejected(&bob, "Solo.enter", zone(2)).await, because(409, "full"));
         ann.request::<()>("Solo.loot", ()).await.unwrap();
         assert_eq!(bank.journal.entries(), ["enter 1", "Changed 1", "enter 2"]);
     }
@@ -256,7 +256,7 @@ async fn a_switch_that_cannot_leave_frees_the_next_seat() {
         let bob = site.gate.connect_with(ClientConfig::default()).await.unwrap();
         ann.request::<u32>("Solo.enter", zone(1)).await.unwrap();
 
-        assert_eq!(refused(&ann, "Solo.blocking_portal", zone(2)).await, because(500, "own_room"));
+        assert_eq!(rejected(&ann, "Solo.blocking_portal", zone(2)).await, because(500, "own_room"));
         bob.request::<u32>("Solo.enter", zone(2)).await.unwrap();
     }
 }
@@ -288,7 +288,7 @@ async fn each_zone_loads_what_the_previous_one_has_saved() {
         ann.request::<u32>("Zone.enter", zone(7)).await.unwrap();
         ann.request::<u32>("Zone.enter", zone(-1)).await.unwrap_err();
         assert_eq!(bank.journal.entries()[14..], ["enter 7", "enter 7", "Changed 7"]);
-        assert_eq!(refused(&ann, "Zone.loot", ()).await, because(409, "not_in_room"));
+        assert_eq!(rejected(&ann, "Zone.loot", ()).await, because(409, "not_in_room"));
 
         // The client learns of that, whereas the responses have confirmed its other switches.
         let notice = ann.expect::<RoomLeft>().await.unwrap();
@@ -325,7 +325,7 @@ async fn a_zone_sends_its_player_on_from_a_task_but_cannot_wait_for_itself() {
     for setup in Setup::all() {
         let (_site, ann, bank) = start(setup).await;
         enter_and_loot(&ann, "Zone", 1).await;
-        assert_eq!(refused(&ann, "Zone.blocking_portal", zone(2)).await, because(500, "own_room"));
+        assert_eq!(rejected(&ann, "Zone.blocking_portal", zone(2)).await, because(500, "own_room"));
 
         ann.request::<()>("Zone.portal", zone(2)).await.unwrap();
         sleep(2 * SAVE_TIME).await;
@@ -359,7 +359,7 @@ async fn a_crash_during_the_hook_fails_the_leave_but_not_the_next_entry() {
         cluster.kill("old");
     };
     let (left, ()) = tokio::join!(ann.leave_room("Zone", None), crash);
-    assert_eq!(refusal(&left.unwrap_err()), because(503, "lost"));
+    assert_eq!(rejection(&left.unwrap_err()), because(503, "lost"));
 
     sleep(Duration::from_secs(10)).await;
     assert_eq!(enter_and_loot(&ann, "Zone", 2).await, bank.gold());

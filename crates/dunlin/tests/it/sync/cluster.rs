@@ -54,7 +54,7 @@ async fn the_name_of_an_acknowledgement_takes_no_other_call_past_the_layers() {
     for route in ["Table.$ack", "Web.$ack", "Own.$ack"] {
         eve.request_raw(route, r#"{"time":1}"#).await.unwrap_err();
     }
-    assert_eq!(limit.requests_refused(), 3);
+    assert_eq!(limit.requests_rejected(), 3);
 }
 
 #[tokio::test(start_paused = true)]

@@ -145,7 +145,7 @@ async fn acknowledgements_cause_no_save_and_pass_no_rate_limit() {
         ann.client.request_raw("Farm.$ack", r#"{"time":1}"#).await.unwrap();
         pause(200).await;
     }
-    assert_eq!((shelf.lock().saves, limit.requests_refused(), limit.notifies_dropped()), (saves, 0, 0));
+    assert_eq!((shelf.lock().saves, limit.requests_rejected(), limit.notifies_dropped()), (saves, 0, 0));
     let stored = shelf.lock().rooms.values().next().unwrap().1.clone();
     assert!(!String::from_utf8_lossy(&stored).contains("sync"), "a stored room has the format of before");
 }

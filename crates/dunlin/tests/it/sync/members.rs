@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::resumable;
 use super::viewer::{Viewer, pause};
-use crate::rooms::{because, refusal};
+use crate::rooms::{because, rejection};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Duel {
@@ -214,14 +214,20 @@ async fn a_spectator_follows_a_full_room_without_a_seat_until_it_takes_one() {
     let app = duels();
     let node = app.local().await.unwrap();
     let (cid, dan) = (app.connect().await.unwrap(), app.connect().await.unwrap());
-    assert_eq!(refusal(&cid.request::<()>("Duel.watch", "pond").await.unwrap_err()), because(404, "no_room"));
+    assert_eq!(
+        rejection(&cid.request::<()>("Duel.watch", "pond").await.unwrap_err()),
+        because(404, "no_room")
+    );
     let (ann, bob) = (Viewer::enter(&node, "Duel", "pond").await, Viewer::enter(&node, "Duel", "pond").await);
     let mut seen = cid.sync::<Value>("Duel.watch", "pond");
     assert_eq!(seen.changed().await.unwrap(), json!({ "rank": null, "left": [] }));
     assert_eq!(bob.call("count", ()).await, json!([2, 1]));
-    assert_eq!(refusal(&cid.request::<()>("Duel.lose", ()).await.unwrap_err()), because(409, "not_in_room"));
-    assert_eq!(refusal(&cid.request::<()>("Duel.join", "pond").await.unwrap_err()), because(409, "full"));
-    assert_eq!(refusal(&dan.request::<()>("Duel.watch", "pond").await.unwrap_err()), because(409, "full"));
+    assert_eq!(
+        rejection(&cid.request::<()>("Duel.lose", ()).await.unwrap_err()),
+        because(409, "not_in_room")
+    );
+    assert_eq!(rejection(&cid.request::<()>("Duel.join", "pond").await.unwrap_err()), because(409, "full"));
+    assert_eq!(rejection(&dan.request::<()>("Duel.watch", "pond").await.unwrap_err()), because(409, "full"));
     ann.act("lose", ()).await;
     assert_eq!(cid.try_push().unwrap().route, "onAll");
     cid.request::<()>("Duel.join", "pond").await.unwrap();

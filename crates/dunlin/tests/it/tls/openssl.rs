@@ -113,7 +113,7 @@ async fn tls13_carries_data_across_key_updates_and_ends_with_close_notify() {
 
 #[tokio::test]
 #[ignore = "needs OpenSSL: runs alone"]
-async fn tls12_carries_data_and_refuses_a_renegotiation_with_a_warning() {
+async fn tls12_carries_data_and_rejects_a_renegotiation_with_a_warning() {
     with_each(TLS12, |mut client| {
         client.echo(1);
         // OpenSSL ends the connection after this warning.

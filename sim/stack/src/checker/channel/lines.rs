@@ -10,7 +10,7 @@ use crate::checker::ensure;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expected {
     Success,
-    Refusal,
+    Rejection,
     Any,
 }
 
@@ -46,7 +46,7 @@ impl Lines {
         let is_known = self.positions.get(&line) == Some(&position);
         ensure!(is_known || !self.is_stored, "line {line} at {position} is not in the store");
         if let Some((user, expected)) = self.sent.get(&line) {
-            ensure!(*expected != Expected::Refusal, "user {user} has sent line {line} after the removal");
+            ensure!(*expected != Expected::Rejection, "user {user} has sent line {line} after the removal");
             let first = *self.positions.entry(line).or_insert(position);
             ensure!(first == position, "line {line} was sent once, and is at {first} and at {position}");
         }

@@ -71,7 +71,7 @@ async fn a_client_that_returns_at_any_moment_of_the_offer_gets_its_session() {
         sleep(Duration::from_millis(delay_ms)).await;
         loop {
             match player.return_to(cluster.node("two")).await {
-                ClientEvent::Refused { code: 503, .. } => sleep(Duration::from_millis(20)).await,
+                ClientEvent::Rejected { code: 503, .. } => sleep(Duration::from_millis(20)).await,
                 ClientEvent::Resumed { .. } => break,
                 other => panic!("after {delay_ms} ms: {other:?}"),
             }

@@ -197,7 +197,7 @@ async fn a_session_that_ends_before_its_new_gate_has_installed_it_does_not_resum
         // The grant and its revocation arrive together.
         cluster.heal();
         match player.event().await {
-            ClientEvent::Refused { code: 410, .. } if is_kick => {}
+            ClientEvent::Rejected { code: 410, .. } if is_kick => {}
             ClientEvent::SessionLost { .. } if !is_kick => {}
             other => panic!("kicked: {is_kick}, {other:?}"),
         }

@@ -59,7 +59,7 @@ async fn pushes_keep_their_order_without_a_gap_whichever_node_sends_them() {
         session.push_raw("onNote", "second").unwrap();
         let response = player.return_to(cluster.node("three")).await;
         // A gate keeps a session while its own pushes are on their way through the gate before.
-        let must_wait = matches!(response, ClientEvent::Refused { code: 503, .. });
+        let must_wait = matches!(response, ClientEvent::Rejected { code: 503, .. });
         assert_eq!(must_wait, keeper == "two", "{response:?}");
         sleep(MOMENT).await;
         session.push_raw("onNote", "third").unwrap();
@@ -136,7 +136,7 @@ async fn wander(seed: u64) {
     for attempt in 1.. {
         match player.return_to(last).await {
             ClientEvent::Resumed { .. } => break,
-            ClientEvent::Refused { code: 503, .. } if attempt < 10 => sleep(5 * MOMENT).await,
+            ClientEvent::Rejected { code: 503, .. } if attempt < 10 => sleep(5 * MOMENT).await,
             other => panic!("seed {seed}: {other:?}"),
         }
     }

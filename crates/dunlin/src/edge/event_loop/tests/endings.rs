@@ -140,7 +140,7 @@ async fn a_shard_that_is_dropped_ends_its_sessions_and_runs_their_hooks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_the_validator_refuses_only_its_client() {
+async fn a_panic_in_the_validator_rejects_only_its_client() {
     let mut rig = Rig::with(|app| {
         app.validate(|_, handshake| {
             // Before there is a future that could contain the panic.
@@ -152,9 +152,9 @@ async fn a_panic_in_the_validator_refuses_only_its_client() {
     let line = rig.script.connect();
     rig.script.send(line, b"\x01\x00\x00\x14{\"user\":{\"trap\":1}}\n");
     rig.settle();
-    let refusal = packets(&rig.script.take_output(line));
-    assert_eq!(refusal[0].0, PacketKind::Handshake);
-    assert!(refusal[0].1.starts_with(br#"{"code":500"#), "{:?}", String::from_utf8_lossy(&refusal[0].1));
+    let rejection = packets(&rig.script.take_output(line));
+    assert_eq!(rejection[0].0, PacketKind::Handshake);
+    assert!(rejection[0].1.starts_with(br#"{"code":500"#), "{:?}", String::from_utf8_lossy(&rejection[0].1));
     rig.script.send(witness, &request(1, "Echo.now", b""));
     rig.settle();
     assert_eq!(received(&rig.script.take_output(witness)).len(), 1);

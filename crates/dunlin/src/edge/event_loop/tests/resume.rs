@@ -202,7 +202,7 @@ async fn client_learns_why_its_session_is_over() {
     rig.settle();
     rig.session(1).kick("enough").unwrap();
     rig.settle();
-    let ClientEvent::Refused { code, .. } = player.reconnect(&mut rig) else { panic!("it was kicked") };
+    let ClientEvent::Rejected { code, .. } = player.reconnect(&mut rig) else { panic!("it was kicked") };
     assert_eq!((code, player.protocol.has_session()), (410, false));
     let reasons = [CloseReason::ByClient, CloseReason::Kicked { reason: "enough".to_owned() }];
     assert_eq!(*rig.desk.closed.lock().unwrap(), reasons);
@@ -391,7 +391,7 @@ fn greet(rig: &mut Rig, line: usize, request: &ResumeRequest, user: &str) -> Han
 }
 
 #[tokio::test(start_paused = true)]
-async fn validator_that_rejects_a_reloaded_page_refuses_the_connection_and_not_the_session() {
+async fn validator_that_rejects_a_reloaded_page_rejects_the_connection_and_not_the_session() {
     let sessions = Arc::new(Mutex::new(Vec::new()));
     let seen = sessions.clone();
     let mut rig = Rig::with(|app| {
@@ -493,14 +493,14 @@ async fn revoked_token_opens_nothing_and_no_token_is_in_the_logs() {
             tokens.push(token.clone());
             request.token = Some(token);
         }
-        let mut refused = |client, token: &str| {
+        let mut rejected = |client, token: &str| {
             let mut request = ResumeRequest::new(client, 4);
             request.token = Some(token.to_owned());
             let line = rig.script.connect();
             greet(&mut rig, line, &request, "eve").code
         };
         // Also for another client, which has found it.
-        assert_eq!([refused(9, &tokens[0]), refused(8, &tokens[1])], [410, 410]);
+        assert_eq!([rejected(9, &tokens[0]), rejected(8, &tokens[1])], [410, 410]);
         assert_eq!(rig.desk.sessions.lock().unwrap().len(), 1);
         rig.script.send(line, b"\x09\x00\x00\x00");
         rig.settle();

@@ -59,7 +59,7 @@ pub(super) struct Records {
 enum Renegotiation {
     NotRequested,
     Requested,
-    Refused,
+    Rejected,
 }
 
 #[derive(Debug, Default)]
@@ -111,11 +111,11 @@ impl Records {
     }
 
     /// Appends the `NoRenegotiation` warning, if the client is waiting for it.
-    pub(super) fn refuse_renegotiation(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub(super) fn reject_renegotiation(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
         if self.renegotiation != Renegotiation::Requested || self.is_key_exhausted() {
             return Ok(());
         }
-        self.renegotiation = Renegotiation::Refused;
+        self.renegotiation = Renegotiation::Rejected;
         self.append(ContentType::Alert, &[WARNING, AlertDescription::NoRenegotiation.into()], out)
     }
 

@@ -162,9 +162,9 @@ impl<S: Read + Write> TlsStream<S> {
         }
         let Stage::Open(records) = &mut self.stage else { return Ok(0) };
         let Decrypted { plaintext_len, records_len, end } = records.decrypt(input);
-        let refused =
-            if self.is_write_closed { Ok(()) } else { records.refuse_renegotiation(&mut self.unsent) };
-        match end.or(refused.err()) {
+        let rejected =
+            if self.is_write_closed { Ok(()) } else { records.reject_renegotiation(&mut self.unsent) };
+        match end.or(rejected.err()) {
             Some(end) => self.end = Some(Box::new(end)),
             None => self.partial = input.split_at(records_len).1.to_vec(),
         }

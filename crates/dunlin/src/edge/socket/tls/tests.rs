@@ -380,7 +380,7 @@ fn changed_repeated_or_oversized_record_gets_its_alert_after_the_data_before_it(
 }
 
 #[test]
-fn record_with_another_type_in_its_header_is_refused() {
+fn record_with_another_type_in_its_header_is_rejected() {
     for suite in [tls12(), tls13()] {
         let mut pair = Pair::open(suite);
         let mut record = pair.records(b"ping");

@@ -11,7 +11,7 @@ use crate::error::Result;
 use crate::room::handle::Room;
 use crate::room::state::event::RoomLeft;
 use crate::room::state::session_rooms::SessionRooms;
-use crate::room::state::{Left, Parting, refusal};
+use crate::room::state::{Left, Parting, rejection};
 use crate::service::{BoxFuture, CallRole, PerRoomCall, Reply, RoomOrder, Strand};
 use crate::session::{PushContent, Session};
 
@@ -107,7 +107,7 @@ impl Session {
             membership.leave(self);
         }
         self.drop_room_pushes(call.strand);
-        result.and_then(|_| Err(refusal::revoked()))
+        result.and_then(|_| Err(rejection::revoked()))
     }
 
     /// Forgets a seat on another node, which ends it once it learns of the logout.

@@ -105,7 +105,7 @@ impl LocalServices {
             match storage.change(&Storage::final_removal(room.clone())).await {
                 Saved::Ok => {}
                 Saved::Failed => return Err(Error::unavailable("cannot remove the room from its store")),
-                Saved::Refused => {
+                Saved::Rejected => {
                     return Err(Error::conflict(
                         "a node has loaded the room since it was parked; release it first",
                     ));

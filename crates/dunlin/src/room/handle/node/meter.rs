@@ -14,7 +14,7 @@ pub(in crate::room) struct RoomMeter {
     pub(in crate::room) members: Gauge,
     pub(super) unsavable: Gauge,
     opened: Counter,
-    refused: Counter,
+    rejected: Counter,
     pub(super) call_seconds: Histogram,
     /// Registered on first use, so only services with ticks export it.
     tick_seconds: OnceLock<Histogram>,
@@ -37,7 +37,7 @@ impl RoomMeter {
             members: gauge!("dunlin_room_members", &labels),
             unsavable: gauge!("dunlin_rooms_unsavable", &labels),
             opened: opened("ok"),
-            refused: opened("error"),
+            rejected: opened("error"),
             call_seconds: histogram!("dunlin_room_turn_seconds", &labels),
             tick_seconds: OnceLock::new(),
             ticks_skipped: OnceLock::new(),
@@ -45,7 +45,7 @@ impl RoomMeter {
     }
 
     pub(in crate::room) fn opened(&self, is_ok: bool) {
-        if is_ok { &self.opened } else { &self.refused }.increment(1);
+        if is_ok { &self.opened } else { &self.rejected }.increment(1);
     }
 
     pub(super) fn rejected(&self, shortage: Shortage) {

@@ -22,7 +22,7 @@ use crate::context::runtime_unix_ms;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
 use crate::room::limits::SHARE_STRIKES_TIME;
-use crate::room::state::refusal;
+use crate::room::state::rejection;
 use crate::room::state::strikes::{StrikeRecord, Strikes};
 use crate::room::store::storage::Storage;
 use crate::service::{BoxFuture, is_application_name};
@@ -93,7 +93,7 @@ impl Table {
     /// Fails if this node knows that the room is parked.
     pub(in crate::room) fn reject_if_parked(&self, key: &str) -> Result<()> {
         match self.strikes_of(key) {
-            Some(record) if record.is_parked() => Err(refusal::parked()),
+            Some(record) if record.is_parked() => Err(rejection::parked()),
             Some(_) | None => Ok(()),
         }
     }

@@ -26,7 +26,7 @@ use crate::room::limits::{IDLE_DEFAULT, MEMBERS_MAX_DEFAULT, SPECTATORS_MAX_DEFA
 use crate::room::state::life::Event;
 use crate::room::state::saves::Saved;
 use crate::room::state::survival::Survival;
-use crate::room::state::{EndReason, Parting, refusal};
+use crate::room::state::{EndReason, Parting, rejection};
 use crate::room::store::storage::{Storage, count_save};
 use crate::room::utilization::Shortage;
 use crate::serializer::exact::Unread;
@@ -278,7 +278,7 @@ impl Table {
     }
 
     pub(in crate::room) fn started(&self) -> Result<&Started> {
-        self.started.get().ok_or_else(|| refusal::no_host("the service has not started"))
+        self.started.get().ok_or_else(|| rejection::no_host("the service has not started"))
     }
 
     /// Updates the metrics, if the service has started.

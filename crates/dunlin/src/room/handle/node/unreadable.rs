@@ -105,7 +105,7 @@ impl Table {
         let saved = storage.change(&storage.next_change(room.clone(), None, None)).await;
         match saved {
             Saved::Failed => return Err(Error::unavailable("cannot remove the room from its store")),
-            Saved::Refused => {}
+            Saved::Rejected => {}
             Saved::Ok => {
                 let service = &*self.name;
                 tracing::warn!(service, key, "deleted an unreadable room at an operator's request");

@@ -94,7 +94,7 @@ impl Life {
         let idle_until = self.idle_until(now, facts);
         let is_idle = idle_until.is_some_and(|until| until <= now);
         if is_idle && !(self.rules.outlives_members && self.is_unsaved()) {
-            self.end(if self.usage == Usage::Rejected { EndReason::Refused } else { EndReason::Idle });
+            self.end(if self.usage == Usage::Rejected { EndReason::Rejected } else { EndReason::Idle });
             return None;
         }
 

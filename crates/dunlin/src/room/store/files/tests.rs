@@ -35,18 +35,18 @@ async fn every_key_has_a_file_of_its_own_with_a_safe_name() {
 }
 
 #[tokio::test]
-async fn calls_with_a_smaller_token_than_the_last_are_refused() {
+async fn calls_with_a_smaller_token_than_the_last_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let store = FileStore::open(dir.path()).unwrap();
     let value = || Bytes::from_static(b"{}");
     store.save("Table", "pond", token(1), value()).await.unwrap();
     assert_eq!(store.load("Table", "pond", token(3)).await.unwrap(), Some(value()));
-    let refused = [
+    let rejected = [
         store.save("Table", "pond", token(2), value()).await,
         store.remove("Table", "pond", token(2)).await,
         store.load("Table", "pond", token(2)).await.map(drop),
     ];
-    assert!(refused.iter().all(|result| matches!(result, Err(RoomStoreError::Superseded))), "{refused:?}");
+    assert!(rejected.iter().all(|result| matches!(result, Err(RoomStoreError::Superseded))), "{rejected:?}");
     store.save("Table", "pond", token(3), value()).await.unwrap();
 }
 

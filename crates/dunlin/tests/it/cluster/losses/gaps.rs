@@ -141,7 +141,7 @@ async fn a_user_is_notified_when_the_link_to_the_owner_is_lost_and_when_it_is_ba
 }
 
 #[tokio::test(start_paused = true)]
-async fn pushes_that_a_full_link_refuses_cause_a_notice_and_the_session_stays_a_member() {
+async fn pushes_that_a_full_link_rejects_cause_a_notice_and_the_session_stays_a_member() {
     let (mut cluster, journal) = (TestCluster::new(), Journal::default());
     cluster.start("rooms", with_logins(host("rooms", &journal))).await.unwrap();
     cluster.start("gate", gate()).await.unwrap();

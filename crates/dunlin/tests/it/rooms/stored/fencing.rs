@@ -7,7 +7,7 @@ use serde::de::IgnoredAny;
 use tokio::time::sleep;
 
 use super::{Ledger, Shelf, enter, pay, stop, vaults};
-use crate::rooms::{because, refused};
+use crate::rooms::{because, rejected};
 use crate::support::Journal;
 
 /// The view of tokens issued while the clock was two hours ahead.
@@ -74,12 +74,12 @@ async fn a_room_that_was_stored_while_the_clock_was_ahead_opens_and_is_saved() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_room_with_the_greatest_token_is_refused() {
+async fn a_room_with_the_greatest_token_is_rejected() {
     let ledger = Ledger::default();
     ledger.save("Vault", "pond", RoomToken::from_bytes([255; 16]), "{}".into()).await.unwrap();
     let app = vaults(ledger, &Journal::default());
     let ann = app.connect().await.unwrap();
-    assert_eq!(refused(&ann, "Vault.enter", "pond").await, because(503, "not_loaded"));
+    assert_eq!(rejected(&ann, "Vault.enter", "pond").await, because(503, "not_loaded"));
     assert_eq!(enter(&ann, "lake").await, (0, 1));
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use tokio::time::sleep;
 
 use super::{Mood, Shelf};
-use crate::rooms::{because, refused};
+use crate::rooms::{because, rejected};
 
 /// Where the room `bad` panics, until a test fixes the bug.
 #[derive(Clone, Default)]
@@ -105,7 +105,7 @@ async fn a_room_that_keeps_panicking_is_parked_across_a_restart_until_it_is_rele
         let bob = app.connect().await.unwrap();
         insist(&bob).await;
         let node = app.local().await.unwrap();
-        assert_eq!(refused(&bob, "Maze.walk", "bad").await, because(503, "parked"), "{place}");
+        assert_eq!(rejected(&bob, "Maze.walk", "bad").await, because(503, "parked"), "{place}");
         assert_eq!(conditions(&node), [("bad".to_owned(), RoomCondition::Parked, 3)]);
         assert!(node.failing_rooms()[0].cause.contains("no way out"));
         assert_eq!(walk(&ann, "good").await, Some(2));
@@ -115,7 +115,7 @@ async fn a_room_that_keeps_panicking_is_parked_across_a_restart_until_it_is_rele
         *bug.0.lock() = "";
         let app = start();
         let ann = app.connect().await.unwrap();
-        assert_eq!(refused(&ann, "Maze.walk", "bad").await, because(503, "parked"));
+        assert_eq!(rejected(&ann, "Maze.walk", "bad").await, because(503, "parked"));
 
         assert!(app.local().await.unwrap().release_room("Maze", "bad").await.unwrap());
         assert!(walk(&ann, "bad").await > Some(1), "its state has stayed in the store");
@@ -143,7 +143,7 @@ async fn neither_a_client_nor_an_outage_of_the_store_can_park_a_room() {
     let ann = app.connect().await.unwrap();
     walk(&ann, "bad").await;
     for _ in 0..10 {
-        assert_eq!(refused(&ann, "Maze.poke", ()).await.0, 500);
+        assert_eq!(rejected(&ann, "Maze.poke", ()).await.0, 500);
         sleep(Duration::from_secs(1)).await;
     }
 

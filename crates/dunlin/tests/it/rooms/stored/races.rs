@@ -7,7 +7,7 @@ use dunlin::{App, Error, Left, Msg, Result, Room, RoomEnded, State, service};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::{Shelf, because, refused, stop};
+use super::{Shelf, because, rejected, stop};
 use crate::support::Journal;
 
 #[derive(Clone, Copy)]
@@ -163,7 +163,7 @@ async fn a_room_that_opens_late_does_not_deny_one_that_was_saved_meanwhile() {
         let visiting = async {
             sleep(Duration::from_millis(500)).await;
             shelf.lock().rooms = stored;
-            refused(&bob, "Cellar.visit", "pond").await
+            rejected(&bob, "Cellar.visit", "pond").await
         };
         let (knocked, visited) = tokio::join!(ann.request::<()>("Cellar.knock", "pond"), visiting);
         assert!(knocked.is_err());

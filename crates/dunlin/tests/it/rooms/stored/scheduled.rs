@@ -119,7 +119,7 @@ async fn a_scheduled_call_waits_for_a_place_in_a_full_mailbox() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scheduled_call_that_names_a_room_runs_once_and_one_that_is_refused_is_dropped() {
+async fn a_scheduled_call_that_names_a_room_runs_once_and_one_that_is_rejected_is_dropped() {
     let (lines, _guard) = Lines::caught();
     let app = games(&Ledger::default());
     let ann = app.connect().await.unwrap();

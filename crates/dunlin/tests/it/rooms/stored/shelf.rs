@@ -29,7 +29,7 @@ pub(crate) struct Content {
     /// Accepted saves.
     pub(crate) saves: usize,
     /// Saves of superseded rooms.
-    pub(crate) refused: usize,
+    pub(crate) rejected: usize,
     /// Calls to `contains`.
     pub(crate) lookups: usize,
     /// How long their responses take.
@@ -106,7 +106,7 @@ impl RoomStore for Shelf {
 
         self.work(|content| {
             if let Err(error) = content.entry(service, key, token) {
-                content.refused += 1;
+                content.rejected += 1;
                 return Err(error);
             }
             content.saves += 1;

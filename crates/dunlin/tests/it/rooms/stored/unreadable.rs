@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::Ledger;
 use crate::logs::Lines;
-use crate::rooms::{because, refused};
+use crate::rooms::{because, rejected};
 
 const HOUR: Duration = Duration::from_secs(3_600);
 /// Time for reports to reach all nodes.
@@ -202,7 +202,7 @@ async fn rooms_that_were_already_broken_keep_no_node_from_being_ready() {
     assert!(site.start("new", Old::app()).await);
     let client = site.cluster.connect("new").await.unwrap();
     for _ in 0..4 {
-        assert_eq!(refused(&client, "Match.play", "damaged").await, because(503, "not_loaded"));
+        assert_eq!(rejected(&client, "Match.play", "damaged").await, because(503, "not_loaded"));
         sleep(SETTLED).await;
         assert!(["old", "new"].iter().all(|name| site.cluster.node(name).faults().is_empty()));
     }
@@ -224,7 +224,10 @@ async fn a_client_cannot_request_samples() {
     assert!(site.start("gate", App::for_tests()).await);
     for name in ["old", "gate"] {
         let client = site.cluster.connect(name).await.unwrap();
-        assert_eq!(refused(&client, "$room.samples", serde_json::json!({ "service": "Match" })).await.0, 404);
+        assert_eq!(
+            rejected(&client, "$room.samples", serde_json::json!({ "service": "Match" })).await.0,
+            404
+        );
     }
 }
 
@@ -237,7 +240,7 @@ async fn an_unreadable_room_stays_stored_until_an_operator_ends_it() {
         Site::new(Some(ledger.clone()), "deadline").await.cluster.stop("old").await;
         let (app, stored) = (app.state(HOUR).room_store(ledger.clone()), ledger.text("deadline"));
         let (node, client) = (app.local().await.unwrap(), app.connect().await.unwrap());
-        assert_eq!(refused(&client, "Match.look", "deadline").await, because(503, "not_loaded"));
+        assert_eq!(rejected(&client, "Match.look", "deadline").await, because(503, "not_loaded"));
         let rooms = node.unreadable_rooms().await;
         assert!(
             matches!(&*rooms, [room] if room.key == "deadline" && room.error.contains(cause)),
@@ -248,7 +251,7 @@ async fn an_unreadable_room_stays_stored_until_an_operator_ends_it() {
         assert!(node.end_room("Match", "deadline").await.unwrap());
         assert!(node.unreadable_rooms().await.is_empty());
         // This response releases the players of a match.
-        assert_eq!(refused(&client, "Match.look", "deadline").await, because(404, "no_room"));
+        assert_eq!(rejected(&client, "Match.look", "deadline").await, because(404, "no_room"));
         assert_eq!(client.request::<u32>("Match.play", "deadline").await.unwrap(), 1);
     }
 }
@@ -261,7 +264,7 @@ async fn a_room_that_another_node_has_loaded_since_is_neither_listed_nor_deleted
         site.cluster.stop("old").await;
         let new = NewField::app().state(HOUR).room_store(ledger.clone());
         let (node, client) = (new.local().await.unwrap(), new.connect().await.unwrap());
-        assert_eq!(refused(&client, "Match.look", "plain").await, because(503, "not_loaded"));
+        assert_eq!(rejected(&client, "Match.look", "plain").await, because(503, "not_loaded"));
         assert!(site.start("back", Old::app()).await);
         assert_eq!(site.play("back", "plain").await, 2);
         assert!(!lists_first || node.unreadable_rooms().await.is_empty());

@@ -22,7 +22,7 @@ struct Race {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     visits: BTreeMap<String, u8>,
     /// It cannot be read once it is set.
-    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "refuse")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "reject")]
     one_way: Option<u8>,
 }
 
@@ -33,7 +33,7 @@ enum Scores {
     ByNumber(BTreeMap<u32, u32>),
 }
 
-fn refuse<'de, D: serde::Deserializer<'de>>(_: D) -> Result<Option<u8>, D::Error> {
+fn reject<'de, D: serde::Deserializer<'de>>(_: D) -> Result<Option<u8>, D::Error> {
     Err(serde::de::Error::custom("it is only written"))
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ledger, stop};
 use crate::logs::Lines;
-use crate::rooms::{because, refused};
+use crate::rooms::{because, rejected};
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -67,23 +67,26 @@ async fn pick(app: App, ledger: &Ledger) -> u32 {
     count
 }
 
-async fn assert_refused(app: App, ledger: &Ledger) {
+async fn assert_rejected(app: App, ledger: &Ledger) {
     let (app, before) = (app.room_store(ledger.clone()), ledger.text("pond"));
-    assert_eq!(refused(&app.connect().await.unwrap(), "Farm.pick", "pond").await, because(503, "not_loaded"));
+    assert_eq!(
+        rejected(&app.connect().await.unwrap(), "Farm.pick", "pond").await,
+        because(503, "not_loaded")
+    );
     stop(app).await;
     assert_eq!(ledger.text("pond"), before);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_room_of_an_earlier_version_is_converted_once_and_one_of_a_later_version_is_refused() {
+async fn a_room_of_an_earlier_version_is_converted_once_and_one_of_a_later_version_is_rejected() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
     assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 1);
-    assert_refused(App::for_tests().rooms::<Second>(), &ledger).await;
+    assert_rejected(App::for_tests().rooms::<Second>(), &ledger).await;
     assert_eq!(lines.with("its conversion from version 1 has failed").len(), 1);
     assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 2);
     assert_eq!(pick(App::for_tests().rooms::<Second>(), &ledger).await, 12);
     assert_eq!(pick(App::for_tests().rooms::<Second>(), &ledger).await, 22);
-    assert_refused(App::for_tests().rooms::<First>(), &ledger).await;
+    assert_rejected(App::for_tests().rooms::<First>(), &ledger).await;
     assert_eq!(lines.with("it has version 2 of its type, and this program has version 1").len(), 1);
     assert!(
         ledger.text("pond").unwrap().starts_with(r#"["$dunlin/2","#),
@@ -96,7 +99,7 @@ async fn a_room_of_an_earlier_version_is_converted_once_and_one_of_a_later_versi
 async fn a_room_is_not_loaded_by_a_type_that_has_lost_one_of_its_fields() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
     pick(App::for_tests().rooms::<First>(), &ledger).await;
-    assert_refused(App::for_tests().rooms::<Renamed>(), &ledger).await;
+    assert_rejected(App::for_tests().rooms::<Renamed>(), &ledger).await;
     assert_eq!(lines.with("its type lacks the stored fields `apples`").len(), 1);
     assert_eq!(pick(App::for_tests().rooms::<First>(), &ledger).await, 2);
 }
@@ -119,7 +122,7 @@ impl Flattened {
 async fn a_type_that_buffers_its_fields_loses_none_either() {
     let (ledger, (lines, _guard)) = (Ledger::default(), Lines::caught());
     pick(App::for_tests().rooms::<First>(), &ledger).await;
-    assert_refused(App::for_tests().rooms::<Flattened>(), &ledger).await;
+    assert_rejected(App::for_tests().rooms::<Flattened>(), &ledger).await;
     assert_eq!(lines.with("its type lacks the stored fields `apples`").len(), 1);
 }
 

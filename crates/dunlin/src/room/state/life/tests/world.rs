@@ -46,7 +46,7 @@ struct Seen {
     saving: Option<Stored>,
     is_save_late: bool,
     is_fenced: bool,
-    was_refused: bool,
+    was_rejected: bool,
     has_reported_loss: bool,
     /// Whether the application has the member, and so expects `#[left]`.
     has_player: bool,
@@ -263,7 +263,7 @@ impl World {
         };
         let effect = self.life.poll(*now, &facts);
         seen.effect = Some(effect);
-        let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_refused);
+        let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_rejected);
         let is_over = seen.has_shut_down
             || seen.is_aborted
             || seen.has_moved
@@ -294,7 +294,7 @@ impl World {
             ),
             // A room that failed to open has no state to send.
             Effect::Dismiss { why, .. } => assert!(
-                !seen.is_aborted || matches!(why, EndReason::Aborted | EndReason::Refused),
+                !seen.is_aborted || matches!(why, EndReason::Aborted | EndReason::Rejected),
                 "the members receive a broken value as their final state"
             ),
             Effect::Exit { releases } => self.check_exit(releases),
@@ -312,14 +312,14 @@ impl World {
             return;
         }
         let Some(why) = seen.told else { return assert!(setup.is_finished, "the members weren't notified") };
-        let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_refused);
+        let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_rejected);
         if why == EndReason::Superseded && (is_replaced || !setup.rules.is_built_in) {
             return;
         }
         let is_kept = seen.stored == Stored::Value(seen.version);
         if seen.is_aborted {
             let is_lost = why == EndReason::Aborted
-                || (why == EndReason::Stopped && !is_kept && !seen.has_shut_down && !seen.was_refused);
+                || (why == EndReason::Stopped && !is_kept && !seen.has_shut_down && !seen.was_rejected);
             return assert!(!is_lost || seen.has_reported_loss, "an abort loses the room silently");
         }
         assert_eq!(
@@ -492,7 +492,7 @@ impl World {
         let result = self.store(Stored::Value(self.seen.version), is_ok);
         self.seen.saving = None;
         self.seen.has_tried_commit = true;
-        self.seen.is_closed &= result != Saved::Refused;
+        self.seen.is_closed &= result != Saved::Rejected;
         self.report(Event::Committed(result));
     }
 
@@ -512,8 +512,8 @@ impl World {
             return Saved::Failed;
         }
         if self.seen.is_fenced {
-            (self.seen.was_refused, self.seen.is_superseded) = (true, true);
-            return Saved::Refused;
+            (self.seen.was_rejected, self.seen.is_superseded) = (true, true);
+            return Saved::Rejected;
         }
         assert!(next >= self.seen.stored, "a confirmed save is undone");
         self.seen.stored = next;

@@ -10,7 +10,7 @@ use crate::token::Irrevocable;
 
 const TOO_LARGE: u32 = 413;
 
-fn refused(code: u32, message: impl Into<Cow<'static, str>>, reason: &str) -> Error {
+fn rejected(code: u32, message: impl Into<Cow<'static, str>>, reason: &str) -> Error {
     Error::new(code, message).with_details(json!({ "reason": reason }))
 }
 
@@ -29,15 +29,15 @@ pub(crate) fn bad_label(what: &str, len_max: usize) -> Error {
 }
 
 pub(crate) fn too_large(what: &str, len: usize, len_max: usize) -> Error {
-    refused(TOO_LARGE, format!("the {what} has {len} bytes, and may have {len_max}"), "too_large")
+    rejected(TOO_LARGE, format!("the {what} has {len} bytes, and may have {len_max}"), "too_large")
 }
 
 pub(crate) fn id_conflict() -> Error {
-    refused(Error::CONFLICT, "the channel already has a different item with this ID", "id_conflict")
+    rejected(Error::CONFLICT, "the channel already has a different item with this ID", "id_conflict")
 }
 
 pub(crate) fn no_namespace(namespace: &str) -> Error {
-    refused(Error::NOT_FOUND, format!("no node serves the channel namespace `{namespace}`"), "no_namespace")
+    rejected(Error::NOT_FOUND, format!("no node serves the channel namespace `{namespace}`"), "no_namespace")
 }
 
 pub(crate) fn no_user() -> Error {
@@ -45,23 +45,23 @@ pub(crate) fn no_user() -> Error {
 }
 
 pub(crate) fn removed() -> Error {
-    refused(Error::FORBIDDEN, "the user was removed from this channel", "removed")
+    rejected(Error::FORBIDDEN, "the user was removed from this channel", "removed")
 }
 
 pub(crate) fn irrevocable(cause: &Irrevocable) -> Error {
-    refused(Error::FORBIDDEN, cause.to_string(), "irrevocable_token")
+    rejected(Error::FORBIDDEN, cause.to_string(), "irrevocable_token")
 }
 
 pub(crate) fn not_subscribed() -> Error {
-    refused(Error::CONFLICT, "subscribe to the channel first", "not_in_room")
+    rejected(Error::CONFLICT, "subscribe to the channel first", "not_in_room")
 }
 
 pub(crate) fn no_presence() -> Error {
-    refused(Error::CONFLICT, "presence is not enabled for this channel's namespace", "no_presence")
+    rejected(Error::CONFLICT, "presence is not enabled for this channel's namespace", "no_presence")
 }
 
 pub(crate) fn no_store(cause: impl Into<StoreError>) -> Error {
-    refused(Error::UNAVAILABLE, "channel store unavailable", "no_store").with_cause(cause)
+    rejected(Error::UNAVAILABLE, "channel store unavailable", "no_store").with_cause(cause)
 }
 
 pub(crate) fn not_saved() -> Error {
@@ -78,12 +78,12 @@ pub(crate) fn copy_of(error: &Error) -> Error {
 }
 
 pub(crate) fn locked(cause: StoreError) -> Error {
-    refused(Error::UNAVAILABLE, "the channel is locked by a database transaction", "no_store")
+    rejected(Error::UNAVAILABLE, "the channel is locked by a database transaction", "no_store")
         .with_cause(cause)
 }
 
 pub(crate) fn unknown_position() -> Error {
-    refused(
+    rejected(
         Error::CONFLICT,
         "the items after this position are not in the channel's history",
         "unknown_position",
@@ -92,11 +92,11 @@ pub(crate) fn unknown_position() -> Error {
 
 /// A transient failure that the caller should retry.
 pub(crate) fn again(message: &'static str) -> Error {
-    refused(Error::UNAVAILABLE, message, "again")
+    rejected(Error::UNAVAILABLE, message, "again")
 }
 
 pub(crate) fn unconfirmed(what: &str, cause: &str) -> Error {
-    refused(Error::UNAVAILABLE, format!("cannot confirm the {what}, because {cause}; try again"), "again")
+    rejected(Error::UNAVAILABLE, format!("cannot confirm the {what}, because {cause}; try again"), "again")
 }
 
 pub(crate) fn internal(cause: impl Into<StoreError>) -> Error {

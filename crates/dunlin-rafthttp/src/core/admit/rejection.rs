@@ -1,4 +1,4 @@
-//! [`Refusal`]: why a message does not reach Raft, and the status of the response.
+//! [`AdmitError`]: why a message does not reach Raft, and the status of the response.
 
 use http::StatusCode;
 
@@ -10,7 +10,7 @@ use crate::raftpb::{DecodeError, LogIndex, MessageType, Term, UnknownValue};
 /// Why a message was rejected. No correct member would send it to this one, and none of it reached Raft.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Refusal {
+pub enum AdmitError {
     /// The author was removed from the group. It must be notified.
     #[error("member {from} has been permanently removed from the cluster")]
     Removed {
@@ -176,7 +176,7 @@ pub enum Refusal {
     },
 }
 
-impl Refusal {
+impl AdmitError {
     /// Returns the HTTP status to respond with if the message was posted.
     #[must_use]
     pub const fn status(&self) -> StatusCode {

@@ -10,7 +10,7 @@ use crate::group::{Group, disk_of};
 use crate::messages::{entries, member, message};
 
 #[test]
-fn contradictory_messages_are_refused_and_change_nothing() {
+fn contradictory_messages_are_rejected_and_change_nothing() {
     let append =
         |log_term, index, entries| Message { log_term, index, entries, ..message(MessageType::App, 2, 3) };
     let snapshot = |index, term, voters: &[u64]| {
@@ -40,18 +40,18 @@ fn contradictory_messages_are_refused_and_change_nothing() {
         message(MessageType::AppResp, 9, 2),
         Message { msg_type: 99, ..message(MessageType::App, 2, 3) },
     ];
-    for refused in cases {
+    for rejected in cases {
         let mut raft = member(&[1, 2], 1);
         let before = raft.status();
-        let is_empty_group = refused.snapshot.metadata.index == 9 && refused.snapshot.metadata.term == 2;
-        let taken = raft.handle_message(refused.clone());
+        let is_empty_group = rejected.snapshot.metadata.index == 9 && rejected.snapshot.metadata.term == 2;
+        let taken = raft.handle_message(rejected.clone());
         if is_empty_group {
             // A snapshot without members does not list this one, and is ignored.
             assert_eq!(taken, Ok(()));
             continue;
         }
-        assert!(taken.is_err(), "{refused:?}");
-        assert_eq!(raft.status(), before, "{refused:?}");
+        assert!(taken.is_err(), "{rejected:?}");
+        assert_eq!(raft.status(), before, "{rejected:?}");
     }
 }
 
@@ -65,14 +65,14 @@ fn errors_tell_dropped_proposals_local_messages_and_unknown_members_apart() {
 }
 
 #[test]
-fn a_leader_refuses_the_acknowledgement_of_entries_that_it_does_not_have() {
+fn a_leader_rejects_the_acknowledgement_of_entries_that_it_does_not_have() {
     let mut group = Group::led(3);
     let acknowledged = Message { index: 99, ..message(MessageType::AppResp, 2, 1) };
     assert!(matches!(group.raft(1).handle_message(acknowledged), Err(StepError::Inconsistent { .. })));
 }
 
 #[test]
-fn a_leader_whose_entry_differs_from_a_committed_one_is_refused() {
+fn a_leader_whose_entry_differs_from_a_committed_one_is_rejected() {
     let mut raft = member(&[1, 2, 2], 3);
     let append = Message { log_term: 2, index: 3, ..message(MessageType::App, 2, 3) };
     raft.handle_message(append).unwrap();
@@ -98,7 +98,7 @@ fn a_member_does_not_start_from_a_disk_that_lost_committed_entries_or_has_gaps()
 }
 
 #[test]
-fn an_invalid_configuration_is_refused_with_its_reason() {
+fn an_invalid_configuration_is_rejected_with_its_reason() {
     let start = |change: fn(&mut Config)| {
         let mut config = Config::new(1, 1);
         change(&mut config);

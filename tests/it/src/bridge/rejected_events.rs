@@ -56,7 +56,7 @@ async fn requests_become_shorter_after_413_and_only_an_event_that_is_too_long_al
 }
 
 #[tokio::test(start_paused = true)]
-async fn event_that_an_application_refuses_or_fails_on_does_not_block_later_ones() {
+async fn event_that_an_application_rejects_or_fails_on_does_not_block_later_ones() {
     let status = |text: &str| match text {
         _ if text.contains("<script>") => 403,
         _ if text.contains("\\u0000") => 500,
@@ -67,13 +67,13 @@ async fn event_that_an_application_refuses_or_fails_on_does_not_block_later_ones
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_report_of_a_loss_causes_no_further_one() {
+async fn rejected_report_of_a_loss_causes_no_further_one() {
     let status = |text: &str| if text.contains("ann") || text.contains("events.lost") { 422 } else { 200 };
     assert_eq!(accepted(&names(&["ann", "bob"]), status).await, ["bob"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn application_that_refuses_all_requests_loses_no_event() {
+async fn application_that_rejects_all_requests_loses_no_event() {
     for status in [StatusCode::BAD_REQUEST, StatusCode::PAYLOAD_TOO_LARGE] {
         let begin = Instant::now();
         let app = WebApp::start(move |_| async move {

@@ -10,8 +10,8 @@ use serde_json::Value;
 use crate::limits::RETRY_AFTER_MAX;
 
 /// The retry delay that a rejected login specifies, or zero.
-pub(crate) fn retry_after(refusal: &HandshakeResponse) -> Duration {
-    let seconds = refusal.user.as_ref().and_then(|user| user.get("retry_after_s")?.as_f64()).unwrap_or(0.0);
+pub(crate) fn retry_after(rejection: &HandshakeResponse) -> Duration {
+    let seconds = rejection.user.as_ref().and_then(|user| user.get("retry_after_s")?.as_f64()).unwrap_or(0.0);
     Duration::try_from_secs_f64(seconds.min(RETRY_AFTER_MAX.as_secs_f64())).unwrap_or_default()
 }
 

@@ -32,14 +32,14 @@ pub(crate) fn removed(setup: &Setup) -> Result<Evidence> {
     pair.to.add_peer(&pair.from)?;
     let critical = pair.to.wait("its removal", |event| event["event"] == "critical")?;
     for stream in STREAMS {
-        check_refused(&pair, stream, 410, "removed member")?;
+        check_rejected(&pair, stream, 410, "removed member")?;
     }
     let reason = critical["why"].as_str().unwrap_or_default();
     let mut seen =
         Evidence { count: "410".into(), detail: format!("both streams 410; the receiver reports: {reason}") };
     if setup.is_dunlin_sender() {
         post_greeting(&mut pair)?;
-        check_refused(&pair, POST, 403, "removed")?;
+        check_rejected(&pair, POST, 403, "removed")?;
         seen.count.push_str(" 403");
         seen.detail.push_str("; a post 403");
     }
@@ -77,7 +77,7 @@ fn mismatch(setup: &Setup, text: &str, change: impl FnOnce(&mut MemberConfig)) -
     pair.to.add_peer(&pair.from)?;
     post_greeting(&mut pair)?;
     for request in [STREAMS[0], STREAMS[1], POST] {
-        check_refused(&pair, request, 412, text)?;
+        check_rejected(&pair, request, 412, text)?;
     }
     pair.to.wait("an unreachable peer", |event| event["event"] == "unreachable")?;
     let accepted = pair.from.pending("message");
@@ -93,12 +93,12 @@ fn post_greeting(pair: &mut Pair) -> Result<()> {
 }
 
 /// Waits until the sender has refused a request with this status and text.
-fn check_refused(pair: &Pair, request: &str, status: u16, text: &str) -> Result<()> {
+fn check_rejected(pair: &Pair, request: &str, status: u16, text: &str) -> Result<()> {
     let exchanges = || pair.from.proxy.requests(request);
-    let is_refused = || {
+    let is_rejected = || {
         exchanges().iter().any(|exchange| exchange.status == Some(status) && exchange.response.contains(text))
     };
-    let waited = until(&format!("{request} gets {status} `{text}`"), is_refused);
+    let waited = until(&format!("{request} gets {status} `{text}`"), is_rejected);
     waited.with_context(|| {
         let statuses: Vec<_> = exchanges().iter().filter_map(|exchange| exchange.status).take(5).collect();
         format!("{} responded {statuses:?}", pair.from.config.name)

@@ -1,12 +1,12 @@
 //! The reasons why a voter must not start, each with a fix for the operator.
 
 use dunlin_rafthost::Cures;
-use dunlin_rafthost::guard::Refusal;
+use dunlin_rafthost::guard::Rejection;
 
 /// Why a voter must not start with this configuration and directory. Retrying fails with the same error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum VoterRefusal {
+pub enum VoterRejection {
     /// `voters` does not contain the voter.
     #[error(
         "`cluster.voters` does not contain voter {id}; add it there, or set `cluster.voter.join = true` if the group is already running"
@@ -82,15 +82,15 @@ pub enum VoterRefusal {
     },
 }
 
-impl From<Refusal> for VoterRefusal {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::OtherVoter { id, found } => Self::OtherVoter { id, found },
-            Refusal::OtherAddress { found, own } => Self::OtherAddress { found, own },
-            Refusal::OtherVoters { missing } => Self::OtherVoters { missing },
-            Refusal::OtherTable { other } => Self::OtherTable { other },
-            Refusal::InUse { id } => Self::InUse { id },
-            Refusal::NotMember { id } => Self::NotMember { id },
+impl From<Rejection> for VoterRejection {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::OtherVoter { id, found } => Self::OtherVoter { id, found },
+            Rejection::OtherAddress { found, own } => Self::OtherAddress { found, own },
+            Rejection::OtherVoters { missing } => Self::OtherVoters { missing },
+            Rejection::OtherTable { other } => Self::OtherTable { other },
+            Rejection::InUse { id } => Self::InUse { id },
+            Rejection::NotMember { id } => Self::NotMember { id },
         }
     }
 }

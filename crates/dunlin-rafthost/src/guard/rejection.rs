@@ -6,7 +6,7 @@ use crate::cures::Cures;
 
 /// Why a voter must not start with this configuration and directory. Retrying fails with the same error.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// The directory belongs to another voter.
     OtherVoter {
         /// The configured ID.
@@ -43,7 +43,7 @@ pub enum Refusal {
     },
 }
 
-impl Refusal {
+impl Rejection {
     /// Describes the problem, and what an operator can do about it.
     #[must_use]
     pub fn explain(&self, cures: &Cures) -> String {
@@ -78,10 +78,10 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.explain(&Cures::default()))
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for Rejection {}

@@ -41,12 +41,12 @@ impl Refusal {
 /// This version doesn't recognize the error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("unknown store error code")]
-pub struct UnknownRefusal;
+pub struct UnknownRejection;
 
 impl TryFrom<Refusal> for StoreError {
-    type Error = UnknownRefusal;
+    type Error = UnknownRejection;
 
-    fn try_from(stored: Refusal) -> Result<Self, UnknownRefusal> {
+    fn try_from(stored: Refusal) -> Result<Self, UnknownRejection> {
         let number = |at: usize| stored.numbers.get(at).copied().unwrap_or_default();
         let len = |at: usize| usize::try_from(number(at)).unwrap_or(usize::MAX);
 
@@ -64,7 +64,7 @@ impl TryFrom<Refusal> for StoreError {
             11 => Self::SequenceGap { client: number(0), sequence: number(1), last: number(2) },
             12 => Self::ResponseGone { revision: number(0) },
             13 => Self::LeaseRenewed { lease: number(0) },
-            _ => return Err(UnknownRefusal),
+            _ => return Err(UnknownRejection),
         })
     }
 }
@@ -74,13 +74,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_survive_a_round_trip() {
+    fn rejections_survive_a_round_trip() {
         for code in 1..=13 {
             let stored = Refusal { code, numbers: vec![7, 8, 9] };
             let error = StoreError::try_from(stored).unwrap();
             assert_eq!(StoreError::try_from(Refusal::of(&error)), Ok(error));
         }
         let next = Refusal { code: 14, numbers: vec![] };
-        assert_eq!(StoreError::try_from(next), Err(UnknownRefusal));
+        assert_eq!(StoreError::try_from(next), Err(UnknownRejection));
     }
 }
