@@ -58,13 +58,13 @@ pub(crate) async fn act(
         _ => Err((StatusCode::NOT_FOUND, format!("unknown action `{action}`"))),
     };
 
-    let (status, said) = match done {
-        Ok(said) => (StatusCode::OK, said),
+    let (status, message) = match done {
+        Ok(message) => (StatusCode::OK, message),
         Err((status, why)) => (status, format!("refused: {why}")),
     };
-    tracing::info!(target: "dunlin::audit", action, status = status.as_u16(), said, "action at the admin port");
-    shared.events.note(Event::new(EventKind::Action, format!("{action}: {said}")));
-    (status, Json(Done { said }))
+    tracing::info!(target: "dunlin::audit", action, status = status.as_u16(), said = message, "action at the admin port");
+    shared.events.note(Event::new(EventKind::Action, format!("{action}: {message}")));
+    (status, Json(Done { said: message }))
 }
 
 /// Drains a node of the cluster.
@@ -114,8 +114,8 @@ fn is_leading(voter: &dunlin_registry::LocalRegistry) -> bool {
 /// Disconnects a user's sessions, on one node or on all nodes in this process.
 async fn kick(shared: &PortState, args: &ActionArgs) -> Result<String, Rejection> {
     let here = shared.here();
-    if let Some(said) = forward(shared, "kick", args).await? {
-        return Ok(said);
+    if let Some(message) = forward(shared, "kick", args).await? {
+        return Ok(message);
     }
 
     let asked = here.iter().filter(|(name, _)| args.node.is_empty() || **name == *args.node);
@@ -129,8 +129,8 @@ async fn kick(shared: &PortState, args: &ActionArgs) -> Result<String, Rejection
 
 /// Releases or ends a room. The node must have the room's service.
 async fn change_room(shared: &PortState, action: &str, args: &ActionArgs) -> Result<String, Rejection> {
-    if let Some(said) = forward(shared, action, args).await? {
-        return Ok(said);
+    if let Some(message) = forward(shared, action, args).await? {
+        return Ok(message);
     }
 
     let ActionArgs { service, key, .. } = args;

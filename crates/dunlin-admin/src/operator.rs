@@ -123,7 +123,7 @@ impl AdminOperator {
 fn rejection(response: &Response<Bytes>) -> ProbeError {
     // An action responds with JSON, and anything else with text.
     let reason = match serde_json::from_slice(response.body()) {
-        Ok(Done { said }) => said,
+        Ok(Done { said: message }) => message,
         Err(_) => String::from_utf8_lossy(response.body()).trim().to_owned(),
     };
     ProbeError::Rejected { status: response.status().as_u16(), reason }

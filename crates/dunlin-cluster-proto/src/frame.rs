@@ -107,16 +107,16 @@ impl Batch {
 pub struct Frame {
     /// The message. `None` means a type from a newer version; it is ignored.
     #[prost(
-        oneof = "Said",
+        oneof = "FrameMessage",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 22, 23, 24, 25, 26, 27, 28, 40, 41, 42, 43, 44, 47, 48, 50, 51, 52, 53, 54, 55, 56, 57, 61, 62, 63, 64, 65, 66, 67, 70, 71, 72, 73, 74, 75, 76, 77, 78"
     )]
-    pub said: Option<Said>,
+    pub message: Option<FrameMessage>,
 }
 
 /// The content of a [`Frame`]: one variant for each type of message between nodes.
 // Tag 60 is reserved.
 #[derive(Clone, PartialEq, prost::Oneof)]
-pub enum Said {
+pub enum FrameMessage {
     /// Name and ID of the sender.
     #[prost(message, tag = "1")]
     Hello(Hello),
@@ -290,94 +290,112 @@ pub enum Said {
     ReachAnswer(ReachAnswer),
 }
 
-impl From<Said> for Frame {
-    fn from(said: Said) -> Self {
-        Self { said: Some(said) }
+impl From<FrameMessage> for Frame {
+    fn from(message: FrameMessage) -> Self {
+        Self { message: Some(message) }
     }
 }
 
-macro_rules! said {
+macro_rules! message {
     ($($frame:ident),*) => {
         $(impl From<$frame> for Frame {
             fn from(frame: $frame) -> Self {
-                Said::$frame(frame).into()
+                FrameMessage::$frame(frame).into()
             }
         })*
     };
 }
-said!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry, SessionCall);
-said!(Login, LoginResult, Displace, Displaced, Logout, Report, Check, Bind, BindResult, UserPush, UserPushed);
-said!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
-said!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, PieceAck, Carried, List, Listed);
-said!(ClaimKey, KeyClaimed, Keys);
-said!(Subscribe, Subscribed, Broadcast, CatchUp, CaughtUp, ReachRequest, ReachAnswer);
-said!(Gap, Parting, Draining);
+message!(Hello, Call, Answer, Push, Close, Ended, Altered, Ping, Alive, Pong, Hurry, SessionCall);
+message!(
+    Login,
+    LoginResult,
+    Displace,
+    Displaced,
+    Logout,
+    Report,
+    Check,
+    Bind,
+    BindResult,
+    UserPush,
+    UserPushed
+);
+message!(Claim, Claimed, Installed, Late, Rehome, Revoke, SessionOffer);
+message!(Find, Found, Open, Opened, Shut, Hosted, RoomState, Carry, PieceAck, Carried, List, Listed);
+message!(ClaimKey, KeyClaimed, Keys);
+message!(Subscribe, Subscribed, Broadcast, CatchUp, CaughtUp, ReachRequest, ReachAnswer);
+message!(Gap, Parting, Draining);
 
 impl Frame {
     /// The approximate encoded size in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        let carried = match &self.said {
-            Some(Said::Call(call)) => call.route.len() + call.body.len() + call.trace.len(),
-            Some(Said::SessionCall(call)) => call.encoded_len(),
-            Some(Said::Answer(outcome) | Said::SessionAnswer(outcome)) => match &outcome.outcome {
-                Some(Outcome::Reply(reply)) => reply.body.len(),
-                Some(Outcome::Refusal(rejection)) => rejection.message.len() + rejection.details.len(),
-                Some(Outcome::Address(_)) | None => 0,
-            },
-            Some(Said::Push(push)) => push.route.len() + push.body.len() + 8 * push.sessions.len(),
-            Some(Said::Alive(alive)) => 8 * alive.sessions.len(),
-            Some(Said::Gap(gap)) => 8 * gap.sessions.len(),
-            Some(Said::Close(close)) => close.reason.len(),
-            Some(Said::Altered(altered)) => altered.encoded_len(),
-            Some(Said::UserPush(batch)) => batch.encoded_len(),
-            Some(Said::UserPushed(response)) => response.encoded_len(),
-            Some(Said::Ended(ended)) => ended.detail.len(),
-            Some(Said::Report(report)) => report.encoded_len(),
-            Some(Said::Check(check)) => check.encoded_len(),
-            Some(Said::Login(login)) => login.uid.len() + login.class.len() + 2 * FRAME_OVERHEAD,
-            Some(Said::Displace(Displace { uid, class, .. })) => uid.len() + class.len(),
-            Some(Said::Displaced(Displaced { uid, class, .. })) => uid.len() + class.len(),
-            Some(Said::Logout(Logout { uid, class, .. })) => uid.len() + class.len(),
-            Some(Said::Bind(Bind { uid, .. }) | Said::BindResult(BindResult { uid, .. })) => uid.len(),
-            Some(Said::Find(Find { service, key, .. })) => service.len() + key.len(),
-            Some(Said::Found(found)) => found.encoded_len(),
-            Some(Said::Open(Open { service, key, .. }) | Said::Shut(Shut { service, key, .. })) => {
-                service.len() + key.len()
+        let carried = match &self.message {
+            Some(FrameMessage::Call(call)) => call.route.len() + call.body.len() + call.trace.len(),
+            Some(FrameMessage::SessionCall(call)) => call.encoded_len(),
+            Some(FrameMessage::Answer(outcome) | FrameMessage::SessionAnswer(outcome)) => {
+                match &outcome.outcome {
+                    Some(Outcome::Reply(reply)) => reply.body.len(),
+                    Some(Outcome::Refusal(rejection)) => rejection.message.len() + rejection.details.len(),
+                    Some(Outcome::Address(_)) | None => 0,
+                }
             }
-            Some(Said::Opened(opened)) => opened.encoded_len(),
-            Some(Said::Hosted(hosted)) => hosted.encoded_len(),
-            Some(Said::Carry(Carry { service, key, piece, .. })) => service.len() + key.len() + piece.len(),
-            Some(Said::PieceAck(PieceAck { service, key, .. })) => service.len() + key.len(),
-            Some(Said::Carried(Carried { service, key, .. })) => service.len() + key.len(),
-            Some(Said::RoomState(state)) => state.service.len() + state.key.len(),
-            Some(Said::List(list)) => list.service.len(),
-            Some(Said::Listed(listed)) => listed.encoded_len(),
-            Some(Said::Claimed(claimed)) => claimed.encoded_len(),
-            Some(Said::Late(late)) => late.packet.len(),
-            Some(Said::Rehome(rehome)) => rehome.encoded_len(),
-            Some(Said::Claim(_) | Said::SessionOffer(_)) => 2 * FRAME_OVERHEAD,
-            Some(Said::Keys(keys)) => 8 * keys.keys.len(),
-            Some(Said::Revoke(revoke)) => revoke.reason.len(),
-            Some(Said::Subscribe(frame)) => frame.encoded_len(),
-            Some(Said::Subscribed(frame)) => frame.encoded_len(),
-            Some(Said::Broadcast(frame)) => frame.encoded_len(),
-            Some(Said::CatchUp(frame)) => frame.encoded_len(),
-            Some(Said::CaughtUp(frame)) => frame.encoded_len(),
-            Some(Said::ReachRequest(request)) => request.body.len(),
-            Some(Said::ReachAnswer(outcome)) => outcome.body.len(),
+            Some(FrameMessage::Push(push)) => push.route.len() + push.body.len() + 8 * push.sessions.len(),
+            Some(FrameMessage::Alive(alive)) => 8 * alive.sessions.len(),
+            Some(FrameMessage::Gap(gap)) => 8 * gap.sessions.len(),
+            Some(FrameMessage::Close(close)) => close.reason.len(),
+            Some(FrameMessage::Altered(altered)) => altered.encoded_len(),
+            Some(FrameMessage::UserPush(batch)) => batch.encoded_len(),
+            Some(FrameMessage::UserPushed(response)) => response.encoded_len(),
+            Some(FrameMessage::Ended(ended)) => ended.detail.len(),
+            Some(FrameMessage::Report(report)) => report.encoded_len(),
+            Some(FrameMessage::Check(check)) => check.encoded_len(),
+            Some(FrameMessage::Login(login)) => login.uid.len() + login.class.len() + 2 * FRAME_OVERHEAD,
+            Some(FrameMessage::Displace(Displace { uid, class, .. })) => uid.len() + class.len(),
+            Some(FrameMessage::Displaced(Displaced { uid, class, .. })) => uid.len() + class.len(),
+            Some(FrameMessage::Logout(Logout { uid, class, .. })) => uid.len() + class.len(),
+            Some(FrameMessage::Bind(Bind { uid, .. }) | FrameMessage::BindResult(BindResult { uid, .. })) => {
+                uid.len()
+            }
+            Some(FrameMessage::Find(Find { service, key, .. })) => service.len() + key.len(),
+            Some(FrameMessage::Found(found)) => found.encoded_len(),
             Some(
-                Said::Hello(_)
-                | Said::Ping(_)
-                | Said::Pong(_)
-                | Said::Hurry(_)
-                | Said::LoginResult(_)
-                | Said::Installed(_)
-                | Said::ClaimKey(_)
-                | Said::KeyClaimed(_)
-                | Said::Received(_)
-                | Said::Draining(_)
-                | Said::Parting(_),
+                FrameMessage::Open(Open { service, key, .. }) | FrameMessage::Shut(Shut { service, key, .. }),
+            ) => service.len() + key.len(),
+            Some(FrameMessage::Opened(opened)) => opened.encoded_len(),
+            Some(FrameMessage::Hosted(hosted)) => hosted.encoded_len(),
+            Some(FrameMessage::Carry(Carry { service, key, piece, .. })) => {
+                service.len() + key.len() + piece.len()
+            }
+            Some(FrameMessage::PieceAck(PieceAck { service, key, .. })) => service.len() + key.len(),
+            Some(FrameMessage::Carried(Carried { service, key, .. })) => service.len() + key.len(),
+            Some(FrameMessage::RoomState(state)) => state.service.len() + state.key.len(),
+            Some(FrameMessage::List(list)) => list.service.len(),
+            Some(FrameMessage::Listed(listed)) => listed.encoded_len(),
+            Some(FrameMessage::Claimed(claimed)) => claimed.encoded_len(),
+            Some(FrameMessage::Late(late)) => late.packet.len(),
+            Some(FrameMessage::Rehome(rehome)) => rehome.encoded_len(),
+            Some(FrameMessage::Claim(_) | FrameMessage::SessionOffer(_)) => 2 * FRAME_OVERHEAD,
+            Some(FrameMessage::Keys(keys)) => 8 * keys.keys.len(),
+            Some(FrameMessage::Revoke(revoke)) => revoke.reason.len(),
+            Some(FrameMessage::Subscribe(frame)) => frame.encoded_len(),
+            Some(FrameMessage::Subscribed(frame)) => frame.encoded_len(),
+            Some(FrameMessage::Broadcast(frame)) => frame.encoded_len(),
+            Some(FrameMessage::CatchUp(frame)) => frame.encoded_len(),
+            Some(FrameMessage::CaughtUp(frame)) => frame.encoded_len(),
+            Some(FrameMessage::ReachRequest(request)) => request.body.len(),
+            Some(FrameMessage::ReachAnswer(outcome)) => outcome.body.len(),
+            Some(
+                FrameMessage::Hello(_)
+                | FrameMessage::Ping(_)
+                | FrameMessage::Pong(_)
+                | FrameMessage::Hurry(_)
+                | FrameMessage::LoginResult(_)
+                | FrameMessage::Installed(_)
+                | FrameMessage::ClaimKey(_)
+                | FrameMessage::KeyClaimed(_)
+                | FrameMessage::Received(_)
+                | FrameMessage::Draining(_)
+                | FrameMessage::Parting(_),
             )
             | None => 0,
         };
@@ -390,34 +408,34 @@ impl Frame {
     #[inline]
     pub const fn must_arrive(&self) -> bool {
         matches!(
-            self.said,
+            self.message,
             Some(
-                Said::Hello(_)
-                    | Said::Close(_)
-                    | Said::Ended(_)
-                    | Said::Altered(_)
-                    | Said::Alive(_)
-                    | Said::Displace(_)
-                    | Said::Displaced(_)
-                    | Said::Logout(_)
-                    | Said::Report(_)
-                    | Said::UserPushed(_)
-                    | Said::Installed(_)
-                    | Said::Late(_)
-                    | Said::Rehome(_)
-                    | Said::Revoke(_)
-                    | Said::Open(_)
-                    | Said::Opened(_)
-                    | Said::Shut(_)
-                    | Said::Hosted(_)
-                    | Said::RoomState(_)
-                    | Said::List(_)
-                    | Said::Listed(_)
-                    | Said::Keys(_)
-                    | Said::Subscribe(_)
-                    | Said::Subscribed(_)
-                    | Said::Gap(_)
-                    | Said::Parting(_)
+                FrameMessage::Hello(_)
+                    | FrameMessage::Close(_)
+                    | FrameMessage::Ended(_)
+                    | FrameMessage::Altered(_)
+                    | FrameMessage::Alive(_)
+                    | FrameMessage::Displace(_)
+                    | FrameMessage::Displaced(_)
+                    | FrameMessage::Logout(_)
+                    | FrameMessage::Report(_)
+                    | FrameMessage::UserPushed(_)
+                    | FrameMessage::Installed(_)
+                    | FrameMessage::Late(_)
+                    | FrameMessage::Rehome(_)
+                    | FrameMessage::Revoke(_)
+                    | FrameMessage::Open(_)
+                    | FrameMessage::Opened(_)
+                    | FrameMessage::Shut(_)
+                    | FrameMessage::Hosted(_)
+                    | FrameMessage::RoomState(_)
+                    | FrameMessage::List(_)
+                    | FrameMessage::Listed(_)
+                    | FrameMessage::Keys(_)
+                    | FrameMessage::Subscribe(_)
+                    | FrameMessage::Subscribed(_)
+                    | FrameMessage::Gap(_)
+                    | FrameMessage::Parting(_)
             )
         )
     }
@@ -427,14 +445,14 @@ impl Frame {
     #[inline]
     pub const fn is_for_clients(&self) -> bool {
         matches!(
-            self.said,
+            self.message,
             Some(
-                Said::Push(_)
-                    | Said::Close(_)
-                    | Said::Late(_)
-                    | Said::RoomState(_)
-                    | Said::Gap(_)
-                    | Said::Parting(_)
+                FrameMessage::Push(_)
+                    | FrameMessage::Close(_)
+                    | FrameMessage::Late(_)
+                    | FrameMessage::RoomState(_)
+                    | FrameMessage::Gap(_)
+                    | FrameMessage::Parting(_)
             )
         )
     }

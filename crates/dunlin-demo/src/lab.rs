@@ -126,14 +126,14 @@ impl Lab {
         let under_way = self.events.begin(Action::KillLeader)?;
         let (index, term) =
             self.leader().ok_or_else(|| Error::unavailable("there is no leader right now"))?;
-        let said = self.events.add(format!("killed {}, the leader of term {term}", name(index)));
+        let message = self.events.add(format!("killed {}, the leader of term {term}", name(index)));
         self.act(under_way, move |lab| async move {
             sleep(LAST_WORDS).await;
             lab.kill(index);
             sleep(AWAY).await;
             lab.restart(index).await;
         });
-        Ok(said)
+        Ok(message)
     }
 
     fn kill(&self, index: usize) {
@@ -157,7 +157,7 @@ impl Lab {
         }
 
         let stopping = self.nodes.set_phase(index, Phase::Draining);
-        let said = self
+        let message = self
             .events
             .add(format!("{node} is draining: it accepts no new clients and finishes its requests"));
 
@@ -169,7 +169,7 @@ impl Lab {
             sleep(AWAY).await;
             lab.restart(index).await;
         });
-        Ok(said)
+        Ok(message)
     }
 
     async fn stop(&self, index: usize, node: &Node) {
@@ -202,7 +202,7 @@ impl Lab {
         let under_way = self.events.begin(Action::CutLink)?;
 
         self.nodes.cut(link);
-        let said = self.events.add(format!("cut the link between {one} and {other}"));
+        let message = self.events.add(format!("cut the link between {one} and {other}"));
 
         let one = one.to_owned();
         let other = other.to_owned();
@@ -215,7 +215,7 @@ impl Lab {
             lab.nodes.restore(link);
             lab.events.add(format!("restored the link between {one} and {other}"));
         });
-        Ok(said)
+        Ok(message)
     }
 
     /// Restores the cut link.
@@ -238,14 +238,14 @@ impl Lab {
     pub(crate) fn slow_client(&self) -> Result<String> {
         let under_way = self.events.begin(Action::SlowClient)?;
         let index = self.some_node().ok_or_else(|| Error::unavailable("no node is up"))?;
-        let said = self.events.add(format!("a client of {} stopped reading", name(index)));
+        let message = self.events.add(format!("a client of {} stopped reading", name(index)));
         self.act(under_way, move |lab| async move {
             if let Err(error) = lab.be_slow(index).await {
                 // Another fault may have stopped its node.
                 lab.events.add(format!("the slow client test on {} failed: {error:#}", name(index)));
             }
         });
-        Ok(said)
+        Ok(message)
     }
 
     async fn be_slow(&self, index: usize) -> anyhow::Result<()> {

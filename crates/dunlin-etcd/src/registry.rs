@@ -314,9 +314,9 @@ impl EtcdRegistry {
     /// The error for a full store, with its size if a member reports it.
     async fn full(&self) -> StoreError {
         let status = |mut member: Etcd| async move { member.status().await };
-        let said = self.cluster.ask(self.reading(false), status).await.unwrap_or_default();
+        let reported = self.cluster.ask(self.reading(false), status).await.unwrap_or_default();
         let len = |len: i64| usize::try_from(len).unwrap_or_default();
-        StoreError::Full { len: len(said.db_size), len_max: len(said.db_size_quota) }
+        StoreError::Full { len: len(reported.db_size), len_max: len(reported.db_size_quota) }
     }
 
     async fn read(

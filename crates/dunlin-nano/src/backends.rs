@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_cluster_proto::frame::{Answer, Call, Close, Ended, Frame, Outcome, Said};
+use dunlin_cluster_proto::frame::{Answer, Call, Close, Ended, Frame, FrameMessage, Outcome};
 use dunlin_files::chain;
 use dunlin_ids::SessionId;
 use dunlin_links::Peer;
@@ -199,14 +199,14 @@ struct BackendTranslator<'a> {
 impl Translator for BackendTranslator<'_> {
     fn handle_frame(&self, frame: Frame, calls: &mut Vec<UnaryCall>) {
         let Self { backends, backend } = self;
-        match frame.said {
-            Some(Said::Call(call)) => {
+        match frame.message {
+            Some(FrameMessage::Call(call)) => {
                 if call.session != 0 {
                     backend.sessions.lock().called.insert(SessionId::of(call.session));
                 }
                 calls.push(convert::forward(backends.node.addr(), backends.node_session, call));
             }
-            Some(Said::Ended(Ended { session, .. })) => {
+            Some(FrameMessage::Ended(Ended { session, .. })) => {
                 let session = SessionId::of(session);
                 backends.ended.lock().insert(session.into());
                 let was_known = backend.sessions.lock().called.remove(&session);
@@ -215,7 +215,7 @@ impl Translator for BackendTranslator<'_> {
                     backends.send_ended(backend.slot, session);
                 }
             }
-            Some(Said::Alive(alive)) => {
+            Some(FrameMessage::Alive(alive)) => {
                 let ended = backend.sessions.lock().handle_alive(alive.sessions, alive.is_last);
                 calls.extend(ended.into_iter().map(UnaryCall::session_closed));
             }

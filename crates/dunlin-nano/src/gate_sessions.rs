@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use dunlin_cluster_proto::frame::{Call, Client, Frame, Said};
+use dunlin_cluster_proto::frame::{Call, Client, Frame, FrameMessage};
 use dunlin_ids::SessionId;
 use dunlin_links::limits::WAITING_CALLS_MAX;
 
@@ -145,8 +145,8 @@ impl GateSessions {
 
     /// Translates a frame, appending the resulting calls to the gate. Frames for ended sessions are dropped.
     pub(crate) fn handle_frame(&mut self, frame: Frame, calls: &mut Vec<UnaryCall>) {
-        match frame.said {
-            Some(Said::Answer(response)) => {
+        match frame.message {
+            Some(FrameMessage::Answer(response)) => {
                 let id = CallId(response.id);
                 // Unknown if the session has ended or the request already got a response.
                 let Some((go_session, go_id)) = self.requests.remove(&id) else { return };
@@ -157,11 +157,11 @@ impl GateSessions {
                     calls.push(convert::response(go_session, go_id, outcome));
                 }
             }
-            Some(Said::Push(push)) => {
+            Some(FrameMessage::Push(push)) => {
                 let numbers = push.sessions.iter().filter_map(|id| self.gate_ids.get(&SessionId::of(*id)));
                 calls.extend(numbers.map(|number| convert::push(*number, &push)));
             }
-            Some(Said::Close(close)) => {
+            Some(FrameMessage::Close(close)) => {
                 if let Some(&number) = self.gate_ids.get(&SessionId::of(close.session)) {
                     calls.push(UnaryCall::close_session(number));
                 }
@@ -183,8 +183,8 @@ mod tests {
     }
 
     fn call(sessions: &mut GateSessions, session: i64, id: u64) -> Call {
-        match sessions.handle_request(request(session, id)).unwrap().said {
-            Some(Said::Call(call)) => call,
+        match sessions.handle_request(request(session, id)).unwrap().message {
+            Some(FrameMessage::Call(call)) => call,
             other => panic!("{other:?}"),
         }
     }

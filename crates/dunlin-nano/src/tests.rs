@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::{Answer, Call, Close, Outcome, Push, Said};
+use dunlin_cluster_proto::frame::{Answer, Call, Close, FrameMessage, Outcome, Push};
 use dunlin_ids::SessionId;
 use dunlin_links::Lost;
 use tokio::time::{Instant, sleep};
@@ -398,8 +398,8 @@ async fn the_end_of_a_session_applies_to_the_gate_that_sends_it() {
     one.handle_request(&node, request(&one, 6, 1, "Room.echo")).await.unwrap();
     let ended = || {
         let frames = node.notes.frames.lock().unwrap();
-        let ended = frames.iter().filter_map(|said| match said {
-            Said::Ended(ended) => Some(ended.session),
+        let ended = frames.iter().filter_map(|message| match message {
+            FrameMessage::Ended(ended) => Some(ended.session),
             _ => None,
         });
         ended.collect::<Vec<_>>()
@@ -444,8 +444,8 @@ async fn of_several_sessions_with_the_same_id_that_of_the_connections_gate_ends(
     for (gate, session) in gates.iter().zip(sessions).rev() {
         gate.session_closed(&node, random_id).await;
         let frames = node.notes.frames.lock().unwrap();
-        let last = frames.iter().rev().find_map(|said| match said {
-            Said::Ended(ended) => Some(ended.session),
+        let last = frames.iter().rev().find_map(|message| match message {
+            FrameMessage::Ended(ended) => Some(ended.session),
             _ => None,
         });
         assert_eq!(last, Some(session));
@@ -472,9 +472,9 @@ async fn go_nodes_can_push_to_sessions_that_have_called_one_of_them_until_they_e
     // The first node may have called the other one for the session.
     two.push(&node, 5).await.unwrap();
     two.close_session(&node, 5).await;
-    let said: Vec<Said> = node.notes.peer_frames.lock().unwrap().clone();
+    let content: Vec<FrameMessage> = node.notes.peer_frames.lock().unwrap().clone();
     assert!(
-        matches!(&said[..], [Said::Push(push), Said::Close(close)] if push.sessions == [5] && close.session == 5)
+        matches!(&content[..], [FrameMessage::Push(push), FrameMessage::Close(close)] if push.sessions == [5] && close.session == 5)
     );
     peer.send(ended(SessionId::of(5))).unwrap();
     for go in [&one, &two] {

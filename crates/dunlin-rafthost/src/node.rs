@@ -135,7 +135,7 @@ pub enum Begin {
 
 impl Begin {
     /// The members listed by the caller.
-    pub(crate) fn said(&self) -> &[Member] {
+    pub(crate) fn stated_voters(&self) -> &[Member] {
         match self {
             Self::Bootstrap(members) | Self::Join(members) => members,
             Self::Restart => &[],
@@ -387,7 +387,7 @@ fn state_dir(dir: &Path) -> PathBuf {
 fn add_peers<M: Machine>(transport: &Transport, shared: &Shared<M>, begin: &Begin) -> Result<(), StartError> {
     let roster = shared.roster.lock().clone();
     let known: Vec<&Member> = roster.members().collect();
-    let members = if known.is_empty() { begin.said().iter().collect() } else { known };
+    let members = if known.is_empty() { begin.stated_voters().iter().collect() } else { known };
     for member in members.into_iter().filter(|member| member.id != shared.id.0) {
         transport.add_peer(MemberId(member.id), member.urls.iter().map(String::as_str))?;
     }

@@ -115,10 +115,10 @@ impl ProxyDecoder {
         if self.is_line() {
             return if self.bytes.ends_with(b"\r\n") { Some(self.bytes.len()) } else { None };
         }
-        Some(HEAD_LEN + usize::from(self.said_len()?))
+        Some(HEAD_LEN + usize::from(self.message_len()?))
     }
 
-    fn said_len(&self) -> Option<u16> {
+    fn message_len(&self) -> Option<u16> {
         let len = self.bytes.get(HEAD_LEN - 2..HEAD_LEN)?;
         Some(u16::from_be_bytes(len.try_into().ok()?))
     }
@@ -136,7 +136,7 @@ impl ProxyDecoder {
             return if is_too_long { Err(ProxyError::Line) } else { Ok(()) };
         }
 
-        let Some(len) = self.said_len() else { return Ok(()) };
+        let Some(len) = self.message_len() else { return Ok(()) };
         let too_long = HEAD_LEN + usize::from(len) > PROXY_HEADER_LEN_MAX;
         let (head, family) = self.kind();
         let addresses_len = match (head, family) {
@@ -165,7 +165,9 @@ impl ProxyDecoder {
             (0x21, 0x21) => client(addresses, 16, |ip: [u8; 16]| Ipv6Addr::from(ip).into()),
             _ => return Ok(ProxyHeader::Own),
         };
-        client.map(ProxyHeader::Client).ok_or(ProxyError::Length { len: self.said_len().unwrap_or_default() })
+        client
+            .map(ProxyHeader::Client)
+            .ok_or(ProxyError::Length { len: self.message_len().unwrap_or_default() })
     }
 }
 

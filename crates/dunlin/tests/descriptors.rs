@@ -182,6 +182,6 @@ fn a_start_that_fails_half_way_leaves_no_shard_running() {
     }
     let child = spawn("a_start_that_fails_half_way_leaves_no_shard_running");
     let output = child.wait_with_output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && said.contains("nothing is left"), "{said}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains("nothing is left"), "{printed}");
 }

@@ -387,9 +387,9 @@ async fn a_user_is_found_by_a_part_of_the_uid_and_kicked_with_an_event() {
     let found = port.get("/admin/api/sessions?uid=n%26c").await.1;
     let found: Value = serde_json::from_str(&found).unwrap();
     assert_eq!((found[0]["uid"].as_str(), found.as_array().unwrap().len()), (Some("ann&co"), 1));
-    let (status, said) =
+    let (status, message) =
         port.act("kick", json!({ "node": "kicks", "uid": "ann&co", "reason": "enough" })).await;
-    assert_eq!(status, 200, "{said}");
+    assert_eq!(status, 200, "{message}");
     tokio::time::timeout(PATIENCE, ann.closed()).await.unwrap();
     assert_eq!(port.act("kick", json!({ "uid": "nobody" })).await.0, 404);
     let events = port.state().await["events"].to_string();

@@ -373,8 +373,8 @@ mod tests {
         let table = output(&registry, "rooms").await.unwrap();
         assert!(table.starts_with("SERVICE  KEY") && table.contains("pond\\u{1b}"), "{table}");
 
-        let said = output(&registry, "rooms move one").await.unwrap();
-        assert!(said.ends_with("rooms moved, 0 stay on one\n"), "{said}");
+        let printed = output(&registry, "rooms move one").await.unwrap();
+        assert!(printed.ends_with("rooms moved, 0 stay on one\n"), "{printed}");
         let is_moved = |room: &Value| room["node"] == "two" && room["members"] == 1;
         until(&|rooms| rooms.len() == 2 && rooms.iter().all(is_moved)).await;
 

@@ -215,8 +215,8 @@ async fn run_with_every_kind_of_secret_shows_none() {
         output.push(node.http(port, line, &[("authorization", value)], "{"));
     }
     assert!(output.iter().any(|text| text.contains("dunlin_http_service_calls_total")), "{output:#?}");
-    let said = application.request("/chat/say");
-    let signature = said.lines().find_map(|line| line.strip_prefix("webhook-signature: v1,")).unwrap();
+    let response = application.request("/chat/say");
+    let signature = response.lines().find_map(|line| line.strip_prefix("webhook-signature: v1,")).unwrap();
     let mut secrets: Vec<Vec<u8>> = [cookie, password, signature, &key].map(|text| text.into()).into();
     secrets.push(node.text("token").into());
     secrets.push(node.text("secret").trim().trim_start_matches("whsec_").into());
@@ -271,8 +271,8 @@ async fn trace_of_a_call_goes_on_in_the_application() {
     let node = Node::start(&application, &[&format!("log.traces=http://{unused}")]);
     let ann = client(&node).connect().await.unwrap();
     assert_eq!(ann.request::<_, String>("Chat.say", &"hello").await.unwrap(), "ok");
-    let said = application.request("/chat/say");
-    let trace = said.lines().find_map(|line| line.strip_prefix("traceparent: 00-")).unwrap();
+    let response = application.request("/chat/say");
+    let trace = response.lines().find_map(|line| line.strip_prefix("traceparent: 00-")).unwrap();
     let ids: Vec<&str> = trace.split('-').collect();
     assert!(
         ids[0].len() == 32 && ids[1].len() == 16 && !ids[0].trim_start_matches('0').is_empty(),

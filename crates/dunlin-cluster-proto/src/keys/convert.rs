@@ -3,7 +3,7 @@
 use dunlin_ids::NodeId;
 
 use super::message::{CallKey, ClaimResult, KeyMessage, KeyReport};
-use crate::frame::{self, Frame, KeyStatus, KeysState, Said};
+use crate::frame::{self, Frame, FrameMessage, KeyStatus, KeysState};
 
 impl From<KeyMessage> for Frame {
     fn from(message: KeyMessage) -> Self {
@@ -35,12 +35,12 @@ impl From<KeyMessage> for Frame {
 impl KeyMessage {
     /// Decodes a frame. Returns `None` if it is malformed or isn't about keys.
     #[must_use]
-    pub fn from_frame(said: &Said) -> Option<Self> {
-        Some(match *said {
-            Said::ClaimKey(frame::ClaimKey { id, view, key }) => {
+    pub fn from_frame(message: &FrameMessage) -> Option<Self> {
+        Some(match *message {
+            FrameMessage::ClaimKey(frame::ClaimKey { id, view, key }) => {
                 Self::Claim { id, view, key: CallKey::from_number(key)? }
             }
-            Said::KeyClaimed(frame::KeyClaimed { id, view, key, status, node }) => {
+            FrameMessage::KeyClaimed(frame::KeyClaimed { id, view, key, status, node }) => {
                 let result = match KeyStatus::try_from(status).ok()? {
                     KeyStatus::Kept => ClaimResult::At(NodeId(node)),
                     KeyStatus::Unreached => ClaimResult::Unreached,
@@ -48,7 +48,7 @@ impl KeyMessage {
                 };
                 Self::Claimed { id, view, key: CallKey::from_number(key)?, result }
             }
-            Said::Keys(frame::Keys { view, ref keys, state, is_last }) => {
+            FrameMessage::Keys(frame::Keys { view, ref keys, state, is_last }) => {
                 let keys = keys.iter().copied().filter_map(CallKey::from_number).collect();
                 match KeysState::try_from(state).ok()? {
                     KeysState::Kept => Self::Kept(KeyReport { view, keys, is_last }),
@@ -79,7 +79,7 @@ mod tests {
             KeyMessage::Lost(vec![key]),
         ];
         for message in messages {
-            assert_eq!(KeyMessage::from_frame(&Frame::from(message.clone()).said.unwrap()), Some(message));
+            assert_eq!(KeyMessage::from_frame(&Frame::from(message.clone()).message.unwrap()), Some(message));
         }
     }
 }

@@ -10,7 +10,7 @@ use super::message::{Check, LoginRequest, LoginResult, LoginStatus, Message, Rep
 use super::sums::Sum;
 use crate::directory::Partition;
 use crate::directory::token::LoginToken;
-use crate::frame::{self, Frame, PartitionSum, Said, ms};
+use crate::frame::{self, Frame, FrameMessage, PartitionSum, ms};
 
 /// Encodes a token for a frame.
 #[must_use]
@@ -136,14 +136,14 @@ impl Message {
     ///
     /// Returns any other frame unchanged.
     #[expect(clippy::result_large_err, reason = "the frame is passed on, and not copied")]
-    pub fn from_frame(said: Said) -> Result<Self, Said> {
+    pub fn from_frame(message: FrameMessage) -> Result<Self, FrameMessage> {
         let id = |uid: String, class: String, session| LoginId {
             key: LoginKey::new(uid, class),
             session: SessionId::of(session),
         };
 
-        Ok(match said {
-            Said::Login(frame) => Self::Login(LoginRequest {
+        Ok(match message {
+            FrameMessage::Login(frame) => Self::Login(LoginRequest {
                 id: frame.id,
                 view: frame.view,
                 login: entry_login(&frame),
@@ -151,15 +151,17 @@ impl Message {
                 delayed: Duration::from_millis(frame.delayed_ms),
                 waits_for_displaced: !frame.is_hasty,
             }),
-            Said::LoginResult(result) => Self::LoginResult(result_of(&result)),
-            Said::Displace(frame::Displace { uid, class, session }) => {
+            FrameMessage::LoginResult(result) => Self::LoginResult(result_of(&result)),
+            FrameMessage::Displace(frame::Displace { uid, class, session }) => {
                 Self::Displace(id(uid, class, session))
             }
-            Said::Displaced(frame::Displaced { uid, class, session }) => {
+            FrameMessage::Displaced(frame::Displaced { uid, class, session }) => {
                 Self::Displaced(id(uid, class, session))
             }
-            Said::Logout(frame::Logout { uid, class, session }) => Self::Logout(id(uid, class, session)),
-            Said::Report(frame::Report { view, entries, is_last, partitions }) => {
+            FrameMessage::Logout(frame::Logout { uid, class, session }) => {
+                Self::Logout(id(uid, class, session))
+            }
+            FrameMessage::Report(frame::Report { view, entries, is_last, partitions }) => {
                 let entry = |frame: &frame::Login| ReportEntry {
                     login: entry_login(frame),
                     age: Duration::from_millis(frame.age_ms),
@@ -170,18 +172,20 @@ impl Message {
                 Self::Report(Report { view, entries, partitions, is_last })
             }
             // A gate sends only partitions with sessions, and an owner returns partitions without their sums.
-            Said::Check(frame::Check { view, sums }) if sums.first().is_some_and(|sum| sum.count == 0) => {
+            FrameMessage::Check(frame::Check { view, sums })
+                if sums.first().is_some_and(|sum| sum.count == 0) =>
+            {
                 let partitions =
                     sums.iter().filter_map(|sum| Partition::from_number(sum.partition)).collect();
                 Self::Differ { view, partitions }
             }
-            Said::Check(frame::Check { view, sums }) => {
+            FrameMessage::Check(frame::Check { view, sums }) => {
                 let sum = |PartitionSum { partition, count, xor }| {
                     Some((Partition::from_number(partition)?, Sum { count, xor }))
                 };
                 Self::Check(Check { view, sums: sums.into_iter().filter_map(sum).collect() })
             }
-            said => return Err(said),
+            message => return Err(message),
         })
     }
 }
@@ -228,7 +232,7 @@ mod tests {
             Message::Differ { view: 2, partitions: vec![partition] },
         ];
         for message in messages {
-            assert_eq!(Frame::from(message.clone()).said.map(Message::from_frame), Some(Ok(message)));
+            assert_eq!(Frame::from(message.clone()).message.map(Message::from_frame), Some(Ok(message)));
         }
     }
 }

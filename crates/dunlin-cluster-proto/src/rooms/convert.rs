@@ -9,7 +9,7 @@ use super::message::{
 };
 use crate::directory::Partition;
 use crate::directory::token::RoomToken;
-use crate::frame::{self, FoundStatus, Frame, Refusal, Said};
+use crate::frame::{self, FoundStatus, Frame, FrameMessage, Refusal};
 
 /// Encodes a token for a frame.
 #[must_use]
@@ -172,12 +172,14 @@ fn found_of(frame: &frame::Found) -> Found {
 impl RoomMessage {
     /// Decodes a frame. Returns `None` if it is malformed or isn't about rooms.
     #[must_use]
-    pub fn from_frame(said: &Said) -> Option<Self> {
-        Some(match said {
-            Said::Find(find) => Self::Find(find_of(find)?),
-            Said::Found(found) => Self::Found { id: found.id, found: found_of(found) },
-            Said::Open(frame::Open { service, key, token }) => Self::Open(id_of(service, key, token)?),
-            Said::Opened(frame::Opened { service, key, token, error, is_refused: is_rejected }) => {
+    pub fn from_frame(message: &FrameMessage) -> Option<Self> {
+        Some(match message {
+            FrameMessage::Find(find) => Self::Find(find_of(find)?),
+            FrameMessage::Found(found) => Self::Found { id: found.id, found: found_of(found) },
+            FrameMessage::Open(frame::Open { service, key, token }) => {
+                Self::Open(id_of(service, key, token)?)
+            }
+            FrameMessage::Opened(frame::Opened { service, key, token, error, is_refused: is_rejected }) => {
                 let result = match error {
                     Some(error) => Err(OpenError::Failed(error.clone().into())),
                     None if *is_rejected => Err(OpenError::Rejected),
@@ -185,22 +187,24 @@ impl RoomMessage {
                 };
                 Self::Opened { room: id_of(service, key, token)?, result }
             }
-            Said::Shut(frame::Shut { service, key, token }) => Self::Shut(id_of(service, key, token)?),
-            Said::Carry(carry) => Self::Carry(Carry {
+            FrameMessage::Shut(frame::Shut { service, key, token }) => {
+                Self::Shut(id_of(service, key, token)?)
+            }
+            FrameMessage::Carry(carry) => Self::Carry(Carry {
                 room: id_of(&carry.service, &carry.key, &carry.token)?,
                 next: token_of(&carry.next)?,
                 state_len: carry.state_len.try_into().ok()?,
                 offset: carry.offset.try_into().ok()?,
                 piece: carry.piece.clone(),
             }),
-            Said::PieceAck(ack) => Self::PieceAck(PieceAck {
+            FrameMessage::PieceAck(ack) => Self::PieceAck(PieceAck {
                 room: id_of(&ack.service, &ack.key, &ack.token)?,
                 received_len: ack.received_len.try_into().ok()?,
             }),
-            Said::Carried(frame::Carried { service, key, token, is_taken }) => {
+            FrameMessage::Carried(frame::Carried { service, key, token, is_taken }) => {
                 Self::Carried(Carried { room: id_of(service, key, token)?, is_taken: *is_taken })
             }
-            Said::Hosted(frame::Hosted { view, load, rooms, is_last, partitions }) => {
+            FrameMessage::Hosted(frame::Hosted { view, load, rooms, is_last, partitions }) => {
                 let room = |room: &frame::HostedRoom| {
                     let id = id_of(&room.service, &room.key, &room.token)?;
                     Some(HostedRoom { room: id, is_ended: room.is_ended })
@@ -261,8 +265,8 @@ mod tests {
             RoomMessage::Hosted(Hosted { view: 2, load: 3, rooms: vec![hosted], partitions, is_last: true }),
         ];
         for message in messages {
-            let said = Frame::from(message.clone()).said.unwrap();
-            assert_eq!(RoomMessage::from_frame(&said), Some(message));
+            let content = Frame::from(message.clone()).message.unwrap();
+            assert_eq!(RoomMessage::from_frame(&content), Some(message));
         }
     }
 }

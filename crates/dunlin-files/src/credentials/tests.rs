@@ -111,23 +111,23 @@ fn certificates_out_of_their_time_are_used_with_a_warning() {
 fn keys_that_do_not_fit_are_told_apart() {
     let (own, other) = (pair(params("own"), None), pair(params("other"), None));
     let files = Files::new();
-    let said = |certificate: &[u8], key: &[u8]| files.read(certificate, key).unwrap_err().to_string();
+    let error_of = |certificate: &[u8], key: &[u8]| files.read(certificate, key).unwrap_err().to_string();
     let (pem, key) = (own.pem.as_bytes(), own.key.as_bytes());
-    assert!(said(pem, other.key.as_bytes()).contains("does not match the certificate in"));
-    assert_eq!(said(key, pem), "expected a certificate in PEM, found a private key");
-    assert_eq!(said(pem, pem), "expected a private key in PEM, found a certificate");
+    assert!(error_of(pem, other.key.as_bytes()).contains("does not match the certificate in"));
+    assert_eq!(error_of(key, pem), "expected a certificate in PEM, found a private key");
+    assert_eq!(error_of(pem, pem), "expected a private key in PEM, found a certificate");
     let encrypted = own.key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
-    assert!(said(pem, encrypted.as_bytes()).contains("is encrypted"));
+    assert!(error_of(pem, encrypted.as_bytes()).contains("is encrypted"));
     let old = own.key.replacen("-----\n", "-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n", 1);
-    assert!(said(pem, old.as_bytes()).contains("is encrypted"));
+    assert!(error_of(pem, old.as_bytes()).contains("is encrypted"));
     let wrong_label = own.key.replace("PRIVATE KEY", "CERTIFICATE");
-    assert_eq!(said(wrong_label.as_bytes(), key), "certificate 1 is invalid");
-    let p521 = said(
+    assert_eq!(error_of(wrong_label.as_bytes(), key), "certificate 1 is invalid");
+    let p521 = error_of(
         include_bytes!("../../testdata/p521-test-only.pem"),
         include_bytes!("../../testdata/p521-test-only.key"),
     );
     assert!(p521.starts_with("cannot use the private key of type ECDSA on P-521; use RSA"), "{p521}");
-    assert!(said(pem, &[0x30, 0x82, 0x01, 0xff]).contains("convert DER"), "DER");
+    assert!(error_of(pem, &[0x30, 0x82, 0x01, 0xff]).contains("convert DER"), "DER");
 }
 
 #[test]

@@ -57,7 +57,7 @@ fn each_way_to_spoil_a_file_has_its_own_words() {
         (&*certificate.replace("AAEC", "AA!C"), "begins on line 1 is not valid base64"),
     ];
     for (text, words) in rows {
-        let said = certificates(text).unwrap_err();
-        assert!(said.contains(words), "{text}: {said}");
+        let message = certificates(text).unwrap_err();
+        assert!(message.contains(words), "{text}: {message}");
     }
 }

@@ -133,7 +133,7 @@ impl FrameQueue {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use dunlin_cluster_proto::frame::{Call, Ended, FRAME_OVERHEAD, Said};
+    use dunlin_cluster_proto::frame::{Call, Ended, FRAME_OVERHEAD, FrameMessage};
     use proptest::prelude::*;
 
     use super::*;
@@ -143,8 +143,8 @@ mod tests {
     }
 
     fn id(frame: &Frame) -> u64 {
-        match &frame.said {
-            Some(Said::Call(call)) => call.id,
+        match &frame.message {
+            Some(FrameMessage::Call(call)) => call.id,
             _ => 0,
         }
     }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use dunlin_cluster_proto::frame::{Frame, Gap, Position, Said};
+use dunlin_cluster_proto::frame::{Frame, FrameMessage, Gap, Position};
 
 use super::QueueError;
 use crate::limits::{
@@ -28,8 +28,14 @@ impl Replay {
         match self {
             Self::None => false,
             Self::All => !matches!(
-                frame.said,
-                Some(Said::Hello(_) | Said::Ping(_) | Said::Pong(_) | Said::Received(_) | Said::Draining(_))
+                frame.message,
+                Some(
+                    FrameMessage::Hello(_)
+                        | FrameMessage::Ping(_)
+                        | FrameMessage::Pong(_)
+                        | FrameMessage::Received(_)
+                        | FrameMessage::Draining(_)
+                )
             ),
         }
     }
@@ -88,7 +94,8 @@ impl Backlog {
         if self.has_parted && frame.is_for_clients() {
             // A moving session waits for this node's confirmation. That proves that all previous frames have
             // arrived, so it is true only until one is rejected.
-            self.may_confirm &= matches!(&frame.said, Some(Said::Late(late)) if late.passed_by != 0);
+            self.may_confirm &=
+                matches!(&frame.message, Some(FrameMessage::Late(late)) if late.passed_by != 0);
             if !self.may_confirm {
                 return Err(QueueError::Closed);
             }
@@ -104,22 +111,23 @@ impl Backlog {
         let is_oversized = size > MESSAGE_LEN_MAX - 2 * BATCH_LEN_MAX;
         let is_full = is_oversized || len >= len_max;
 
-        match &frame.said {
-            Some(Said::Push(push)) if is_full || !self.rejected.is_empty() => {
+        match &frame.message {
+            Some(FrameMessage::Push(push)) if is_full || !self.rejected.is_empty() => {
                 self.rejected.extend(&push.sessions);
                 // If only large frames lack space, the other sessions' pushes can continue.
                 self.end_overload();
                 return Err(QueueError::Full);
             }
-            Some(Said::Push(_)) => {}
-            Some(Said::Answer(_)) if size <= SHORT_RESPONSE_LEN_MAX && len < len_max + len_max / 2 => {}
+            Some(FrameMessage::Push(_)) => {}
+            Some(FrameMessage::Answer(_))
+                if size <= SHORT_RESPONSE_LEN_MAX && len < len_max + len_max / 2 => {}
             _ if is_full && !frame.must_arrive() => return Err(QueueError::Full),
             _ if len >= 2 * len_max => {
                 self.is_broken = true;
                 return Err(QueueError::Overflowed);
             }
-            said if frame.is_for_clients() => {
-                self.has_parted |= matches!(said, Some(Said::Parting(_)));
+            message if frame.is_for_clients() => {
+                self.has_parted |= matches!(message, Some(FrameMessage::Parting(_)));
                 // The frame may lead a session to another node, whose pushes must not arrive before the gap.
                 self.report_rejected();
             }
@@ -227,7 +235,7 @@ impl Receipt {
 
     /// The frame that acknowledges all frames so far.
     pub(crate) fn ack(&self) -> Frame {
-        Said::Received(self.position).into()
+        FrameMessage::Received(self.position).into()
     }
 
     /// Whether the sender shut down gracefully and all of its frames have arrived.
@@ -240,9 +248,9 @@ impl Receipt {
         if Replay::All.covers(frame) {
             self.position.count += 1;
             self.unacked_len += frame.size();
-            self.is_complete |= matches!(frame.said, Some(Said::Parting(_)));
+            self.is_complete |= matches!(frame.message, Some(FrameMessage::Parting(_)));
         }
-        let is_time = self.is_complete || matches!(frame.said, Some(Said::Ping(_)));
+        let is_time = self.is_complete || matches!(frame.message, Some(FrameMessage::Ping(_)));
         self.unacked_len >= ACK_LEN || (self.unacked_len > 0 && is_time)
     }
 
@@ -310,8 +318,8 @@ mod tests {
     impl Clients {
         fn receive(&mut self, frame: Frame) {
             let index = |session: u64| usize::try_from(session).unwrap();
-            match frame.said {
-                Some(Said::Push(push)) => {
+            match frame.message {
+                Some(FrameMessage::Push(push)) => {
                     let (session, number) = (index(push.sessions[0]), push.coalesce_key.unwrap());
                     if std::mem::take(&mut self.has_gap[session]) {
                         assert!(number > self.next[session], "a gap without a missing push");
@@ -320,7 +328,9 @@ mod tests {
                     }
                     self.next[session] = number + 1;
                 }
-                Some(Said::Gap(gap)) => gap.sessions.iter().for_each(|id| self.has_gap[index(*id)] = true),
+                Some(FrameMessage::Gap(gap)) => {
+                    gap.sessions.iter().for_each(|id| self.has_gap[index(*id)] = true)
+                }
                 _ => {}
             }
         }

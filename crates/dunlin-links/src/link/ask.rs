@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin_cluster_proto::frame::{Answer, Batch, Call, Outcome, Reply, Said};
+use dunlin_cluster_proto::frame::{Answer, Batch, Call, FrameMessage, Outcome, Reply};
 use dunlin_ids::NodeId;
 use tokio::time::timeout;
 use tonic::transport::{Channel, Error as ConnectError};
@@ -80,8 +80,8 @@ async fn ask(channel: Channel, call: Call) -> Result<Outcome, AskError> {
     };
     let mut client = LinkClient::new(channel).max_decoding_message_size(MESSAGE_LEN_MAX);
     let response = client.ask(Batch { frames: vec![call.into()] }).await.map_err(failed)?.into_inner();
-    match response.frames.into_iter().next().and_then(|frame| frame.said) {
-        Some(Said::Answer(response)) => response.outcome.ok_or(AskError::Unsupported),
+    match response.frames.into_iter().next().and_then(|frame| frame.message) {
+        Some(FrameMessage::Answer(response)) => response.outcome.ok_or(AskError::Unsupported),
         _ => Err(AskError::Unsupported),
     }
 }
@@ -102,8 +102,8 @@ pub(crate) async fn ask_built_in(
 
 /// Responds to a request without a link.
 pub(super) async fn respond(links: &IncomingLinks, request: Batch) -> Result<Batch, Status> {
-    let call = request.frames.into_iter().next().and_then(|frame| frame.said);
-    let Some(Said::Call(call)) = call else {
+    let call = request.frames.into_iter().next().and_then(|frame| frame.message);
+    let Some(FrameMessage::Call(call)) = call else {
         return Err(Status::invalid_argument("the frame is not `Call`"));
     };
 

@@ -6,7 +6,7 @@ use std::io;
 use std::iter::successors;
 use std::sync::Arc;
 
-use dunlin_cluster_proto::frame::{Alive, Frame, Hello, Position, Said};
+use dunlin_cluster_proto::frame::{Alive, Frame, FrameMessage, Hello, Position};
 use dunlin_files::chain;
 use dunlin_net::Backoff;
 use dunlin_registry::nodes::NodeState;
@@ -292,8 +292,8 @@ impl Links<'_> {
 fn handle_frame(local: &LocalNode, peer: &Arc<Peer>, frame: Frame) {
     let host = local.host.clone();
     let peer = peer.clone();
-    local.host.defer(Box::new(move || match frame.said {
-        Some(Said::Answer(response)) => peer.handle_response(response),
+    local.host.defer(Box::new(move || match frame.message {
+        Some(FrameMessage::Answer(response)) => peer.handle_response(response),
         _ => host.handle_peer_frame(&peer, frame),
     }));
 }
@@ -321,7 +321,7 @@ async fn open(
 ) -> Result<Opened, LinkError> {
     let sender = Arc::new(FrameSender::default());
     sender.append(Hello { to: peer.node_id().0, group: dialer.group.get(), ..dialer.me.clone() }.into());
-    sender.append(Said::Received(position.unwrap_or_default()).into());
+    sender.append(FrameMessage::Received(position.unwrap_or_default()).into());
 
     let batches = sender.clone().timed_batches(dialer.node.started_at, CALL_DELAY);
     let mut stream = connect(&dialer.node, peer, batches, is_framed, addresses).await?;

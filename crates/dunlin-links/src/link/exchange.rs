@@ -8,7 +8,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use dunlin_cluster_proto::frame::{Batch, Draining, Frame, Hello, Ping, Pong, Position, Said};
+use dunlin_cluster_proto::frame::{Batch, Draining, Frame, FrameMessage, Hello, Ping, Pong, Position};
 use dunlin_ids::NodeId;
 use futures_util::StreamExt as _;
 use futures_util::future::{Fuse, FusedFuture as _, FutureExt as _};
@@ -57,8 +57,8 @@ impl Introduction {
     /// Returns `None` unless the batch begins with a [`Hello`] and a position.
     pub(super) fn of(first: Batch) -> Option<Self> {
         let mut frames = first.frames.into_iter();
-        let Said::Hello(hello) = frames.next()?.said? else { return None };
-        let Said::Received(position) = frames.next()?.said? else { return None };
+        let FrameMessage::Hello(hello) = frames.next()?.message? else { return None };
+        let FrameMessage::Received(position) = frames.next()?.message? else { return None };
         Some(Self { hello, position, early: frames.collect() })
     }
 }
@@ -119,21 +119,21 @@ impl End {
                     self.receipt.handle_acked();
                 }
 
-                match frame.said {
+                match frame.message {
                     // The other end has just received a ping, and only openers report round-trip times.
-                    Some(Said::Ping(_)) if self.is_opener && has_pong => {}
-                    Some(Said::Ping(Ping { sent_us })) => {
+                    Some(FrameMessage::Ping(_)) if self.is_opener && has_pong => {}
+                    Some(FrameMessage::Ping(Ping { sent_us })) => {
                         // A full queue signals liveness just as well as a pong.
                         sender.send(Pong { sent_us }.into()).ok();
                         handled.is_ping_due = !self.is_opener;
                     }
-                    Some(Said::Pong(Pong { sent_us })) => {
+                    Some(FrameMessage::Pong(Pong { sent_us })) => {
                         sender.set_round_trip_us(now_us(local).saturating_sub(sent_us));
                         has_pong = true;
                     }
-                    Some(Said::Received(position)) => self.sequence.handle_ack(position),
-                    Some(Said::Draining(_)) => membership.handle_sign(node, Sign::Draining),
-                    Some(Said::Parting(_)) => membership.handle_sign(node, Sign::Parted),
+                    Some(FrameMessage::Received(position)) => self.sequence.handle_ack(position),
+                    Some(FrameMessage::Draining(_)) => membership.handle_sign(node, Sign::Draining),
+                    Some(FrameMessage::Parting(_)) => membership.handle_sign(node, Sign::Parted),
                     Some(_) => {
                         handled.has_work = true;
                         handle(frame);

@@ -4,7 +4,7 @@
 
 use std::io;
 
-use dunlin_cluster_proto::frame::{Answer, Batch, Outcome, Refusal, Said};
+use dunlin_cluster_proto::frame::{Answer, Batch, FrameMessage, Outcome, Refusal};
 use futures_util::{Stream, StreamExt as _, stream};
 use prost::Message as _;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
@@ -68,7 +68,7 @@ impl Writer {
 
 /// Returns the reason if a link's first batch is a rejection.
 pub(super) fn rejection(first: &Batch) -> Option<&str> {
-    let Some(Said::Answer(response)) = &first.frames.first()?.said else { return None };
+    let Some(FrameMessage::Answer(response)) = &first.frames.first()?.message else { return None };
     let Some(Outcome::Refusal(rejection)) = &response.outcome else { return None };
     Some(&rejection.message)
 }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use dunlin_cluster_proto::frame::{Answer, Batch, Frame, Hello, Parting, Said};
+use dunlin_cluster_proto::frame::{Answer, Batch, Frame, FrameMessage, Hello, Parting};
 use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use dunlin_net::LogLimit;
@@ -354,8 +354,8 @@ async fn run(links: Arc<IncomingLinks>, stream: Batches, early: Vec<Frame>, mut 
     let mut handler = kept.take().unwrap_or_else(|| links.node.host.accept(link.clone()));
     links.opened.send_replace(());
 
-    let handle = |frame: Frame| match &frame.said {
-        Some(Said::Hurry(hurry)) => {
+    let handle = |frame: Frame| match &frame.message {
+        Some(FrameMessage::Hurry(hurry)) => {
             link.hurried.fetch_max(hurry.call, Ordering::Relaxed);
             link.sequence.sender().hurry();
         }

@@ -6,7 +6,7 @@ mod replay;
 
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::{Call, Outcome, Push, Said};
+use dunlin_cluster_proto::frame::{Call, FrameMessage, Outcome, Push};
 use dunlin_ids::NodeId;
 use dunlin_links::{ClusterConfig, Lost, Network as _, SendError};
 use dunlin_registry::Consistency;
@@ -32,8 +32,8 @@ async fn calls_arrive_in_order_and_each_has_its_own_response() {
         assert_eq!(reply.body, &n.to_be_bytes()[..]);
     }
     let frames = backend.notes.frames.lock().unwrap();
-    let bodies = frames.iter().filter_map(|said| match said {
-        Said::Call(call) => Some(call.body.clone()),
+    let bodies = frames.iter().filter_map(|message| match message {
+        FrameMessage::Call(call) => Some(call.body.clone()),
         _ => None,
     });
     assert!(bodies.eq((0..1_000_u64).map(|n| n.to_be_bytes().to_vec())));
@@ -92,7 +92,7 @@ async fn only_a_lost_link_makes_a_node_forget_the_gate_and_get_the_sessions_that
     peer.call(call("Echo.say", 1)).unwrap().await.unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert!(backend.notes.forgotten.lock().unwrap().is_empty());
-    assert!(matches!(backend.notes.frames.lock().unwrap()[..], [Said::Call(_)]));
+    assert!(matches!(backend.notes.frames.lock().unwrap()[..], [FrameMessage::Call(_)]));
     rig.network.cut("backend", "gate");
     until(|| peer.is_lost().then_some(())).await;
     rig.network.heal();
@@ -102,14 +102,14 @@ async fn only_a_lost_link_makes_a_node_forget_the_gate_and_get_the_sessions_that
     let frames = backend.notes.frames.lock().unwrap();
     let alive: Vec<_> = frames
         .iter()
-        .filter_map(|said| match said {
-            Said::Alive(alive) => Some((alive.sessions.len(), alive.is_last)),
+        .filter_map(|message| match message {
+            FrameMessage::Alive(alive) => Some((alive.sessions.len(), alive.is_last)),
             _ => None,
         })
         .collect();
     assert_eq!(alive.iter().map(|(count, _)| count).sum::<usize>(), 40_000);
     assert!(alive.last().unwrap().1 && alive[..alive.len() - 1].iter().all(|(_, is_last)| !is_last));
-    assert!(matches!(frames.last(), Some(Said::Call(_))), "calls follow the list");
+    assert!(matches!(frames.last(), Some(FrameMessage::Call(_))), "calls follow the list");
 }
 
 #[tokio::test(start_paused = true)]
@@ -122,8 +122,8 @@ async fn frames_without_a_call_arrive_in_order() {
     }
     until(|| (gate.notes.frames.lock().unwrap().len() >= 101).then_some(())).await;
     let frames = gate.notes.frames.lock().unwrap();
-    let pushed = frames.iter().filter_map(|said| match said {
-        Said::Push(push) => Some(push.sessions[0]),
+    let pushed = frames.iter().filter_map(|message| match message {
+        FrameMessage::Push(push) => Some(push.sessions[0]),
         _ => None,
     });
     assert!(pushed.eq(0..100));

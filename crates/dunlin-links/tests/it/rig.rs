@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::{Answer, Call, Frame, Outcome, Reply, Said};
+use dunlin_cluster_proto::frame::{Answer, Call, Frame, FrameMessage, Outcome, Reply};
 use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, Loss, MemoryNetwork, Offer, Peer, StartError,
     StartOptions,
@@ -26,7 +26,7 @@ pub(crate) struct Node {
 /// What a node has received, and what it returns from `Host::alive`.
 #[derive(Debug, Default)]
 pub(crate) struct Notes {
-    pub(crate) frames: Mutex<Vec<Said>>,
+    pub(crate) frames: Mutex<Vec<FrameMessage>>,
     pub(crate) forgotten: Mutex<Vec<(u64, Instant)>>,
     pub(crate) alive: Mutex<Vec<u64>>,
     /// Calls to `Host::lost`, each with the number of frames that had arrived.
@@ -79,7 +79,7 @@ impl Host for EchoHost {
     }
 
     fn handle_peer_frame(&self, _peer: &Arc<Peer>, frame: Frame) {
-        self.0.frames.lock().unwrap().extend(frame.said);
+        self.0.frames.lock().unwrap().extend(frame.message);
     }
 
     fn defer(&self, work: Box<dyn FnOnce() + Send>) {
@@ -92,14 +92,14 @@ impl Host for EchoHost {
 
 impl LinkHandler for Echo {
     fn handle_frame(&mut self, frame: Frame) {
-        let Some(said) = frame.said else { return };
-        if let Said::Call(Call { id, route, body, .. }) = &said
+        let Some(message) = frame.message else { return };
+        if let FrameMessage::Call(Call { id, route, body, .. }) = &message
             && route != "Echo.never"
         {
             let outcome = Some(Outcome::Reply(Reply { body: body.clone(), is_text: false }));
             self.1.send(Answer { id: *id, outcome }).ok();
         }
-        self.0.frames.lock().unwrap().push(said);
+        self.0.frames.lock().unwrap().push(message);
     }
 }
 

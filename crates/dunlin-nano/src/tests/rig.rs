@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::{Answer, Call, Frame, Outcome, Refusal, Reply, Said};
+use dunlin_cluster_proto::frame::{Answer, Call, Frame, FrameMessage, Outcome, Refusal, Reply};
 use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartOptions,
 };
@@ -24,8 +24,8 @@ pub(super) struct Node {
 #[derive(Default)]
 pub(super) struct Notes {
     /// Messages from gates.
-    pub(super) frames: Mutex<Vec<Said>>,
-    pub(super) peer_frames: Mutex<Vec<Said>>,
+    pub(super) frames: Mutex<Vec<FrameMessage>>,
+    pub(super) peer_frames: Mutex<Vec<FrameMessage>>,
     pub(super) forgotten: Mutex<Vec<(u64, Instant)>>,
     pub(super) links: Mutex<Vec<Arc<IncomingLink>>>,
     pub(super) alive: Mutex<Vec<u64>>,
@@ -52,14 +52,14 @@ impl Host for NotingHost {
     }
 
     fn handle_peer_frame(&self, _peer: &Arc<Peer>, frame: Frame) {
-        self.0.peer_frames.lock().unwrap().extend(frame.said);
+        self.0.peer_frames.lock().unwrap().extend(frame.message);
     }
 }
 
 impl LinkHandler for Echo {
     fn handle_frame(&mut self, frame: Frame) {
-        let Some(said) = frame.said else { return };
-        if let Said::Call(Call { id, route, body, .. }) = &said {
+        let Some(message) = frame.message else { return };
+        if let FrameMessage::Call(Call { id, route, body, .. }) = &message {
             let outcome = match &**route {
                 "Room.echo" => Some(Outcome::Reply(Reply { body: body.clone(), is_text: false })),
                 "Room.refuse" => Some(Outcome::Refusal(Refusal {
@@ -73,7 +73,7 @@ impl LinkHandler for Echo {
                 self.1.send(Answer { id: *id, outcome: Some(outcome) }).ok();
             }
         }
-        self.0.frames.lock().unwrap().push(said);
+        self.0.frames.lock().unwrap().push(message);
     }
 }
 
@@ -81,8 +81,8 @@ impl Notes {
     /// Gate sessions, ordered by their first call.
     pub(super) fn sessions(&self) -> Vec<u64> {
         let mut sessions = Vec::new();
-        for said in &*self.frames.lock().unwrap() {
-            if let Said::Call(call) = said
+        for message in &*self.frames.lock().unwrap() {
+            if let FrameMessage::Call(call) = message
                 && !sessions.contains(&call.session)
             {
                 sessions.push(call.session);

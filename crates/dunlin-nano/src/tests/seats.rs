@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::{Push, Said};
+use dunlin_cluster_proto::frame::{FrameMessage, Push};
 use tokio::time::sleep;
 
 use super::go::{Go, Received};
@@ -61,9 +61,9 @@ fn rpc(gate_addr: String, session_id: i64, route: &str) -> NotifyMessage {
 
 /// The routes that a node has run, and `ended` for the end of a session.
 fn history(node: &Node) -> Vec<String> {
-    let name = |said: &Said| match said {
-        Said::Call(call) => Some(call.route.clone()),
-        Said::Ended(_) => Some("ended".to_owned()),
+    let name = |message: &FrameMessage| match message {
+        FrameMessage::Call(call) => Some(call.route.clone()),
+        FrameMessage::Ended(_) => Some("ended".to_owned()),
         _ => None,
     };
     node.notes.frames.lock().unwrap().iter().filter_map(name).collect()
@@ -212,8 +212,10 @@ async fn an_rpc_for_a_client_of_a_dunlin_gate_returns_to_that_gate_until_the_cli
 
     for node in [gate, other] {
         lobby.handle_notify(node, rpc(gate.addr(), 5, "Room.enter")).await.unwrap();
-        let said = gate.notes.peer_frames.lock().unwrap().pop();
-        assert!(matches!(said, Some(Said::Call(call)) if call.session == 5 && call.route == "Room.enter"));
+        let content = gate.notes.peer_frames.lock().unwrap().pop();
+        assert!(
+            matches!(content, Some(FrameMessage::Call(call)) if call.session == 5 && call.route == "Room.enter")
+        );
     }
 
     peer.send(ended(dunlin_ids::SessionId::of(5))).unwrap();

@@ -604,8 +604,8 @@ mod tests {
         for file in [in_place, as_value] {
             let error =
                 Sources { file: Some(file.path().to_owned()), ..Sources::default() }.load().unwrap_err();
-            let said = format!("{error} {error:?}");
-            assert!(said.contains(":1") && !said.contains("hunter2"), "{said}");
+            let message = format!("{error} {error:?}");
+            assert!(message.contains(":1") && !message.contains("hunter2"), "{message}");
         }
     }
 }

@@ -344,8 +344,8 @@ fn a_read_waits_until_earlier_commits_are_applied() {
         // The follower receives everything but applies nothing.
         let ids = group.others(follower);
         for id in ids {
-            let said = group.member(id).perform_steps();
-            group.in_flight.extend(said);
+            let sent = group.member(id).perform_steps();
+            group.in_flight.extend(sent);
         }
         for message in std::mem::take(&mut group.in_flight) {
             group.member(message.to).receive(message);

@@ -108,7 +108,7 @@ impl Settings {
         Self {
             id: config.id.0,
             cluster: config.cluster,
-            voters: begin.said().to_vec(),
+            voters: begin.stated_voters().to_vec(),
             advertised: config.urls.clone(),
             is_joining: matches!(begin, Begin::Join(_)),
             has_free_port: false,

@@ -94,10 +94,10 @@ impl Member {
     /// Decodes a change's context: either a [`Member`], or a bare URL as written by etcd's `raftexample`.
     fn of_context(id: MemberId, context: &Bytes) -> Self {
         let is_url = context.starts_with(b"http://") || context.starts_with(b"https://");
-        let said = if is_url { None } else { Self::decode(context.clone()).ok() };
+        let stated = if is_url { None } else { Self::decode(context.clone()).ok() };
         let url = || std::str::from_utf8(context).ok().filter(|_| is_url).map(str::to_owned);
-        let said = said.unwrap_or_else(|| Self { urls: url().into_iter().collect(), ..Self::default() });
-        Self { id: id.0, ..said }
+        let stated = stated.unwrap_or_else(|| Self { urls: url().into_iter().collect(), ..Self::default() });
+        Self { id: id.0, ..stated }
     }
 }
 

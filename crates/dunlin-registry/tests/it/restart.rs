@@ -89,8 +89,8 @@ async fn a_directory_in_use_cannot_be_read_and_one_of_another_member_is_named() 
         let rejected =
             Node::start_unguarded(&config, &Begin::Restart, listener, Builder::plain_text).unwrap_err();
         let StartError::Log(LogError::OtherIdentity { .. }) = &rejected else { panic!("{rejected:?}") };
-        let said = std::error::Error::source(&rejected).unwrap().to_string();
+        let message = std::error::Error::source(&rejected).unwrap().to_string();
         let asked = format!("member {:x} of cluster {:x}", config.id.0, config.cluster.0);
-        assert!(said.contains("member 1 of cluster 77") && said.contains(&asked), "{said}");
+        assert!(message.contains("member 1 of cluster 77") && message.contains(&asked), "{message}");
     }
 }

@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 
-use dunlin_cluster_proto::frame::Said;
+use dunlin_cluster_proto::frame::FrameMessage;
 use dunlin_links::Cluster as Links;
 use parking_lot::RwLock;
 
@@ -148,8 +148,11 @@ impl ClusterHub {
         self.mesh.voter_failed().await
     }
 
-    fn handle_feature_frame(&self, sender: Sender<'_>, said: Said) {
-        if self.subsystems().try_fold(said, |said, subsystem| subsystem.handle_frame(sender, said)).is_some()
+    fn handle_feature_frame(&self, sender: Sender<'_>, message: FrameMessage) {
+        if self
+            .subsystems()
+            .try_fold(message, |message, subsystem| subsystem.handle_frame(sender, message))
+            .is_some()
         {
             tracing::debug!(node = sender.node().0, "ignored an unexpected frame");
         }

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::Said;
+use dunlin_cluster_proto::frame::FrameMessage;
 use dunlin_cluster_proto::keys::{CallKey, KeyMessage};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeTable, features};
@@ -204,9 +204,9 @@ impl Subsystem for Arc<Keys> {
         }
     }
 
-    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
-        let (Some(message), Some(node)) = (KeyMessage::from_frame(&said), self.node.get()) else {
-            return Some(said);
+    fn handle_frame(&self, sender: Sender<'_>, content: FrameMessage) -> Option<FrameMessage> {
+        let (Some(message), Some(node)) = (KeyMessage::from_frame(&content), self.node.get()) else {
+            return Some(content);
         };
         node.with(|state, now| state.directory.handle_message(now, sender.node(), message));
         None

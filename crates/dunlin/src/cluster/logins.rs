@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use dunlin_cluster_proto::Time;
 use dunlin_cluster_proto::directory::{Placement, Raise, View};
-use dunlin_cluster_proto::frame::Said;
+use dunlin_cluster_proto::frame::FrameMessage;
 use dunlin_cluster_proto::logins::{Located, Message};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState, NodeTable, features};
@@ -101,7 +101,7 @@ impl UserLogins {
     }
 
     /// Returns the frame if it isn't for the login directory.
-    fn pass_to_directory(&self, sender: Sender<'_>, frame: Said) -> Option<Said> {
+    fn pass_to_directory(&self, sender: Sender<'_>, frame: FrameMessage) -> Option<FrameMessage> {
         let Some(logins) = &self.directory else { return Some(frame) };
         match Message::from_frame(frame) {
             Ok(message) => {
@@ -143,14 +143,14 @@ impl Subsystem for Arc<UserLogins> {
         }
     }
 
-    fn handle_frame(&self, sender: Sender<'_>, frame: Said) -> Option<Said> {
+    fn handle_frame(&self, sender: Sender<'_>, frame: FrameMessage) -> Option<FrameMessage> {
         match (sender, frame) {
-            (Sender::Peer(peer), Said::Bind(bind)) => {
+            (Sender::Peer(peer), FrameMessage::Bind(bind)) => {
                 handle_bind(self.session(SessionId::of(bind.session)), peer, bind);
             }
-            (Sender::Gate(gate), Said::BindResult(result)) => gate.binds.finish(result.id, result),
-            (Sender::Peer(owner), Said::UserPush(batch)) => self.handle_batch(owner, batch),
-            (Sender::Gate(_), Said::UserPushed(response)) => self.handle_response(response),
+            (Sender::Gate(gate), FrameMessage::BindResult(result)) => gate.binds.finish(result.id, result),
+            (Sender::Peer(owner), FrameMessage::UserPush(batch)) => self.handle_batch(owner, batch),
+            (Sender::Gate(_), FrameMessage::UserPushed(response)) => self.handle_response(response),
             (_, frame) => return self.pass_to_directory(sender, frame),
         }
         None

@@ -28,7 +28,7 @@ mod subscribers;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::Said;
+use dunlin_cluster_proto::frame::FrameMessage;
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use parking_lot::Mutex;
@@ -137,22 +137,26 @@ impl Subsystem for Arc<ClusterReach> {
         }
     }
 
-    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
-        match (sender, said) {
-            (Sender::Gate(gate), Said::Subscribe(frame)) => {
+    fn handle_frame(&self, sender: Sender<'_>, message: FrameMessage) -> Option<FrameMessage> {
+        match (sender, message) {
+            (Sender::Gate(gate), FrameMessage::Subscribe(frame)) => {
                 self.state.lock().subscribers.handle_subscribe(Instant::now(), gate, &frame);
             }
-            (Sender::Gate(gate), Said::CatchUp(frame)) => {
+            (Sender::Gate(gate), FrameMessage::CatchUp(frame)) => {
                 self.state.lock().subscribers.handle_catch_up(gate, &frame);
             }
-            (Sender::Gate(_), Said::ReachAnswer(frame)) => {
+            (Sender::Gate(_), FrameMessage::ReachAnswer(frame)) => {
                 self.state.lock().subscribers.handle_response(sender.node(), frame);
             }
-            (Sender::Peer(peer), Said::Subscribed(frame)) => self.handle_subscribed(peer.node_id(), &frame),
-            (Sender::Peer(peer), Said::Broadcast(frame)) => self.handle_broadcast(peer, frame),
-            (Sender::Peer(peer), Said::CaughtUp(frame)) => self.handle_caught_up(peer.node_id(), frame),
-            (Sender::Peer(peer), Said::ReachRequest(frame)) => self.handle_request(peer, &frame),
-            (_, said) => return Some(said),
+            (Sender::Peer(peer), FrameMessage::Subscribed(frame)) => {
+                self.handle_subscribed(peer.node_id(), &frame)
+            }
+            (Sender::Peer(peer), FrameMessage::Broadcast(frame)) => self.handle_broadcast(peer, frame),
+            (Sender::Peer(peer), FrameMessage::CaughtUp(frame)) => {
+                self.handle_caught_up(peer.node_id(), frame)
+            }
+            (Sender::Peer(peer), FrameMessage::ReachRequest(frame)) => self.handle_request(peer, &frame),
+            (_, message) => return Some(message),
         }
         None
     }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster_proto::frame::{self, Said};
+use dunlin_cluster_proto::frame::{self, FrameMessage};
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
 
@@ -49,8 +49,8 @@ pub(super) trait Subsystem: Sync {
     fn handle_gate_lost(&self, _gate: NodeId) {}
 
     /// Handles a frame that belongs to this feature. Returns any other frame.
-    fn handle_frame(&self, _sender: Sender<'_>, said: Said) -> Option<Said> {
-        Some(said)
+    fn handle_frame(&self, _sender: Sender<'_>, message: FrameMessage) -> Option<FrameMessage> {
+        Some(message)
     }
 
     /// Returns a built-in route whose calls are ordered with the session's other calls.

@@ -84,13 +84,13 @@ fn http(victim: &Victim) -> Row {
         ask(format!("GET / HTTP/1.1\r\n{}\r\n", "A: b\r\n".repeat(1000))),
         ask("POST / HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n".to_owned()),
     ];
-    let said: Vec<u16> = statuses.iter().flatten().copied().collect();
+    let reported: Vec<u16> = statuses.iter().flatten().copied().collect();
     Row {
         attack: "oversized HTTP",
         tried: "a path of 1 MiB, a header of 1 MiB, 1,000 headers, a body of 100 GB".to_owned(),
         wanted: "an HTTP error status",
-        happened: format!("{said:?}"),
-        is_held: said.len() == 4 && said.iter().all(|status| matches!(status, 400 | 405 | 431)),
+        happened: format!("{reported:?}"),
+        is_held: reported.len() == 4 && reported.iter().all(|status| matches!(status, 400 | 405 | 431)),
     }
 }
 

@@ -58,7 +58,7 @@ async fn only_clients_with_an_unlisted_version_get_the_event_and_all_are_counted
 
 #[cfg(feature = "schema")]
 #[tokio::test(start_paused = true)]
-async fn a_program_reports_its_own_version_and_only_if_it_has_said_which_ones_it_serves() {
+async fn a_program_reports_its_own_version_and_only_if_it_has_declared_which_ones_it_serves() {
     let silent = start(echo().api_id("v2")).await;
     let client = connect(&silent, builder("v1")).await;
     assert_eq!(dunlin_wire::api::outdated_by(client.handshake().sys.as_ref().unwrap()), None);

@@ -46,7 +46,7 @@ use tokio::time::sleep;
 #[derive(Default)]
 pub(crate) struct Seen {
     /// Notifies by session, in the order in which they were handled.
-    pub(crate) said: Mutex<Vec<(u64, u64)>>,
+    pub(crate) lines: Mutex<Vec<(u64, u64)>>,
     /// Sessions that have ended, with the reason.
     pub(crate) ended: Mutex<Vec<(u64, String)>>,
 }
@@ -96,7 +96,7 @@ pub(crate) fn room(name: &'static str, seen: &Arc<Seen>) -> App {
                 if n % 7 == 0 {
                     sleep(Duration::from_millis(5)).await;
                 }
-                say.said.lock().unwrap().push((session.id().get(), n));
+                say.lines.lock().unwrap().push((session.id().get(), n));
             }
         })
         .route("Room.join", move |session: Session, groups: Groups| {

@@ -62,10 +62,15 @@ impl Desk {
     }
 
     #[request]
-    async fn say(&mut self, room: Room, journal: State<Journal>, said: Proto<Note>) -> Result<Proto<Note>> {
-        journal.note(&said.0.text);
-        room.broadcast(&said.0)?;
-        Ok(said)
+    async fn say(
+        &mut self,
+        room: Room,
+        journal: State<Journal>,
+        message: Proto<Note>,
+    ) -> Result<Proto<Note>> {
+        journal.note(&message.0.text);
+        room.broadcast(&message.0)?;
+        Ok(message)
     }
 
     #[request(internal)]

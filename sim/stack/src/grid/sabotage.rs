@@ -4,7 +4,7 @@
 use std::io;
 
 use clap::ValueEnum;
-use dunlin_cluster_proto::frame::{Batch, Client, Said, UserPushStatus, Versions};
+use dunlin_cluster_proto::frame::{Batch, Client, FrameMessage, UserPushStatus, Versions};
 use dunlin_links::{Io, Listening, MemoryNetwork, Network};
 use futures_util::future::BoxFuture;
 use prost::Message as _;
@@ -103,26 +103,28 @@ impl Sabotage {
         }
     }
 
-    fn apply(self, said: &mut Said) {
-        match (self, said) {
-            (Self::StateNotMerged, Said::Altered(change)) => change.client = None,
-            (Self::LateCallAccepted, Said::Call(call)) if call.session != 0 && call.client.is_none() => {
+    fn apply(self, message: &mut FrameMessage) {
+        match (self, message) {
+            (Self::StateNotMerged, FrameMessage::Altered(change)) => change.client = None,
+            (Self::LateCallAccepted, FrameMessage::Call(call))
+                if call.session != 0 && call.client.is_none() =>
+            {
                 // An empty state changes no copy, but this one seems to come from the session's latest gate.
                 let versions = Some(Box::new(Versions { epoch: u64::MAX, ..Versions::default() }));
                 call.client = Some(Client { versions, ..Client::default() });
                 call.logouts = None;
             }
-            (Self::EpochNotAnnounced, Said::Rehome(rehome)) => rehome.epoch = rehome.epoch.min(2),
-            (Self::PushAcceptedAnywhere, Said::UserPushed(response)) => {
+            (Self::EpochNotAnnounced, FrameMessage::Rehome(rehome)) => rehome.epoch = rehome.epoch.min(2),
+            (Self::PushAcceptedAnywhere, FrameMessage::UserPushed(response)) => {
                 response.status = UserPushStatus::Accepted.into();
                 response.queued = vec![true];
             }
-            (Self::PositionsOverstated, Said::Late(done)) => {
+            (Self::PositionsOverstated, FrameMessage::Late(done)) => {
                 for position in &mut done.positions {
                     position.number = u64::MAX;
                 }
             }
-            (Self::GenerationNotSent, Said::Push(push)) => push.generations.clear(),
+            (Self::GenerationNotSent, FrameMessage::Push(push)) => push.generations.clear(),
             _ => {}
         }
     }
@@ -144,7 +146,11 @@ impl Sabotage {
             let mut bytes = vec![0; len as usize];
             from.read_exact(&mut bytes).await?;
             let mut batch = Batch::read(bytes.into()).map_err(io::Error::other)?;
-            batch.frames.iter_mut().filter_map(|frame| frame.said.as_mut()).for_each(|said| self.apply(said));
+            batch
+                .frames
+                .iter_mut()
+                .filter_map(|frame| frame.message.as_mut())
+                .for_each(|message| self.apply(message));
 
             to.write_u32(batch.encoded_len() as u32).await?;
             to.write_all(&batch.encode_to_vec()).await?;

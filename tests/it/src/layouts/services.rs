@@ -36,7 +36,7 @@ struct Whisper(usize);
 
 #[derive(Serialize, Event)]
 #[event("onScene")]
-struct Said(usize);
+struct Spoken(usize);
 
 /// A user's items in one room service.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -320,7 +320,7 @@ impl Scene {
 
     #[request]
     async fn say(&mut self, room: Room, Msg(args): Msg<Args>) -> Result<()> {
-        room.broadcast(&Said(args.id))?;
+        room.broadcast(&Spoken(args.id))?;
         Ok(())
     }
 

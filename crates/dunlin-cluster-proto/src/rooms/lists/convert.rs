@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ListMessage, Listed, ListedRoom, RoomChange};
-use crate::frame::{self, Frame, HostedRoom, Said, ms};
+use crate::frame::{self, Frame, FrameMessage, HostedRoom, ms};
 use crate::rooms::convert::{token_bytes, token_of};
 
 impl From<ListMessage> for Frame {
@@ -24,10 +24,12 @@ impl From<ListMessage> for Frame {
 impl ListMessage {
     /// Decodes a frame. Returns `None` if it isn't about room lists.
     #[must_use]
-    pub fn from_frame(said: Said) -> Option<Self> {
-        Some(match said {
-            Said::List(frame::List { service, is_end }) => Self::List { service: service.into(), is_end },
-            Said::Listed(frame::Listed { service, version, rooms, is_whole }) => {
+    pub fn from_frame(message: FrameMessage) -> Option<Self> {
+        Some(match message {
+            FrameMessage::List(frame::List { service, is_end }) => {
+                Self::List { service: service.into(), is_end }
+            }
+            FrameMessage::Listed(frame::Listed { service, version, rooms, is_whole }) => {
                 let rooms = rooms.into_iter().map(change_of).collect();
                 Self::Listed(Listed { service: service.into(), version, rooms, is_whole })
             }
@@ -85,8 +87,8 @@ mod tests {
         let list = ListMessage::List { service: "Table".into(), is_end: true };
 
         for message in [list, ListMessage::Listed(listed)] {
-            let said = Frame::from(message.clone()).said.unwrap();
-            assert_eq!(ListMessage::from_frame(said), Some(message));
+            let content = Frame::from(message.clone()).message.unwrap();
+            assert_eq!(ListMessage::from_frame(content), Some(message));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Links over gRPC: which nodes use through a proxy that passes only HTTP.
 
-use dunlin_cluster_proto::frame::{Push, Said};
+use dunlin_cluster_proto::frame::{FrameMessage, Push};
 use dunlin_links::Network as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional};
 
@@ -41,7 +41,8 @@ async fn calls_and_pushes_pass_and_a_new_link_continues_the_last_one() {
     link.send(push.clone()).unwrap();
     rig.network.reset("proxy", "gate");
     rig.network.heal();
-    until(|| gate.notes.frames.lock().unwrap().contains(&Said::Push(push.clone())).then_some(())).await;
+    until(|| gate.notes.frames.lock().unwrap().contains(&FrameMessage::Push(push.clone())).then_some(()))
+        .await;
     assert_eq!((peer.links(), gate.notes.losses.lock().unwrap().len()), (2, 0));
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::{Push, Said};
+use dunlin_cluster_proto::frame::{FrameMessage, Push};
 use dunlin_links::{IncomingLink, Loss, SendError};
 use tokio::time::sleep;
 
@@ -19,9 +19,9 @@ fn link(node: &Node) -> Arc<IncomingLink> {
 
 /// The sessions of the pushes and gaps that have arrived; `true` for a gap.
 fn received(node: &Node) -> Vec<(u64, bool)> {
-    let sessions = |said: &Said| match said {
-        Said::Push(push) => vec![(push.sessions[0], false)],
-        Said::Gap(gap) => gap.sessions.iter().map(|session| (*session, true)).collect(),
+    let sessions = |message: &FrameMessage| match message {
+        FrameMessage::Push(push) => vec![(push.sessions[0], false)],
+        FrameMessage::Gap(gap) => gap.sessions.iter().map(|session| (*session, true)).collect(),
         _ => Vec::new(),
     };
     node.notes.frames.lock().unwrap().iter().flat_map(sessions).collect()

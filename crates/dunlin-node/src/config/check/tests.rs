@@ -21,7 +21,7 @@ fn a_plain_gate_and_a_voter_have_no_problem() {
 
 #[test]
 fn all_problems_are_reported_at_once_by_their_keys() {
-    let said = found(
+    let lines = found(
         "[clients]\nlisten = ['nowhere']\ndrain_window = '1m'\n[cluster]\nvoters = { one = 'http://a' }\n[admin]\nlisten = '0.0.0.0:7070'\n[log]\nlevel = 'loud=noise'\n",
     );
     for key in [
@@ -31,16 +31,16 @@ fn all_problems_are_reported_at_once_by_their_keys() {
         "`admin.token_file`",
         "`log.level`",
     ] {
-        assert!(said.iter().any(|line| line.starts_with(key)), "{key}: {said:#?}");
+        assert!(lines.iter().any(|line| line.starts_with(key)), "{key}: {lines:#?}");
     }
 }
 
 #[test]
 fn a_voter_that_is_missing_in_the_list_and_urls_of_the_wrong_scheme_are_reported() {
-    let said = found(
+    let lines = found(
         "[cluster]\nlisten = '0.0.0.0:7001'\nvoters = { 1 = 'https://10.0.0.1:7001', zero = 'http://a:1' }\nvoter = { id = 2, dir = 'log' }\n",
     );
-    assert_eq!(said.len(), 4, "{said:#?}");
+    assert_eq!(lines.len(), 4, "{lines:#?}");
 }
 
 #[test]
@@ -59,8 +59,8 @@ fn the_database_as_registry_needs_no_voters_and_no_address_and_excludes_other_re
             "`cluster.registry`: cannot be set together",
         ),
     ] {
-        let said = found(&[cluster, one, other, third].join("\n"));
-        assert!(said.len() == 1 && said[0].starts_with(problem), "{said:#?}");
+        let lines = found(&[cluster, one, other, third].join("\n"));
+        assert!(lines.len() == 1 && lines[0].starts_with(problem), "{lines:#?}");
     }
 }
 
@@ -70,39 +70,39 @@ fn voters_and_etcd_cannot_both_be_the_registry() {
     assert_eq!(found(etcd), [""; 0]);
     let both =
         format!("{etcd}voters = {{ 1 = 'http://127.0.0.1:7001' }}\nvoter = {{ id = 1, dir = 'log' }}\n");
-    let said = found(&both);
+    let lines = found(&both);
     assert!(
-        said.len() == 2 && said[0].starts_with("`cluster.voter`: cannot be set together with cluster.etcd"),
-        "{said:#?}"
+        lines.len() == 2 && lines[0].starts_with("`cluster.voter`: cannot be set together with cluster.etcd"),
+        "{lines:#?}"
     );
 }
 
 #[test]
 fn the_id_of_another_voter_is_rejected_and_an_address_that_cannot_be_compared_is_not() {
-    let said = |own: &str| {
+    let lines = |own: &str| {
         found(&format!(
             "[cluster]\n{own}\nvoters = {{ 1 = 'http://10.0.0.1:7001', 3 = 'http://10.0.0.3:7001' }}\nvoter = {{ id = 3, dir = 'log' }}\n"
         ))
     };
-    let copied = said("listen = '10.0.0.4:7001'");
+    let copied = lines("listen = '10.0.0.4:7001'");
     assert!(copied.len() == 1 && copied[0].starts_with("`cluster.voter.id`"), "{copied:#?}");
     assert!(copied[0].contains("10.0.0.3:7001") && copied[0].contains("10.0.0.4:7001"), "{copied:#?}");
-    assert_eq!(said("listen = '0.0.0.0:7001'\nadvertise = '10.0.0.4:7001'").len(), 1);
+    assert_eq!(lines("listen = '0.0.0.0:7001'\nadvertise = '10.0.0.4:7001'").len(), 1);
     for own in [
         "listen = '10.0.0.3:7001'",
         "listen = '0.0.0.0:7001'\nadvertise = '10.0.0.3:7001'",
         "listen = '0.0.0.0:7001'\nadvertise = 'localhost:7001'",
         "listen = '127.0.0.1:0'",
     ] {
-        assert_eq!(said(own), [""; 0], "{own}");
+        assert_eq!(lines(own), [""; 0], "{own}");
     }
 }
 
 /// Asserts that the settings produce exactly one error, for `key` and containing `words`.
 fn rejected(text: &str, key: &str, words: &str) {
-    let said = found(text);
-    let is_it = said.len() == 1 && said[0].starts_with(&format!("`{key}`: ")) && said[0].contains(words);
-    assert!(is_it, "{text}: {said:#?}");
+    let lines = found(text);
+    let is_it = lines.len() == 1 && lines[0].starts_with(&format!("`{key}`: ")) && lines[0].contains(words);
+    assert!(is_it, "{text}: {lines:#?}");
 }
 
 #[test]
@@ -233,16 +233,19 @@ fn cookies_from_any_origin_are_an_error_whether_settings_or_code_name_them() {
 #[test]
 fn a_public_cluster_port_needs_tls_or_a_firewall() {
     let cluster = "[cluster]\nlisten = '8.8.8.8:7001'\nvoters = { 1 = 'http://10.0.0.1:7001' }";
-    let said = found(cluster).concat();
-    assert!(said.starts_with("`cluster.tls`: the cluster port has no TLS and the public address"), "{said}");
+    let lines = found(cluster).concat();
+    assert!(
+        lines.starts_with("`cluster.tls`: the cluster port has no TLS and the public address"),
+        "{lines}"
+    );
     assert_eq!(found(&format!("{cluster}\nallow_plain_text = true")), [""; 0]);
 }
 
 #[test]
 fn exact_origins_warn_without_a_list() {
     let exact = "clients.origins_exact = true";
-    let said = gate_warnings(exact).concat();
-    assert!(said.starts_with("`clients.origins_exact`: rejects all browsers"), "{said}");
+    let lines = gate_warnings(exact).concat();
+    assert!(lines.starts_with("`clients.origins_exact`: rejects all browsers"), "{lines}");
     assert_eq!(gate_warnings(&format!("{exact}\nclients.origins = 'https://game.example'")), [""; 0]);
 }
 
@@ -257,8 +260,8 @@ fn pacing_cannot_delay_a_message_by_more_than_a_millisecond() {
 
 #[test]
 fn a_stop_delay_warns_only_above_its_cap() {
-    let said = gate_warnings("node = { stop_timeout = '10s', stop_delay = '6s' }").concat();
-    assert!(said.starts_with("`node.stop_delay`: is capped at 5s"), "{said}");
+    let lines = gate_warnings("node = { stop_timeout = '10s', stop_delay = '6s' }").concat();
+    assert!(lines.starts_with("`node.stop_delay`: is capped at 5s"), "{lines}");
     assert_eq!(gate_warnings("node = { stop_timeout = '10s', stop_delay = '5s' }"), [""; 0]);
 }
 

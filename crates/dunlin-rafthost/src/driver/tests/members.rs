@@ -216,8 +216,8 @@ fn a_committed_change_is_synced_and_a_leader_cannot_leave_a_group_of_two() {
 
     let mut is_synced = None;
     for _ in 0..20 {
-        let said = group.member(other).perform_steps();
-        said.into_iter().for_each(|message| group.member(leader).receive(message));
+        let sent = group.member(other).perform_steps();
+        sent.into_iter().for_each(|message| group.member(leader).receive(message));
 
         let mut heard = Vec::new();
         let driver = group.driver(leader);

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_cluster_proto::frame::{Answer, Said, SessionCall};
+use dunlin_cluster_proto::frame::{Answer, FrameMessage, SessionCall};
 use dunlin_ids::NodeId;
 use dunlin_links::{Peer, SendError};
 use tokio::time::timeout;
@@ -128,8 +128,9 @@ impl SessionCalls {
             None => Err(copy_lost()),
         };
 
-        let send =
-            |result| peer.send(Said::SessionAnswer(Answer { id, outcome: Some(convert::outcome(result)) }));
+        let send = |result| {
+            peer.send(FrameMessage::SessionAnswer(Answer { id, outcome: Some(convert::outcome(result)) }))
+        };
         // A short error may still fit. If the link has closed, the handler has already received one.
         if send(result) == Err(SendError::Overloaded) {
             send(Err(overloaded())).ok();
@@ -148,17 +149,17 @@ impl Subsystem for Arc<SessionCalls> {
         }
     }
 
-    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
-        match (sender, said) {
-            (Sender::Peer(peer), Said::SessionCall(call)) => {
+    fn handle_frame(&self, sender: Sender<'_>, response: FrameMessage) -> Option<FrameMessage> {
+        match (sender, response) {
+            (Sender::Peer(peer), FrameMessage::SessionCall(call)) => {
                 let span = carried_span(&call.trace);
                 // Lane jobs run inside the application's runtime, so the handler can't delay heartbeats.
                 tokio::spawn(self.clone().serve(peer.clone(), call).instrument(span));
             }
-            (Sender::Gate(gate), Said::SessionAnswer(Answer { id, outcome: Some(outcome) })) => {
+            (Sender::Gate(gate), FrameMessage::SessionAnswer(Answer { id, outcome: Some(outcome) })) => {
                 gate.session_calls.finish(id, outcome);
             }
-            (_, said) => return Some(said),
+            (_, response) => return Some(response),
         }
         None
     }

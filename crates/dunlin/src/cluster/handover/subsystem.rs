@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin_cluster_proto::frame::{Installed, Late, Revoke, Said};
+use dunlin_cluster_proto::frame::{FrameMessage, Installed, Late, Revoke};
 use dunlin_cluster_proto::handover::Residence;
 use dunlin_cluster_proto::handover::event::{Damage, Event};
 use dunlin_ids::NodeId;
@@ -35,25 +35,25 @@ impl Subsystem for Arc<Handovers> {
         self.handle_all(&Event::GateLost(gate));
     }
 
-    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
-        match (sender, said) {
-            (Sender::Gate(gate), Said::Claim(claim)) => self.handle_claim(gate, &claim),
-            (Sender::Gate(gate), Said::Installed(Installed { session, epoch })) => {
+    fn handle_frame(&self, sender: Sender<'_>, message: FrameMessage) -> Option<FrameMessage> {
+        match (sender, message) {
+            (Sender::Gate(gate), FrameMessage::Claim(claim)) => self.handle_claim(gate, &claim),
+            (Sender::Gate(gate), FrameMessage::Installed(Installed { session, epoch })) => {
                 self.handle_from(Some(gate), SessionId::of(session), Event::Installed(gate.node(), epoch));
             }
-            (Sender::Gate(gate), Said::SessionOffer(offer)) => self.handle_offer(gate.node(), offer),
-            (Sender::Gate(gate), Said::Rehome(rehome)) => self.handle_rehome(gate, &rehome),
-            (Sender::Gate(_), Said::Gap(gap)) => {
+            (Sender::Gate(gate), FrameMessage::SessionOffer(offer)) => self.handle_offer(gate.node(), offer),
+            (Sender::Gate(gate), FrameMessage::Rehome(rehome)) => self.handle_rehome(gate, &rehome),
+            (Sender::Gate(_), FrameMessage::Gap(gap)) => {
                 for session in gap.sessions {
                     self.handle(SessionId::of(session), Event::Unreached(NodeId(gap.from)));
                 }
             }
-            (Sender::Peer(peer), Said::Claimed(claimed)) => {
+            (Sender::Peer(peer), FrameMessage::Claimed(claimed)) => {
                 self.claims.finish(claimed.id, (peer.clone(), claimed));
             }
-            (Sender::Peer(peer), Said::Late(late)) => self.handle_late(peer, &late),
-            (Sender::Peer(peer), Said::Revoke(revoke)) => self.handle_revoke(peer.node_id(), revoke),
-            (_, said) => return Some(said),
+            (Sender::Peer(peer), FrameMessage::Late(late)) => self.handle_late(peer, &late),
+            (Sender::Peer(peer), FrameMessage::Revoke(revoke)) => self.handle_revoke(peer.node_id(), revoke),
+            (_, message) => return Some(message),
         }
         None
     }

@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dunlin_cluster_proto::frame::{self, Alive, Altered, Frame, Said};
+use dunlin_cluster_proto::frame::{self, Alive, Altered, Frame, FrameMessage};
 use dunlin_links::{IncomingLink, LinkHandler};
 use parking_lot::Mutex;
 
@@ -77,9 +77,9 @@ impl Drop for Handler {
 impl Incoming {
     fn handle_frame(&self, frame: Frame) {
         let gate = &self.runner.gate;
-        match frame.said {
-            Some(Said::Call(call)) => self.handle_call(call),
-            Some(Said::Ended(ended)) => {
+        match frame.message {
+            Some(FrameMessage::Call(call)) => self.handle_call(call),
+            Some(FrameMessage::Ended(ended)) => {
                 let Some(session) = gate.known_session(SessionId::of(ended.session)) else { return };
                 if convert::has_client_left(&ended) {
                     session.set_client_left();
@@ -94,9 +94,9 @@ impl Incoming {
                     self.hub.endings.report_to_other_gates(&session);
                 }
             }
-            Some(Said::Altered(change)) => self.handle_change(&change),
-            Some(Said::Alive(alive)) => self.handle_alive(&alive),
-            Some(said) => self.hub.handle_feature_frame(Sender::Gate(gate), said),
+            Some(FrameMessage::Altered(change)) => self.handle_change(&change),
+            Some(FrameMessage::Alive(alive)) => self.handle_alive(&alive),
+            Some(message) => self.hub.handle_feature_frame(Sender::Gate(gate), message),
             None => {}
         }
     }

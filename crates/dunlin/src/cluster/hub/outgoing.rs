@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use dunlin_cluster_proto::frame::{Altered, Close, Frame, Gap, Holding, Push, Said};
+use dunlin_cluster_proto::frame::{Altered, Close, Frame, FrameMessage, Gap, Holding, Push};
 use dunlin_cluster_proto::handover::event::Event;
 use dunlin_ids::NodeId;
 use dunlin_links::{Loss, Peer};
@@ -21,10 +21,10 @@ use crate::session::{CloseReason, Outgoing, Session, SessionId, Source};
 impl ClusterHub {
     /// Handles a frame, other than a response, from a link that this node opened.
     pub(in crate::cluster) fn handle_frame_of(&self, peer: &Arc<Peer>, frame: Frame) {
-        match frame.said {
-            Some(Said::Push(push)) => self.handle_push(peer.node_id(), &push),
-            Some(Said::Gap(gap)) => self.handle_gap(peer, &gap),
-            Some(Said::Close(close)) => {
+        match frame.message {
+            Some(FrameMessage::Push(push)) => self.handle_push(peer.node_id(), &push),
+            Some(FrameMessage::Gap(gap)) => self.handle_gap(peer, &gap),
+            Some(FrameMessage::Close(close)) => {
                 let Close { session, is_kick, reason } = close;
                 if let Some(session) = self.logins.session(SessionId::of(session)) {
                     let reason = if is_kick {
@@ -36,11 +36,11 @@ impl ClusterHub {
                     session.end(reason).ok();
                 }
             }
-            Some(Said::Altered(change)) => self.handle_change(peer, &change),
-            Some(Said::Call(call)) if peer.record().is_bridged() => {
+            Some(FrameMessage::Altered(change)) => self.handle_change(peer, &change),
+            Some(FrameMessage::Call(call)) if peer.record().is_bridged() => {
                 bridged_calls::queue(&self.mesh, self.session_calls.clone(), call);
             }
-            Some(said) => self.handle_feature_frame(Sender::Peer(peer), said),
+            Some(message) => self.handle_feature_frame(Sender::Peer(peer), message),
             None => {}
         }
     }

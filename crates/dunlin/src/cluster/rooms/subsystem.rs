@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_cluster_proto::directory::Raise;
-use dunlin_cluster_proto::frame::{self, Outcome, Said, StayState};
+use dunlin_cluster_proto::frame::{self, FrameMessage, Outcome, StayState};
 use dunlin_cluster_proto::rooms::{FindMode, Found, ListMessage, RoomId, RoomKey, RoomMessage};
 use dunlin_ids::NodeId;
 use dunlin_registry::nodes::{NodeRecord, NodeState};
@@ -58,19 +58,20 @@ impl Subsystem for Arc<DistributedRooms> {
         self.with_node(|state, now| RoomNode::handle_link(state, now, link, is_up));
     }
 
-    fn handle_frame(&self, sender: Sender<'_>, said: Said) -> Option<Said> {
-        match (sender, said) {
-            (Sender::Peer(peer), Said::RoomState(state)) => self.handle_room_state(peer, &state),
-            (_, said @ (Said::List(_) | Said::Listed(_))) => {
-                if let Some(message) = ListMessage::from_frame(said)
+    fn handle_frame(&self, sender: Sender<'_>, content: FrameMessage) -> Option<FrameMessage> {
+        match (sender, content) {
+            (Sender::Peer(peer), FrameMessage::RoomState(state)) => self.handle_room_state(peer, &state),
+            (_, content @ (FrameMessage::List(_) | FrameMessage::Listed(_))) => {
+                if let Some(message) = ListMessage::from_frame(content)
                     && let Some(app) = self.mesh.app.upgrade()
                 {
                     self.mesh.router.parts().rooms.handle_list_message(&app, sender.node(), message);
                 }
             }
-            (_, said) => {
-                let (Some(message), Some(node)) = (RoomMessage::from_frame(&said), self.node.as_ref()) else {
-                    return Some(said);
+            (_, content) => {
+                let (Some(message), Some(node)) = (RoomMessage::from_frame(&content), self.node.as_ref())
+                else {
+                    return Some(content);
                 };
                 node.with(|state, now| state.directory.handle_message(now, sender.node(), message));
             }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use dunlin_cluster_proto::frame::{Call, Client, Frame, Outcome, Push, Said};
+use dunlin_cluster_proto::frame::{Call, Client, Frame, FrameMessage, Outcome, Push};
 use dunlin_links::{Host, IncomingLink, LinkHandler, Peer};
 
 #[derive(Default)]
@@ -34,7 +34,7 @@ impl Host for BareGate {
     }
 
     fn handle_peer_frame(&self, _: &Arc<Peer>, frame: Frame) {
-        if let Some(Said::Push(push)) = frame.said {
+        if let Some(FrameMessage::Push(push)) = frame.message {
             self.0.lock().unwrap().push(push);
         }
     }

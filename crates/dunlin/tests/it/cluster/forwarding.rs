@@ -58,14 +58,14 @@ async fn messages_of_one_session_are_handled_in_order_across_the_hop() {
         client.request::<String>("Room.name", ()).await.unwrap();
     }))
     .await;
-    let said = seen.said.lock().unwrap().clone();
-    assert_eq!(said.len(), 2_000);
+    let lines = seen.lines.lock().unwrap().clone();
+    assert_eq!(lines.len(), 2_000);
     let mut by_session: std::collections::BTreeMap<u64, Vec<u64>> = std::collections::BTreeMap::new();
-    for (session, n) in said {
+    for (session, n) in lines {
         by_session.entry(session).or_default().push(n);
     }
     assert_eq!(by_session.len(), 10);
-    assert!(by_session.into_values().all(|said| said.into_iter().eq(0..200)));
+    assert!(by_session.into_values().all(|lines| lines.into_iter().eq(0..200)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +136,7 @@ async fn a_route_code_leads_to_another_node_as_its_name_does() {
     assert_eq!(client.request::<String>("Room.name", ()).await.unwrap(), "one");
     assert_eq!(client.request::<String>("Gate.name", ()).await.unwrap(), "gate");
     assert_eq!(code_of(&client.request::<IgnoredAny>("Nobody.has", ()).await.unwrap_err()), 404);
-    assert_eq!(seen.said.lock().unwrap().len(), 1);
+    assert_eq!(seen.lines.lock().unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

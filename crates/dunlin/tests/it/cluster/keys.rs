@@ -163,9 +163,9 @@ async fn calls_of_a_session_keep_their_order_while_its_keys_are_searched() {
         client.request::<String>("Room.name", 1).await.unwrap();
         client.request::<String>("Room.name", 100).await.unwrap();
     }
-    let mut said = seen.said.lock().unwrap().clone();
+    let mut lines = seen.lines.lock().unwrap().clone();
     // Two nodes have recorded them, each in its order.
-    said.sort_by_key(|(session, n)| (*session, *n > 99));
-    assert_eq!(said.len(), 20 * 300);
-    assert!(said.chunks(300).all(|said| said.iter().map(|(_, n)| *n).eq(0..300)), "{said:?}");
+    lines.sort_by_key(|(session, n)| (*session, *n > 99));
+    assert_eq!(lines.len(), 20 * 300);
+    assert!(lines.chunks(300).all(|lines| lines.iter().map(|(_, n)| *n).eq(0..300)), "{lines:?}");
 }

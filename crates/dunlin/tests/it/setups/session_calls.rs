@@ -85,9 +85,9 @@ async fn a_handler_finds_and_enters_desks_while_its_session_moves() {
             assert_eq!(opened, Ok(code.to_string()));
 
             for gate in [gates[(code + 1) % 2], gates[code % 2]] {
-                let (said, ()) =
+                let (response, ()) =
                     tokio::join!(ann.request("Lobby.relay_late", "Desk.say hi"), ann.move_to(gate));
-                assert_eq!(said, Ok(format!("{code} 1")));
+                assert_eq!(response, Ok(format!("{code} 1")));
                 assert_eq!(ann.received().await, ["hi"]);
             }
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_cluster_proto::frame::{Answer, Frame, Outcome, Reply, Said};
+use dunlin_cluster_proto::frame::{Answer, Frame, FrameMessage, Outcome, Reply};
 use dunlin_links::{
     Cluster, ClusterConfig, Host, IncomingLink, LinkHandler, MemoryNetwork, Offer, Peer, StartOptions,
 };
@@ -37,7 +37,7 @@ impl Host for Backend {
 
 impl LinkHandler for Echo {
     fn handle_frame(&mut self, frame: Frame) {
-        if let Some(Said::Call(call)) = frame.said {
+        if let Some(FrameMessage::Call(call)) = frame.message {
             let reply = Reply { body: call.body, is_text: false };
             self.0.send(Answer { id: call.id, outcome: Some(Outcome::Reply(reply)) }).unwrap();
         }

@@ -30,8 +30,8 @@ async fn no_call_is_lost_repeated_or_reordered_by_breaks_shorter_than_comeback()
         }
     };
     tokio::join!(calling, breaking);
-    let said: Vec<u64> = seen.said.lock().unwrap().iter().map(|(_, number)| *number).collect();
-    assert_eq!(said, (0..600).collect::<Vec<_>>());
+    let lines: Vec<u64> = seen.lines.lock().unwrap().iter().map(|(_, number)| *number).collect();
+    assert_eq!(lines, (0..600).collect::<Vec<_>>());
     assert!(timeout(Duration::from_secs(3), client.expect::<SessionGap>()).await.is_err());
 }
 
@@ -51,8 +51,8 @@ async fn calls_that_waited_for_a_dead_node_reach_the_next_one_before_later_calls
         client.notify("Room.say", number).await.unwrap();
     }
     wait(1_000).await;
-    let said: Vec<u64> = seen.said.lock().unwrap().iter().map(|(_, number)| *number).collect();
-    assert_eq!(said, (0..30).collect::<Vec<_>>());
+    let lines: Vec<u64> = seen.lines.lock().unwrap().iter().map(|(_, number)| *number).collect();
+    assert_eq!(lines, (0..30).collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +68,7 @@ async fn a_client_whose_notifications_find_no_link_gets_one_gap_for_them() {
     for client in [speaker, silent] {
         assert!(timeout(Duration::from_secs(3), client.expect::<SessionGap>()).await.is_err());
     }
-    assert!(seen.said.lock().unwrap().is_empty());
+    assert!(seen.lines.lock().unwrap().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
