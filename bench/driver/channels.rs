@@ -2,10 +2,10 @@
 //! to PostgreSQL also with `pgbench`.
 //!
 //! `channels/cluster.rs` starts three nodes, or three processes of Centrifugo with Redis.
-//! `channels/entrances.rs` has the trials of Server-Sent Events and of Pusher's protocol.
+//! `channels/adapters.rs` has the trials of Server-Sent Events and of Pusher's protocol.
 
+mod adapters;
 mod cluster;
-mod entrances;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -105,14 +105,14 @@ impl Area for Channels {
             trials.push(Trial { setting: Store::Cluster, runs: 5, ..trial(&name, &load, &metrics) });
         }
 
-        trials.extend(entrances::trials(seconds, clients));
+        trials.extend(adapters::trials(seconds, clients));
         trials
     }
 
     fn prepare(programs: &Programs, side: Side) -> Result<()> {
         match side {
             Side::Centrifugo => centrifugo::build(programs),
-            Side::Sockudo => entrances::build_sockudo(programs),
+            Side::Sockudo => adapters::build_sockudo(programs),
             _ => Ok(()),
         }
     }
@@ -131,7 +131,7 @@ impl Area for Channels {
     fn measure_once(programs: &Programs, trial: &Trial<Store>, side: Side) -> Result<Reading> {
         match trial.setting {
             Store::Cluster => return cluster::measure(programs, trial, side),
-            Store::Events | Store::Pusher => return entrances::measure(programs, trial, side),
+            Store::Events | Store::Pusher => return adapters::measure(programs, trial, side),
             Store::Memory | Store::Postgres { .. } => {}
         }
 

@@ -3,7 +3,7 @@
 #![no_main]
 
 use dunlin::SessionId;
-use dunlin::entrance::Action;
+use dunlin::adapter::Action;
 use dunlin_fuzz::Connection;
 use libfuzzer_sys::fuzz_target;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! What the targets of entrances share: a connection without an agent, and the signatures of an application.
 
-use dunlin::entrance::{Action, Effects, Entrance, Request};
+use dunlin::adapter::{Action, Effects, ProtocolAdapter, Request};
 use dunlin_api::Pusher;
 use dunlin_wire::Millis;
 use ring::hmac::{self, HMAC_SHA256, Key};
@@ -11,26 +11,26 @@ const SECRET: &str = "the secret of the shop";
 
 /// An entrance, and its outputs that were not taken.
 pub struct Connection {
-    entrance: Box<dyn Entrance>,
+    adapter: Box<dyn ProtocolAdapter>,
     pub out: Vec<u8>,
     pub actions: Vec<Action>,
 }
 
 impl Connection {
     /// Passes on a request whose head the agent would accept. Also returns the bytes after that.
-    pub fn open(entrance: Box<dyn Entrance>, bytes: &[u8]) -> Option<(Self, &[u8])> {
+    pub fn open(adapter: Box<dyn ProtocolAdapter>, bytes: &[u8]) -> Option<(Self, &[u8])> {
         let (head, len) = dunlin_wire::ws::parse_request(bytes).ok()??;
         let (bytes, rest) = bytes.split_at(len);
         let request =
             Request { head: &head, bytes, address: None, unix_ms: UNIX_SECONDS * 1_000, rejection: None };
-        let mut connection = Self { entrance, out: Vec::new(), actions: Vec::new() };
-        connection.run(|entrance, effects| entrance.handle_request(&request, effects));
+        let mut connection = Self { adapter, out: Vec::new(), actions: Vec::new() };
+        connection.run(|adapter, effects| adapter.handle_request(&request, effects));
         Some((connection, rest))
     }
 
-    pub fn run(&mut self, input: impl FnOnce(&mut dyn Entrance, &mut Effects<'_>)) {
-        let Self { entrance, out, actions } = self;
-        input(&mut **entrance, &mut Effects { now: Millis::ZERO, out, actions, wake_at: &mut None });
+    pub fn run(&mut self, input: impl FnOnce(&mut dyn ProtocolAdapter, &mut Effects<'_>)) {
+        let Self { adapter, out, actions } = self;
+        input(&mut **adapter, &mut Effects { now: Millis::ZERO, out, actions, wake_at: &mut None });
     }
 }
 

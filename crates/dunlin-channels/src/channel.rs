@@ -3,9 +3,9 @@
 //!
 //! Invariants: items are added only in the room's turn (while it handles nothing else), so a subscriber
 //! receives each one either in its `subscribe` response or as a push. The subscribed sessions are the room's
-//! members, except for parked ones (`channel/entrances.rs`).
+//! members, except for parked ones (`channel/adapters.rs`).
 
-mod entrances;
+mod adapters;
 mod erasing;
 mod items;
 mod packed;
@@ -26,7 +26,7 @@ use serde_json::value::RawValue;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use self::entrances::Epoch;
+use self::adapters::Epoch;
 use self::presence::may_return;
 pub(crate) use self::presence::{report_claims, report_logout};
 use self::rechecks::Rechecks;
@@ -119,7 +119,7 @@ impl Channel {
         if has_begun {
             self.keep_position(&room);
         }
-        if self.is_for_entrance() {
+        if self.is_for_adapter() {
             self.announce(&room, &[])?;
         }
         if has_begun && self.place()?.namespace.store.is_none() {
@@ -175,7 +175,7 @@ impl Channel {
     /// Sets the user's presence info.
     #[request(to = key)]
     async fn set_info(&mut self, room: Room, session: Session, Msg(ask): Msg<SetInfo>) -> Result<()> {
-        if self.is_for_entrance() {
+        if self.is_for_adapter() {
             return Err(dunlin::Error::forbidden(
                 "cannot change presence info in this channel, because the application signs it",
             ));

@@ -29,7 +29,7 @@ pub(crate) enum Basis {
     /// The application's decision, which it can revoke.
     Application,
     /// A signature that a protocol adapter verified. It stays valid for the life of the connection.
-    Entrance,
+    Adapter,
 }
 
 /// How long a removal keeps a user out.
@@ -195,17 +195,17 @@ impl ChannelRules {
         Ok(Self { basis: Basis::Patterns, patterns, ..Self::anyone() })
     }
 
-    /// Marks the namespace as a protocol adapter's, whose check returns [`Grant::for_entrance`]. A channel
+    /// Marks the namespace as a protocol adapter's, whose check returns [`Grant::for_adapter`]. A channel
     /// without members stays open for its history only if `stays` returns `true` for its key.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-    pub fn for_entrance(self, stays: fn(&str) -> bool) -> Self {
-        Self { basis: Basis::Entrance, stays_for_history: stays, ..self }
+    pub fn for_adapter(self, stays: fn(&str) -> bool) -> Self {
+        Self { basis: Basis::Adapter, stays_for_history: stays, ..self }
     }
 
     /// Sets the maximum sizes of an event name and a user's info, and the maximum number of users. Item
     /// bodies may fill a page, so the protocol adapter must limit them itself.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-    pub const fn entrance_limits(mut self, event: usize, info: usize, users: usize) -> Self {
+    pub const fn adapter_limits(mut self, event: usize, info: usize, users: usize) -> Self {
         self.sizes = Sizes { event, body: PAGE_LEN_MAX, info, users };
         self
     }
@@ -360,7 +360,7 @@ impl Grant {
     /// Approves a protocol adapter's client. Presence lists `user` instead of the session's user. `client` is
     /// its mark and connection ID, for bookmarks. `alias` is the full key that the channel's key stands for.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-    pub fn for_entrance(user: Option<&str>, client: Option<(u64, &str)>, alias: Option<&str>) -> Self {
+    pub fn for_adapter(user: Option<&str>, client: Option<(u64, &str)>, alias: Option<&str>) -> Self {
         let client = client.map(|(mark, socket)| Client { mark, socket: socket.into() });
         let entrant =
             Entrant { user: user.map(Box::from), client, alias: alias.map(Box::from), takes_bookmark: true };

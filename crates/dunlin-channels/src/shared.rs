@@ -273,7 +273,7 @@ impl Namespace {
 
     /// The idle timeout of a channel with no items to keep. It outlasts lingering users and bookmarks.
     pub(crate) fn idle(&self) -> Duration {
-        let least = if self.rules.basis == Basis::Entrance { 2 * BOOKMARK_TIME } else { IDLE };
+        let least = if self.rules.basis == Basis::Adapter { 2 * BOOKMARK_TIME } else { IDLE };
         least.max(2 * self.rules.linger)
     }
 

@@ -1,6 +1,6 @@
 //! Mounts a class as a room service: its options, hooks, parts and routes.
 
-mod entrances;
+mod entry_points;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use dunlin::service::{
 use dunlin::{App, Json, Left, Result, Room, Rooms, Session};
 use dunlin_wire::sync::Encoded;
 
-use self::entrances::add_entrances;
+use self::entry_points::add_adapters;
 use crate::class::{Class, INPUTS, timer_method};
 use crate::handler::Handler;
 use crate::joining::CLEAN_UP;
@@ -97,7 +97,7 @@ pub(crate) fn mount(app: App, service: Service) -> App {
     let make = move || ScriptRoom::new(shared.clone());
     app.rooms_as(&name, make, move |mut mount| {
         add_parts(&mut mount, &service.class);
-        add_entrances(&mut mount, &service);
+        add_adapters(&mut mount, &service);
         add_messages(&mut mount, &service);
         add_handlers(&mut mount, &service);
         if service.is_dev {

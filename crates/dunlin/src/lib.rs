@@ -150,14 +150,14 @@ mod pages {}
 // The macros generate `::dunlin` paths, even inside this crate.
 extern crate self as dunlin;
 
+#[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
+pub mod adapter;
 mod app;
 mod capacity;
 #[cfg(feature = "cluster")]
 mod cluster;
 mod context;
 mod edge;
-#[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-pub mod entrance;
 mod error;
 mod event;
 mod group;

@@ -3,11 +3,11 @@
 //! They share one program, which compiles their generic code and links `dunlin` once, and overlaps their
 //! waits.
 
+mod adapters;
 mod admin;
 mod api;
 mod bridge;
 mod channels;
-mod entrances;
 mod examples;
 mod features;
 mod grants;

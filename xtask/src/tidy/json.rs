@@ -10,7 +10,7 @@ const CRATES: [(&str, &[&str]); 5] = [
         "dunlin",
         &[
             "cluster/",
-            "edge/agent/entrance.rs",
+            "edge/agent/adapter.rs",
             "edge/agent/redirect.rs",
             "reach/request.rs",
             "room/rooms/seats.rs",

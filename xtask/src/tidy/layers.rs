@@ -8,7 +8,7 @@ const SOURCES: &str = "crates/dunlin/src/";
 /// The layers, from the bottom. The modules of one layer may import each other.
 const LAYERS: [&[&str]; 41] = [
     &["capacity", "event", "growth", "opaque_cell", "ordered_set", "serializer", "striped_map"],
-    &["context", "entrance", "error", "group", "reach", "service", "session", "timer"],
+    &["context", "adapter", "error", "group", "reach", "service", "session", "timer"],
     &["room/limits"],
     &["room/large"],
     &["room/state"],

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use base16ct::lower::encode_string as hex;
-use dunlin::entrance::{Action, Effects, Entrance, Request};
+use dunlin::adapter::{Action, Effects, ProtocolAdapter, Request};
 use dunlin::{CloseReason, Error, Result};
 use md5::{Digest as _, Md5};
 use percent_encoding::percent_decode_str;
@@ -243,7 +243,7 @@ fn body_len(request: &Request<'_>) -> Result<usize> {
     })
 }
 
-impl Entrance for ApiRequest {
+impl ProtocolAdapter for ApiRequest {
     fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
         let [connection, expect] = headers(request, ["connection", "expect"]);
         let closes =

@@ -81,19 +81,17 @@ impl Applications {
 
 fn serve_sockets(app: App, path: &str, account: &Arc<Account>, origin: OriginPolicy) -> App {
     let account = account.clone();
-    app.entrance(path, Some(origin), move || {
-        Box::new(socket::Socket::new(account.clone(), fastrand::u64(..)))
-    })
+    app.adapter(path, Some(origin), move || Box::new(socket::Socket::new(account.clone(), fastrand::u64(..))))
 }
 
 fn serve_api(app: App, path: &str, account: &Arc<Account>) -> App {
     let account = account.clone();
-    app.entrance(path, Some(OriginPolicy::Any), move || Box::new(api::ApiRequest::new(account.clone())))
+    app.adapter(path, Some(OriginPolicy::Any), move || Box::new(api::ApiRequest::new(account.clone())))
 }
 
 fn serve_bare_terminate(app: App, accounts: &[Arc<Account>]) -> App {
     let accounts: Arc<[_]> = accounts.into();
-    app.entrance(api::BARE_TERMINATE_PATH, Some(OriginPolicy::Any), move || {
+    app.adapter(api::BARE_TERMINATE_PATH, Some(OriginPolicy::Any), move || {
         Box::new(api::ApiRequest::by_key(accounts.clone()))
     })
 }

@@ -39,7 +39,7 @@ impl PusherLimits {
         // Lower limits are left to the gate. Applying one here would also lower the rate limit on opening
         // channels.
         let subscriptions_max = self.subscriptions_max.max(Self::default().subscriptions_max);
-        rules.subscriptions_max(subscriptions_max).entrance_limits(
+        rules.subscriptions_max(subscriptions_max).adapter_limits(
             self.event_name_len_max,
             self.user_info_len_max.len(),
             self.presence_users_max,

@@ -30,8 +30,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
+use dunlin::adapter::ProtocolAdapter;
 use dunlin::bytes::Bytes;
-use dunlin::entrance::Entrance;
 use dunlin::{App, OriginPolicy};
 use dunlin_channels::WithChannels as _;
 
@@ -124,13 +124,13 @@ impl Pusher {
 
     /// The state machine of one client. Only for tests and fuzzers.
     #[doc(hidden)] // Hidden because only tests and fuzzers drive the state machine directly.
-    pub fn open_socket(&self, seed: u64) -> Result<Box<dyn Entrance>, SetupError> {
+    pub fn open_socket(&self, seed: u64) -> Result<Box<dyn ProtocolAdapter>, SetupError> {
         Ok(Box::new(Socket::new(self.account()?, seed)))
     }
 
     /// The state machine of one request to the HTTP API. Only for tests and fuzzers.
     #[doc(hidden)] // Hidden because only tests and fuzzers drive the state machine directly.
-    pub fn open_request(&self) -> Result<Box<dyn Entrance>, SetupError> {
+    pub fn open_request(&self) -> Result<Box<dyn ProtocolAdapter>, SetupError> {
         Ok(Box::new(ApiRequest::new(self.account()?)))
     }
 

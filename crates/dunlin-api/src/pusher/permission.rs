@@ -88,7 +88,7 @@ pub(super) fn rules(account: Arc<Account>, has_presence: bool) -> ChannelRules {
     let check = move |session: Session, key: String, data: Value| {
         check(account.clone(), session, (key, has_presence), data)
     };
-    ChannelRules::allow(check).for_entrance(name::is_cache)
+    ChannelRules::allow(check).for_adapter(name::is_cache)
 }
 
 fn forbidden() -> Error {
@@ -133,7 +133,7 @@ async fn check(
 
     let user = member.as_ref().map(|member| &*member.id);
     let client = mark.map(|mark| (mark, &*socket));
-    let grant = Grant::for_entrance(user, client, alias.as_deref()).takes_bookmark(!is_new_client);
+    let grant = Grant::for_adapter(user, client, alias.as_deref()).takes_bookmark(!is_new_client);
     match member {
         Some(member) => Ok(grant.info(member.into_owned().info)),
         None => Ok(grant),

@@ -65,7 +65,7 @@ pub(super) fn check(
         return Err(Error::bad_request(format!("wrong namespace: subscribe to {channel}")));
     }
     if kind == Kind::Public {
-        return Ok(Grant::for_entrance(None, None, None));
+        return Ok(Grant::for_adapter(None, None, None));
     }
 
     let Signed { socket_id, auth, channel_data } = serde_json::from_value(data).unwrap_or_default();
@@ -78,8 +78,8 @@ pub(super) fn check(
     let channel_data = channel_data.as_deref().filter(|data| !data.is_empty());
     verify_channel(account, &socket_id, auth.as_deref(), key, channel_data)?;
     if !has_presence {
-        return Ok(Grant::for_entrance(None, None, None));
+        return Ok(Grant::for_adapter(None, None, None));
     }
     let member = member_of(channel_data.unwrap_or("{}"), "user_id")?;
-    Ok(Grant::for_entrance(Some(&member.id), None, None).info(member.info))
+    Ok(Grant::for_adapter(Some(&member.id), None, None).info(member.info))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dunlin::entrance::{Action, Effects, Entrance, Push, Request};
+use dunlin::adapter::{Action, Effects, ProtocolAdapter, Push, Request};
 use dunlin::{CloseReason, Error, Result, SessionId};
 use dunlin_wire::{Millis, ws};
 use serde_json::json;
@@ -243,7 +243,7 @@ impl Drop for Socket {
     }
 }
 
-impl Entrance for Socket {
+impl ProtocolAdapter for Socket {
     fn protocol(&self) -> &'static str {
         "pusher"
     }

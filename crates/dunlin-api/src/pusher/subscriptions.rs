@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use dunlin::entrance::{Action, Effects, Push};
+use dunlin::adapter::{Action, Effects, Push};
 use dunlin::{CloseReason, Error, Result, SessionId};
 use dunlin_wire::Millis;
 use ring::digest::{Context, SHA256};

@@ -9,7 +9,7 @@ pub(crate) mod settings;
 mod stream;
 
 use dunlin::App;
-use dunlin::entrance::Entrance;
+use dunlin::adapter::ProtocolAdapter;
 
 use self::settings::Sse;
 use self::stream::Stream;
@@ -18,13 +18,13 @@ impl Sse {
     /// Adds the streams to an application.
     #[must_use]
     pub fn add_to(self, app: App) -> App {
-        app.entrance(&self.path.clone(), None, move || self.open(fastrand::u64(..)))
+        app.adapter(&self.path.clone(), None, move || self.open(fastrand::u64(..)))
     }
 
     /// The state machine of one connection. Only for tests and fuzzers.
     #[doc(hidden)] // Hidden because only tests and fuzzers drive the state machine directly.
     #[must_use]
-    pub fn open(&self, seed: u64) -> Box<dyn Entrance> {
+    pub fn open(&self, seed: u64) -> Box<dyn ProtocolAdapter> {
         Box::new(Stream::new(self.token_at.as_str().into(), seed))
     }
 }

@@ -12,7 +12,7 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
-use dunlin::entrance::{Action, Effects, Entrance, Push, Request};
+use dunlin::adapter::{Action, Effects, ProtocolAdapter, Push, Request};
 use dunlin::{ChannelPosition, CloseReason, Error, Result, SessionId};
 use dunlin_wire::Millis;
 use serde_json::{Value, json};
@@ -285,7 +285,7 @@ impl Stream {
     }
 }
 
-impl Entrance for Stream {
+impl ProtocolAdapter for Stream {
     fn protocol(&self) -> &'static str {
         "sse"
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
 
 use super::Channel;
-use super::entrances::Epoch;
+use super::adapters::Epoch;
 use super::renewals::RecheckTimer;
 use crate::bookmarks::Bookmarks;
 use crate::history::History;

@@ -70,7 +70,7 @@ impl Channel {
             return Ok(true);
         }
 
-        if self.is_for_entrance() {
+        if self.is_for_adapter() {
             self.announce(room, &changes)?;
         }
 

@@ -3,7 +3,7 @@
 
 mod api;
 mod closures;
-mod entrances;
+mod entry_points;
 mod external;
 mod failed_joins;
 mod lifecycle;

@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use crate::rig::{Log, Project, app, ask, game, gate, join, on_node, pass, pushed, until, user};
 
 #[tokio::test(start_paused = true)]
-async fn each_entrance_opens_only_the_rooms_that_it_should() {
+async fn each_entry_point_opens_only_the_rooms_that_it_should() {
     let app = app("static options = { maxClients: 2 };
         onCreate(options: unknown) { this.state.options = options }
         onJoin() { return [this.key, this.state.options, this.clients.length] }
@@ -56,7 +56,7 @@ async fn find_fills_the_rooms_that_match_its_filter() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn on_auth_guards_every_entrance_from_outside_the_room() {
+async fn on_auth_guards_every_entry_point_from_outside_the_room() {
     let app = app("static calls = 0;
         static async onAuth(c, options) {
             this.calls++;

@@ -74,7 +74,7 @@ impl ClientAbilities {
 
     /// Capabilities of a session whose packets a protocol adapter translates. No handshake produces this set.
     #[doc(hidden)] // Hidden because only the gate's protocol adapters skip the handshake.
-    pub const ENTRANCE: Self = Self(ERROR_FLAG);
+    pub const ADAPTER: Self = Self(ERROR_FLAG);
 
     /// The capabilities as bits, for other nodes of the server.
     #[must_use]

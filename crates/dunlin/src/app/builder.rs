@@ -14,9 +14,9 @@ use tokio::sync::OnceCell;
 use super::StartError;
 use super::node::Node;
 use super::parts::Parts;
+use crate::adapter::{AdapterPath, ProtocolAdapter};
 use crate::context::{Admission, Cluster, GateConfig, Resumed};
 use crate::edge::{ContentEncoding, Listen};
-use crate::entrance::{Entrance, EntrancePath};
 use crate::error::Error;
 use crate::group::LocalGroup;
 use crate::login::Logins;
@@ -573,14 +573,14 @@ impl App {
     /// and a leading `*` any prefix. `origin` overrides [`GateConfig::origin`]. Only for `dunlin-api`.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
-    pub fn entrance(
+    pub fn adapter(
         self,
         path: &str,
         origin: Option<OriginPolicy>,
-        open: impl Fn() -> Box<dyn Entrance> + Send + Sync + 'static,
+        open: impl Fn() -> Box<dyn ProtocolAdapter> + Send + Sync + 'static,
     ) -> Self {
         self.with(|parts| {
-            parts.entrances.push(EntrancePath { path: path.to_owned(), origin, open: Box::new(open) });
+            parts.adapters.push(AdapterPath { path: path.to_owned(), origin, open: Box::new(open) });
         })
     }
 

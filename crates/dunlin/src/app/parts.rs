@@ -10,9 +10,9 @@ use super::StartError;
 use super::cluster::ClusterSettings;
 use super::extension::Extensions;
 use super::node::Node;
+use crate::adapter::AdapterPath;
 use crate::context::{GateConfig, Hooks, Validate};
 use crate::edge::{ApiVersions, Listen, Pages};
-use crate::entrance::EntrancePath;
 use crate::login::Logins;
 use crate::service::ServiceSet;
 use crate::session::revocations::{Listener, RevocationLog};
@@ -31,7 +31,7 @@ pub(crate) struct Parts {
     pub(super) on_started: Vec<OnStarted>,
     pub(super) defers_readiness: bool,
     pub(super) pages: Pages,
-    pub(super) entrances: Vec<EntrancePath>,
+    pub(super) adapters: Vec<AdapterPath>,
     pub(super) dictionary: Vec<(String, u16)>,
     /// These run before `validators`.
     pub(super) first_checks: Vec<Arc<dyn Validate>>,
@@ -59,7 +59,7 @@ impl Parts {
             on_started: Vec::new(),
             defers_readiness: false,
             pages: Pages::default(),
-            entrances: Vec::new(),
+            adapters: Vec::new(),
             dictionary: Vec::new(),
             first_checks: Vec::new(),
             validators: Vec::new(),

@@ -351,7 +351,7 @@ fn assemble(
         adapter_clients: AdapterClients::default(),
         pages: parts.pages,
         page_limiter: PageLimiter::new(limiter.clone()),
-        entrances: parts.entrances,
+        adapters: parts.adapters,
     });
 
     let started_at_ms = unix_ms();

@@ -4,7 +4,7 @@
 use dunlin_wire::ws::RequestHead;
 
 use super::{AdapterClients, ApiVersions, DictionaryFields, PageLimiter, Pages};
-use crate::entrance::EntrancePath;
+use crate::adapter::AdapterPath;
 
 pub(crate) struct EdgeContext {
     pub(crate) dictionary_fields: Option<DictionaryFields>,
@@ -12,13 +12,13 @@ pub(crate) struct EdgeContext {
     pub(crate) adapter_clients: AdapterClients,
     pub(crate) pages: Pages,
     pub(crate) page_limiter: PageLimiter,
-    pub(crate) entrances: Vec<EntrancePath>,
+    pub(crate) adapters: Vec<AdapterPath>,
 }
 
 impl EdgeContext {
     /// Finds the protocol adapter for a request. Pages take precedence, except for WebSocket upgrades.
-    pub(super) fn entrance_for(&self, request: &RequestHead<'_>) -> Option<&EntrancePath> {
-        let entrance = self.entrances.iter().find(|entrance| entrance.takes(request.path_only()))?;
-        if request.is_upgrade || !self.pages.contains(request.path_only()) { Some(entrance) } else { None }
+    pub(super) fn adapter_for(&self, request: &RequestHead<'_>) -> Option<&AdapterPath> {
+        let adapter = self.adapters.iter().find(|adapter| adapter.takes(request.path_only()))?;
+        if request.is_upgrade || !self.pages.contains(request.path_only()) { Some(adapter) } else { None }
     }
 }

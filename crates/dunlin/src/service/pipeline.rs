@@ -48,7 +48,7 @@ impl Pipeline {
         // A protocol adapter parses its session's payloads.
         if self.outbound.is_empty()
             || is_protocol_route(route)
-            || session.abilities() == ClientAbilities::ENTRANCE
+            || session.abilities() == ClientAbilities::ADAPTER
         {
             return Ok(None);
         }

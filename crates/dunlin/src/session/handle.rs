@@ -414,7 +414,7 @@ impl Session {
     /// exempt from the one-session limit, because each of a user's tabs has its own session.
     pub(super) fn own_logins(&self) -> Option<&Arc<LoginDirectory>> {
         match *self.home() {
-            Home::Shard { .. } if self.abilities() != ClientAbilities::ENTRANCE => self.app().logins.as_ref(),
+            Home::Shard { .. } if self.abilities() != ClientAbilities::ADAPTER => self.app().logins.as_ref(),
             Home::Shard { .. } | Home::Gate(_) | Home::NoClient(_) => None,
         }
     }

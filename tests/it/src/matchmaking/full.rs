@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::matchmaking::openings::{app, ask};
 use crate::matchmaking::support::{NODES, Site, pause};
 
-const ENTRANCES: [&str; 3] = ["Lobby.find", "Duel.create", "Duel.enter"];
+const ADAPTERS: [&str; 3] = ["Lobby.find", "Duel.create", "Duel.enter"];
 /// Three times the rooms that a user may open in a minute.
 const RETRIES: usize = 30;
 
@@ -19,7 +19,7 @@ async fn set_load(cluster: &TestCluster, cpu: f64) {
 
 #[tokio::test(start_paused = true)]
 async fn retries_against_a_full_cluster_are_free() {
-    for route in ENTRANCES.into_iter().chain(["PartyRoom.enter"]) {
+    for route in ADAPTERS.into_iter().chain(["PartyRoom.enter"]) {
         let site = Site::new(|| app().rooms_with(|| dunlin_matchmaking::PartyRoom::new(2))).await;
         let ann = site.connect("ann").await;
 
@@ -42,7 +42,7 @@ async fn retries_against_a_full_cluster_are_free() {
 
 #[tokio::test(start_paused = true)]
 async fn retries_against_a_full_single_server_are_free() {
-    for route in ENTRANCES {
+    for route in ADAPTERS {
         let app = app().validate(|session, _| async move {
             session.bind("ann").await?;
             Ok(Admitted::new())

@@ -35,7 +35,7 @@ impl Agent {
             return self.close_detached(reason, was_websocket, ctx);
         }
 
-        let own_code = self.run_entrance(ctx, |entrance, effects| entrance.handle_close(reason, effects));
+        let own_code = self.run_adapter(ctx, |adapter, effects| adapter.handle_close(reason, effects));
         let mut packet = Vec::new();
         let encoded = match reason {
             _ if self.entered.is_some() => Ok(()),
@@ -105,7 +105,7 @@ impl Agent {
             ctx.app().client_log.ended(reason, None, || ctx.peer());
         } else if !self.is_closing() {
             if *reason == CloseReason::ByClient {
-                self.lose_entrance(ctx);
+                self.lose_adapter(ctx);
             }
             if self.detach(reason, ctx) || (*reason == CloseReason::ByClient && self.keep_for_calls(ctx)) {
                 return;
@@ -120,7 +120,7 @@ impl Agent {
     #[cold]
     pub(super) fn handle_close_frame(&mut self, frame: Option<&CloseFrame>, ctx: &mut AgentContext<'_>) {
         let reason = self.session_end_reason(&CloseReason::ByClient);
-        self.run_entrance(ctx, |entrance, effects| entrance.handle_close(&CloseReason::ByClient, effects));
+        self.run_adapter(ctx, |adapter, effects| adapter.handle_close(&CloseReason::ByClient, effects));
 
         // Only code 1000 means that the client is done. Browsers send other codes when a page closes or goes
         // offline. Clients of protocol adapters never resume their sessions.

@@ -87,7 +87,7 @@ impl Agent {
     }
 
     /// Submits a protocol adapter's call. Unlike a client, an adapter may call internal routes.
-    pub(super) fn call_for_entrance(
+    pub(super) fn call_for_adapter(
         &mut self,
         route: RouteBytes<'_>,
         reply_to: ReplyTo,

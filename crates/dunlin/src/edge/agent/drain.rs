@@ -89,9 +89,9 @@ impl Agent {
             return self.start_calls_within(patience_ms / 2, ctx);
         }
 
-        let serves_requests = !ctx.edge().entrances.is_empty() || ctx.app().stop_delay().is_some();
+        let serves_requests = !ctx.edge().adapters.is_empty() || ctx.app().stop_delay().is_some();
         if self.entered.is_some() || (self.awaits_request() && serves_requests) {
-            return self.drain_entrance(patience_ms, ctx);
+            return self.drain_adapter(patience_ms, ctx);
         }
 
         // The agent closes after the last call that started here. The new gate waits for those responses.

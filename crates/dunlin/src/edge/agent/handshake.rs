@@ -154,7 +154,7 @@ impl Agent {
 
     fn admit(&mut self, admitted: Admitted, wanted: Wanted, ctx: &mut AgentContext<'_>) {
         if self.entered.is_some() {
-            return self.admit_entrance(ctx);
+            return self.admit_adapter(ctx);
         }
         let Some(session) = self.session.clone() else { return };
         let resume = self.grant_resume(ctx);
@@ -175,7 +175,7 @@ impl Agent {
             if let Some(details) = rejection.user() {
                 error = error.with_details(details);
             }
-            return self.reject_entrance(error, ctx);
+            return self.reject_adapter(error, ctx);
         }
 
         ctx.app().stats.handshakes_refused.add(1);

@@ -5,7 +5,7 @@
 //! [`AgentContext::out`]. The files, in the order of a connection's life:
 //!
 //! - `upgrade.rs` detects whether the client uses TCP or WebSocket, and `handshake.rs` admits it.
-//! - `entrance.rs` drives a protocol adapter instead, for clients of other protocols. `http.rs` serves pages.
+//! - `adapter.rs` drives a protocol adapter instead, for clients of other protocols. `http.rs` serves pages.
 //! - `input.rs` decodes packets, `routes.rs` finds their routes, and `dispatch.rs` runs the calls.
 //! - `stream.rs` lets calls to one destination follow each other without waiting.
 //! - `response.rs` writes their responses, and `output.rs` the session's queued packets.
@@ -24,12 +24,12 @@
 //! while the socket is *blocked* (accepts no output); an idle agent owns no buffer.
 
 mod acks;
+mod adapter;
 mod backlog;
 mod capacity;
 mod close;
 mod dispatch;
 mod drain;
-mod entrance;
 mod flood;
 mod gather;
 mod handover;
@@ -59,10 +59,10 @@ use std::sync::Arc;
 use dunlin_wire::ws::WsDecoder;
 use dunlin_wire::{Millis, PacketDecoder, ServerProtocol};
 
+use self::adapter::Entered;
 use self::backlog::Backlog;
 pub(crate) use self::drain::DrainLimits;
 use self::drain::DrainPhase;
-use self::entrance::Entered;
 pub(crate) use self::flood::FloodLimit;
 use self::flood::FloodMeter;
 pub(crate) use self::handover::MoveEvent;
@@ -74,11 +74,11 @@ use super::output::Output;
 use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::{ShardHandle, SlotKey};
+use crate::adapter::Translations;
 use crate::context::{AppContext, Verdict};
 use crate::edge::api_versions::ApiLabel;
 use crate::edge::page::AfterResponse;
 use crate::edge::{ClaimOutcome, EdgeContext, Wanted};
-use crate::entrance::Translations;
 use crate::error::Error;
 use crate::service::{CallOrder, PerRoomCall, Reply, ReplyTo, RouteEntry, Starters, Stream};
 use crate::session::Session;

@@ -22,7 +22,7 @@ impl Agent {
             return self.continue_leaving(ctx);
         }
         if self.entered.is_some() {
-            return self.flush_entrance(ctx);
+            return self.flush_adapter(ctx);
         }
         if self.session.as_ref().is_some_and(Session::is_closed) && self.yield_to_new_login(ctx) {
             return;

@@ -25,7 +25,7 @@ impl Agent {
             && self.state == ConnState::WebSocket
             && self.drain_phase == DrainPhase::Inactive
         {
-            return self.drain_entrance(ADAPTER_DRAIN_MS, ctx);
+            return self.drain_adapter(ADAPTER_DRAIN_MS, ctx);
         }
 
         // No handshake can confirm a handler's login, so the client must repeat it in a new session.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use dunlin_wire::{EncodeError, MessageHead};
 
-use super::entrance::encode_error;
+use super::adapter::encode_error;
 use super::{Agent, AgentContext, ConnState};
 use crate::context::AppContext;
 use crate::error::{Error, Result};

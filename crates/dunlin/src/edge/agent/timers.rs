@@ -62,7 +62,7 @@ impl Agent {
             self.handle_drain_deadline();
         }
 
-        let has_heartbeats = self.entered.is_none() || self.tick_entrance(ctx);
+        let has_heartbeats = self.entered.is_none() || self.tick_adapter(ctx);
         let next_tick = if has_heartbeats { self.keep_alive(interval_ms, ctx) } else { Millis::MAX };
         let has_deadline = self.is_close_pending || self.drain_phase.has_deadline();
         if has_deadline { next_tick.min(self.deadline) } else { next_tick }

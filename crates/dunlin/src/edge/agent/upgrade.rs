@@ -79,7 +79,7 @@ impl Agent {
     }
 
     fn handle_request(&mut self, request: &RequestHead<'_>, head: &[u8], ctx: &mut AgentContext<'_>) {
-        if let Some(path) = ctx.shard.edge.entrance_for(request) {
+        if let Some(path) = ctx.shard.edge.adapter_for(request) {
             return match request.check_upgrade() {
                 Err(error) if request.is_upgrade => {
                     self.reject_request(Some(request.path_only()), error.status(), &error.to_string(), ctx);

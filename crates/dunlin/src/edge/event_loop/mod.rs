@@ -53,8 +53,8 @@ use super::pending::PendingSet;
 use super::resume::DetachedSessions;
 use super::wheel::{Tick, Wheel};
 use super::{ShardHandle, SlotKey};
+use crate::adapter::Translations;
 use crate::context::ms;
-use crate::entrance::Translations;
 use crate::session::revocations::CATCH_UP_TIME;
 use crate::session::{CloseReason, Session};
 

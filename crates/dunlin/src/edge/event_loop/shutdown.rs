@@ -155,7 +155,7 @@ impl<N: Net> EventLoop<N> {
     /// POSTs, so those connections are accepted first.
     #[cold]
     pub(super) fn close_listeners(&mut self, now: Millis) {
-        if !self.shard.edge.entrances.is_empty() {
+        if !self.shard.edge.adapters.is_empty() {
             self.net.check_listeners();
             self.accept(now);
         }

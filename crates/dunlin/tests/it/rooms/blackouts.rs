@@ -96,7 +96,7 @@ const BOTH: &[usize] = &[0, 1];
 
 /// Applies each change at its second, and checks the second in which a turn of 10 s expires.
 async fn assert_expiry(users: &[&str], changes: &[(f64, Change)], second: u64) {
-    for entrance in ["host", "gate"] {
+    for adapter in ["host", "gate"] {
         let (forfeit, mut forfeited) = watch::channel(None);
         let mut cluster = TestCluster::new();
         cluster.start("host", gate(App::for_tests()).rooms::<Duel>().state(Forfeit(forfeit))).await.unwrap();
@@ -106,7 +106,7 @@ async fn assert_expiry(users: &[&str], changes: &[(f64, Change)], second: u64) {
         let mut clients = Vec::new();
         for user in users {
             let proxy = watch::Sender::new(Proxy::Up);
-            let client = connect(cluster.node(entrance).clone(), user, proxy.subscribe()).await;
+            let client = connect(cluster.node(adapter).clone(), user, proxy.subscribe()).await;
             client.request::<_, ()>("Duel.join", "ring").await.unwrap();
             proxies.push(proxy);
             clients.push(client);
@@ -127,7 +127,7 @@ async fn assert_expiry(users: &[&str], changes: &[(f64, Change)], second: u64) {
 
         let expiry = tokio::time::timeout(Duration::from_secs(100), forfeited.wait_for(Option::is_some));
         let expired_at = expiry.await.unwrap().unwrap().unwrap();
-        assert_eq!((expired_at - began).as_secs_f64().round() as u64, second, "through the {entrance}");
+        assert_eq!((expired_at - began).as_secs_f64().round() as u64, second, "through the {adapter}");
     }
 }
 

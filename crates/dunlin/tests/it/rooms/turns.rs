@@ -123,14 +123,14 @@ async fn a_member_leaves_in_a_shutdown_whose_last_save_fails() {
     assert_eq!(journal.entries(), ["ann Ended"]);
 }
 
-/// Starts `host` and the gates `one` and `two`, and seats Ann through the node `entrance`.
+/// Starts `host` and the gates `one` and `two`, and seats Ann through the node `adapter`.
 #[cfg(feature = "cluster")]
-async fn seated_in_cluster(host: App, entrance: &str) -> (dunlin::TestCluster, LocalClient) {
+async fn seated_in_cluster(host: App, adapter: &str) -> (dunlin::TestCluster, LocalClient) {
     let mut cluster = dunlin::TestCluster::new();
     for (name, app) in [("one", gate()), ("two", gate()), ("host", host)] {
         cluster.start(name, app).await.unwrap();
     }
-    let ann = logged_in(cluster.connect(entrance).await.unwrap(), "ann").await;
+    let ann = logged_in(cluster.connect(adapter).await.unwrap(), "ann").await;
     ann.request::<()>("Chess.join", "board").await.unwrap();
     (cluster, ann)
 }

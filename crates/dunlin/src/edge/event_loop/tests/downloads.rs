@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::super::Turn;
 use super::rig::{Rig, received, request};
-use crate::entrance::{Action, Effects, Entrance, Request};
+use crate::adapter::{Action, Effects, ProtocolAdapter, Request};
 use crate::error::Error;
 use crate::session::CloseReason;
 
@@ -27,7 +27,7 @@ const SMALL: &str = "GET /small HTTP/1.1\r\n\r\n";
 /// Responds at once, and keeps an HTTP/1.1 connection alive.
 struct Adapter;
 
-impl Entrance for Adapter {
+impl ProtocolAdapter for Adapter {
     fn handle_request(&mut self, request: &Request<'_>, effects: &mut Effects<'_>) {
         effects.out.extend_from_slice(&[b'a'; 1000]);
         let next =
@@ -49,7 +49,7 @@ fn gate() -> Rig {
         app.page("/file", "image/png", "0123456789".repeat(40_000))
             .page("/small", "text/plain", "small")
             .fallback_page("fallback")
-            .entrance("/adapter", None, || Box::new(Adapter))
+            .adapter("/adapter", None, || Box::new(Adapter))
             .configure(|gate| gate.connections_max = Some(16))
     })
 }

@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use crate::entrances::socket::{Socket, ask, request, sign};
-use crate::entrances::support::{Nodes, Wire, app, app_with, pause};
+use crate::adapters::socket::{Socket, ask, request, sign};
+use crate::adapters::support::{Nodes, Wire, app, app_with, pause};
 
 const EVENT: &str = r#"{"name":"n","channel":"a","data":"1"}"#;
 
@@ -170,7 +170,7 @@ async fn a_connection_from_just_before_a_stop_gets_its_first_response_but_no_ses
 
 #[tokio::test(start_paused = true)]
 async fn a_second_secret_is_accepted_and_pages_keep_their_paths() {
-    let secrets = format!("the shop's next secret,{}", crate::entrances::support::SECRET);
+    let secrets = format!("the shop's next secret,{}", crate::adapters::support::SECRET);
     let pusher = dunlin_api::Pusher::new("7", "key", &secrets);
     let app = app_with(pusher).page("/app/main.js", "text/javascript", "1");
     let node = app.local().await.unwrap();

@@ -25,7 +25,7 @@ async fn call_as_server(client: &LocalClient, route: &str, body: Value) -> Value
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_falsy_or_empty_result_of_on_auth_closes_every_entrance() {
+async fn every_falsy_or_empty_result_of_on_auth_closes_every_entry_point() {
     let (log, _guard) = Log::capture();
     let app = app(FALSY);
     let ann = connect(&app, "ann").await;

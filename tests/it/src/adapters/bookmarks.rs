@@ -9,8 +9,8 @@ use fastrand::Rng;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::entrances::socket::{Socket, query, trigger};
-use crate::entrances::support::{Balancer, Nodes, Wire, app, app_with, pause, pusher};
+use crate::adapters::socket::{Socket, query, trigger};
+use crate::adapters::support::{Balancer, Nodes, Wire, app, app_with, pause, pusher};
 
 const CHANNELS: [&str; 3] = ["public", "private-a", "presence-a"];
 

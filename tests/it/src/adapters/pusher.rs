@@ -3,8 +3,8 @@
 use dunlin_api::Pusher;
 use serde_json::{Value, json};
 
-use crate::entrances::socket::{Socket, ask, query, request, sign, trigger};
-use crate::entrances::support::{Nodes, Wire, app, app_with, pause, publish, pusher};
+use crate::adapters::socket::{Socket, ask, query, request, sign, trigger};
+use crate::adapters::support::{Nodes, Wire, app, app_with, pause, publish, pusher};
 
 const NOTHING: [&str; 0] = [];
 

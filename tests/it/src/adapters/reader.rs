@@ -2,7 +2,7 @@
 
 use dunlin::Node;
 
-use crate::entrances::support::Wire;
+use crate::adapters::support::Wire;
 
 /// What an `EventSource` has dispatched, and its last ID.
 #[derive(Debug, Default, Clone)]

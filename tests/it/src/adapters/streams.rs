@@ -7,8 +7,8 @@ use dunlin::{ClientConfig, Error, LocalClient, Logins, Node, OriginPolicy};
 use dunlin_channels::{Body, ChannelRules, Erase, Grant, Item, WithChannels as _};
 use serde_json::{Value, json};
 
-use crate::entrances::reader::{Source, get};
-use crate::entrances::support::{HOUR, Wire, app, channels, item, pause, publish};
+use crate::adapters::reader::{Source, get};
+use crate::adapters::support::{HOUR, Wire, app, channels, item, pause, publish};
 
 /// A native protocol client.
 async fn native(node: &Node, user: &str) -> LocalClient {

@@ -7,8 +7,8 @@ use dunlin::{App, FileStore, Node};
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use serde_json::json;
 
-use crate::entrances::reader::{Source, get};
-use crate::entrances::support::{HOUR, Nodes, app, channels, pause, publish};
+use crate::adapters::reader::{Source, get};
+use crate::adapters::support::{HOUR, Nodes, app, channels, pause, publish};
 
 const CHANNEL: &str = "news:reply";
 const FROM_START: &str = "channel=news:reply&since=start";

@@ -1,4 +1,5 @@
-//! Drives a protocol adapter: passes the connection's input to an [`Entrance`] and executes its actions.
+//! Drives a protocol adapter: passes the connection's input to a [`ProtocolAdapter`] and executes its
+//! actions.
 //!
 //! ```text
 //! HttpHead ─▶ (HttpBody) ─▶ Responding ─▶ Sending ─▶ HttpIdle ─▶ HttpHead
@@ -23,16 +24,16 @@ use serde_json::Value;
 use super::backlog::Remainder;
 use super::drain::{DrainPhase, NEXT_MESSAGE_WAIT_MS};
 use super::{Agent, AgentContext, ConnState, OUT_LEN_SOFT_MAX};
+use crate::adapter::{Action, AdapterPath, Effects, ProtocolAdapter, Push, Request};
 use crate::context::{AppContext, UpgradeHeaders, unix_ms};
 use crate::edge::page::AfterResponse;
-use crate::entrance::{Action, Effects, Entrance, EntrancePath, Push, Request};
 use crate::error::Error;
 use crate::service::ReplyTo;
 use crate::session::{CloseReason, Session};
 
 /// A protocol adapter and the agent's state for it.
 pub(super) struct Entered {
-    entrance: Box<dyn Entrance>,
+    adapter: Box<dyn ProtocolAdapter>,
     actions: Vec<Action>,
     /// The start of a message or body that arrives in pieces.
     message: Vec<u8>,
@@ -46,11 +47,11 @@ impl Entered {
     fn run<T>(
         &mut self,
         ctx: &mut AgentContext<'_>,
-        input: impl FnOnce(&mut dyn Entrance, &mut Effects<'_>) -> T,
+        input: impl FnOnce(&mut dyn ProtocolAdapter, &mut Effects<'_>) -> T,
     ) -> T {
         let AgentContext { now, out, wake_at, .. } = ctx;
         let mut effects = Effects { now: *now, out: &mut out.bytes, actions: &mut self.actions, wake_at };
-        input(&mut *self.entrance, &mut effects)
+        input(&mut *self.adapter, &mut effects)
     }
 
     /// Passes a push or response from the session's queue to the adapter.
@@ -63,7 +64,7 @@ impl Entered {
         let AgentContext { now, out, wake_at, user, .. } = ctx;
         let mut effects = Effects { now: *now, out: &mut out.bytes, actions: &mut self.actions, wake_at };
         let push = Push { route, body: payload, packet, translations: &mut user.translations };
-        self.entrance.handle_push(push, &mut effects);
+        self.adapter.handle_push(push, &mut effects);
     }
 
     pub(super) fn handle_response(
@@ -74,7 +75,7 @@ impl Entered {
     ) {
         let MessageHead::Response { id, is_error } = *head else { return };
         let response = if is_error { Err(decode_error(body)) } else { Ok(body) };
-        self.run(ctx, |entrance, effects| entrance.handle_response(id, response, effects));
+        self.run(ctx, |adapter, effects| adapter.handle_response(id, response, effects));
     }
 }
 
@@ -93,10 +94,10 @@ fn decode_error(body: &[u8]) -> Error {
 
 impl Agent {
     /// Passes an input to the adapter, if there is one and the client is still connected.
-    pub(super) fn run_entrance<T>(
+    pub(super) fn run_adapter<T>(
         &mut self,
         ctx: &mut AgentContext<'_>,
-        input: impl FnOnce(&mut dyn Entrance, &mut Effects<'_>) -> T,
+        input: impl FnOnce(&mut dyn ProtocolAdapter, &mut Effects<'_>) -> T,
     ) -> Option<T> {
         if self.is_closing() || self.is_leaving() {
             return None;
@@ -106,15 +107,15 @@ impl Agent {
 
     pub(super) fn enter(
         &mut self,
-        path: &EntrancePath,
+        path: &AdapterPath,
         head: &RequestHead<'_>,
         bytes: &[u8],
         ctx: &mut AgentContext<'_>,
     ) {
-        let entrance = (path.open)();
+        let adapter = (path.open)();
         let rejection = if ctx.conn.as_mut().is_some_and(|conn| !conn.admit_upgrade(bytes)) {
             Some(Error::rate_limited("too many connections from this address"))
-        } else if !ctx.app().allows_origin(path.origin.as_ref(), head, entrance.origins_setting()) {
+        } else if !ctx.app().allows_origin(path.origin.as_ref(), head, adapter.origins_setting()) {
             Some(Error::forbidden("origin not allowed"))
         } else {
             None
@@ -126,13 +127,13 @@ impl Agent {
 
         let actions = Vec::new();
         let message = Vec::new();
-        self.entered = Some(Box::new(Entered { entrance, actions, message, missing: 0, counted: None }));
+        self.entered = Some(Box::new(Entered { adapter, actions, message, missing: 0, counted: None }));
         self.state = ConnState::Responding;
         self.deadline = Millis::MAX;
 
-        self.run_entrance(ctx, |entrance, effects| entrance.handle_request(&request, effects));
+        self.run_adapter(ctx, |adapter, effects| adapter.handle_request(&request, effects));
         if self.drain_phase != DrainPhase::Inactive {
-            self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
+            self.run_adapter(ctx, |adapter, effects| adapter.handle_stop(effects));
             // A request with a body is served to completion, so its sender won't reconnect.
             ctx.shard.has_sent_on.fetch_or(!head.has_body, Ordering::Relaxed);
         }
@@ -172,10 +173,10 @@ impl Agent {
                 Action::Call { .. } if self.session.is_none() && ctx.app().rejects_clients() => {
                     self.close(&CloseReason::GateLost, ctx);
                 }
-                Action::Admit => self.begin_entrance_session(None, ctx),
-                Action::Validate { user, head } => self.begin_entrance_session(Some((user, &head)), ctx),
+                Action::Admit => self.begin_adapter_session(None, ctx),
+                Action::Validate { user, head } => self.begin_adapter_session(Some((user, &head)), ctx),
                 Action::Call { id, route, body } => {
-                    self.call_for_entrance(RouteBytes::Name(&route), ReplyTo::new(Some(id)), body, ctx);
+                    self.call_for_adapter(RouteBytes::Name(&route), ReplyTo::new(Some(id)), body, ctx);
                 }
                 Action::NextRequest => {
                     self.entered = None;
@@ -194,8 +195,8 @@ impl Agent {
     }
 
     /// Lets the adapter make its final calls after the connection is lost.
-    pub(super) fn lose_entrance(&mut self, ctx: &mut AgentContext<'_>) {
-        if self.run_entrance(ctx, |entrance, effects| entrance.handle_loss(effects)).is_some() {
+    pub(super) fn lose_adapter(&mut self, ctx: &mut AgentContext<'_>) {
+        if self.run_adapter(ctx, |adapter, effects| adapter.handle_loss(effects)).is_some() {
             // Only calls still have an effect.
             if let Some(entered) = &mut self.entered {
                 entered.actions.retain(|action| matches!(action, Action::Call { .. }));
@@ -210,45 +211,45 @@ impl Agent {
         ctx.wake_by(self.deadline);
     }
 
-    fn begin_entrance_session(&mut self, login: Option<(Value, &[u8])>, ctx: &mut AgentContext<'_>) {
+    fn begin_adapter_session(&mut self, login: Option<(Value, &[u8])>, ctx: &mut AgentContext<'_>) {
         if self.state == ConnState::Responding {
             self.state = ConnState::Streaming;
         }
         self.protocol = ServerProtocol::working(ctx.now);
-        let session = self.new_session(ClientAbilities::ENTRANCE, ClientKind::Dunlin, ctx);
+        let session = self.new_session(ClientAbilities::ADAPTER, ClientKind::Dunlin, ctx);
         let (Some(validator), Some((user, head))) = (ctx.app().validator.clone(), login) else {
-            return self.admit_entrance(ctx);
+            return self.admit_adapter(ctx);
         };
         let gate = &ctx.app().gate;
         let Some(headers) = UpgradeHeaders::of(head, &gate.upgrade_headers, gate.upgrade_headers_len_max)
         else {
             let error = Error::new(431, "the login headers exceed upgrade_headers_len_max");
-            return self.reject_entrance(error, ctx);
+            return self.reject_adapter(error, ctx);
         };
         self.backlog.get_or_insert_default().upgrade_headers = Some(headers);
         self.validate(validator, session, HandshakeRequest { user, ..HandshakeRequest::default() }, ctx);
     }
 
-    pub(super) fn admit_entrance(&mut self, ctx: &mut AgentContext<'_>) {
+    pub(super) fn admit_adapter(&mut self, ctx: &mut AgentContext<'_>) {
         let Some(session) = self.session.clone() else { return };
         self.take_upgrade_headers();
         self.is_opened = true;
         if let Some(entered) = self.entered.as_mut()
             && entered.counted.is_none()
         {
-            entered.counted = Some(ctx.edge().adapter_clients.add(entered.entrance.protocol()));
+            entered.counted = Some(ctx.edge().adapter_clients.add(entered.adapter.protocol()));
         }
 
         ctx.app().hooks.opened(&session, &ctx.app().stats);
         if self.state == ConnState::WebSocket {
             ctx.wake_by(self.protocol.next_tick(ctx.app().gate.heartbeat_interval_ms));
         }
-        self.run_entrance(ctx, |entrance, effects| entrance.handle_admission(Ok(session.id()), effects));
+        self.run_adapter(ctx, |adapter, effects| adapter.handle_admission(Ok(session.id()), effects));
         self.enforce_recheck(ctx);
     }
 
-    pub(super) fn reject_entrance(&mut self, error: Error, ctx: &mut AgentContext<'_>) {
-        self.run_entrance(ctx, |entrance, effects| entrance.handle_admission(Err(error), effects));
+    pub(super) fn reject_adapter(&mut self, error: Error, ctx: &mut AgentContext<'_>) {
+        self.run_adapter(ctx, |adapter, effects| adapter.handle_admission(Err(error), effects));
     }
 
     /// Processes input in the HTTP states that follow the first request head.
@@ -301,7 +302,7 @@ impl Agent {
         // Bodies aren't rate-limited: they are signed, and their sender waits for each response.
         if self.state != ConnState::WebSocket || self.count_packet(ctx) {
             ctx.shard.stats.messages_in.add(1);
-            self.run_entrance(ctx, |entrance, effects| entrance.handle_message(message, effects));
+            self.run_adapter(ctx, |adapter, effects| adapter.handle_message(message, effects));
             self.act(ctx);
         }
     }
@@ -319,7 +320,7 @@ impl Agent {
 
     /// Alternates between passing the session's output to the adapter and executing its actions, until done.
     #[inline(never)]
-    pub(super) fn flush_entrance(&mut self, ctx: &mut AgentContext<'_>) {
+    pub(super) fn flush_adapter(&mut self, ctx: &mut AgentContext<'_>) {
         loop {
             let ending = if self.is_opened { self.take_output(OUT_LEN_SOFT_MAX, ctx) } else { None };
             if let Some(reason) = ending {
@@ -336,11 +337,11 @@ impl Agent {
     }
 
     /// Runs the timers of an adapter that has a session. Returns whether the connection needs heartbeats.
-    pub(super) fn tick_entrance(&mut self, ctx: &mut AgentContext<'_>) -> bool {
+    pub(super) fn tick_adapter(&mut self, ctx: &mut AgentContext<'_>) -> bool {
         if self.drain_phase == DrainPhase::ReadsStopped {
             self.close(&CloseReason::Shutdown, ctx);
         }
-        self.run_entrance(ctx, |entrance, effects| entrance.handle_tick(effects));
+        self.run_adapter(ctx, |adapter, effects| adapter.handle_tick(effects));
         if self.state == ConnState::Streaming {
             // A stream's client never sends anything, so only a failed write shows that it's gone.
             self.protocol.handle_life(ctx.now);
@@ -362,7 +363,7 @@ impl Agent {
     }
 
     /// Starts to drain an adapter's connection, or one whose next request may be for an adapter.
-    pub(super) fn drain_entrance(&mut self, patience_ms: u64, ctx: &mut AgentContext<'_>) {
+    pub(super) fn drain_adapter(&mut self, patience_ms: u64, ctx: &mut AgentContext<'_>) {
         if self.is_closing() || self.is_close_pending || self.drain_phase != DrainPhase::Inactive {
             return;
         }
@@ -375,6 +376,6 @@ impl Agent {
             // The request's call has its own deadline.
             self.drain_phase = DrainPhase::AwaitingResponses;
         }
-        self.run_entrance(ctx, |entrance, effects| entrance.handle_stop(effects));
+        self.run_adapter(ctx, |adapter, effects| adapter.handle_stop(effects));
     }
 }

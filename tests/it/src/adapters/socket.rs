@@ -8,7 +8,7 @@ use md5::{Digest as _, Md5};
 use ring::hmac;
 use serde_json::{Value, json};
 
-use crate::entrances::support::{SECRET, Wire};
+use crate::adapters::support::{SECRET, Wire};
 
 const MASK: Option<[u8; 4]> = Some([1, 2, 3, 4]);
 

@@ -10,8 +10,8 @@ use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
 use serde_json::{Value, json};
 
-use crate::entrances::socket::{Socket, ask, query, request, sign, sign_with, trigger};
-use crate::entrances::support::{Nodes, SECRET, Wire, app, app_with, pause, publish, pusher};
+use crate::adapters::socket::{Socket, ask, query, request, sign, sign_with, trigger};
+use crate::adapters::support::{Nodes, SECRET, Wire, app, app_with, pause, publish, pusher};
 
 const NOTHING: [&str; 0] = [];
 

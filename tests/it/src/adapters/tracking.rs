@@ -4,9 +4,9 @@ use dunlin::Node;
 use dunlin_api::Pusher;
 use serde_json::{Value, json};
 
-use crate::entrances::reader::{Source, get};
-use crate::entrances::socket::{Socket, ask, request, trigger};
-use crate::entrances::support::{Nodes, Wire, app, app_with, pause, publish, pusher};
+use crate::adapters::reader::{Source, get};
+use crate::adapters::socket::{Socket, ask, request, trigger};
+use crate::adapters::support::{Nodes, Wire, app, app_with, pause, publish, pusher};
 
 const CHANNEL: &str = "private-a";
 const NODES: [&str; 3] = ["a", "b", "c"];

@@ -6,8 +6,8 @@ use dunlin::Node;
 use dunlin_api::Pusher;
 use serde_json::json;
 
-use crate::entrances::socket::{Socket, ask, query, request, sign, trigger};
-use crate::entrances::support::{Nodes, Wire, app, app_with, pause, publish, pusher};
+use crate::adapters::socket::{Socket, ask, query, request, sign, trigger};
+use crate::adapters::support::{Nodes, Wire, app, app_with, pause, publish, pusher};
 
 const CHANNEL: &str = "private-a";
 const RESET: [&str; 1] = ["dunlin:reset={}"];

@@ -23,7 +23,7 @@ use crate::room::{ScriptRoom, Service};
 const OPEN: &str = "find:open";
 
 #[derive(Clone)]
-struct Entrances {
+struct EntryPoints {
     service: Arc<Service>,
     auth: Arc<Auth>,
 }
@@ -60,28 +60,28 @@ struct ListQuery {
     after: Option<String>,
 }
 
-pub(super) fn add_entrances(mount: &mut Mount<'_>, service: &Arc<Service>) {
-    let entrances = Entrances { service: service.clone(), auth: Arc::new(Auth::new(service.clone())) };
-    let mut add = |method, route, handler: fn(&Entrances, Request) -> Result<CallFuture>| {
-        let entrances = entrances.clone();
+pub(super) fn add_adapters(mount: &mut Mount<'_>, service: &Arc<Service>) {
+    let entry_points = EntryPoints { service: service.clone(), auth: Arc::new(Auth::new(service.clone())) };
+    let mut add = |method, route, handler: fn(&EntryPoints, Request) -> Result<CallFuture>| {
+        let entry_points = entry_points.clone();
         add_route(mount, method, route, move |request| {
             check(request.call())?;
-            handler(&entrances, request)
+            handler(&entry_points, request)
         });
     };
 
     let route = RoomRoute::default().names_room();
-    add("join", route, Entrances::join);
-    add("joinExisting", route, Entrances::join_existing);
-    add("create", route, Entrances::create);
-    add("find", route, Entrances::find);
-    add(OPEN, route.internal(), Entrances::open);
+    add("join", route, EntryPoints::join);
+    add("joinExisting", route, EntryPoints::join_existing);
+    add("create", route, EntryPoints::create);
+    add("find", route, EntryPoints::find);
+    add(OPEN, route.internal(), EntryPoints::open);
     if service.class.options.public_list {
-        add(LIST, route, Entrances::list);
+        add(LIST, route, EntryPoints::list);
     }
 }
 
-impl Entrances {
+impl EntryPoints {
     fn join(&self, request: Request) -> Result<CallFuture> {
         if !self.may_create(&request) {
             return self.join_existing(request);

@@ -4,9 +4,9 @@ use dunlin::{ClientConfig, Node};
 use dunlin_api::Pusher;
 use serde_json::{Value, json};
 
-use crate::entrances::reader::{Source, get};
-use crate::entrances::socket::{Socket, sign, trigger};
-use crate::entrances::support::{app, app_with, pause, pusher};
+use crate::adapters::reader::{Source, get};
+use crate::adapters::socket::{Socket, sign, trigger};
+use crate::adapters::support::{app, app_with, pause, pusher};
 
 const ANN: &str = r#"{"user_id":"ann","user_info":{"name":"Ann"}}"#;
 

@@ -52,8 +52,8 @@ struct Extension<'a> {
 }
 
 impl Channel {
-    pub(super) fn is_for_entrance(&self) -> bool {
-        self.place.as_ref().is_some_and(|place| place.namespace.rules.basis == Basis::Entrance)
+    pub(super) fn is_for_adapter(&self) -> bool {
+        self.place.as_ref().is_some_and(|place| place.namespace.rules.basis == Basis::Adapter)
     }
 
     /// Rejects a new user if the channel's presence list is full.

@@ -1,9 +1,9 @@
 //! Protocol adapters, called *entrances*, serve other protocols on the client port. This module exists for
 //! `dunlin-api` and isn't part of the stable API.
 //!
-//! A connection's agent drives an [`Entrance`] (`edge/agent/entrance.rs`), so adapters share TLS, proxies,
-//! limits and queues with all other clients. An adapter that starts a session acts as that session's client:
-//! it calls routes, and translates their responses and pushes.
+//! A connection's agent drives a [`ProtocolAdapter`] (`edge/agent/adapter.rs`), so adapters share TLS,
+//! proxies, limits and queues with all other clients. An adapter that starts a session acts as that session's
+//! client: it calls routes, and translates their responses and pushes.
 
 use std::any::{Any, TypeId};
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ use crate::session::{CloseReason, SessionId};
 const TRANSLATIONS_MAX: usize = 1_024;
 
 /// A protocol adapter: a state machine for one HTTP request and whatever follows it, without IO or a clock.
-pub trait Entrance: Send {
+pub trait ProtocolAdapter: Send {
     /// Returns the metric label under which the adapter's sessions are counted.
     fn protocol(&self) -> &'static str {
         "other"
@@ -179,16 +179,16 @@ impl Translations {
 }
 
 /// An adapter factory and the requests that it serves.
-pub(crate) struct EntrancePath {
+pub(crate) struct AdapterPath {
     /// An exact path, or a path prefix if it ends with a slash. `{id}` matches any one segment, and a
     /// leading `*` matches anything in front.
     pub(crate) path: String,
     /// Overrides the gate's origin policy.
     pub(crate) origin: Option<OriginPolicy>,
-    pub(crate) open: Box<dyn Fn() -> Box<dyn Entrance> + Send + Sync>,
+    pub(crate) open: Box<dyn Fn() -> Box<dyn ProtocolAdapter> + Send + Sync>,
 }
 
-impl EntrancePath {
+impl AdapterPath {
     pub(crate) fn takes(&self, path: &str) -> bool {
         if let Some(own) = self.path.strip_prefix('*') {
             return if own.ends_with('/') { path.contains(own) } else { path.ends_with(own) };

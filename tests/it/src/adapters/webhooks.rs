@@ -10,8 +10,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 
-use crate::entrances::socket::Socket;
-use crate::entrances::support::{Nodes, Wire, app_with, pause, pusher};
+use crate::adapters::socket::Socket;
+use crate::adapters::support::{Nodes, Wire, app_with, pause, pusher};
 
 const NOTHING: [&str; 0] = [];
 

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 use fastrand::Rng;
 use tokio::task::JoinSet;
 
-use crate::entrances::reader::Source;
-use crate::entrances::support::{Balancer, Nodes, app, channels, item, pause};
+use crate::adapters::reader::Source;
+use crate::adapters::support::{Balancer, Nodes, app, channels, item, pause};
 
 const CHANNELS: [&str; 3] = ["news:a", "news:b", "news:c"];
 
