@@ -26,7 +26,7 @@ pub(crate) type Id = (String, String);
 
 /// This node's response cache.
 #[derive(Debug, Default)]
-pub(crate) struct Repetitions(Mutex<Kept>);
+pub(crate) struct ResponseCache(Mutex<Kept>);
 
 /// Responses by ID, in the order their commands started.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ struct Entry {
     len: usize,
 }
 
-impl Repetitions {
+impl ResponseCache {
     /// Runs a command, unless one with this ID is running or has already run.
     pub(crate) async fn once(
         self: &Arc<Self>,

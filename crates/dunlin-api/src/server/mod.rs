@@ -33,7 +33,7 @@ use dunlin_port::{BoundPort, Port};
 use futures_util::FutureExt as _;
 
 use self::http::Server;
-use self::idempotency::Repetitions;
+use self::idempotency::ResponseCache;
 use self::keys::KeySource;
 pub use self::keys::{KeysError, add_key};
 use self::run::Runner;
@@ -104,7 +104,7 @@ impl ServerApi for App {
     fn server_api(self) -> Self {
         let run =
             |runner: Runner, Raw(body): Raw| async move { runner.respond_to_node(&body).await.map(Raw) };
-        self.state(Repetitions::default()).route_with(run::ROUTE, RouteOptions::default().internal(), run)
+        self.state(ResponseCache::default()).route_with(run::ROUTE, RouteOptions::default().internal(), run)
     }
 }
 

@@ -18,7 +18,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use crate::server::audit::AuditLine;
 use crate::server::batch::{is_of_publishes, waves};
 use crate::server::command::{Command, Task};
-use crate::server::idempotency::Repetitions;
+use crate::server::idempotency::ResponseCache;
 use crate::server::parameters;
 use crate::server::responses::{Changed, Delivered, Failure, GroupPage, Presence, SessionPage, UserPage};
 
@@ -50,7 +50,7 @@ pub(crate) struct Runner {
     users: Users,
     channels: Channels,
     cluster: Cluster,
-    repetitions: Arc<Repetitions>,
+    response_cache: Arc<ResponseCache>,
 }
 
 impl Runner {
@@ -261,12 +261,12 @@ impl FromApp for Runner {
             users: Users::from_app(app)?,
             channels: Channels::from_app(app)?,
             cluster: Cluster::from_app(app)?,
-            repetitions: State::from_app(app)?.0,
+            response_cache: State::from_app(app)?.0,
         })
     }
 
     fn app_needs(needs: &mut Needs) {
-        State::<Repetitions>::app_needs(needs);
+        State::<ResponseCache>::app_needs(needs);
     }
 }
 

@@ -82,7 +82,7 @@ async fn client_that_subscribes_with_the_position_of_a_new_channel_misses_no_ite
 }
 
 #[tokio::test]
-async fn repetition_on_another_node_is_one_item_by_its_id_or_by_the_header() {
+async fn retry_on_another_node_is_one_item_by_its_id_or_by_the_header() {
     let rig = Rig::start(&GATES, app).await;
     let key = format!("Bearer {}", rig.key);
     let (headers, mut responses) = ([("authorization", &*key), ("idempotency-key", "7")], Vec::new());
@@ -330,7 +330,7 @@ async fn erase_removes_what_its_fields_name_and_a_missing_or_empty_field_removes
 }
 
 #[tokio::test]
-async fn repetition_does_not_bring_an_erased_item_back() {
+async fn retry_does_not_bring_an_erased_item_back() {
     let rig = Rig::start(&GATES, app).await;
     let key = format!("Bearer {}", rig.key);
     let read = json!({ "channel": "chat:pond" });

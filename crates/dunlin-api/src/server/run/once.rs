@@ -42,7 +42,7 @@ impl Runner {
                 let runner = self.clone();
                 let name = key.clone();
                 let running = async move { runner.run_here(&name, task).await };
-                self.repetitions.once((key, id), task_digest.as_ref(), running).await
+                self.response_cache.once((key, id), task_digest.as_ref(), running).await
             }
             Task::Batch(commands) => self.run_batch_once((key, id), task_digest.as_ref(), commands).await?,
         };
@@ -75,7 +75,7 @@ impl Runner {
             CommandResponse { status: 200, body }
         };
 
-        let cached = self.repetitions.once(id, task_digest, running).await;
+        let cached = self.response_cache.once(id, task_digest, running).await;
         if let Ok(responses) = first.try_recv() {
             return Ok(CommandResponse::of_batch(responses));
         }
