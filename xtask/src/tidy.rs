@@ -17,12 +17,15 @@ mod allowances;
 mod checkout;
 mod crates;
 mod documents;
+mod identifiers;
 mod json;
 mod layers;
 mod lines;
 mod markdown;
 mod prose;
 mod sources;
+mod steps;
+mod syntax;
 mod versions;
 mod wording;
 
@@ -123,6 +126,7 @@ pub(crate) fn run(arguments: &TidyArguments) -> Result<()> {
     findings.extend(layers::check(&files));
     findings.extend(files.iter().flat_map(addresses::check));
     findings.extend(files.iter().flat_map(json::check));
+    findings.extend(syntax::check(&files));
     findings.extend(crates::check(&metadata));
     findings.extend(crates::check_one_node(&one_node_tree(&root)?));
     findings.extend(versions::check(&metadata));
