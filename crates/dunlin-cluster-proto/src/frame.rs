@@ -329,75 +329,72 @@ impl Frame {
     /// The approximate encoded size in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
-        let carried = match &self.message {
-            Some(FrameMessage::Call(call)) => call.route.len() + call.body.len() + call.trace.len(),
-            Some(FrameMessage::SessionCall(call)) => call.encoded_len(),
-            Some(FrameMessage::Answer(outcome) | FrameMessage::SessionAnswer(outcome)) => {
-                match &outcome.outcome {
-                    Some(Outcome::Reply(reply)) => reply.body.len(),
-                    Some(Outcome::Refusal(rejection)) => rejection.message.len() + rejection.details.len(),
-                    Some(Outcome::Address(_)) | None => 0,
-                }
-            }
-            Some(FrameMessage::Push(push)) => push.route.len() + push.body.len() + 8 * push.sessions.len(),
-            Some(FrameMessage::Alive(alive)) => 8 * alive.sessions.len(),
-            Some(FrameMessage::Gap(gap)) => 8 * gap.sessions.len(),
-            Some(FrameMessage::Close(close)) => close.reason.len(),
-            Some(FrameMessage::Altered(altered)) => altered.encoded_len(),
-            Some(FrameMessage::UserPush(batch)) => batch.encoded_len(),
-            Some(FrameMessage::UserPushed(response)) => response.encoded_len(),
-            Some(FrameMessage::Ended(ended)) => ended.detail.len(),
-            Some(FrameMessage::Report(report)) => report.encoded_len(),
-            Some(FrameMessage::Check(check)) => check.encoded_len(),
-            Some(FrameMessage::Login(login)) => login.uid.len() + login.class.len() + 2 * FRAME_OVERHEAD,
-            Some(FrameMessage::Displace(Displace { uid, class, .. })) => uid.len() + class.len(),
-            Some(FrameMessage::Displaced(Displaced { uid, class, .. })) => uid.len() + class.len(),
-            Some(FrameMessage::Logout(Logout { uid, class, .. })) => uid.len() + class.len(),
-            Some(FrameMessage::Bind(Bind { uid, .. }) | FrameMessage::BindResult(BindResult { uid, .. })) => {
+        let Some(message) = &self.message else { return FRAME_OVERHEAD };
+
+        let carried = match message {
+            FrameMessage::Call(call) => call.route.len() + call.body.len() + call.trace.len(),
+            FrameMessage::SessionCall(call) => call.encoded_len(),
+            FrameMessage::Answer(outcome) | FrameMessage::SessionAnswer(outcome) => match &outcome.outcome {
+                Some(Outcome::Reply(reply)) => reply.body.len(),
+                Some(Outcome::Refusal(rejection)) => rejection.message.len() + rejection.details.len(),
+                Some(Outcome::Address(_)) | None => 0,
+            },
+            FrameMessage::Push(push) => push.route.len() + push.body.len() + 8 * push.sessions.len(),
+            FrameMessage::Alive(alive) => 8 * alive.sessions.len(),
+            FrameMessage::Gap(gap) => 8 * gap.sessions.len(),
+            FrameMessage::Close(close) => close.reason.len(),
+            FrameMessage::Altered(altered) => altered.encoded_len(),
+            FrameMessage::UserPush(batch) => batch.encoded_len(),
+            FrameMessage::UserPushed(response) => response.encoded_len(),
+            FrameMessage::Ended(ended) => ended.detail.len(),
+            FrameMessage::Report(report) => report.encoded_len(),
+            FrameMessage::Check(check) => check.encoded_len(),
+            FrameMessage::Login(login) => login.uid.len() + login.class.len() + 2 * FRAME_OVERHEAD,
+            FrameMessage::Displace(Displace { uid, class, .. }) => uid.len() + class.len(),
+            FrameMessage::Displaced(Displaced { uid, class, .. }) => uid.len() + class.len(),
+            FrameMessage::Logout(Logout { uid, class, .. }) => uid.len() + class.len(),
+            FrameMessage::Bind(Bind { uid, .. }) | FrameMessage::BindResult(BindResult { uid, .. }) => {
                 uid.len()
             }
-            Some(FrameMessage::Find(Find { service, key, .. })) => service.len() + key.len(),
-            Some(FrameMessage::Found(found)) => found.encoded_len(),
-            Some(
-                FrameMessage::Open(Open { service, key, .. }) | FrameMessage::Shut(Shut { service, key, .. }),
-            ) => service.len() + key.len(),
-            Some(FrameMessage::Opened(opened)) => opened.encoded_len(),
-            Some(FrameMessage::Hosted(hosted)) => hosted.encoded_len(),
-            Some(FrameMessage::Carry(Carry { service, key, piece, .. })) => {
-                service.len() + key.len() + piece.len()
+            FrameMessage::Find(Find { service, key, .. }) => service.len() + key.len(),
+            FrameMessage::Found(found) => found.encoded_len(),
+
+            FrameMessage::Open(Open { service, key, .. }) | FrameMessage::Shut(Shut { service, key, .. }) => {
+                service.len() + key.len()
             }
-            Some(FrameMessage::PieceAck(PieceAck { service, key, .. })) => service.len() + key.len(),
-            Some(FrameMessage::Carried(Carried { service, key, .. })) => service.len() + key.len(),
-            Some(FrameMessage::RoomState(state)) => state.service.len() + state.key.len(),
-            Some(FrameMessage::List(list)) => list.service.len(),
-            Some(FrameMessage::Listed(listed)) => listed.encoded_len(),
-            Some(FrameMessage::Claimed(claimed)) => claimed.encoded_len(),
-            Some(FrameMessage::Late(late)) => late.packet.len(),
-            Some(FrameMessage::Rehome(rehome)) => rehome.encoded_len(),
-            Some(FrameMessage::Claim(_) | FrameMessage::SessionOffer(_)) => 2 * FRAME_OVERHEAD,
-            Some(FrameMessage::Keys(keys)) => 8 * keys.keys.len(),
-            Some(FrameMessage::Revoke(revoke)) => revoke.reason.len(),
-            Some(FrameMessage::Subscribe(frame)) => frame.encoded_len(),
-            Some(FrameMessage::Subscribed(frame)) => frame.encoded_len(),
-            Some(FrameMessage::Broadcast(frame)) => frame.encoded_len(),
-            Some(FrameMessage::CatchUp(frame)) => frame.encoded_len(),
-            Some(FrameMessage::CaughtUp(frame)) => frame.encoded_len(),
-            Some(FrameMessage::ReachRequest(request)) => request.body.len(),
-            Some(FrameMessage::ReachAnswer(outcome)) => outcome.body.len(),
-            Some(
-                FrameMessage::Hello(_)
-                | FrameMessage::Ping(_)
-                | FrameMessage::Pong(_)
-                | FrameMessage::Hurry(_)
-                | FrameMessage::LoginResult(_)
-                | FrameMessage::Installed(_)
-                | FrameMessage::ClaimKey(_)
-                | FrameMessage::KeyClaimed(_)
-                | FrameMessage::Received(_)
-                | FrameMessage::Draining(_)
-                | FrameMessage::Parting(_),
-            )
-            | None => 0,
+            FrameMessage::Opened(opened) => opened.encoded_len(),
+            FrameMessage::Hosted(hosted) => hosted.encoded_len(),
+            FrameMessage::Carry(Carry { service, key, piece, .. }) => service.len() + key.len() + piece.len(),
+            FrameMessage::PieceAck(PieceAck { service, key, .. }) => service.len() + key.len(),
+            FrameMessage::Carried(Carried { service, key, .. }) => service.len() + key.len(),
+            FrameMessage::RoomState(state) => state.service.len() + state.key.len(),
+            FrameMessage::List(list) => list.service.len(),
+            FrameMessage::Listed(listed) => listed.encoded_len(),
+            FrameMessage::Claimed(claimed) => claimed.encoded_len(),
+            FrameMessage::Late(late) => late.packet.len(),
+            FrameMessage::Rehome(rehome) => rehome.encoded_len(),
+            FrameMessage::Claim(_) | FrameMessage::SessionOffer(_) => 2 * FRAME_OVERHEAD,
+            FrameMessage::Keys(keys) => 8 * keys.keys.len(),
+            FrameMessage::Revoke(revoke) => revoke.reason.len(),
+            FrameMessage::Subscribe(frame) => frame.encoded_len(),
+            FrameMessage::Subscribed(frame) => frame.encoded_len(),
+            FrameMessage::Broadcast(frame) => frame.encoded_len(),
+            FrameMessage::CatchUp(frame) => frame.encoded_len(),
+            FrameMessage::CaughtUp(frame) => frame.encoded_len(),
+            FrameMessage::ReachRequest(request) => request.body.len(),
+            FrameMessage::ReachAnswer(outcome) => outcome.body.len(),
+
+            FrameMessage::Hello(_)
+            | FrameMessage::Ping(_)
+            | FrameMessage::Pong(_)
+            | FrameMessage::Hurry(_)
+            | FrameMessage::LoginResult(_)
+            | FrameMessage::Installed(_)
+            | FrameMessage::ClaimKey(_)
+            | FrameMessage::KeyClaimed(_)
+            | FrameMessage::Received(_)
+            | FrameMessage::Draining(_)
+            | FrameMessage::Parting(_) => 0,
         };
         carried + FRAME_OVERHEAD
     }

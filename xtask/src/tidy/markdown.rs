@@ -44,7 +44,7 @@ pub(super) fn first_column_spans(text: &str) -> Vec<(usize, String)> {
             Event::Start(Tag::TableRow) => is_first_cell = true,
             Event::End(TagEnd::TableCell) => is_first_cell = false,
             Event::Code(span) if is_first_cell => {
-                spans.push((line_at(text, range.start), span.into_string()))
+                spans.push((line_at(text, range.start), span.into_string()));
             }
             _ => {}
         }
