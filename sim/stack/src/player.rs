@@ -125,12 +125,13 @@ impl Player {
         let user = self.user;
         let uplink = Uplink::new(Some(self.user), self.balancer.clone());
         let dialed = uplink.clone();
-        let mut builder = Client::builder(if user % 2 == 0 { "ws://balancer/" } else { "tcp://balancer:1" })
-            .dial_with(move || ready(dialed.dial()))
-            .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
-            .connect_timeout(Duration::from_secs(4))
-            .request_timeout(Duration::from_secs(30))
-            .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
+        let mut builder =
+            Client::builder(if user.is_multiple_of(2) { "ws://balancer/" } else { "tcp://balancer:1" })
+                .dial_with(move || ready(dialed.dial()))
+                .user_with(move || ready(Ok(json!({ "token": tokens::issue(user) }))))
+                .connect_timeout(Duration::from_secs(4))
+                .request_timeout(Duration::from_secs(30))
+                .reconnect(Reconnect::full_jitter(Duration::from_millis(100), Duration::from_secs(1)));
         let pushes = builder.subscribe_all();
         let client = match builder.connect().await {
             Ok(client) => client,

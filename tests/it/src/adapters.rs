@@ -1,8 +1,6 @@
 //! The entrances (protocol adapters), tested at the byte level on paused time. `interop/entrances` tests them
 //! with the real libraries.
 
-#![expect(clippy::unwrap_used, reason = "a failed test panics")]
-
 mod api;
 mod applications;
 mod bookmarks;

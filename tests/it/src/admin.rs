@@ -1,7 +1,5 @@
 //! Tests of the admin port over real sockets: access, state, metrics and actions.
 
-#![expect(clippy::unwrap_used, reason = "a test that meets what it rules out fails")]
-
 mod prometheus;
 mod readiness;
 mod rooms;

@@ -1,7 +1,5 @@
 //! The server API on nodes with clients.
 
-#![expect(clippy::unwrap_used, reason = "a failed test panics")]
-
 mod access;
 mod audit;
 mod channels;

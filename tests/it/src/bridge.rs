@@ -1,7 +1,5 @@
 //! HTTP services against web applications on the loopback.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a test that meets what it rules out fails")]
-
 mod channels;
 mod delivery;
 mod effects;

@@ -1,8 +1,6 @@
 //! Channels as clients and applications use them, on paused time. Like nano's, the clients use only requests
 //! and pushes.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a failed test panics")]
-
 mod access;
 mod balance;
 mod cluster;

@@ -1,7 +1,5 @@
 //! The features that nodes announce. Other releases read their text, so it is spelled out here.
 
-#![expect(clippy::unwrap_used, reason = "a failed test panics")]
-
 use dunlin::{App, Logins, Resume, TestCluster};
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use dunlin_registry::nodes::features;

@@ -1,6 +1,5 @@
 //! Tests which tokens an application accepts.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a test that meets what it rules out fails")]
 mod issuer;
 mod keys;
 mod tokens;

@@ -7,8 +7,6 @@
 //! `program` generates the calls, `services`, `web` and `cave.ts` handle them, `site` starts the nodes, and
 //! `play` sends the calls and records the results. Everything runs on the paused clock, even with Node.
 
-#![expect(clippy::unwrap_used, reason = "a failed test panics")]
-
 mod play;
 mod program;
 mod services;

@@ -1,7 +1,5 @@
 //! Matchmaking through its public interface, on clusters with paused time.
 
-#![expect(clippy::unwrap_used, reason = "a failed test panics")]
-
 mod exclusive;
 mod full;
 mod mistakes;

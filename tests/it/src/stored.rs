@@ -3,8 +3,6 @@
 //! The room types in these modules are those that wrote the data, so never change their fields. Their names
 //! repeat, which is why each module builds its own application.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "a failed test panics")]
-
 mod arenas;
 mod database;
 mod desks;

@@ -121,7 +121,9 @@ fn log_out(route: &str, session: &Session) {
 }
 
 /// Reports that a session no longer has this user. Only an application with webhooks has this state.
-pub(crate) struct OnLogout(pub(crate) Box<dyn Fn(&Session, &str) + Send + Sync>);
+pub(crate) struct OnLogout(pub(crate) Box<LogoutFn>);
+
+type LogoutFn = dyn Fn(&Session, &str) + Send + Sync;
 
 fn change_groups(session: &Session, leave: &[String], join: &[String]) -> Result<()> {
     if leave.is_empty() && join.is_empty() {

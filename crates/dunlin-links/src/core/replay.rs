@@ -329,7 +329,7 @@ mod tests {
                     self.next[session] = number + 1;
                 }
                 Some(FrameMessage::Gap(gap)) => {
-                    gap.sessions.iter().for_each(|id| self.has_gap[index(*id)] = true)
+                    gap.sessions.iter().for_each(|id| self.has_gap[index(*id)] = true);
                 }
                 _ => {}
             }

@@ -87,12 +87,11 @@ impl SharedStore {
             let mut headers = Vec::new();
             for file in fs::read_dir(dir)? {
                 let path = file?.path();
-                if path.extension().is_some_and(|extension| extension == EXTENSION) {
-                    if let Some((header, _)) = open(&path)?
-                        && header.has_value
-                    {
-                        headers.push(header);
-                    }
+                if path.extension().is_some_and(|extension| extension == EXTENSION)
+                    && let Some((header, _)) = open(&path)?
+                    && header.has_value
+                {
+                    headers.push(header);
                 }
             }
             Ok(headers)

@@ -19,7 +19,8 @@ impl Variant {
     ];
 
     /// Configures an application. Services with serde types need `json_fallback`.
-    #[expect(clippy::print_stdout, reason = "a failed test's output names its variant")]
+    // Not `expect`, because Clippy exempts the copy that `tests/it` includes.
+    #[allow(clippy::print_stdout, reason = "a failed test's output names its variant")]
     pub(crate) fn apply(self, mut app: App) -> App {
         println!("{self:?}");
         if self.has_protobuf {

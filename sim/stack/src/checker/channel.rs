@@ -170,7 +170,7 @@ impl ChannelHistory {
             InChannel::Publishing(line) => self.handle_new_line(user, *line),
             InChannel::Sending(line) => self.handle_send(user, *line),
             InChannel::Published { line, response: Ok(position) } => {
-                self.handle_response(*line, *position)?
+                self.handle_response(*line, *position)?;
             }
             InChannel::Published { line, response: Err(error) } => {
                 let may_fail = !self.is_deployment || self.lines.may_fail(*line);

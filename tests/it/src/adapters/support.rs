@@ -19,6 +19,7 @@ pub(crate) fn pusher() -> Pusher {
 }
 
 /// The `news` namespace is public. A token is either a user name or a rejection code.
+#[expect(clippy::needless_pass_by_value, reason = "callers build the settings in place")]
 pub(crate) fn app_with(pusher: Pusher) -> App {
     let app = App::for_tests().channels("news", ChannelRules::anyone().history(20_000, HOUR).may_send());
     let app = app.validate(|session, handshake| async move {

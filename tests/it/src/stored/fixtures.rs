@@ -184,7 +184,6 @@ impl Drop for Fixture {
     }
 }
 
-#[expect(clippy::print_stderr, reason = "a failed assertion doesn't name the release")]
 fn print_failed(fixture: &Fixture) {
     eprintln!("while reading {:?} of release {}", fixture.set.names, fixture.release);
 }
