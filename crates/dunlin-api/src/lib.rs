@@ -12,7 +12,8 @@
 //! - `adapter/`: the channel client inside Server-Sent Events and Pusher.
 //!
 //! A folder's `settings.rs` is compiled even without its feature. That way, every node recognizes all
-//! settings, and can name the feature that one of them needs.
+//! settings, and can name the feature that one of them needs. `config/` in `dunlin-node` reads the settings
+//! from `dunlin.toml`, and applies them.
 #![cfg_attr(
     not(all(feature = "pusher", feature = "server", feature = "sse")),
     allow(dead_code, reason = "features share code, so only a build with all of them shows what is unused")

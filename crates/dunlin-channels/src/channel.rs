@@ -3,7 +3,8 @@
 //!
 //! Invariants: items are added only in the room's turn (while it handles nothing else), so a subscriber
 //! receives each one either in its `subscribe` response or as a push. The subscribed sessions are the room's
-//! members, except for parked ones (`channel/adapters.rs`).
+//! members, except for parked ones (`channel/adapters.rs`). Parking a subscription leaves a bookmark for a
+//! protocol adapter's next connection, and is unrelated to the parked rooms of `dunlin`.
 
 mod adapters;
 mod erasing;
@@ -148,7 +149,7 @@ impl Channel {
         Msg(ask): Msg<Subscribe>,
         permit: Permit,
     ) -> Result<Reply> {
-        Box::pin(self.admit(&room, &session, ask, permit)).await
+        Box::pin(self.add_subscriber(&room, &session, ask, permit)).await
     }
 
     /// Unsubscribes from a channel.

@@ -22,9 +22,13 @@
 //! repository for the guide, and `docs/protocol/channels.md` for the protocol.
 //!
 //! - Public API: `rules.rs`, `setup.rs`, `channels.rs`, `event.rs`, `item.rs`, `position.rs`, `failures.rs`.
-//! - Logic without I/O or clocks: `history.rs`, `pages.rs`, `members.rs`, `info.rs`, `bookmarks.rs`.
-//! - The room: `channel.rs`, `payloads.rs`. Per-node state: `shared.rs`, `open.rs`. Limits: `limits.rs`.
+//! - Logic without I/O or clocks: `history.rs`, `entry.rs`, `pages.rs`, `members.rs`, `info.rs`,
+//!   `bookmarks.rs`, `traces.rs`, `token.rs`.
+//! - The room: `channel.rs` has its routes, and `payloads.rs` their payloads. To follow a subscription, read
+//!   `channel/subscribing.rs`. `name.rs` and `patterns.rs` check names, and `rejection.rs` has the errors.
+//! - Per-node state: `shared.rs`, `open.rs`, `stalls.rs`. Limits: `limits.rs`.
 //! - Cluster-wide operations: `removal.rs` removes a user from a channel, and `erasure.rs` erases items.
+//!   `lasting.rs` records removals in the revocation log, and `catch_up.rs` applies that log.
 //! - Databases: `store.rs` is the trait, `stored.rs` calls it, `follower.rs` polls for new items, and
 //!   `orders.rs` runs queued commands.
 

@@ -318,6 +318,7 @@ impl Client {
     }
 
     /// Subscribes to a route's pushes. To avoid missing the first ones, use [`ClientBuilder::subscribe`].
+    /// To subscribe to a channel, use [`channel`](Self::channel).
     #[must_use]
     pub fn subscribe(&self, route: &str) -> Pushes {
         let Handle { shared, settings, .. } = &*self.handle;

@@ -4,7 +4,7 @@
 
 //! ## Source files
 //!
-//! - Public API: `client.rs` (the handle), `builder.rs` (settings), `push.rs` (subscriptions), `stay.rs`
+//! - Public API: `client.rs` (the handle), `builder.rs` (settings), `push.rs` (pushes by route), `stay.rs`
 //!   (rooms), `sync.rs` (their state), `channel.rs` (channels), `state.rs`, `reconnect.rs` (retry policy),
 //!   `error.rs`.
 //! - Connecting: `connect.rs`, with `url.rs`, `dial.rs` (all addresses of a name), `tls.rs` or `no_tls.rs`,

@@ -25,7 +25,8 @@ pub enum AppliedEntry {
     Change(AppliedChange),
 }
 
-/// Applies an entry to a store that has applied all entries before it.
+/// Applies an entry to a store that has applied all entries before it. A running member doesn't call this:
+/// its Raft host uses the store's [`Machine`] implementation directly.
 ///
 /// # Errors
 ///

@@ -20,7 +20,7 @@
 //!   [`grpc`] (remote members, and their service), [`shared_log`] (a log in a database) and `memory.rs` (a
 //!   single process). [`http`]: a service with four routes.
 //! - `watch.rs` and its folder: watches. `lock.rs`: locks. [`nodes`]: a cluster's node records. `numbers.rs`:
-//!   assigns sequence numbers so that each command is applied only once.
+//!   adapts [`dunlin_rafthost::numbers`], which numbers commands so that each is applied only once.
 //! - [`relay`]: reaches a registry through another node while the direct connection is down.
 //! - `error.rs`: [`RegistryError`]. [`limits`]: all limits with their reasons.
 //! - `conformance.rs` and its folder: tests for implementations of the trait, behind the `conformance`

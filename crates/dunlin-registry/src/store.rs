@@ -104,7 +104,7 @@ impl Store {
         }
     }
 
-    /// Applies a command.
+    /// Applies the command at `index` in the log. Retrying a client's last command repeats its outcome.
     ///
     /// # Errors
     ///

@@ -6,7 +6,7 @@ use super::{Finding, Source};
 const SOURCES: &str = "crates/dunlin/src/";
 
 /// The layers, from the bottom. The modules of one layer may import each other.
-const LAYERS: [&[&str]; 41] = [
+const LAYERS: [&[&str]; 40] = [
     &["capacity", "event", "growth", "opaque_cell", "ordered_set", "serializer", "striped_map"],
     &["context", "adapter", "error", "group", "reach", "service", "session", "timer"],
     &["room/limits"],
@@ -24,7 +24,6 @@ const LAYERS: [&[&str]; 41] = [
     &["login", "room"],
     &["edge"],
     &["cluster/threads"],
-    &["cluster/downgrade"],
     &["cluster/mesh"],
     &["cluster/subsystem"],
     &["cluster/owners"],

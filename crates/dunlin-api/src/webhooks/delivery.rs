@@ -68,7 +68,7 @@ pub(super) struct Delivery {
     /// Set for another protocol's events.
     format: Option<Arc<dyn EventFormat>>,
     timeout: Duration,
-    /// The subscribed event names. Empty means all.
+    /// The event names from the setting `events`. Empty means all.
     wanted: Vec<String>,
     queue: Mutex<Queue>,
     /// Length of the queue.
@@ -120,7 +120,7 @@ impl Delivery {
         }
     }
 
-    /// Sends events until the application is gone.
+    /// Sends events until the application asks for no more. `start` in `mod.rs` spawns this task.
     pub(super) async fn run(self: Arc<Self>) {
         let mut waiting = self.waiting.subscribe();
         // The sender lives as long as `self`.

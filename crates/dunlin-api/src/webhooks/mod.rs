@@ -1,11 +1,14 @@
 //! Webhooks that notify web applications about sessions, groups, channels and nodes.
 //!
-//! - This file contains the application hooks that emit events, and `settings.rs` their settings.
+//! In this folder, an *application* is the web application that receives events, not dunlin's [`App`].
+//!
+//! - This file adds the hooks that emit events. `settings.rs` defines `[webhooks.NAME]`, which
+//!   `config/http_services.rs` in `dunlin-node` passes to [`Webhooks::webhooks`].
 //! - `events.rs` encodes events and dispatches them to subscribed applications.
 //! - `watch.rs` observes groups and nodes, using the clock-free `occupancy.rs`, `backups.rs` and `nodes.rs`.
 //!   `followers.rs` replicates to other nodes' backups.
 //! - `delivery.rs` sends events to one application from a bounded `queue.rs`, and `retry.rs` is the retry
-//!   policy.
+//!   policy. `http_services/endpoint.rs` signs and sends each request.
 //! - `formatted.rs` reuses this for other protocols' webhooks. Those are only ordered per subject:
 //!   `deferred.rs` retries a failing event while others proceed.
 //!
@@ -192,7 +195,8 @@ fn start(node: &Node, name: &str, watch: &Arc<Watch>, running: &mut JoinSet<()>)
 #[derive(Debug, Default)]
 struct Tasks(Arc<Mutex<JoinSet<()>>>);
 
-/// The service that hands off groups and flushes remaining events at shutdown.
+/// The service that hands off groups and flushes remaining events at shutdown. The requests themselves are
+/// sent by the tasks that [`start`] spawns.
 struct Sender {
     events: Arc<Events>,
     watch: Arc<Watch>,

@@ -76,7 +76,7 @@ impl Webhook {
         }
     }
 
-    /// The settings of the requests.
+    /// Converts these settings to those of an HTTP service, because both send through an `Endpoint`.
     pub(crate) fn endpoint(&self) -> HttpService {
         let Self {
             url,

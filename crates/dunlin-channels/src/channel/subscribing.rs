@@ -1,5 +1,8 @@
 //! Subscribing. The slow steps run before the room's turn and produce a [`Permit`]: the permission check, and
-//! reading items that only the store still has. [`Channel::admit`] then adds the member.
+//! reading items that only the store still has. [`Channel::add_subscriber`] then records the subscription,
+//! and `dunlin` adds the session to the room once the handler has succeeded.
+//!
+//! The route's `admit` option runs [`Permit::ask`], through `Channel::permit`.
 
 use dunlin::service::Reply;
 use dunlin::{Claims, Error, Result, Room, Session, SessionId};
@@ -37,7 +40,7 @@ impl Permit {
         let rules = &namespace.rules;
         let name = namespace.channel(&ask.key);
 
-        // Note the state before the check, which can be slow, so that `admit` can tell what changed since.
+        // Note the state before the check, which can be slow, so that the room can tell what changed since.
         let user = session.uid();
         let claims = session.get();
         let began = Instant::now();
@@ -126,7 +129,7 @@ fn older(namespace: &Namespace, history: &History, ask: &mut Subscribe) -> Optio
 }
 
 impl Channel {
-    pub(super) async fn admit(
+    pub(super) async fn add_subscriber(
         &mut self,
         room: &Room,
         session: &Session,

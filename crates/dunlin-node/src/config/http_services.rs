@@ -1,4 +1,5 @@
-//! Validates and applies `[http_services.NAME]`, `[clients.login]` and `[webhooks.NAME]`.
+//! Validates and applies `[http_services.NAME]`, `[clients.login]` and `[webhooks.NAME]`. Their types and
+//! behavior are in `http_services/` and `webhooks/` of `dunlin-api`.
 
 use anyhow::Context as _;
 use dunlin::App;

@@ -13,7 +13,7 @@
 //! - `channels.rs`, `dev.rs`, `etcd.rs`, `guests.rs`, `registry.rs`, `scripts.rs`, `store.rs`, `tokens.rs`:
 //!   one section each, with its type, its check and its application.
 //! - `api.rs`, `http_services.rs`, `adapters.rs`, `pusher.rs`: check and apply the sections whose types are
-//!   in `dunlin-api`.
+//!   in `dunlin-api`. Webhooks are in `http_services.rs`.
 //! - `features.rs` rejects a section whose feature is off.
 
 mod adapters;

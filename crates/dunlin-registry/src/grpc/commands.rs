@@ -1,4 +1,7 @@
 //! Remote commands, which may be sent to several members but are applied only once.
+//!
+//! `Registry::execute` gets here through [`dunlin_rafthost::numbers`], which calls `begin` to register a
+//! client ID, and `send` for each command. Read next: `execute` in `server.rs`, which receives both.
 
 use std::error::Error as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
