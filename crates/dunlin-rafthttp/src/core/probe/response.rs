@@ -19,7 +19,7 @@ const NANOS_PER_SECOND: u128 = 1_000_000_000;
 ///
 /// let now = SystemTime::UNIX_EPOCH + Duration::from_millis(1_500);
 /// let response = ProbeResponse { is_ok: true, now };
-/// assert_eq!(answer.encode()?, "{\"OK\":true,\"Now\":\"1970-01-01T00:00:01.5Z\"}\n");
+/// assert_eq!(response.encode()?, "{\"OK\":true,\"Now\":\"1970-01-01T00:00:01.5Z\"}\n");
 /// let in_tokyo = br#"{"OK":true,"Now":"1970-01-01T09:00:01.5+09:00"}"#;
 /// assert_eq!(ProbeResponse::decode(in_tokyo)?, response);
 /// # Ok::<(), dunlin_rafthttp::ProbeResponseError>(())
