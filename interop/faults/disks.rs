@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::group::GroupConfig;
+use super::group::{GroupConfig, SNAPSHOT_ENTRIES};
 use super::processes::Gaps;
 use super::{Isolation, Run, sandbox};
 use crate::lab::{Process, wait_until};
@@ -27,6 +27,10 @@ const ENOUGH_ROOM: &str = "remount,size=320m";
 /// Number of large keys, and bytes of their values.
 const LARGE_KEYS: usize = 40;
 const LARGE_LEN: usize = 1 << 20;
+
+/// Writes after which no member has a reason left to postpone a snapshot of the large keys. The interval
+/// grows by `SNAPSHOT_ENTRIES` for each 8 MiB of the state, and by up to a quarter with the member's ID.
+const WRITES_UNTIL_DUE: usize = SNAPSHOT_ENTRIES as usize * (LARGE_KEYS * LARGE_LEN / (8 << 20)) * 5 / 4;
 
 /// Time in which a failed snapshot must be written after there is room: members wait longer after each
 /// failure.
@@ -135,6 +139,11 @@ pub(crate) fn small(run: &mut Run<'_>) -> Result<Evidence> {
                 .filter(|response| response.status == 204)
         };
         wait_until(&format!("large key {key} is written"), END_TIME, put)?;
+    }
+
+    // Entries make a snapshot due, not time. Each batch has its own timeout, so a slow machine passes too.
+    for _ in 0..WRITES_UNTIL_DUE.div_ceil(WRITES_BETWEEN) {
+        run.history.wait_more(WRITES_BETWEEN).context("before a snapshot is due")?;
     }
 
     let ids = run.group.ids();

@@ -15,7 +15,7 @@ pub(crate) const MEMBERS: usize = 3;
 
 /// Entries between two snapshots, and entries that are kept before one: each case has several snapshots, and
 /// a member that was away may need one.
-const SNAPSHOT_ENTRIES: u64 = 4_000;
+pub(super) const SNAPSHOT_ENTRIES: u64 = 4_000;
 const SNAPSHOT_TAIL: u64 = 500;
 
 /// Timeout for everything that the group does: a few elections, and a snapshot.
