@@ -124,7 +124,7 @@ async fn run_round(cluster: &Cluster, own: Option<&Namespaces>, uid: &str, count
         responded.insert(node.node);
         match node.answer {
             Ok(response) => {
-                *count += serde_json::from_slice::<usize>(&response).map_err(rejection::internal)?
+                *count += serde_json::from_slice::<usize>(&response).map_err(rejection::internal)?;
             }
             Err(error) => result = Err(unconfirmed("a node failed or is not responding").with_cause(error)),
         }

@@ -149,11 +149,11 @@ impl Subsystem for Arc<ClusterReach> {
                 self.state.lock().subscribers.handle_response(sender.node(), frame);
             }
             (Sender::Peer(peer), FrameMessage::Subscribed(frame)) => {
-                self.handle_subscribed(peer.node_id(), &frame)
+                self.handle_subscribed(peer.node_id(), &frame);
             }
             (Sender::Peer(peer), FrameMessage::Broadcast(frame)) => self.handle_broadcast(peer, frame),
             (Sender::Peer(peer), FrameMessage::CaughtUp(frame)) => {
-                self.handle_caught_up(peer.node_id(), frame)
+                self.handle_caught_up(peer.node_id(), frame);
             }
             (Sender::Peer(peer), FrameMessage::ReachRequest(frame)) => self.handle_request(peer, &frame),
             (_, message) => return Some(message),
