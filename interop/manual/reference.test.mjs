@@ -36,8 +36,12 @@ for (const page of readdirSync(new URL("../../docs/reference", import.meta.url))
   if (text.includes("```toml\n")) settings.push(...blocksOf(`reference/${page}`, "toml"));
 }
 
+/** The topics whose guide is also their reference. */
+const GUIDES = ["channels.md"];
+for (const page of GUIDES) settings.push(...blocksOf(page, "toml"));
+
 function block(page, language, text) {
-  const found = blocksOf(`reference/${page}`, language).find((code) => code.includes(text));
+  const found = blocksOf(GUIDES.includes(page) ? page : `reference/${page}`, language).find((code) => code.includes(text));
   return found ?? assert.fail(`${page} has no example with ${text}`);
 }
 
@@ -67,7 +71,8 @@ before(async () => {
     `[node]\nname = "only"\n[clients.jwt]\nsecret = "${SECRET}"\nalgorithms = ["HS256"]\n[api]\nkey = "${API_KEY}"\n[sse]\n`,
     `[channels.club]\nallow = "application"\npresence = true\nurl = "http://127.0.0.1:8000/subscribe"\nsecret_file = "dunlin.secret"\n`,
     block("scripts.md", "toml", "[scripts]").replace("rooms.ts", "reference.ts"),
-    ...blocksOf("reference/channels.md", "toml").map((code) => code.replace('"data"', `"${launcher.data}"`)),
+    ...["subscriptions_max", "claims.orgs", "channels.orders", "strict_call_order"].map((text) => block("channels.md", "toml", text)),
+    block("channels.md", "toml", "[store]").replace('"data"', `"${launcher.data}"`),
     block("http-services.md", "toml", "idempotent"),
     block("webhooks.md", "toml", "[webhooks"),
     `${block("pusher.md", "toml", "bookmarks_after_breaks")}readers = true\n`,
@@ -279,7 +284,7 @@ test("patterns admit a tenant's channels, and a removal ends them", async () => 
 });
 
 test("a chat has lines, pages, presence and erasure", async () => {
-  await run("channels.md", "updateInfo");
+  await run("channels.md", "presence().subscribe");
   await sees({ members: { ann: { status: "away" } }, count: 1 });
 
   const sendButton = {};
