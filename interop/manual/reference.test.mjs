@@ -37,7 +37,7 @@ for (const page of readdirSync(new URL("../../docs/reference", import.meta.url))
 }
 
 /** The topics whose guide is also their reference. */
-const GUIDES = ["channels.md"];
+const GUIDES = ["channels.md", "http-services.md"];
 for (const page of GUIDES) settings.push(...blocksOf(page, "toml"));
 
 function block(page, language, text) {
@@ -74,7 +74,7 @@ before(async () => {
     ...["subscriptions_max", "claims.orgs", "channels.orders", "strict_call_order"].map((text) => block("channels.md", "toml", text)),
     block("channels.md", "toml", "[store]").replace('"data"', `"${launcher.data}"`),
     block("http-services.md", "toml", "idempotent"),
-    block("webhooks.md", "toml", "[webhooks"),
+    block("http-services.md", "toml", "node.started"),
     `${block("pusher.md", "toml", "bookmarks_after_breaks")}readers = true\n`,
   ];
   writeFileSync("reference.toml", blocks.join("\n").replaceAll("127.0.0.1:8000", `127.0.0.1:${webApp.address().port}`));
@@ -359,7 +359,7 @@ test("the web app's replies have their effects", async () => {
 });
 
 test("webhooks tell which sessions a crash has closed", async () => {
-  const { handle, sessions } = await run("webhooks.md", "closeAll", {}, "{ handle, sessions }");
+  const { handle, sessions } = await run("http-services.md", "closeAll", {}, "{ handle, sessions }");
   const openUsers = () => {
     const events = requests.flatMap((request) => request.events ?? []);
     sessions.clear();
