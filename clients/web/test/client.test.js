@@ -95,7 +95,7 @@ describe("the handshake", () => {
   });
 
   test("is retried after a temporary refusal only, as in the guide's table", () => {
-    const guide = readFileSync(new URL("../../../docs/reference/users.md", import.meta.url), "utf8");
+    const guide = readFileSync(new URL("../../../docs/users.md", import.meta.url), "utf8");
     const rows = [...guide.matchAll(/^\| (\d{3}|other 5xx|all others) \|.*\| (tries again|closes) \|$/gm)];
     const table = new Map(rows.map(([, code, outcome]) => [code, outcome === "tries again"]));
     assert.equal(table.size, 6);

@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn codes_are_temporary_or_final_as_the_guide_says() {
-        let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/users.md");
+        let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/users.md");
         let guide = std::fs::read_to_string(guide).unwrap();
         let mut table = HashMap::new();
         for line in guide.lines() {

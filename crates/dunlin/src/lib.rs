@@ -140,7 +140,6 @@
 #[doc = include_str!("../../../docs/reference/services.md")]
 #[doc = include_str!("../../../docs/reference/clusters.md")]
 #[doc = include_str!("../../../docs/reference/rooms.md")]
-#[doc = include_str!("../../../docs/reference/users.md")]
 #[doc = include_str!("../../../docs/coming-from-nano.md")]
 #[doc = include_str!("../../../docs/coming-from-pitaya.md")]
 #[doc = include_str!("../../../docs/zh-CN/coming-from-nano.md")]
