@@ -314,6 +314,16 @@ impl App {
     /// page, renews its login or is [rechecked](crate::Users::recheck). They must then bind the same user
     /// again. Whatever they bind, set, share or join takes effect only after all of them have accepted.
     ///
+    /// During such a run:
+    ///
+    /// - Pushes, kicks, timers, `on_close`, spawned tasks, and `take` or `with_or_insert` on an existing
+    ///   value take effect immediately. Timers that start during a resume or reload are dropped.
+    /// - `remote_addr` and `UpgradeHeaders` describe the client's newest connection. If the validators read
+    ///   headers, a renewing client first resumes on a new connection, which carries its current cookies.
+    /// - A rejection of a handshake ends the session only if that is detached, and the client isn't another
+    ///   page. The close reason is `Relogin`. A guest's session survives a rejected renewal.
+    /// - A client that has made no call since a logout gets a new session if the validators bind any user.
+    ///
     /// ```
     /// use dunlin::{Admitted, App, Refusal};
     ///

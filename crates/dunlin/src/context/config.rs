@@ -40,6 +40,8 @@ pub struct GateConfig {
     /// Whether dropping the [`Node`](crate::Node) stops the room threads, along with the tasks, sockets and
     /// timers created on them. Enable it if one process starts many nodes. Default `false`: the threads live
     /// as long as the runtime that started the node. The same goes for the shards' threads.
+    ///
+    /// That runtime waits up to 2 s for their `spawn_blocking` work, so await longer work yourself.
     pub room_threads_end_with_node: bool,
     /// This node's number in session IDs, 0 to 1023. Default 0. In a cluster, the registry assigns it.
     pub node: u16,
@@ -117,9 +119,16 @@ pub struct GateConfig {
     ///
     /// It also limits each user across sessions. An address whose connections are
     /// [limited](Self::connections_per_address_max) can open 20 times as many.
+    ///
+    /// Each key counts once, and an attempt that fails because the nodes are full is free. Looking for a
+    /// missing saved room counts for the session, which can try each key 60 times a minute.
     pub rooms_per_minute_max: usize,
     /// Once such an address is the first member of this many of the node's open rooms, it can't open more
     /// there. Default 200. `None` disables the limit.
+    ///
+    /// So that players who share an address can still play, half of its rooms are kept for each user's first
+    /// one, and it never keeps a stored room from loading. Channels count only per session. The node logs a
+    /// warning when an address reaches either limit.
     pub rooms_per_address_max: Option<u32>,
     /// Rate limit per connection, including heartbeats and pings. A connection that exceeds it is throttled,
     /// and closed after ten seconds. Default 1,000. `None` disables the limit.

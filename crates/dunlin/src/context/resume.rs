@@ -107,6 +107,10 @@ impl Resume {
     /// Use it if the page's credential is single-use, such as a ticket in the URL.
     ///
     /// **The tab's next user can then inherit the previous user's session**, so a logout must close it.
+    ///
+    /// A duplicated tab that presents the first tab's token takes the session, as in a reload. The first tab
+    /// is kicked with `moved`, and starts a new one. A session that can't move closes as soon as a page
+    /// requests it from another gate, before that page is validated.
     #[must_use]
     pub const fn trust_reloads(mut self) -> Self {
         self.trusts_reloads = true;

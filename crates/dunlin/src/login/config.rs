@@ -11,6 +11,27 @@ type ClassFn = dyn Fn(&Session) -> Arc<str> + Send + Sync;
 
 /// Limits each user to one session. Pass it to [`App::logins`](crate::App::logins).
 ///
+/// A login proceeds in three steps:
+///
+/// 1. The user's previous session starts no more calls, and has up to 2 s to finish its running ones.
+/// 2. Its client is kicked with the code `replaced`, and `on_closed` runs with `CloseReason::Replaced`. A
+///    client that is waiting to resume receives the kick when it reconnects, unless its gate has stopped.
+/// 3. `bind` returns in the new session.
+///
+/// Only a manual login takes over: a client object's first, or one from a reloaded page. Clients other than
+/// dunlin's always take over. If two of them replace each other more than three times a minute, further
+/// logins wait 1, 2, then 4 s.
+///
+/// In a cluster, the nodes that run services (or all nodes, if none does) own the users' logins, and rebuild
+/// their state from the gates. Nodes without this policy don't take part, so you can enable it one node at a
+/// time.
+///
+/// - If a gate dies or freezes, its users' logins on other gates take up to 2 s. Backends close their copies
+///   of its sessions up to a second after the login.
+/// - If an owner stops or dies, its users' logins take 0.5 s longer for up to 6 s, and receive their fencing
+///   tokens later.
+/// - A replaced session's calls to a backend fail with 409 once the new session has called that node.
+///
 /// ```
 /// use dunlin::{App, Logins, Transport};
 ///
@@ -60,6 +81,10 @@ impl Logins {
     ///
     /// In a cluster, a gate also rejects logins while it can't renew its registry record. A user's tokens
     /// therefore keep increasing even during a network partition.
+    ///
+    /// That takes effect 4 s after the last renewal. Logins also fail after a user's owner has changed, until
+    /// all gates have reported to the new one, which a frozen gate delays by up to 5 s. A replaced session on
+    /// a gate without a link to the owner closes when the link returns.
     #[must_use]
     pub const fn strict(mut self) -> Self {
         self.options.is_strict = true;

@@ -147,6 +147,9 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Sets the maximum number of spectators per room. The default is 1,000.
+    ///
+    /// Spectators follow the room's moves. A member that calls a `watch` route stays a member, and watching
+    /// another room of the service leaves the previous one.
     #[must_use]
     pub fn spectators_max(mut self, count: usize) -> Self {
         self.options.spectators_max = count;
@@ -192,6 +195,11 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Keeps a user's older sessions in the room when a newer one enters. A full room rejects the newer one.
+    ///
+    /// Without this, a full room replaces one of the user's disconnected sessions, or else the oldest, which
+    /// stays out even if the entering handler fails. With `App::logins`, an older session can't enter while a
+    /// newer one is a member. Without it, an undetected dead session looks like a second tab, and keeps its
+    /// seat until it ends if the room has space.
     #[must_use]
     pub fn keeps_sessions(mut self) -> Self {
         self.options.replaces_sessions = false;
@@ -277,6 +285,11 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Runs a room only while it is certain that no other node runs a room with the same key.
+    ///
+    /// A node pauses these rooms when it hasn't renewed its registration for 4 s, and aborts their running
+    /// handlers half a second later. Calls wait for a second, and then fail with 503 `cut_off`. Without a
+    /// quorum, new rooms open only while the nodes with the service can reach each other. A paused room still
+    /// runs `#[shutdown]` when its node shuts down.
     #[must_use]
     pub fn strict(mut self) -> Self {
         self.options.is_strict = true;
@@ -335,6 +348,10 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// Invites each member's client to resume its session on the room's host, so that its calls and pushes
     /// don't cross a link. This affects only clients that [resume](crate::Resume) over WebSocket, and only
     /// rooms on a cluster's gates. Use it for matches, not for rooms with thousands of members.
+    ///
+    /// A switch runs `on_detached`, `on_moved` and `on_resumed`. If a session gains a value, timer or
+    /// callback on its gate in the last round trip before it, its client gets a new session with the reason
+    /// `state_lost`.
     #[must_use]
     #[doc(alias = "colocate")]
     pub fn gathers(mut self) -> Self {
@@ -409,6 +426,16 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     ///
     /// By default, a room keeps its final state for 10 minutes, but its key opens again once all members have
     /// learned of the end.
+    ///
+    /// That default applies to rooms with synchronized state that are neither `ephemeral` nor `in_memory`.
+    /// After the key has opened again, a returning `stay` or `sync` still gets the result, and so does the
+    /// first call of a user whose previous session was never closed.
+    ///
+    /// A finished room isn't listed, and runs no handler, although `admit` functions still run. It counts
+    /// toward `rooms_max`, but is evicted for a new room. Its final states are those of the last round before
+    /// `#[left]`, up to 512 KiB of distinct ones. They replace the room's save, and the store drops them when
+    /// the time is up, or at the key's next call if it can't wake rooms. Without a store they move like a
+    /// room, and a crash loses them.
     #[must_use]
     #[doc(alias = "keep_final_state")]
     pub fn lingers(mut self, time: Duration) -> Self {
@@ -545,11 +572,17 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Adds a hook that runs once a player has been without a connection for a second, and still has its
     /// seat. A user's sessions count as one player.
+    ///
+    /// A session that closes has left, and doesn't run this hook. Moves and saves keep who has dropped, so it
+    /// doesn't repeat. An error is logged, and not retried.
     pub fn dropped(&mut self, needs: fn(&mut Needs), hook: MemberHook<S>) {
         self.add_presence_hook(PresenceChange::Dropped, needs, hook);
     }
 
     /// Adds a hook that runs when a [dropped](Self::dropped) player is back, with the same session or another.
+    ///
+    /// For a new session, `#[left]` with `Left::Replaced` and the entering handler run first. A player who
+    /// enters again after losing the seat doesn't run this hook.
     pub fn reconnected(&mut self, needs: fn(&mut Needs), hook: MemberHook<S>) {
         self.add_presence_hook(PresenceChange::Reconnected, needs, hook);
     }
@@ -563,6 +596,9 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Adds a tick that runs once per `period`.
+    ///
+    /// The first tick comes one period after the room's first call. After a move, the room ticks when the
+    /// rest of its period has passed. Ticks don't keep a room open.
     pub fn every(&mut self, period: Duration, needs: fn(&mut Needs), tick: RoomHook<S>) {
         needs(&mut self.spec.needs);
         self.spec.hooks.add_tick(period, erased(tick));

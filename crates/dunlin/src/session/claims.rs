@@ -35,6 +35,12 @@ const TOKEN_CLAIMS: [&str; 14] = [
 ///
 /// Unlike other values, claims follow the session to another gate and to every node that handles its calls.
 ///
+/// A room also checks a member again if a validation changes its groups or shared values, and after a recheck
+/// if the validators `set` values. It doesn't for claims that only describe the token, such as `iat`, `exp`,
+/// `jti` and `nonce`, or for the first claims that a guest's handler sets within a second of `bind`. The
+/// check needs the entering call's payload. A room keeps payloads of up to 4 KiB, moves 96 KiB of them and
+/// never stores them, and a member without one enters again instead.
+///
 /// # Examples
 ///
 /// ```

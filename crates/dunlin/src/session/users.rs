@@ -219,6 +219,14 @@ impl Users {
     /// The recheck is in the cluster's registry, or in a single server's store, before this returns. See
     /// [`Rechecked::is_durable`] for a server that has neither.
     ///
+    /// A session waits for its client for up to the grace period, and the calls that the gate has already
+    /// read still run. One that can't move continues only if its client returns to the same gate. A stream of
+    /// server-sent events closes, and resumes from its last position. A Pusher socket that has signed in
+    /// closes with code 4100 within 500 ms.
+    ///
+    /// An older token is rejected with 503 for 3 s, because `iat` counts whole seconds, and then with 401.
+    /// The session keeps waiting for a newer one.
+    ///
     /// # Errors
     ///
     /// Code 400 if `uid` is empty or exceeds 4,096 bytes. Code 503 if the node has stopped, or hasn't joined

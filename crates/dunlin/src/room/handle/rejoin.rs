@@ -19,6 +19,16 @@ impl Room {
     /// ordered by session ID. Use it to show players as away.
     ///
     /// They also appear in [`members`](Self::members). Use only their sessions' IDs and users.
+    ///
+    /// A logged-in member becomes expected when the room is loaded from a save that includes it, when its
+    /// gate is lost or shuts down, when its user logs in again, and when it fails to follow a move. It keeps
+    /// the room open, and pushes to it are dropped. If its own session enters or watches again, `#[left]`
+    /// doesn't run. Another of the user's sessions replaces it by entering, even with `keeps_sessions`, but
+    /// not by watching.
+    ///
+    /// The time keeps running during a move. It restarts when the room is loaded, and while no member can
+    /// return because the node is isolated or has no gate. Clients keep a *pace* of a fifth of that time,
+    /// between 1.5 and 30 s.
     #[must_use]
     pub fn expected(&self) -> Vec<Session> {
         self.lock().state.expected()

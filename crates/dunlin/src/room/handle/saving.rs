@@ -21,6 +21,11 @@ impl SaveWaiters {
 impl Room {
     /// Returns whether the room is saved: the application has a store, and the room is neither `ephemeral`
     /// nor `in_memory`.
+    ///
+    /// A new room is saved as soon as a `stay` or `sync` has entered it. A room that has only ticked, without
+    /// a change to its value, seats or timers, isn't written, so a crash turns back its clock to the last
+    /// change. Guests aren't restored: `#[left]` runs for them with `Left::Ended` before the last save, or
+    /// with `Left::Closed` on loading after a crash.
     #[must_use]
     pub fn is_saved(&self) -> bool {
         self.table().is_saved()

@@ -129,6 +129,15 @@ impl Room {
     /// The deadline also pauses for up to a minute if all players, and at least two, lose their connections
     /// together, as when a load balancer restarts.
     ///
+    /// That pause begins if the connections are lost within 3 s. The turn continues with its remaining time,
+    /// and at least 5 s, once all players are back or have left, or one has been back for as long as the
+    /// outage lasted (at least 5 s). A balancer can also hang without closing its connections. So in a turn's
+    /// last 30 s, gates ping its players every 2 s, and drop a connection that is silent for 5 s after that.
+    /// Plain TCP has no pings, and relies on heartbeats.
+    ///
+    /// A stall of the room counts as an outage after 2 to 3 s. Before the deadline expires, the host waits up
+    /// to `lease_ttl` for the members' gates to respond.
+    ///
     /// Because the due time can change, read it with [`due_time`](Self::due_time) for a countdown:
     ///
     /// ```

@@ -12,6 +12,12 @@ impl Room {
     /// was superseded, or if its node was paused, is unfit for lack of links, or lacks the registry, as all
     /// nodes are without a quorum. A room that isn't `strict` keeps running, so use this to postpone external
     /// side effects.
+    ///
+    /// After a freeze, a room starts no handler, tick or timer until its node knows whether it was replaced,
+    /// or for 6 s if the registry is unreachable. A replaced room then ends even if its successor has ended
+    /// too, because each node tracks recently ended rooms. If such a node has left the cluster in the
+    /// meantime, only a store can tell which rooms were replaced, so all of the paused node's unsaved rooms
+    /// end.
     #[must_use]
     pub fn may_be_superseded(&self) -> bool {
         self.is_superseded() || self.cluster().is_some_and(|cluster| cluster.is_in_doubt())

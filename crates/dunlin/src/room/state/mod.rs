@@ -74,6 +74,9 @@ pub enum Left {
     LoggedOut,
     /// The session never became a member: its entering handler failed after it had changed the room's value.
     /// An `ephemeral` room can't tell that, so its handler must leave nothing behind.
+    ///
+    /// To detect a change, dunlin compares 4,096 items of the room's collections, and the length and first
+    /// items of any further one. In an `ephemeral` room, the hook runs after any 5xx error.
     Failed,
 }
 

@@ -44,6 +44,10 @@ use crate::service::BoxFuture;
 /// [`claim_due_rooms`](Self::claim_due_rooms) to reopen stored rooms for their
 /// [deadlines](crate::Room::set_deadline). Without these methods a room stays open until its deadlines have
 /// run, and after a restart they wait for the room's next call.
+///
+/// An abandoned room's record then stays until its key is called, and `expires` may drop a room before its
+/// deadline. Without [`sample_rooms`](Self::sample_rooms), a starting node checks only open rooms: up to 128
+/// or 1 MiB per service and host.
 pub trait RoomStore: Send + Sync + 'static {
     /// Returns the last saved value, or `None` if the room isn't stored or was closed. If the stored token is
     /// less than `token`, this must also set the stored ID to `token` with number 0.

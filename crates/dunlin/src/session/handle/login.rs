@@ -107,6 +107,10 @@ impl Session {
     /// With [`App::logins`](crate::App::logins), this waits until the user's previous session has ended.
     /// Otherwise it completes immediately.
     ///
+    /// If a handler's call fails with [`BindError::AlreadyBound`], the session ends, and the ordered calls
+    /// behind it don't run as the previous user. For a handler on another node, the gate ensures that by
+    /// waiting for each request to the route that logged that user in.
+    ///
     /// # Errors
     ///
     /// [`BindError`] if the session is closed or bound to another uid, or if the uid is empty. With
@@ -234,6 +238,10 @@ impl Session {
     /// [expiry](Self::expires_at). Only subscriptions to channels that admit anyone remain.
     ///
     /// Does nothing for a guest.
+    ///
+    /// Seats that are reserved for the user remain. The gate drops pushes from nodes that haven't learned of
+    /// the logout yet. A Go nano node can't learn of it at all, so a session that has called one closes
+    /// instead, and its client starts a new one.
     #[doc(alias = "logout")]
     pub fn unbind(&self) -> Option<Arc<str>> {
         if let Some(trial) = self.trial() {
@@ -309,6 +317,13 @@ impl Session {
     ///
     /// `None` if the session isn't logged in, [`App::logins`](crate::App::logins) is off, or no node could
     /// decide.
+    ///
+    /// In a cluster, only [`strict`](crate::Logins::strict) logins guarantee that order. Otherwise, a gate
+    /// and an owner that are both cut off from the voters can issue a smaller token until they notice the
+    /// partition. That session closes when the partition heals.
+    ///
+    /// After all nodes restart, tokens continue from the clock, so they increase even after a registry
+    /// restore. A database can still hold a greater token, from another cluster or a clock that ran ahead.
     #[must_use]
     pub fn login_token(&self) -> Option<LoginToken> {
         self.login()?.token

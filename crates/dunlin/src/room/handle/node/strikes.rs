@@ -54,6 +54,10 @@ impl Room {
     /// The third strike *parks* the room: it stays in its store, and calls fail with 503 `parked` on all
     /// nodes until an operator [releases](crate::Node::release_room) or [ends](crate::Node::end_room) it.
     /// Strikes are forgotten after ten minutes without one.
+    ///
+    /// A cluster keeps the strikes of up to 1,000 rooms in its registry, and each node counts its own while
+    /// that is down. A single server keeps them in its store, unless that is a custom one without
+    /// `keeps_strikes`.
     pub fn strike(&self, cause: &str) {
         // The strike comes first, because the room's task shares it as soon as the room has ended.
         if !self.is_closing() {
