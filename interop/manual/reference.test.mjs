@@ -37,8 +37,11 @@ for (const page of readdirSync(new URL("../../docs/reference", import.meta.url))
 }
 
 /** The topics whose guide is also their reference. */
-const GUIDES = ["channels.md", "http-services.md"];
-for (const page of GUIDES) settings.push(...blocksOf(page, "toml"));
+const GUIDES = ["rooms.md", "state.md", "users.md", "channels.md", "http-services.md"];
+for (const page of GUIDES) {
+  const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), "utf8");
+  if (text.includes("```toml\n")) settings.push(...blocksOf(page, "toml"));
+}
 
 function block(page, language, text) {
   const found = blocksOf(GUIDES.includes(page) ? page : `reference/${page}`, language).find((code) => code.includes(text));
@@ -155,7 +158,7 @@ test("each block of settings is valid", () => {
   writeFileSync("proxy.token", "Bearer proxy");
 
   for (const code of settings) {
-    writeFileSync("block.toml", code.replace('"export"', '"dist"'));
+    writeFileSync("block.toml", code.replace('"export"', '"dist"').replace("/etc/dunlin/", ""));
     const sets = ["clients.listen=127.0.0.1:3250"];
     if (code.includes("[scripts]") && !code.includes("main")) sets.push("scripts.main=race.ts");
     if (code.includes("[cluster.")) sets.push("cluster.listen=127.0.0.1:7001", "cluster.voters.1=http://127.0.0.1:7001");
@@ -207,7 +210,7 @@ test("listeners, stays and handles report a race's end", async () => {
   await run("rooms.md", "isRetried");
   await sees("racing");
   const bob = await logIn("bob");
-  await isLive(await run("rooms.md", "hasUndoneCalls", { client: bob, key: "monza", showResult: ({ laps }) => shown.push(laps.ann) }, "race"));
+  await isLive(await run("state.md", "Race.joinExisting", { client: bob, key: "monza", showResult: ({ laps }) => shown.push(laps.ann) }, "race"));
 
   await client.request("Race.lap");
   for (const value of ["ann has won", "Race monza has ended: closed", "out of the race: closed", 3]) await sees(value);
@@ -218,7 +221,7 @@ test("listeners, stays and handles report a race's end", async () => {
 });
 
 test("a page names the parts that have failed", async () => {
-  await run("rooms.md", "$failed", { table: sync(client, "Broken.join", "attic") });
+  await run("state.md", "$failed", { table: sync(client, "Broken.join", "attic") });
   await sees("Out of date: board");
 });
 
