@@ -43,6 +43,8 @@ for (const page of GUIDES) {
   if (text.includes("```toml\n")) settings.push(...blocksOf(page, "toml"));
 }
 
+for (const page of ["capacity.md", "clusters.md", "failures.md"]) settings.push(...blocksOf(page, "toml"));
+
 function block(page, language, text) {
   const found = blocksOf(GUIDES.includes(page) ? page : `reference/${page}`, language).find((code) => code.includes(text));
   return found ?? assert.fail(`${page} has no example with ${text}`);

@@ -1,4 +1,4 @@
-//! Players on different gates meet in their rooms, with the key that `docs/reference/clusters.md` shows.
+//! Players on different gates meet in their rooms, with the key that `docs/gates.md` shows.
 
 mod key;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::Line;
 
-const PAGE: &str = include_str!("../../../../../docs/reference/clusters.md");
+const PAGE: &str = include_str!("../../../../../docs/gates.md");
 const CODE: &str = include_str!("rooms/key.rs");
 
 /// Rooms are node-local groups, and a session is in the one it entered last.
@@ -33,7 +33,7 @@ async fn join(client: &LocalClient, room: &str) {
 fn the_page_shows_the_code_that_is_tested_here() {
     let (_, code) = CODE.split_once("\n\n").unwrap();
     let shown = code.replace("pub(crate) ", "").replace("App::for_tests()", "App::new()");
-    assert!(PAGE.contains(shown.trim_end()), "docs/reference/clusters.md does not have this code:\n{shown}");
+    assert!(PAGE.contains(shown.trim_end()), "docs/gates.md does not have this code:\n{shown}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! The code in the keys section of `docs/reference/clusters.md`, which must stay identical.
+//! The code in the keys section of `docs/gates.md`, which must stay identical.
 
 use dunlin::App;
 use dunlin::service::Call;
