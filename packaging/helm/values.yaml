@@ -68,6 +68,7 @@ gates:
     type: LoadBalancer
     # As in a Service. Default: those of Kubernetes.
     loadBalancerClass: ""
+    # With `ipv6`, PreferDualStack makes the Service dual-stack.
     ipFamilyPolicy: ""
     port: 3250
     annotations: {}
@@ -136,5 +137,5 @@ networkPolicy:
   egress:
     # Whether nodes can only reach each other, DNS, and what `rules` allows. Needed in a namespace that denies egress by default.
     enabled: false
-    # As in `egress` of a NetworkPolicy: your web application, and the keys of your login service.
+    # As in `egress` of a NetworkPolicy: your database, your web application, and the keys of your login service.
     rules: []

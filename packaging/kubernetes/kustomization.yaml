@@ -10,7 +10,7 @@ resources:
   - gates.yaml
   - backends.yaml
   - network.yaml
-# For clusters that differ from the assumptions in docs/operating/kubernetes.md: components/tls, components/one-machine, components/ipv6.
+# For clusters that differ from the assumptions in README.md: components/tls, components/one-machine, components/ipv6.
 # For the server API: components/api.
 #components: []
 configMapGenerator:
