@@ -1,4 +1,4 @@
-//! The `# HELP` text of each metric. `docs/operating/watch.md` documents the labels and how to read them.
+//! The `# HELP` text of each metric. `docs/metrics.md` documents the labels and how to read them.
 
 /// Metric names and help texts, sorted by name for binary search. `GateStats` counters appear under the names
 /// that [`Meters`](crate::metrics::Meters) exports.
@@ -206,8 +206,7 @@ mod tests {
     fn every_metric_has_one_text_and_is_on_the_page() {
         assert!(DESCRIPTIONS.is_sorted_by(|(one, _), (next, _)| one < next));
         let page =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating/watch.md"))
-                .unwrap();
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md")).unwrap();
         let missing: Vec<&str> = DESCRIPTIONS
             .iter()
             .map(|(name, _)| *name)
