@@ -130,6 +130,7 @@
 #[doc = include_str!("../../../docs/services.md")]
 #[doc = include_str!("../../../docs/sessions.md")]
 #[doc = include_str!("../../../docs/security.md")]
+#[doc = include_str!("../../../docs/testing.md")]
 #[doc = include_str!("../../../docs/rooms.md")]
 #[doc = include_str!("../../../docs/stored-rooms.md")]
 #[doc = include_str!("../../../docs/state.md")]

@@ -26,7 +26,7 @@ use crate::serve::{load, run_node, serve};
   dunlin dev --url ws://127.0.0.1:3250/ --types api.json
 
 The playground listens only on loopback, regardless of your settings.
-See docs/playground.md for more.")]
+See docs/testing.md for more.")]
 pub struct DevArgs {
     #[command(flatten)]
     node: NodeArgs,
