@@ -216,6 +216,10 @@ impl Error {
     /// Check this before you retry a 503 or 504, because your handlers can return the same codes as a crash
     /// causes. `false` doesn't mean that the handler didn't run: it may have timed out, or its response may
     /// be lost. Rejections by layers and extractors are `false` too.
+    ///
+    /// When a room fails to open in a cluster, the caller infers this flag. An error from one of your
+    /// services then counts as yours, unless its reason is `lost`, `no_host`, `moved`, `cut_off`,
+    /// `not_loaded` or `parked`.
     #[must_use]
     pub fn is_from_application(&self) -> bool {
         self.0.is_from_application

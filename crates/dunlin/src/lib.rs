@@ -138,7 +138,6 @@
 #[doc = include_str!("../../../docs/clusters.md")]
 #[doc = include_str!("../../../docs/gates.md")]
 #[doc = include_str!("../../../docs/failures.md")]
-#[doc = include_str!("../../../docs/reference/services.md")]
 #[doc = include_str!("../../../docs/coming-from-nano.md")]
 #[doc = include_str!("../../../docs/coming-from-pitaya.md")]
 #[doc = include_str!("../../../docs/zh-CN/coming-from-nano.md")]

@@ -18,13 +18,12 @@ use super::{Finding, Source, resolve};
 mod tests;
 
 /// Pages about the code, or path prefixes of them, whose names must exist.
-const ABOUT_CODE: [&str; 10] = [
+const ABOUT_CODE: [&str; 9] = [
     "ARCHITECTURE.md",
     "README.md",
     "docs/guarantees.md",
     "docs/services.md",
     "docs/sessions.md",
-    "docs/reference/services.md",
     "docs/limits.md",
     "crates/dunlin-http/docs/",
     "crates/dunlin-rafthttp/docs/",

@@ -71,6 +71,10 @@ impl App {
     }
 
     /// Adds a service that you defined with [`#[service]`](macro@crate::service).
+    ///
+    /// If a shutdown hook uses more than a third (`#[before_shutdown]`) or two thirds (`#[shutdown]`) of the
+    /// remaining time, the next one starts early. A serial service skips calls that were abandoned in its
+    /// mailbox, for example after a timeout.
     #[must_use]
     pub fn service<S: Service>(self, service: S) -> Self {
         self.with(|parts| parts.services.service(service))
@@ -172,6 +176,9 @@ impl App {
     }
 
     /// Adds a notification route whose handler is a closure that takes extractors as arguments.
+    ///
+    /// A request to such a route receives an empty value when the handler finishes. Conversely, a
+    /// notification to a request route runs the handler and discards the response.
     #[must_use]
     pub fn notify_route<Args, H: NotifyFn<Args>>(self, name: &str, handler: H) -> Self {
         self.with(|parts| parts.services.notify_route(name, handler))
@@ -204,6 +211,13 @@ impl App {
     }
 
     /// Sets the payload format for services that don't set their own. Default: JSON.
+    ///
+    /// Server-side calls, room timers and the test client encode each payload for its route, and also accept
+    /// `Proto` and `Raw`. Internal routes use JSON for serde types under protobuf, and under a custom format
+    /// that isn't self-describing.
+    ///
+    /// Errors use this format too. Under protobuf, they are
+    /// `string code = 1; string msg = 2; map<string, string> metadata = 3`.
     #[must_use]
     pub fn serializer(self, serializer: impl Into<SerializerKind>) -> Self {
         self.with(|parts| parts.services.serializer(serializer))
@@ -214,6 +228,10 @@ impl App {
     ///
     /// A forwarded call passes the layers of its gate and then those of its backend. The
     /// [server's own calls](crate::service::CallOrigin::Server) bypass your layers.
+    ///
+    /// Each node applies its own layers. None sees a call that its gate can't route, the state protocol's
+    /// acknowledgments and `$member` calls, `$session.may_move`, or the internal calls of built-in rooms.
+    /// `MeterLayer` and `TraceLayer` see every origin.
     #[must_use]
     pub fn layer<L>(self, layer: L) -> Self
     where
@@ -239,6 +257,10 @@ impl App {
     /// layer. They must not block. dunlin's own messages, such as channels and synchronized state, and the
     /// clients of protocol adapters bypass them.
     ///
+    /// A stage runs when the gate reads the message, after decompression, even if previous calls are still
+    /// running. A panic fails the call with 500. A node with stages keeps calls to dunlin's own routes from
+    /// your catch-all and fallback handlers.
+    ///
     /// ```
     /// use dunlin::{App, bytes::Bytes};
     ///
@@ -261,6 +283,9 @@ impl App {
     /// Adds a stage that transforms the payload of each response, error and push, after all layers and push
     /// filters. The rules of [`inbound`](Self::inbound) apply. For a response, the route is that of its
     /// request, or empty if the gate doesn't know it. A panic closes the session.
+    ///
+    /// A push is transformed once per recipient, before compression, and not again when it is replayed after
+    /// a resume or moves to another gate.
     #[must_use]
     pub fn outbound(self, stage: impl Fn(&Session, &str, Bytes) -> Bytes + Send + Sync + 'static) -> Self {
         self.with(|parts| parts.services.pipeline.outbound.push(Box::new(stage)))
@@ -406,6 +431,10 @@ impl App {
     }
 
     /// Runs `hook` when an opened session ends. It runs on the session's shard and must not block.
+    ///
+    /// When a client leaves, its session ends after its last accepted call. If only one running request
+    /// remains, it ends immediately, unless it is in a room, so a handler can wait for its own session to
+    /// close.
     #[doc(alias = "on_disconnect")]
     #[must_use]
     pub fn on_closed(self, hook: impl Fn(&Session, &CloseReason) + Send + Sync + 'static) -> Self {

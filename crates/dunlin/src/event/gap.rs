@@ -10,6 +10,10 @@ use crate::serializer::{SerializeError, SerializerKind};
 /// The client receives it as `$session.gap`, always as JSON. If another node has lost pushes or state, it
 /// precedes that node's later pushes. The client should then rejoin its rooms and groups, and reload any data
 /// that it derives from pushes.
+///
+/// A notification that is already on its way to a room on Node causes no gap if that room ends, is aborted or
+/// removes the sender first. The sender receives the room's own notice instead. One that holds back later
+/// calls for 90% of `request_timeout` does cause a gap.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SessionGap {

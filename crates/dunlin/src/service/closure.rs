@@ -27,6 +27,18 @@ pub struct RouteOptions {
 
 impl RouteOptions {
     /// Lets a session's calls to this route run concurrently.
+    ///
+    /// Other calls start once the session's previous ones have finished, on any node. Only then does the gate
+    /// choose their node or room, so they follow a login or a seat that those calls have brought about.
+    ///
+    /// Consecutive calls to one service on another node don't wait at the gate, because that node keeps their
+    /// order. A change of service costs one round trip if calls are still running. The gate also waits after
+    /// each call to a room that can move. It waits before a call to another route of the service if that has
+    /// a `dispatch_by` or `dispatch_with` function, if the gate has layers of your own, or after a request to
+    /// an `ephemeral` room.
+    ///
+    /// A node that hangs or dies delays a session for at most `request_timeout` per call. A Go gate orders
+    /// only the calls that it sends to one node.
     #[must_use]
     pub fn concurrent(mut self) -> Self {
         self.is_concurrent = true;

@@ -42,6 +42,10 @@ impl Next {
     ///
     /// A handler's panic resolves it with 500, and a timeout with 504. After a timeout, the layers have one
     /// more second to finish.
+    ///
+    /// The log and the metrics still report the failure. If a handler times out during its own
+    /// `Session::call` on this node, that call's layers receive a 504 too, but are dropped if they wait
+    /// again.
     #[must_use = "the call runs only if you await it"]
     pub fn run(self, call: Call) -> CallFuture {
         self.0.dispatch(call)

@@ -53,6 +53,18 @@ impl Session {
     /// A handler's `Session` and its clones act for the user who made the handler's call, even in a spawned
     /// task. To change that user, call [`unbind`](Self::unbind) and [`bind`](Self::bind) on one of them.
     ///
+    /// Once that user has logged out, the handle's calls run as a guest, and after the next login they fail
+    /// with 409. A guest's handler acts for the user as whom that guest logs in.
+    ///
+    /// The room's pushes can precede your handler's response. If it replaces another room, the client
+    /// receives `$room.left` with the reason `changed`. If the call times out or is canceled on the room's
+    /// node, the entry is undone, and the client receives `$room.lost`. If the entry fails, the client's
+    /// waiting calls go to the previous room, unless the session has left that. An `ephemeral` room without
+    /// `#[left]` that seats its caller elsewhere still receives the calls that the gate has already sent.
+    ///
+    /// The call bypasses the pipeline, and can't name one of dunlin's own routes. It fails with 500 in a
+    /// validator that runs on an existing session.
+    ///
     /// ```
     /// use dunlin::{App, Session};
     ///
