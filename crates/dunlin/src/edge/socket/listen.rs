@@ -54,6 +54,8 @@ impl Listen {
     /// Each connection must start with a PROXY protocol header, version 1 or 2. Sessions and limits use the
     /// client address in that header. Connections from other addresses, or without the header, are closed.
     ///
+    /// On a TLS listener, the header comes first, in plain text.
+    ///
     /// ```
     /// use dunlin::Listen;
     ///
@@ -73,6 +75,10 @@ impl Listen {
     /// Choose the header that your proxies write, because they forward all others as the client sent them. It
     /// can be `Forwarded` (RFC 7239) or a list of addresses, such as `X-Forwarded-For` or `CF-Connecting-IP`.
     /// Other peers can still connect, but their headers are ignored.
+    ///
+    /// If the header contains no address, as with `unknown`, the session uses the nearest proxy's, and the
+    /// first such request is logged. The port is 0 unless the header includes one. Trusted proxies are exempt
+    /// from the per-address limit, even for plain TCP, but their clients get 429 beyond it.
     ///
     /// ```
     /// use dunlin::Listen;

@@ -95,6 +95,9 @@ pub enum TlsError {
 
 /// A server's TLS configuration, loaded from certificate files that you can reload at runtime. Other servers
 /// in the process can share it.
+///
+/// Clients resume TLS sessions with tickets. Each listener keeps its own ticket keys in memory, so another
+/// gate or a restarted one needs a full handshake.
 #[derive(Debug)]
 pub struct ServerTls {
     files: TlsFiles,
