@@ -37,7 +37,7 @@ for (const page of readdirSync(new URL("../../docs/reference", import.meta.url))
 }
 
 /** The topics whose guide is also their reference. */
-const GUIDES = ["security.md", "rooms.md", "state.md", "users.md", "channels.md", "http-services.md"];
+const GUIDES = ["files.md", "security.md", "rooms.md", "state.md", "users.md", "channels.md", "http-services.md"];
 for (const page of GUIDES) {
   const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), "utf8");
   if (text.includes("```toml\n")) settings.push(...blocksOf(page, "toml"));

@@ -522,6 +522,13 @@ impl App {
     /// Pages have no restrictions unless you set a
     /// [`content_security_policy`](Self::content_security_policy).
     ///
+    /// The methods are `GET` and `HEAD`, and the query is ignored. An idle connection stays open for 75 s,
+    /// unless an eighth of all connections already do. A request with `Cache-Control: no-cache` closes it, so
+    /// that a check for a new version can reach other nodes.
+    ///
+    /// All downloads share one copy of a file. Each adds about 64 KiB for TLS, and the kernel's send buffer.
+    /// One that stalls is cut off after `write_timeout`, or on Linux after up to six times that.
+    ///
     /// ```
     /// let app = dunlin::App::new()
     ///     .page("/", "text/html; charset=utf-8", r#"<!doctype html><script type="module" src="/app.js"></script>"#)
