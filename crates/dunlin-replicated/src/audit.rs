@@ -8,6 +8,10 @@
 //!
 //! Invariant: a member is found odd only if most voters agree with each other, so stopping it costs no
 //! quorum.
+//!
+//! Checks are at least 10 ticks apart. If the order doesn't survive, the members ignore the order of all
+//! lists in the state. After a rollout has changed the state's fields, only members with the same fields are
+//! compared.
 
 use std::collections::BTreeMap;
 

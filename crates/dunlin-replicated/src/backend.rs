@@ -1,6 +1,11 @@
 //! What a member needs of a program's state, wherever that lives.
 //!
 //! - `backend/memory.rs`: a [`StateMachine`]. `backend/disk.rs`: a [`Store`].
+//!
+//! A snapshot of a state in memory is serialized from a clone, and read back, on another thread. If cloning
+//! takes over 2 ms, the member keeps the clone and applies each command to both copies, so that commands
+//! needn't wait for a clone. From 8 MiB on, some members wait up to a quarter longer for a snapshot, so that
+//! they take turns.
 
 mod disk;
 mod memory;

@@ -228,6 +228,9 @@ impl<S: Replicable> Builder<S> {
     /// returns anyway, and the member keeps [waiting](crate::Health::Waiting) for them. It then reports a
     /// failure through [`Group::stopped`].
     ///
+    /// A new member stops if its URL isn't the one that it was added with. Remove it, and add it with a new
+    /// ID. One with the directory of another group at the same addresses stops once a majority has responded.
+    ///
     /// # Errors
     ///
     /// [`Error::Stopped`] with the cause: a setting, the port, or a directory that is damaged, in use,

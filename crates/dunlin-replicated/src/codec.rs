@@ -7,6 +7,13 @@
 //!   would apply half of a newer one's command. [`decode`] therefore encodes its result again, and fails if
 //!   anything is missing from that.
 //! - `codec/marks.rs` stores the options that MessagePack would lose.
+//!
+//! A `Vec<u8>` is stored as bytes, except inside a flattened struct, or an untagged or internally tagged
+//! enum. A state can hold `Some(None)` and `Some(())`, but a command can't. A command that contains a NaN
+//! equals nothing, so it needn't decode as an equal value.
+//!
+//! If a state doesn't load unchanged, its backup fails. `restore_directory` instead logs a warning, and gives
+//! the new group the value that loads.
 
 mod digest;
 mod loss;

@@ -9,6 +9,8 @@
 //!
 //! Invariants: a command with a shape that the group has never accepted waits for a reply from every other
 //! build; any other waits until a quorum can read it.
+//!
+//! A member's rejection of a command still holds once it is down. The status shows each member's build.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};

@@ -1,4 +1,4 @@
-//! A replicated job queue on disk, whose workers wait without polling. `docs/replicated-stores.md` shows how
+//! A replicated job queue on disk, whose workers wait without polling. `docs/replicated-state.md` shows how
 //! to run it.
 
 mod queue;

@@ -83,7 +83,8 @@ impl<S: Replicable> Group<S> {
     }
 
     /// Removes a member, which then stops with [`Error::Removed`]. A leader first hands over. The ID can't be
-    /// used again, and removing it again changes nothing.
+    /// used again, and removing it again changes nothing. A voter that dies during the removal can still cost
+    /// the quorum, until it returns.
     ///
     /// # Errors
     ///
@@ -110,7 +111,8 @@ impl<S: Replicable> Group<S> {
     }
 
     /// Replaces a member whose directory is lost, and returns the ID of its successor. Start the member again
-    /// with its usual settings and an empty directory, and it takes that ID.
+    /// with its usual settings and an empty directory, and it takes that ID, which its status shows. It keeps
+    /// its URL and role.
     ///
     /// # Errors
     ///
