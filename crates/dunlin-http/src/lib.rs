@@ -2,6 +2,11 @@
 #![doc = ""]
 #![doc = include_str!("../README.md")]
 
+/// Compiles the guide's examples as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/http-transport.md")]
+mod guide {}
+
 mod body;
 mod client_conn;
 mod config;

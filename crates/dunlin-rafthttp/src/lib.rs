@@ -29,6 +29,11 @@
 //! - An encoder that returns an error leaves its output and state unchanged.
 #![cfg_attr(not(test), warn(clippy::indexing_slicing, clippy::string_slice))]
 
+/// Compiles the guide's examples as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/raft-transport.md")]
+mod guide {}
+
 mod builder;
 pub mod codec;
 mod config;

@@ -1,4 +1,4 @@
-//! A ledger that is replicated with Raft. `docs/standalone-crates.md` shows how to run it.
+//! A ledger that is replicated with Raft. Its README shows how to run it.
 //!
 //! Only `state.rs` knows about accounts, so the other files work for any state machine. A request passes
 //! through `api.rs` and `node.rs` into Raft, and comes out in `service.rs` once a quorum has confirmed it.
