@@ -17,6 +17,11 @@
 //! - `renewal.rs` renews logins, `login.rs` notices another user, and `users.rs` ends the previous one's calls.
 //! - `deadline.rs` handles process pauses, and `limits.rs` defines all limits.
 
+/// Compiles the guide's examples as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/rust-client.md")]
+mod guide {}
+
 mod builder;
 mod capacity;
 mod channel;
