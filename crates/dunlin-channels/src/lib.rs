@@ -40,7 +40,6 @@ mod guide {}
 /// Compiles the typed clients guide here, because its example uses a channel.
 #[cfg(all(doctest, feature = "schema"))]
 #[doc = include_str!("../../../docs/types.md")]
-#[doc = include_str!("../../../docs/reference/types.md")]
 mod types_guide {}
 
 mod bookmarks;

@@ -1,5 +1,9 @@
 //! Warns about what generated clients cannot represent: keywords with no type equivalent, and integers that
 //! JavaScript rounds.
+//!
+//! A keyword without an equivalent is, for example, `not`, `if`, or a `discriminator` whose variants have no
+//! constant tag. A wide integer is spared if it is a `Duration` or a `SystemTime`, or if its name has a
+//! suffix such as `count`, `at`, `ms`, `score` or `tick`.
 
 use std::collections::BTreeSet;
 

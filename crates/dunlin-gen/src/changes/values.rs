@@ -1,5 +1,8 @@
 //! Compares the old and the new shape of a value. What clients send may only widen, and what they receive may
 //! only narrow.
+//!
+//! A new field is also breaking if clients would mistake it for an entry of a flattened map with a different
+//! type, or for another variant of an untagged enum.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::LazyLock;

@@ -1,4 +1,12 @@
 //! The C# type of each shape, and the classes, enums and unions that have to be declared for them.
+//!
+//! - A struct with a flattened enum is like an enum with data. An untagged variant is named after its field:
+//!   `Unit.WithSword`.
+//! - A struct with a flattened `Option` of an enum is a class in which all variants' fields are optional, as
+//!   it is in TypeScript.
+//! - Untagged variants are distinguished by their fields, so `{id, name}` isn't read as `{id}`.
+//! - Optional tuple items are nullable, and rest items become a final array. A tuple with only one item
+//!   before the rest is a `JsonValue`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
