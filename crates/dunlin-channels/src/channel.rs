@@ -5,6 +5,16 @@
 //! receives each one either in its `subscribe` response or as a push. The subscribed sessions are the room's
 //! members, except for parked ones (`channel/adapters.rs`). Parking a subscription leaves a bookmark for a
 //! protocol adapter's next connection, and is unrelated to the parked rooms of `dunlin`.
+//!
+//! Per session and namespace, up to 32 subscription checks and 128 other calls run concurrently, and don't
+//! count toward `unanswered_max`. `docs/channels.md` has their order, with these rare cases:
+//!
+//! - After a stalled write, later calls don't wait for writes in that namespace until the channel catches up.
+//! - A logout can overtake a `subscribe`, which then fails with 503 and is retried as the next user. If it
+//!   overtakes a stalled write, the writes behind that one fail with 401 or 409.
+//! - A response that would fill over half of a slow client's send queue is replaced by 529, and the client
+//!   resubscribes.
+//! - A session that moves to another gate first waits for its running calls, including those to channels.
 
 mod adapters;
 mod erasing;

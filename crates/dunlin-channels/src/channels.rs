@@ -248,6 +248,9 @@ impl Channels {
     /// Erases a user's items ([`Erase::User`]) in every channel on all nodes and stores. Returns how many.
     /// A node that is absent from the cluster erases them when it returns, before it serves its channels.
     ///
+    /// With a room store, this opens and saves every stored channel. A custom store must implement
+    /// `RoomStore::room_keys`, or `HistoryStore`'s `erase` and `channels_of`.
+    ///
     /// # Errors
     ///
     /// 503 if a node with channels, the registry or a store is unreachable for 6 s. Only some items may be

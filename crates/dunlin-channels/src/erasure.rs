@@ -1,4 +1,8 @@
 //! Erases items, either in one channel or, for one user, on all nodes. Read next: `channel/erasing.rs`.
+//!
+//! A node that has left the cluster erases its in-memory items when it returns, so the count omits them. One
+//! that serves on in an even split hides its in-memory items from before the split: `history` fails with 503,
+//! and a subscription starts after them, with `cut` or a reset.
 
 pub(crate) mod logged;
 

@@ -1,6 +1,8 @@
 //! Pagination: pure functions that build the `subscribe` and `history` responses.
 //!
 //! Pages come from a [`History`]: either the channel's own, or a *window*, which is one page from the store.
+//!
+//! A client subscribes again for each page that it recovers, so each has its own permission check.
 
 use std::fmt::Write as _;
 

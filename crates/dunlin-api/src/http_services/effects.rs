@@ -2,6 +2,9 @@
 //!
 //! Invariants: an unset field has no effect; each field is applied entirely or not at all; every login and
 //! logout is written to the audit log.
+//!
+//! If `uid` or a name in `join` exceeds 4,096 bytes, the whole reply fails with 400. `logout` does nothing
+//! for a guest.
 
 use std::time::SystemTime;
 

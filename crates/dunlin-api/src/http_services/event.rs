@@ -2,6 +2,13 @@
 //!
 //! Invariants: an event that can't be sent doesn't affect the others, unless it targets a channel; a session
 //! that is addressed in several ways receives the event once.
+//!
+//! If an event combines `group` with users, a gate that takes over a second to list those users' sessions may
+//! deliver it twice. An event is dropped and logged if its name exceeds 255 bytes, its `session` is not an
+//! ID, or it is for the caller and exceeds the packet size.
+//!
+//! Events are sent in batches, so a reply can contain more than fit in a client's send queue. Those of a
+//! login reply must fit, because they wait for the handshake to finish.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

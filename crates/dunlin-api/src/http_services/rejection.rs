@@ -3,6 +3,15 @@
 //!
 //! Invariant: only messages, codes and details reach the client. Pages and other fields next to a message
 //! don't, since frameworks put stack traces there.
+//!
+//! | error field | source in the JSON |
+//! |---|---|
+//! | `message` | the first string or list of strings in `MESSAGES`, also inside `error` or `detail` |
+//! | `details` | a list or object in `DETAILS`, or a body that is a list or has only lists and objects |
+//! | `code` | a valid `code`, or else the status. A string becomes `details.code` |
+//!
+//! Without a message, the client receives the status's standard phrase. If `details` is a list, neither
+//! `code` nor `retry_after_s` is added to it.
 
 use dunlin::Error;
 use http::StatusCode;

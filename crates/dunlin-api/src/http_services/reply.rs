@@ -1,5 +1,12 @@
 //! Parses a web application's JSON reply, allowing for how frameworks serialize it. `effects.rs` applies it.
 //! No I/O.
+//!
+//! - No body is a reply without fields, except to a login or a subscription, which needs an object.
+//! - `"expires_in": 0` is unset, and an event whose recipients are all unset is for the caller.
+//! - A byte order mark is skipped. An unpaired surrogate becomes U+FFFD, in errors too, but a `body` may keep
+//!   it.
+//! - Text before the JSON, or a compressed body, is malformed. The log then shows the field, the URL, the
+//!   content type and the first 200 characters.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Classifies a web application's response for the client and the log.
+//!
+//! A rejection without JSON is logged as a warning if it mentions a signature, CSRF or the host, if it is a
+//! 404 or 405 to a login or subscription, or if the application hasn't accepted any call yet. A 405 counts as
+//! an unknown route if it has no JSON, or only the message `Method Not Allowed`.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,7 @@
 //! Connections to a web application.
+//!
+//! `requests_max` also limits them. At the limit, a thread borrows another thread's connection, and has to
+//! wait if a handler blocks that thread.
 
 use std::sync::Arc;
 use std::time::SystemTime;

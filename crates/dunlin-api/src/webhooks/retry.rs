@@ -2,6 +2,15 @@
 //!
 //! While an application is down, the same events are retried indefinitely. If it rejects an event but accepts
 //! an empty request, the event is eventually dropped, because it would block all later ones.
+//!
+//! | response | reaction |
+//! |---|---|
+//! | no connection, 408, 429, 503, or `retry-after` | retry. Honor `retry-after` unless the node is stopping |
+//! | 413 | halve the size of all further requests, or suspect a request's only event |
+//! | 400, 403, 422 | send events one by one after three attempts, and suspect one after 10 s |
+//! | any other status, or no response | the same, but after 5 minutes |
+//!
+//! A wrong secret or URL fails the empty request too, so it loses nothing.
 
 use std::time::Duration;
 

@@ -4,6 +4,8 @@
 //!
 //! Invariant: a stored item is durable before its publisher receives a position. Without a database, members
 //! receive it before that. If a crash undoes it, they are reset, because no later item has its timestamp.
+//!
+//! An ephemeral event can overtake an item from SQL, because the channel polls for those.
 
 use std::future::ready;
 

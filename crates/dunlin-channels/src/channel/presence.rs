@@ -1,4 +1,6 @@
 //! Presence: lists a channel's members, and reports joins and leaves to the application.
+//!
+//! A node delays these reports while it can't reach the registry.
 
 use dunlin::service::BoxFuture;
 use dunlin::{CloseReason, Cluster, Left, Result, Room, Session};

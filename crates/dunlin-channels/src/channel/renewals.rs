@@ -2,6 +2,9 @@
 //!
 //! A member that doesn't receive the same grant again leaves the room, whatever the cause. Its client then
 //! resubscribes, and that call decides.
+//!
+//! A change of `may_send` or `hidden` makes another grant, whereas a new `info` only updates presence. Items
+//! keep flowing during a recheck.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
