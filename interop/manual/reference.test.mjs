@@ -37,7 +37,7 @@ for (const page of readdirSync(new URL("../../docs/reference", import.meta.url))
 }
 
 /** The topics whose guide is also their reference. */
-const GUIDES = ["files.md", "security.md", "rooms.md", "state.md", "users.md", "channels.md", "http-services.md"];
+const GUIDES = ["files.md", "security.md", "rooms.md", "state.md", "users.md", "channels.md", "http-services.md", "coming-from-pusher.md"];
 for (const page of GUIDES) {
   const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), "utf8");
   if (text.includes("```toml\n")) settings.push(...blocksOf(page, "toml"));
@@ -80,7 +80,7 @@ before(async () => {
     block("channels.md", "toml", "[store]").replace('"data"', `"${launcher.data}"`),
     block("http-services.md", "toml", "idempotent"),
     block("http-services.md", "toml", "node.started"),
-    `${block("pusher.md", "toml", "bookmarks_after_breaks")}readers = true\n`,
+    `${block("coming-from-pusher.md", "toml", "bookmarks_after_breaks")}readers = true\n`,
   ];
   writeFileSync("reference.toml", blocks.join("\n").replaceAll("127.0.0.1:8000", `127.0.0.1:${webApp.address().port}`));
   launcher.describe = () => ({ config: "reference.toml", listeners: ["clients", "admin", "api"] });
@@ -158,6 +158,7 @@ test("each block of settings is valid", () => {
     copyFileSync(`${launcher.data}/certs/${from}`, to);
   }
   writeFileSync("proxy.token", "Bearer proxy");
+  writeFileSync("blog.secret", SECRET);
 
   for (const code of settings) {
     writeFileSync("block.toml", code.replace('"export"', '"dist"').replace("/etc/dunlin/", ""));
@@ -334,7 +335,7 @@ test("a change refetches the queries of two prefixes", async () => {
 });
 
 test("a reader receives a Pusher channel", async () => {
-  const news = await run("pusher.md", "readPusher", { reload: assert.fail }, "news");
+  const news = await run("coming-from-pusher.md", "const news", { reload: assert.fail }, "news");
   await eventually(async () => {
     await command("publish", { channel: "pusher:news", event: "headline", body: "ducks" });
     assert(shown.includes("headline"));

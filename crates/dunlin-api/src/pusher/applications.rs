@@ -1,5 +1,8 @@
 //! Setup shared by all of a node's Pusher applications. [`Applications`] routes requests by key and ID, and
 //! only lets the node join a cluster that has the same applications under the same names.
+//!
+//! That check misses nodes that dropped out during a registry outage. If such a node rejoins with conflicting
+//! settings, it never connects to the nodes that differ, and those in the minority log the conflict and stop.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -5,6 +5,22 @@
 //! Only the client knows what arrived before a connection ended. A *tracking* client receives its position
 //! after each event, and compares the last one with that at which its next subscription continues. For other
 //! clients, the channel and `restart.rs` guess.
+//!
+//! | cause | when the guess sends a reset |
+//! |---|---|
+//! | a drop, a crash of the gate, an expired bookmark | on a subscription within 5 minutes |
+//! | the same, noticed late | up to 2 minutes into that subscription |
+//! | the node is isolated, or can't leave a bookmark | before the connection closes |
+//! | the only node restarted | on subscriptions in its first 90 s |
+//! | two tabs have different bookmarks, or more than `history` events were missed | on resubscribing |
+//! | the channel's node crashed or was partitioned, and `stored` is off | when the channel is back |
+//!
+//! `bookmarks = false` leaves only the last one. A look-alike can take a client's reset, and a drop within 10
+//! s of a reset counts as a page reload. Two tabs that reconnect together can receive an event that excluded
+//! one of them.
+//!
+//! After a drop that leaves a bookmark, its user stays in presence for 3 s. A cache channel sends its cached
+//! event or `pusher:cache_miss` even to a client that takes a bookmark.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 //!
 //! Invariant: a delayed event waits only while its channel is on this node. Otherwise it could follow the
 //! event with which the next node reports the client's return.
+//!
+//! After a dropped connection, the delay for `member_removed` starts when the user leaves presence. A route
+//! that fails on every event loses at most one every 5 minutes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
