@@ -162,8 +162,8 @@ pub(crate) struct ClientsSection {
     /// clients that rely on that order without awaiting. By default, they wait only for writes, and for at
     /// most 250 ms. Must be the same on every node.
     pub(crate) strict_call_order: bool,
-    /// Maximum rooms that a session can open per minute. Enforced by every node that hosts rooms, even if it
-    /// is not a gate.
+    /// Maximum rooms that a session or a user can open per minute. An address whose connections are limited
+    /// can open 20 times as many. Enforced by every node that hosts rooms, even if it is not a gate.
     pub(crate) rooms_per_minute_max: usize,
     /// Once an address is the first member of this many of the node's open rooms, it can't open more there,
     /// so one address can't hold all rooms. Applies to the addresses whose connections are limited.
@@ -191,8 +191,9 @@ pub(crate) struct ClientsSection {
     pub(crate) resume_trust_reloads: bool,
     /// URL path that accepts WebSocket connections. Default: any path.
     pub(crate) websocket_path: Option<String>,
-    /// Browser origins that may connect, such as `https://game.example`, or `*` for all. If empty, only pages
-    /// from the same host may connect.
+    /// Browser origins that may connect, such as `https://game.example`, or `*` for all. If empty, pages
+    /// from the gate's own host may connect, as may apps with a custom URL scheme, and `localhost` pages if
+    /// the gate is on loopback too.
     #[serde(deserialize_with = "list")]
     pub(crate) origins: Vec<String>,
     /// Allow only the origins in `clients.origins`. By default, the gate's own origin and apps with a custom
