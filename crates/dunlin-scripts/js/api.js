@@ -2,8 +2,10 @@
 
 import { ROOM_MEMBERS, trapMembers } from "./foreign.js";
 import { Client, linkOf, rejectForeignMember } from "./embedder.js";
-import { encodeExact, toExact, toShown } from "./payloads.js";
+import { ask, callOf, pageOf } from "./handles.js";
+import { encodeExact, toShown } from "./payloads.js";
 
+export { channels, rooms, users } from "./handles.js";
 export { onError, onShutdown } from "./hooks.js";
 export { ApiError, env } from "./embedder.js";
 export { synced } from "./synced.js";
@@ -20,6 +22,7 @@ export class Room {
   sync = {};
   syncPrivate = {};
   messages = {};
+  serverMessages = {};
   timers = {};
 
   get key() {
@@ -96,14 +99,14 @@ export class Room {
   listRooms(service, options) {
     const link = linkOf(this);
     link.rejectOptions("listRooms", options, "filter or sort its result");
-    return link.operation("List", { service });
+    return ask("List", pageOf("listRooms", service), link);
   }
 
   /** @param {string} route @param {unknown} [body] @param {string} [key] */
   call(route, body, key) {
     const link = linkOf(this);
     try {
-      return link.operation("Call", { route, payload: toExact(body, "body") ?? null, key });
+      return ask("Call", callOf(route, body, key), link);
     } catch (error) {
       return Promise.reject(error);
     }

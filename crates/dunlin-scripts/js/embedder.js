@@ -53,6 +53,8 @@ export class ApiError extends Error {
     }
     this.name = "ApiError";
     this.code = code;
+    // Express, Fastify and Koa respond with this.
+    this.status = code;
     this.reason = reason;
   }
 }
@@ -188,8 +190,11 @@ export class Link {
     if (!Err) return Ok;
 
     const { stack } = origin;
-    const error = Err.code ? new ApiError(500, Err.message, Err.reason ?? undefined) : new TypeError(Err.message);
-    throw Object.assign(error, Err.code ? { stack, code: Err.code } : { stack });
+    if (!Err.code) throw Object.assign(new TypeError(Err.message), { stack });
+
+    // A service in Rust may have codes of its own. The server API also responds to those with 400.
+    const status = Err.code >= 400 && Err.code <= 599 ? Err.code : 400;
+    throw Object.assign(new ApiError(status, Err.message, Err.reason ?? undefined), { stack, code: Err.code });
   }
 
   /** @param {number} id @param {unknown} outcome */

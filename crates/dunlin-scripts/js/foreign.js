@@ -60,7 +60,7 @@ export const ROOM_MEMBERS = {
   listing: "use `setInfo` and `setListed`",
   locked: "keep a flag in `state`, and call `setMaxClients`",
   clock: "use `this.time` and `setTimer`",
-  presence: "use `this.call` and `this.listRooms`",
+  presence: "import `rooms`, `users` and `channels`",
   onMessage: "add an entry to `messages`",
   onMessageBytes: "add an entry to `messages`, which receives a `Uint8Array`",
   setState: "assign `this.state`",
@@ -103,7 +103,7 @@ export const CLIENT_MEMBERS = {
   close: "use `leave()`",
 };
 
-export const TABLES = ["sync", "syncPrivate", "messages", "timers"];
+export const TABLES = ["sync", "syncPrivate", "messages", "serverMessages", "timers"];
 const STATIC_HOOKS = ["onAuth", "migrate"];
 const HOOKS = ["onCreate", "onJoin", "onLeave", "onDrop", "onReconnect", "onInput", "onTick"];
 const ALL_HOOKS = [...STATIC_HOOKS, ...HOOKS, "onDispose"];

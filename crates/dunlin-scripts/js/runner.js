@@ -46,13 +46,18 @@ export function classesOf(exports) {
   return new Map(rooms.map(([name, value]) => [name === "default" ? value.name : name, value]));
 }
 
+/** Returns the services that have this class. @param {Map<string, any>} classes @param {Function} Class */
+export const servicesOf = (classes, Class) => [...classes.keys()].filter((service) => classes.get(service) === Class);
+
 export class Runner {
   /** @type {any} */
   room;
   /** What `embedder.codec` has opened for the room. @type {any} */
   codec;
-  /** The functions of `messages`. @type {Function[]} */
+  /** The functions of `messages`, then those of `serverMessages`. @type {Function[]} */
   messages = [];
+  /** How many of them clients can call. */
+  #publicCount = 0;
   sharedCount = 0;
   /** The functions of `sync`, then those of `syncPrivate`. @type {Function[]} */
   #parts = [];
@@ -148,7 +153,8 @@ export class Runner {
     this.#parts = [room.sync, room.syncPrivate].flatMap(functionsOf);
     this.#partOptions = this.#parts.map(optionsOf);
     this.sharedCount = Object.keys(room.sync).length;
-    this.messages = functionsOf(room.messages);
+    this.messages = [room.messages, room.serverMessages].flatMap(functionsOf);
+    this.#publicCount = Object.keys(room.messages).length;
   }
 
   /** @param {string} text @param {number} version */
@@ -278,6 +284,7 @@ export class Runner {
     switch (kind) {
       case Handler.MESSAGE:
         this.#current = this.messages[detail];
+        if (detail >= this.#publicCount) return this.#current.call(room, data);
         return this.#current.call(room, link.clientAt(slot), data);
       case Handler.TICK:
         return this.#tick(data, 1);
@@ -308,7 +315,10 @@ export class Runner {
 
   /** Returns a handler's name in the room's class. @param {number} kind @param {any} detail Same as in `run`. */
   nameOf(kind, detail) {
-    if (kind === Handler.MESSAGE) return `messages.${Object.keys(this.room.messages).sort()[detail]}`;
+    if (kind === Handler.MESSAGE) {
+      const namesIn = (/** @type {string} */ table) => Object.keys(this.room[table]).sort().map((name) => `${table}.${name}`);
+      return ["messages", "serverMessages"].flatMap(namesIn)[detail];
+    }
     return kind === Handler.TIMER ? `timers.${detail}` : HANDLER_NAMES[kind];
   }
 

@@ -13,6 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::calls::Calls;
 use crate::embedder::is_server;
 use crate::handler::Handler;
 use crate::limits::{AUTH_CALLS_MAX, AUTH_IDLE_MAX};
@@ -80,7 +81,7 @@ impl Auth {
         let idle = self.idle.lock().pop();
         let mut script = match idle {
             Some((started_with, script)) if Arc::ptr_eq(&started_with, &program) => script,
-            _ => program.start(&self.service.http).await?,
+            _ => self.start(&program, &session).await?,
         };
 
         let result = script.run(Handler::Auth { session: &session, route: &route }, &payload).await;
@@ -91,6 +92,14 @@ impl Auth {
             idle.push((program, script));
         }
         parse_json(result?.as_bytes()).map_err(|error| Error::internal("internal error").with_cause(error))
+    }
+
+    async fn start(&self, program: &Program, session: &Session) -> Result<Script> {
+        let script = program.start(&self.service.http).await?;
+        if !self.service.is_on_node() {
+            script.embedder().attach_calls(&Calls::outside_rooms(session.extract()?));
+        }
+        Ok(script)
     }
 
     fn judge(&self, verdict: Verdict) -> Result<String> {

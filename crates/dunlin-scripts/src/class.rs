@@ -21,6 +21,7 @@ pub(crate) struct Class {
     pub(crate) sync: Vec<String>,
     pub(crate) sync_private: Vec<String>,
     pub(crate) messages: Vec<String>,
+    pub(crate) server_messages: Vec<String>,
     pub(crate) timers: Vec<String>,
     pub(crate) has_auth: bool,
     pub(crate) has_input: bool,
@@ -85,13 +86,14 @@ impl Class {
 
     /// Returns the first mistake in the class's names and options.
     pub(crate) fn mistake(&self) -> Option<String> {
-        let Self { name, options, sync, sync_private, messages, timers, .. } = self;
+        let Self { name, options, sync, sync_private, messages, server_messages, timers, .. } = self;
         let is_valid = |name: &str| {
             (1..=NAME_LEN_MAX).contains(&name.len())
                 && name.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
         };
 
-        let mut names = [sync, sync_private, messages, timers].into_iter().flatten().chain([name]);
+        let mut names =
+            [sync, sync_private, messages, server_messages, timers].into_iter().flatten().chain([name]);
         if let Some(name) = names.find(|name| !is_valid(name)) {
             return Some(format!(
                 "the name `{name}` must be 1 to {NAME_LEN_MAX} letters, digits, `_` or `-`"
@@ -99,8 +101,11 @@ impl Class {
         }
         let is_built_in =
             |name: &str| BUILT_IN_ROUTES.contains(&name) || (options.public_list && name == LIST);
-        if let Some(name) = messages.iter().find(|name| is_built_in(name)) {
+        if let Some(name) = messages.iter().chain(server_messages).find(|name| is_built_in(name)) {
             return Some(format!("the message `{name}` has the name of a built-in route"));
+        }
+        if let Some(name) = messages.iter().find(|name| server_messages.contains(name)) {
+            return Some(format!("the message `{name}` is in both `messages` and `serverMessages`"));
         }
         if let Some(name) = sync.iter().find(|name| sync_private.contains(name)) {
             return Some(format!("the part `{name}` is in both `sync` and `syncPrivate`"));

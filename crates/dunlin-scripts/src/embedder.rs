@@ -1,14 +1,12 @@
 //! [`Embedder`]: all that a script can do outside its runtime. Read next: `js/embedder.js`, which calls it.
 
-use std::borrow::Cow;
 use std::mem::take;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dunlin::serializer::{SerializeError, SerializerKind};
 use dunlin::service::BoxFuture;
-use dunlin::{BroadcastError, Claims, Event, PushError, Room, Rooms, Session, SessionId};
+use dunlin::{BroadcastError, Claims, PushError, Room, Rooms, Session, SessionId};
 use dunlin_http::BoxError;
 use dunlin_wire::parse_json;
 use foldhash::{HashMap, HashSet};
@@ -18,13 +16,14 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::calls::Calls;
 use crate::class::timer_method;
-use crate::fault::{Rejection, Thrown};
+use crate::fault::{Rejection, Thrown, outcome_json};
 use crate::limits::OPERATIONS_MAX;
 use crate::log::ScriptLog;
-use crate::node::Calls;
-use crate::outside;
-use crate::payload::{AnyJson, check_keys, claims_json};
+use crate::outside::Request;
+use crate::payload::{check_keys, claims_json};
+use crate::push::Push;
 use crate::quickjs::fetch::{Fetch, Http};
 
 /// The number by which a script knows a session. A session that changes its user gets a new one.
@@ -52,8 +51,7 @@ enum Command {
     Time {},
     Key {},
     End {},
-    List { service: String },
-    Call { route: String, payload: Box<RawValue>, key: Option<String> },
+    Outside(Request),
     Fetch(Fetch),
 }
 
@@ -69,14 +67,15 @@ enum TimerKind {
 pub(crate) struct Handles {
     pub(crate) room: Room,
     pub(crate) rooms: Rooms,
-    /// Set on Node, where calls can outlive their handler.
-    pub(crate) calls: Option<Arc<Calls>>,
+    pub(crate) calls: Arc<Calls>,
     pub(crate) log: Arc<ScriptLog>,
 }
 
 pub(crate) struct Embedder {
     /// Not set until the room's object is complete, and never for `onAuth`.
     handles: OnceLock<Handles>,
+    /// Set for `onAuth` on QuickJS. On Node, that hook uses its process's calls.
+    calls_without_room: OnceLock<Arc<Calls>>,
     http: Http,
     clients: Mutex<Clients>,
     operations: Mutex<Operations>,
@@ -136,6 +135,7 @@ impl Embedder {
     pub(crate) fn new(http: Http) -> Self {
         Self {
             handles: OnceLock::new(),
+            calls_without_room: OnceLock::new(),
             http,
             clients: Mutex::default(),
             operations: Mutex::default(),
@@ -147,6 +147,11 @@ impl Embedder {
 
     pub(crate) fn attach(&self, handles: &Handles) {
         self.handles.get_or_init(|| handles.clone());
+    }
+
+    /// Lets code that has no room make requests.
+    pub(crate) fn attach_calls(&self, calls: &Arc<Calls>) {
+        self.calls_without_room.get_or_init(|| calls.clone());
     }
 
     pub(crate) fn attached(&self) -> Option<&Handles> {
@@ -321,11 +326,7 @@ impl Embedder {
                 self.room()?.end();
                 Value::Null
             }
-            Command::List { service } => {
-                let list = outside::list_all(self.handles()?.rooms.clone(), service.clone());
-                self.start_in_order(&service, None, list)?
-            }
-            Command::Call { route, payload, key } => self.call(&route, payload.get(), key.as_deref())?,
+            Command::Outside(request) => self.request(request)?,
             Command::Fetch(fetch) => {
                 let response = self.http.clone().fetch(fetch.into_request(body)?);
                 self.start(response.map_ok(|response| response.to_string()))?
@@ -372,31 +373,15 @@ impl Embedder {
         }
     }
 
-    fn call(&self, route: &str, payload: &str, key: Option<&str>) -> Result<Value, BoxError> {
-        // This limits the nesting.
-        parse_json::<AnyJson>(payload.as_bytes()).map_err(|error| format!("invalid argument: {error}"))?;
-
-        let (service, method) = route.rsplit_once('.').unwrap_or_default();
-        let target = match key {
-            None if matches!(method, "join" | "joinExisting") => entered_key(payload),
-            _ => key.map(str::to_owned),
+    fn request(&self, request: Request) -> Result<Value, BoxError> {
+        let calls = match self.calls_without_room.get() {
+            Some(calls) => calls,
+            None => &self.handles()?.calls,
         };
-
-        let rooms = self.handles()?.rooms.clone();
-        let key = key.map(str::to_owned);
-        let call = outside::call(rooms, route.to_owned(), payload.to_owned(), key);
-        self.start_in_order(service, target.as_deref(), call)
-    }
-
-    fn start_in_order(
-        &self,
-        service: &str,
-        key: Option<&str>,
-        work: impl Future<Output = Result<String, Rejection>> + Send + 'static,
-    ) -> Result<Value, BoxError> {
-        match &self.handles()?.calls {
-            Some(calls) => self.start(calls.queue(service, key, work)?),
-            None => self.start(work),
+        match calls.queue(request) {
+            Ok(call) => self.start(call),
+            Err(Rejection { code: 0, message, .. }) => Err(message.into()),
+            Err(rejection) => self.start(std::future::ready(Err(rejection))),
         }
     }
 
@@ -414,13 +399,7 @@ impl Embedder {
 
         operations.last_id = operations.last_id.wrapping_add(1);
         let id = operations.last_id;
-        operations.started.push(Box::pin(async move {
-            let outcome = match work.await {
-                Ok(json) => format!(r#"{{"Ok":{json}}}"#),
-                Err(rejection) => json!({ "Err": rejection }).to_string(),
-            };
-            (id, outcome)
-        }));
+        operations.started.push(Box::pin(async move { (id, outcome_json(work.await)) }));
         Ok(id.into())
     }
 
@@ -429,39 +408,5 @@ impl Embedder {
             Some(handles) => handles.log.write(Some(&handles.room), level, text),
             None => self.own_log.get_or_init(Box::default).write(None, level, text),
         }
-    }
-}
-
-/// An entrance takes its room's key from the payload.
-fn entered_key(payload: &str) -> Option<String> {
-    let payload: Value = parse_json(payload.as_bytes()).ok()?;
-    payload.get("room").unwrap_or(&payload).as_str().map(str::to_owned)
-}
-
-/// A script's event.
-struct Push {
-    route: String,
-    json: String,
-}
-
-impl Push {
-    fn new(route: String, json: String) -> Result<Self, BoxError> {
-        if route.is_empty() || route.starts_with('$') {
-            return Err("an event's name can't be empty or start with `$`".into());
-        }
-        Ok(Self { route, json })
-    }
-}
-
-impl Event for Push {
-    const ROUTE: &'static str = "";
-
-    fn push_route(&self) -> Cow<'static, str> {
-        self.route.clone().into()
-    }
-
-    fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {
-        out.extend_from_slice(self.json.as_bytes());
-        Ok(())
     }
 }

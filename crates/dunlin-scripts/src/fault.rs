@@ -48,12 +48,30 @@ impl ScriptError {
     }
 }
 
-/// An `ApiError`, or with code 0, the `TypeError` of a failed `fetch` or an unreadable response.
+/// An `ApiError`, or with code 0, the `TypeError` of a mistake, a failed `fetch` or an unreadable response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Rejection {
     pub(crate) code: u32,
     pub(crate) message: String,
     pub(crate) reason: Option<String>,
+}
+
+impl Rejection {
+    pub(crate) fn new(code: u32, message: impl Into<String>, reason: &str) -> Self {
+        Self { code, message: message.into(), reason: Some(reason.to_owned()) }
+    }
+
+    pub(crate) fn mistake(message: impl Into<String>) -> Self {
+        Self { code: 0, message: message.into(), reason: None }
+    }
+}
+
+/// Returns an operation's result as `js/embedder.js` reads it. A success is already JSON.
+pub(crate) fn outcome_json(result: Result<String, Rejection>) -> String {
+    match result {
+        Ok(json) => format!(r#"{{"Ok":{json}}}"#),
+        Err(rejection) => json!({ "Err": rejection }).to_string(),
+    }
 }
 
 impl From<Error> for Rejection {
@@ -80,9 +98,8 @@ pub(crate) struct Thrown {
 impl Thrown {
     /// The Node process has ended, or isn't running.
     pub(crate) fn unavailable() -> Self {
-        let message = "the room's process is restarting".to_owned();
         let rejection =
-            Rejection { code: Error::UNAVAILABLE, message, reason: Some("script_restart".to_owned()) };
+            Rejection::new(Error::UNAVAILABLE, "the room's process is restarting", "script_restart");
         Self { rejection: Some(rejection), ..Self::new("its Node process is not running") }
     }
 

@@ -22,7 +22,7 @@ pub(crate) enum Handler<'a> {
         session: &'a Session,
         why: &'a str,
     },
-    /// `index` is the position in the class's `messages`.
+    /// `index` is the position in the class's `messages`, followed by its `serverMessages`.
     Message {
         session: &'a Session,
         index: usize,

@@ -15,10 +15,11 @@
 //! sandbox.
 
 // From the bottom up: `quickjs` and `node` run a script, `script` hides which one does, and `class` and
-// `program` check it. `embedder` and `outside` serve its calls. `room` and `auth` own the scripts, and
+// `program` check it. `embedder`, `calls` and `outside` serve its calls. `room` and `auth` own the scripts, and
 // `service` connects them to dunlin.
 mod auth;
 mod blocking;
+mod calls;
 mod class;
 mod embedder;
 mod fault;
@@ -30,6 +31,7 @@ mod node;
 mod outside;
 mod payload;
 mod program;
+mod push;
 mod quickjs;
 mod room;
 mod script;
@@ -43,14 +45,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dunlin::App;
+use dunlin::{App, Node};
 use dunlin_matchmaking::Matchmaker;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::calls::Unfinished;
 pub use self::fault::ScriptError;
 use self::limits::THREAD_STACK;
-use self::node::{Supervisor, Unfinished};
+use self::node::{NodeAccess, Supervisor};
 use self::program::Program;
 pub use self::program::RoomCost;
 use self::quickjs::fetch::Http;
@@ -152,6 +155,20 @@ struct Loaded {
     files: Mutex<BTreeSet<PathBuf>>,
     /// Those of the current program, and of older ones that may still have rooms.
     supervisors: Mutex<Vec<Weak<Supervisor>>>,
+    /// What the supervisors have been told. Lock it after them.
+    access: Mutex<NodeAccess>,
+}
+
+impl Loaded {
+    /// Lets the code outside all rooms use this node.
+    fn attach(&self, node: &Node) {
+        let access = NodeAccess::to(node).expect("its handles need no state of the application");
+        let supervisors = self.supervisors.lock();
+        for supervisor in supervisors.iter().filter_map(Weak::upgrade) {
+            supervisor.attach(&access);
+        }
+        *self.access.lock() = access;
+    }
 }
 
 impl Scripts {
@@ -168,16 +185,23 @@ impl Scripts {
         let supervisors = Mutex::new(Vec::from_iter(program.supervisor().map(Arc::downgrade)));
         let program = watch::Sender::new(Arc::new(program));
         let http = options.authority.as_deref().map(Http::trusting).transpose()?.unwrap_or_default();
-        Ok(Self(Arc::new(Loaded { entry, options, http, program, files: Mutex::new(files), supervisors })))
+        let files = Mutex::new(files);
+        let access = Mutex::default();
+        Ok(Self(Arc::new(Loaded { entry, options, http, program, files, supervisors, access })))
     }
 
     /// Adds a room service for each class, and the [`Matchmaker`] that their `find` routes use.
+    ///
+    /// On Node, the script's code outside all rooms uses the last node that has started with these scripts.
     #[must_use]
     pub fn mount(&self, app: App) -> App {
         let classes = self.0.program.borrow().classes.clone();
         let mut app = app.rooms::<Matchmaker>();
         if self.0.options.node.is_empty() {
             app = app.spare_room_thread().room_thread_stack(THREAD_STACK);
+        } else {
+            let loaded = self.0.clone();
+            app = app.on_started(move |node| loaded.attach(node));
         }
 
         for class in classes {
@@ -243,7 +267,10 @@ impl Scripts {
 
         let mut supervisors = self.0.supervisors.lock();
         supervisors.retain(|supervisor| supervisor.strong_count() > 0);
-        supervisors.extend(edited.supervisor().map(Arc::downgrade));
+        if let Some(supervisor) = edited.supervisor() {
+            supervisor.attach(&self.0.access.lock());
+            supervisors.push(Arc::downgrade(supervisor));
+        }
         program.send_replace(Arc::new(edited));
         Ok(Reload::Applied)
     }

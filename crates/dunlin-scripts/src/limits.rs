@@ -25,8 +25,15 @@ pub(crate) const THREAD_STACK: usize = STACK_NEEDED + (2 << 20);
 pub(crate) const FAILED_MICROTASKS_MAX: usize = 100;
 /// The rejected promises that are tracked at a time. One is enough for a log line.
 pub(crate) const REJECTIONS_MAX: usize = 1024;
-/// A handler's concurrent `fetch`, `call` and `listRooms`. Their buffers are outside the runtime's heap.
+/// A handler's concurrent requests on QuickJS, with `fetch`. Their buffers are outside the runtime's heap.
 pub(crate) const OPERATIONS_MAX: usize = 64;
+/// The unanswered requests of a room, or to one target from outside rooms. With them, a lobby can notify all
+/// rooms that it can list.
+pub(crate) const CALLS_MAX: usize = 1024;
+/// All unanswered requests from outside rooms. A few stuck rooms leave space for the others.
+pub(crate) const OUTSIDE_CALLS_MAX: usize = 8 * CALLS_MAX;
+/// How long one of those waits for earlier ones to its target: the default request timeout.
+pub(crate) const OUTSIDE_QUEUE_TIME: Duration = Duration::from_secs(10);
 /// Half of the default request timeout, so that a handler can still react.
 pub(crate) const FETCH_TIME: Duration = Duration::from_secs(5);
 /// The body of a request or response. It is copied within the handler's time.

@@ -1,14 +1,192 @@
-//! What a script can ask of the cluster: calls to other services, and room lists.
+//! [`Request`]: what a script can ask of the cluster's rooms, users and channels. `js/handles.js` sends
+//! these, and `calls.rs` orders them.
 
 use dunlin::bytes::Bytes;
 use dunlin::serializer::{DeserializeError, FromPayload, SerializeError, SerializerKind, ToPayload};
-use dunlin::{Error, Rooms};
+use dunlin::service::{AppParts, FromApp};
+use dunlin::{Cluster, Error, Rooms, Users};
+use dunlin_channels::{Body, Channels, Item};
 use dunlin_wire::{parse_json, repair_json};
+use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::fault::Rejection;
 use crate::limits::LISTED_MAX;
 use crate::payload::{AnyJson, check_integers, check_keys};
+use crate::push::{Push, check_event};
+
+#[derive(Deserialize)]
+pub(crate) enum Request {
+    Call { route: String, payload: Box<RawValue>, key: Option<String> },
+    List(Page),
+    Saved(Page),
+    Push { user: String, event: String, data: Box<RawValue> },
+    Online { user: String },
+    Recheck { user: String },
+    Kick { user: String, reason: String },
+    Publish(Publication),
+    Pass(Publication),
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Page {
+    service: String,
+    after: Option<String>,
+    limit: usize,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Publication {
+    channel: String,
+    event: String,
+    data: Box<RawValue>,
+    id: Option<String>,
+    author: Option<String>,
+}
+
+/// The queue in which a request waits.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) enum Target {
+    Room {
+        service: String,
+        key: String,
+    },
+    User(String),
+    Channel(String),
+    /// A service's routes that name no room, and its lists.
+    Service(String),
+    /// The questions about users.
+    Lookups,
+}
+
+impl Target {
+    /// Whether a request waits for the previous one's response, and not only for its start.
+    pub(crate) const fn is_serial(&self) -> bool {
+        matches!(self, Self::Room { .. } | Self::User(_) | Self::Channel(_))
+    }
+}
+
+impl Request {
+    pub(crate) fn target(&self) -> Target {
+        match self {
+            Self::Call { route, payload, key } => target_of_call(route, payload.get(), key.as_deref()),
+            Self::List(page) | Self::Saved(page) => Target::Service(page.service.clone()),
+            Self::Push { user, .. } | Self::Recheck { user } | Self::Kick { user, .. } => {
+                Target::User(user.clone())
+            }
+            Self::Online { .. } => Target::Lookups,
+            Self::Publish(item) | Self::Pass(item) => Target::Channel(item.channel.clone()),
+        }
+    }
+}
+
+fn target_of_call(route: &str, payload: &str, key: Option<&str>) -> Target {
+    let (service, method) = route.rsplit_once('.').unwrap_or_default();
+    let key = match key {
+        None if matches!(method, "join" | "joinExisting") => entered_key(payload),
+        _ => key.map(str::to_owned),
+    };
+    match key {
+        Some(key) => Target::Room { service: service.to_owned(), key },
+        None => Target::Service(service.to_owned()),
+    }
+}
+
+/// A joining route takes its room's key from the payload.
+fn entered_key(payload: &str) -> Option<String> {
+    let payload: Value = parse_json(payload.as_bytes()).ok()?;
+    payload.get("room").unwrap_or(&payload).as_str().map(str::to_owned)
+}
+
+/// A node's handles, with which it runs requests.
+#[derive(Clone)]
+pub(crate) struct Outside {
+    pub(crate) rooms: Rooms,
+    users: Users,
+    channels: Channels,
+    cluster: Cluster,
+}
+
+impl FromApp for Outside {
+    fn from_app(app: &AppParts) -> dunlin::Result<Self> {
+        Ok(Self {
+            rooms: Rooms::from_app(app)?,
+            users: Users::from_app(app)?,
+            channels: Channels::from_app(app)?,
+            cluster: Cluster::from_app(app)?,
+        })
+    }
+}
+
+impl Outside {
+    /// Returns JSON.
+    pub(crate) async fn run(&self, request: Request) -> Result<String, Rejection> {
+        let Self { rooms, users, channels, .. } = self;
+        let result = match request {
+            Request::Call { route, payload, key } => return self.call(&route, payload.get(), key).await,
+            Request::List(Page { service, after, limit }) => {
+                let listed = list(rooms, &service, after.as_deref(), limit.min(LISTED_MAX)).await?;
+                return checked(listed.to_string(), &service);
+            }
+            Request::Saved(page) => json!(self.saved(page).await?),
+            Request::Push { user, event, data } => {
+                let push = Push::new(event, data.get().to_owned()).map_err(Rejection::mistake)?;
+                json!(users.push(&user, &push).await?.queued)
+            }
+            Request::Online { user } => json!(users.online(&user).await?),
+            Request::Recheck { user } => {
+                let rechecked = users.recheck(&user).await?;
+                json!({ "count": rechecked.count, "isDurable": rechecked.is_durable })
+            }
+            Request::Kick { user, reason } => json!(users.kick(&user, &reason).await?),
+            Request::Publish(publication) => {
+                let (channel, item) = publication.into_item()?;
+                json!(channels.publish_item(&channel, item).await?.to_string())
+            }
+            Request::Pass(publication) => {
+                let (channel, item) = publication.into_item()?;
+                channels.pass_item(&channel, item).await?;
+                Value::Null
+            }
+        };
+        Ok(result.to_string())
+    }
+
+    async fn call(&self, route: &str, payload: &str, key: Option<String>) -> Result<String, Rejection> {
+        // This limits the nesting.
+        parse_json::<AnyJson>(payload.as_bytes())
+            .map_err(|error| Rejection::mistake(format!("invalid argument: {error}")))?;
+
+        let payload = JsonText(payload.to_owned());
+        let JsonText(response) = match key {
+            Some(key) => self.rooms.room(key).call(route, &payload).await?,
+            None => self.rooms.call(route, &payload).await?,
+        };
+        checked(response, route)
+    }
+
+    async fn saved(&self, Page { service, after, limit }: Page) -> Result<Vec<String>, Error> {
+        let mut keys = self.cluster.stored_room_keys(&service).await?;
+        if let Some(after) = after {
+            keys.retain(|key| *key > after);
+        }
+        keys.sort_unstable();
+        keys.truncate(limit.min(LISTED_MAX));
+        Ok(keys)
+    }
+}
+
+impl Publication {
+    /// Returns the channel and the item.
+    fn into_item(self) -> Result<(String, Item), Rejection> {
+        check_event(&self.event).map_err(Rejection::mistake)?;
+        let mut item = Item::new(self.event, Body::Json(self.data));
+        item.id = self.id;
+        item.author = self.author;
+        Ok((self.channel, item))
+    }
+}
 
 /// JSON that a JSON route sends and receives as it is. A `Value` would sort its keys, and misread one.
 struct JsonText(String);
@@ -39,31 +217,9 @@ impl FromPayload for JsonText {
     }
 }
 
-/// `payload` and the result are JSON.
-pub(crate) async fn call(
-    rooms: Rooms,
-    route: String,
-    payload: String,
-    key: Option<String>,
-) -> Result<String, Rejection> {
-    let payload = JsonText(payload);
-    let JsonText(response) = match key {
-        Some(key) => rooms.room(key).call(&route, &payload).await?,
-        None => rooms.call(&route, &payload).await?,
-    };
-    checked(response, &route)
-}
-
-/// Returns JSON.
-pub(crate) async fn list_all(rooms: Rooms, service: String) -> Result<String, Rejection> {
-    let listed = list(&rooms, &service, None, LISTED_MAX).await?;
-    checked(listed.to_string(), &service)
-}
-
 fn checked(json: String, source: &str) -> Result<String, Rejection> {
     if let Err(problem) = check_integers(json.as_bytes()) {
-        let message = format!("cannot read the response of `{source}`: {problem}");
-        return Err(Rejection { code: 0, message, reason: None });
+        return Err(Rejection::mistake(format!("cannot read the response of `{source}`: {problem}")));
     }
     Ok(json)
 }

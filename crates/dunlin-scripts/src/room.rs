@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use dunlin::service::{BoxFuture, Drain, without_stalling};
-use dunlin::{Error, Inputs, Left, Result, Room, Rooms, Session};
+use dunlin::{Error, Inputs, Left, Result, Room, Session};
 use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
 use parking_lot::Mutex;
@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::blocking::block_on;
+use crate::calls::{Calls, Unfinished};
 use crate::class::Class;
 use crate::embedder::{Handles, is_server};
 use crate::fault::Thrown;
@@ -25,7 +26,7 @@ use crate::handler::Handler;
 use crate::joining::{TimeoutGuard, clean_up};
 use crate::limits::{INPUT_LEN_MAX, TICKLESS_HANDLER_TIME};
 use crate::log::ScriptLog;
-use crate::node::{Calls, Unfinished};
+use crate::outside::Outside;
 use crate::program::Program;
 use crate::quickjs::fetch::Http;
 use crate::script::Script;
@@ -41,7 +42,7 @@ pub(crate) struct Service {
     pub(crate) is_dev: bool,
     /// The runtime that checks samples, because starting one for each would compile the program each time.
     pub(crate) checker: Mutex<Option<(Arc<Program>, Script)>>,
-    /// On Node, the calls that its rooms have made.
+    /// The calls that its rooms have made.
     pub(crate) calls: Unfinished,
     pub(crate) log: Arc<ScriptLog>,
 }
@@ -187,9 +188,9 @@ impl ScriptRoom {
     }
 
     /// Connects the value to its room, whether that is new, loaded or moved.
-    pub(crate) fn attach(&mut self, room: &Room, rooms: Rooms) {
-        let calls =
-            if self.service.is_on_node() { Some(Calls::new(room, self.service.calls.clone())) } else { None };
+    pub(crate) fn attach(&mut self, room: &Room, outside: Outside) {
+        let rooms = outside.rooms.clone();
+        let calls = Calls::of_room(outside, room, self.service.calls.clone());
         let handles = Handles { room: room.clone(), rooms, calls, log: self.service.log.clone() };
         if let Some(script) = self.script.get_mut() {
             script.attach(&handles);
@@ -300,9 +301,7 @@ impl ScriptRoom {
 
     pub(crate) fn drain<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
         match (drain, self.script.get_mut()) {
-            (Drain::OrderedCalls, _) => {
-                Some(Box::pin(self.handles.as_ref()?.calls.as_ref()?.ordered.finish()))
-            }
+            (Drain::OrderedCalls, _) => Some(Box::pin(self.handles.as_ref()?.calls.ordered.finish())),
             (_, Some(Script::Node(script))) => script.drain(drain),
             _ => None,
         }

@@ -10,13 +10,14 @@ use dunlin::service::{
     BoxFuture, CallFuture, Drain, ExternalRooms, ExternalUsage, FromApp as _, FromLeaver as _, ReadPurpose,
     Reply, RoomMount, RoomRequest, RoomRoute, RoomService, RoomTarget, Stage,
 };
-use dunlin::{App, Json, Left, Result, Room, Rooms, Session};
+use dunlin::{App, Json, Left, Result, Room, Session};
 use dunlin_wire::sync::Encoded;
 
 use self::entry_points::add_adapters;
 use crate::class::{Class, INPUTS, timer_method};
 use crate::handler::Handler;
 use crate::joining::CLEAN_UP;
+use crate::outside::Outside;
 use crate::payload::{check, check_as_value, parse, payload};
 use crate::room::{RELOAD, ScriptRoom, Service};
 
@@ -33,7 +34,9 @@ impl RoomService for ScriptRoom {
         mount.hook(
             Stage::AfterInit,
             |_| {},
-            |value, room, app| Box::pin(ready(Rooms::from_app(app).map(|rooms| value.attach(room, rooms)))),
+            |value, room, app| {
+                Box::pin(ready(Outside::from_app(app).map(|outside| value.attach(room, outside))))
+            },
         );
         mount.left(
             |_| {},
@@ -175,7 +178,10 @@ fn add_route(
 
 fn add_messages(mount: &mut Mount<'_>, service: &Service) {
     let route = if service.is_on_node() { RoomRoute::default().nonblocking() } else { RoomRoute::default() };
-    for (index, method) in service.class.messages.iter().enumerate() {
+    let public = service.class.messages.iter().map(|method| (method, route));
+    let internal = service.class.server_messages.iter().map(|method| (method, route.internal()));
+
+    for (index, (method, route)) in public.chain(internal).enumerate() {
         add_route(mount, method, route, move |request| {
             check(request.call())?;
             Ok(request.run(RoomTarget::OfSession, move |value, _, call| {

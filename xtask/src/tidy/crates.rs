@@ -83,7 +83,15 @@ const ARROWS: &[Arrows] = &[
     Arrows::of("dunlin-channels", &["dunlin", "dunlin-files", "dunlin-net"], &["dunlin-client"]),
     Arrows::of(
         "dunlin-scripts",
-        &["dunlin", "dunlin-files", "dunlin-http", "dunlin-matchmaking", "dunlin-net", "dunlin-wire"],
+        &[
+            "dunlin",
+            "dunlin-channels",
+            "dunlin-files",
+            "dunlin-http",
+            "dunlin-matchmaking",
+            "dunlin-net",
+            "dunlin-wire",
+        ],
         &["dunlin-client"],
     ),
     Arrows::of("dunlin-matchmaking", &["dunlin"], &["dunlin-client", "dunlin-matchmaking"]),

@@ -7,9 +7,10 @@ import { explain } from "../errors.js";
 import { shutdownHooks } from "../hooks.js";
 import { sample } from "./interruptions.js";
 import { announceStray, logMistake } from "./output.js";
+import { finishOutside } from "./outside.js";
 import { places } from "./project.js";
 import { RESTART } from "./room.js";
-import { report, stopBatching } from "./wire.js";
+import { report, stopBatching, unrefSocket } from "./wire.js";
 
 /** How long a listener's work may take that it doesn't return as a promise. An open pool would never end. */
 const GRACE_MS = 2000;
@@ -49,6 +50,7 @@ export class Ending {
     this.#isOrderly = true;
     await new Promise((resolve) => setTimeout(resolve));
     stopBatching();
+    await finishOutside();
     await runAll("`onShutdown`", [...shutdownHooks], []);
 
     const hasListeners = listenersOf("SIGTERM").length + listenersOf("beforeExit").length > 0;
@@ -56,6 +58,7 @@ export class Ending {
       await runAll("a `SIGTERM` listener", listenersOf("SIGTERM"), ["SIGTERM", 15]);
       // If nothing keeps it running, Node emits `beforeExit` and ends by itself.
       this.#watchdog.unref();
+      unrefSocket();
       await grace();
     }
     if (listenersOf("beforeExit").length > 0) {
@@ -71,7 +74,7 @@ export class Ending {
 
   /** @param {boolean} isFatal Whether the process can no longer reach its node at all. */
   handleClosedSocket(isFatal) {
-    // After its last job, the node closes that socket.
+    // The watchdog ends a cleanup whose node has died.
     if (this.#isOrphaned || (this.#isOrderly && !isFatal)) return;
     this.#isOrphaned = true;
 

@@ -4,6 +4,7 @@ import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
 import { currentRoom, enterRoom, lastUse, usedByCallbacks } from "./context.js";
 import { Garbage } from "./garbage.js";
+import { settleOutside } from "./outside.js";
 import { places } from "./project.js";
 import { beat, pulse } from "./pulse.js";
 import { NodeRoom } from "./room.js";
@@ -120,6 +121,7 @@ export class Jobs {
     let entered = -1;
     while (this.#next < this.#queue.length) {
       const job = this.#queue[this.#next++];
+      if (job.room === 0 && job.kind === Kind.SETTLE) settleOutside(job);
       const room = this.#roomOf(job);
       if (!room) continue;
 

@@ -2,12 +2,14 @@
 
 import { explain } from "../errors.js";
 import { setEnv, toJson } from "../embedder.js";
+import { suspendHandles } from "../handles.js";
 import { classesOf } from "../runner.js";
 import { currentRoom } from "./context.js";
 import { Ending } from "./ending.js";
 import { startWatchdog } from "./interruptions.js";
 import { closeIntrinsics } from "./intrinsics.js";
 import { captureConsole, captureErrors } from "./output.js";
+import { connectHandles } from "./outside.js";
 import { importProject, places, projectFiles } from "./project.js";
 import { pulse } from "./pulse.js";
 import { counterWarnings } from "./state/warnings.js";
@@ -25,8 +27,8 @@ export async function main(setup) {
   /** @param {import("./wire.js").Job[]} batch */
   function receive(batch) {
     if (Atomics.exchange(pulse.isActive, 0, 1) === 0) watchdog.postMessage({ type: "wake" });
-    // This is the node's last job. Its cleanup starts after the rooms' last jobs, even if one is interrupted.
-    if (batch.at(-1)?.kind === Kind.SHUTDOWN) ending.shutDown();
+    // The cleanup starts after the rooms' last jobs, even if one is interrupted.
+    if (batch.some((job) => job.kind === Kind.SHUTDOWN)) ending.shutDown();
     jobs.receive(batch);
   }
   connect(setup.sockets, receive, (isFatal) => ending.handleClosedSocket(isFatal));
@@ -34,8 +36,10 @@ export async function main(setup) {
   captureErrors(jobs);
   followTimers(() => jobs.roomWith(currentRoom()));
   setEnv(setup.env);
+  suspendHandles();
 
   const classes = await load(setup.entry, jobs);
+  connectHandles(jobs);
   closeIntrinsics();
   const files = projectFiles();
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];

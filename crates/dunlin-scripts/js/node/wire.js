@@ -28,7 +28,7 @@ export const Kind = Object.freeze({
   PIECE: 33,
   CONTINUE: 34,
 });
-export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3, REQUEST: 4 });
+export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3, REQUEST: 4, CALL: 5 });
 
 /**
  * @typedef {object} Job
@@ -61,6 +61,8 @@ let unreadLen = 0;
 const frames = Buffer.allocUnsafeSlow(BUFFER_LEN);
 let framesLen = 0;
 let framesFd = -1;
+/** @type {net.Socket | undefined} */
+let jobsSocket;
 let willFlush = false;
 let isEnding = false;
 
@@ -89,6 +91,12 @@ export function connect(sockets, receive, onClose) {
   socket.on("error", () => socket.destroy());
   socket.on("close", () => onClose(false));
   socket.resume();
+  jobsSocket = socket;
+}
+
+/** Lets the process end by itself, although responses can still arrive. */
+export function unrefSocket() {
+  jobsSocket?.unref();
 }
 
 /** Adds the received bytes to the start of a job. @param {Buffer} bytes @param {number} len */

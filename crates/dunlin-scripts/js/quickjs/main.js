@@ -2,8 +2,9 @@
 
 import { reviveBytes } from "../bytes.js";
 import { setEnv, setSoleLink, toJson } from "../embedder.js";
+import { setEngine, suspendHandles } from "../handles.js";
 import { cureForInstance, encodeShown, hasJsonForm } from "../payloads.js";
-import { classesOf, Runner } from "../runner.js";
+import { classesOf, Runner, servicesOf } from "../runner.js";
 import { kindOf, pack, unpack } from "../state.js";
 import { embedder } from "./natives.js";
 
@@ -21,6 +22,7 @@ const runner = new Runner(
 );
 setEnv(embedder.env);
 setSoleLink(runner.link);
+suspendHandles();
 
 /** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean, announce?: (error: unknown) => void }} */
 let outcome = {};
@@ -76,6 +78,7 @@ export const abandon = () => runner.link.waiting.clear();
 /** @param {Record<string, any>} exports */
 export function register(exports) {
   runner.classes = classesOf(exports);
+  setEngine({ link: () => runner.link, servicesOf: (Class) => servicesOf(runner.classes, Class) });
 }
 
 /**

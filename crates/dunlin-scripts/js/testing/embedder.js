@@ -171,8 +171,8 @@ export class TestEmbedder {
     if (["Schedule", "CancelTimer", "Remove"].includes(name)) this.#context.server.needsRound = true;
 
     const fields = decodePayload(toJson(rawFields));
-    if (name === "Call") return this.#start("call", [fields.route, fields.payload, fields.key]);
-    if (name === "List") return this.#start("listRooms", [fields.service]);
+    if (fields.Call) return this.#start("call", [fields.Call.route, fields.Call.payload, fields.Call.key]);
+    if (fields.List) return this.#start("listRooms", [fields.List.service]);
     return this.#context.server.perform(name, fields, body);
   }
 

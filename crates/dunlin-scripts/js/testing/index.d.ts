@@ -2,7 +2,7 @@
 
 /// <reference path="./dunlin.d.ts" />
 
-import type { ListedRoom, Room } from "dunlin";
+import type { Delivered, ListedRoom, Received, Room } from "dunlin";
 
 /**
  * Opens a room and runs `onCreate`: `open(() => import("./rooms.ts"), "Match")`.
@@ -103,40 +103,7 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
   leave(): Promise<void>;
 }
 
-/** A room's state as a client receives it. It's the same type as in `@dunlin/client/infer`. */
-export type Received<T> = Shown<T, readonly number[]>;
-
-/** The same in a response or an event, which can have bytes. */
-export type Delivered<T> = Shown<T, Uint8Array>;
-
-type Shown<T, Bytes> =
-  unknown extends T ? T
-  : T extends string | number | boolean | null | undefined ? T
-  : T extends bigint ? string
-  : T extends ReadonlyMap<unknown, infer Value> ? { readonly [key: string]: Shown<Value, Bytes> }
-  : T extends ReadonlySet<infer Item> ? readonly Shown<Item, Bytes>[]
-  : T extends Uint8Array ? Bytes
-  : T extends ArrayBufferView & ArrayLike<infer Item> ? readonly Shown<Item, Bytes>[]
-  : T extends ArrayBuffer ? Bytes
-  : T extends { toJSON(): infer Json } ? Shown<Json, Bytes>
-  : T extends readonly unknown[] ? ShownList<T, Bytes>
-  : Data<T> extends T ? { readonly [Key in keyof T as DataKey<Key, T[Key]>]: Shown<T[Key], Bytes> }
-  : NeedsToJson;
-
-/** It lacks the methods and the private or protected members of `T`, which only an instance can have. */
-type Data<T> = { [Key in keyof T as Key extends symbol ? Key : DataKey<Key, T[Key]>]: T[Key] };
-
-/** The server rejects an instance whose class has no `toJSON` method. */
-interface NeedsToJson {
-  readonly "give this class a toJSON method": never;
-}
-
-type ShownList<T extends readonly unknown[], Bytes> =
-  number extends T["length"] ? readonly ShownItem<T[number], Bytes>[] : { readonly [Index in keyof T]: ShownItem<T[Index], Bytes> };
-
-type ShownItem<T, Bytes> = Shown<NullIfMissing<T>, Bytes>;
-
-type DataKey<Key, Value> = unknown extends Value ? Key : Value extends Function ? never : Exclude<Key, symbol>;
+export type { Delivered, Received };
 
 type RoomClass = new () => Room;
 

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use super::blame::{Blame, Block, End, blame};
 use super::launch::{Child, Imported, Sign, kill_group, unusable};
 use super::limits::{CLEANUP_TIME, FROZEN_CHECKS};
+use super::outside::NodeAccess;
 use super::process::{Process, Standing};
 use super::tenant::{Log, Tenant};
 use crate::ScriptOptions;
@@ -34,10 +35,15 @@ enum Word {
 }
 
 impl Started {
-    pub(super) fn new(entry: &Path, options: &ScriptOptions) -> Result<(Self, Imported), ScriptError> {
+    pub(super) fn new(
+        entry: &Path,
+        options: &ScriptOptions,
+        access: NodeAccess,
+    ) -> Result<(Self, Imported), ScriptError> {
         let (child, sockets) = Child::spawn(entry, options)?;
         let outsider = Arc::new(Tenant::new(0, Tenant::new_embedder()));
         let process = Process::connect(sockets, outsider).map_err(|error| unusable(options, error))?;
+        *process.access.lock() = access;
 
         let mut started = Self { child, process };
         let imported = started.child.greet(options)?;

@@ -13,8 +13,6 @@ pub(super) const POSTED_MAX: u32 = 64;
 pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
 /// A frame from the process. It also stops packing a state at this length, which is more than dunlin saves.
 pub(super) const FRAME_LEN_MAX: usize = 128 << 20;
-/// A room's unanswered `call` and `listRooms`: enough for a lobby to notify all rooms that it can list.
-pub(super) const CALLS_MAX: usize = 1024;
 /// The period of the watchdog's heartbeats. The next two limits count such periods instead of reading a
 /// clock, so that a pause of the whole machine doesn't count against the process.
 pub(super) const CHECK_TIME: Duration = Duration::from_millis(500);

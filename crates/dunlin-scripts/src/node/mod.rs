@@ -4,7 +4,8 @@
 //! finds its descendants, and `relay` copies its output. `process` and `outbox` exchange jobs and frames
 //! with it, `keeper` watches it, and `supervisor` replaces it. `leak` decides when to do that early, and
 //! `blame` which room has ended it. `arrivals` reserves space in the next process.
-//! `tenant` and `calls` perform a room's commands, `remote` sends its jobs, and `script` keeps its parts and
+//! `outside` runs the requests of code outside all rooms.
+//! `tenant` performs a room's commands, `remote` sends its jobs, and `script` keeps its parts and
 //! its packed state. `script/transfer.rs` takes a room to the next process.
 //!
 //! Invariants: a room's jobs run in the order in which they were sent; its commands are performed before
@@ -12,7 +13,6 @@
 
 mod arrivals;
 mod blame;
-mod calls;
 mod cells;
 mod command;
 mod keeper;
@@ -21,6 +21,7 @@ mod leak;
 mod limits;
 mod mark;
 mod outbox;
+mod outside;
 mod process;
 mod project;
 mod relay;
@@ -33,7 +34,7 @@ mod tenant;
 mod trace;
 mod wire;
 
-pub(crate) use self::calls::{Calls, Unfinished};
+pub(crate) use self::outside::NodeAccess;
 pub(crate) use self::project::Project;
 pub(crate) use self::script::NodeScript;
 pub(crate) use self::supervisor::Supervisor;

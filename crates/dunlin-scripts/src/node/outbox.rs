@@ -35,6 +35,7 @@ struct Batch {
     /// Whether the writer is waiting without a timeout, so that even a posted job has to wake it.
     is_writer_idle: bool,
     is_closed: bool,
+    is_closed_to_rooms: bool,
     /// The jobs of all batches so far.
     job_count: u64,
 }
@@ -43,7 +44,7 @@ impl Outbox {
     /// Queues a job, and returns whether there is space for more.
     pub(super) fn push(&self, room: u32, job: &Job<'_>, due: Due) -> bool {
         let mut batch = self.batch.lock();
-        if batch.is_closed {
+        if batch.is_closed || (batch.is_closed_to_rooms && room != 0) {
             return false;
         }
         job.write(room, &mut batch.bytes);
@@ -69,6 +70,11 @@ impl Outbox {
             drop(batch);
             self.changes.notify_one();
         }
+    }
+
+    /// Accepts only the process's own jobs from now on. Its cleanup may still await responses.
+    pub(super) fn close_to_rooms(&self) {
+        self.batch.lock().is_closed_to_rooms = true;
     }
 
     /// Lets the writer return after the queued jobs.

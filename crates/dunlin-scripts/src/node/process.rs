@@ -19,6 +19,7 @@ use super::launch::Sockets;
 use super::leak::LeakRule;
 use super::limits::RELAY_TIME;
 use super::outbox::{Due, Outbox};
+use super::outside::NodeAccess;
 use super::wire::{Frame, Job, Kind, response};
 
 /// A batch of the process's frames.
@@ -55,6 +56,7 @@ pub(super) enum Standing {
 pub(super) struct Process {
     pub(super) outbox: Outbox,
     pub(super) reports: Mutex<Reports>,
+    pub(super) access: Mutex<NodeAccess>,
     /// The rooms that it still expects from its predecessor.
     pub(super) arrivals: Mutex<Arrivals>,
     /// The permit for a long load from the store or from another node. Its waiters block their threads, so
@@ -105,6 +107,7 @@ impl Process {
         let process = Arc::new(Self {
             outbox: Outbox::default(),
             reports: Mutex::default(),
+            access: Mutex::default(),
             arrivals: Mutex::default(),
             long_restore: Semaphore::new(1),
             long_job: Semaphore::new(1),
@@ -218,8 +221,8 @@ impl Process {
                 self.dismiss_if_vacant();
             }
             Standing::Dismissed => {
+                self.outbox.close_to_rooms();
                 self.outbox.push(0, &Job::new(Kind::Shutdown), Due::Now);
-                self.outbox.close();
             }
             Standing::Serving | Standing::Leaking | Standing::Ended => {}
         }

@@ -8,6 +8,7 @@ use std::time::SystemTime;
 use dunlin_files::decode_text;
 
 use super::keeper::Started;
+use super::outside::NodeAccess;
 use super::supervisor::Supervisor;
 use super::trace::Trace;
 use crate::ScriptOptions;
@@ -58,7 +59,7 @@ impl Project {
         files: &mut BTreeSet<PathBuf>,
     ) -> Result<Self, ScriptError> {
         let began = SystemTime::now();
-        let (started, imported) = Started::new(&entry, options)?;
+        let (started, imported) = Started::new(&entry, options, NodeAccess::Starting)?;
         files.extend(imported.files.iter().cloned());
         let described = imported.classes?;
 

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use super::keeper::Started;
 use super::launch::unusable;
 use super::limits::{BACKOFF_MAX, BACKOFF_MIN, STABLE_TIME, VACATE_TIME};
+use super::outside::NodeAccess;
 use super::process::{Process, Standing};
 use super::remote::Remote;
 use super::tenant::{Log, Tenant};
@@ -45,6 +46,7 @@ struct Status {
 struct Family {
     processes: Vec<Arc<Process>>,
     is_stopped: bool,
+    access: NodeAccess,
 }
 
 impl Supervisor {
@@ -55,7 +57,7 @@ impl Supervisor {
         options: &ScriptOptions,
     ) -> Result<Self, ScriptError> {
         let current = started.keep(options)?;
-        let family = Arc::new(Mutex::new(Family { processes: vec![current.clone()], is_stopped: false }));
+        let family = Arc::new(Mutex::new(Family { processes: vec![current.clone()], ..Family::default() }));
         let (sender, status) = watch::channel(Status { current, is_failing: false });
         let supervisor = Self { status, family: family.clone(), caught_up: AtomicU64::new(0) };
 
@@ -71,6 +73,15 @@ impl Supervisor {
         let thread = thread::Builder::new().name("dunlin-js-watch".to_owned());
         thread.spawn(move || log.in_scope(|| restarter.run())).map_err(|error| unusable(options, error))?;
         Ok(supervisor)
+    }
+
+    /// Sets which node serves the code outside all rooms, in the current processes and in later ones.
+    pub(crate) fn attach(&self, access: &NodeAccess) {
+        let mut family = self.family.lock();
+        family.access = access.clone();
+        for process in &family.processes {
+            *process.access.lock() = access.clone();
+        }
     }
 
     /// Whether rooms can open right now.
@@ -122,6 +133,9 @@ impl Supervisor {
 
     /// Lets the processes run the project's cleanup, and blocks until they have ended.
     pub(crate) fn stop(&self) -> Result<(), &'static str> {
+        // This thread may be the only one of the node's runtime, so a request would never run.
+        self.attach(&NodeAccess::Stopped);
+
         let mut result = Ok(());
         for process in self.dismiss() {
             // Its keeper enforces the deadline.
@@ -218,7 +232,8 @@ impl Restarter {
             return Ok(None);
         }
 
-        let (started, imported) = Started::new(&self.entry, &self.options)?;
+        let access = self.family.lock().access.clone();
+        let (started, imported) = Started::new(&self.entry, &self.options, access)?;
         if imported.classes? != self.classes {
             let problem = "its classes have changed since the node started; restart the node";
             return Err(ScriptError::at(&self.entry.to_string_lossy(), problem));
@@ -237,6 +252,8 @@ impl Restarter {
         }
 
         let next = started.keep(&self.options)?;
+        // The node may have started meanwhile.
+        *next.access.lock() = family.access.clone();
         family.processes.push(next.clone());
         Ok(Some(next))
     }

@@ -16,11 +16,11 @@ use tracing::Dispatch;
 use tracing::subscriber::NoSubscriber;
 
 use super::blame::{Blame, OVERSIZED};
-use super::calls::Unfinished;
 use super::outbox::Due;
 use super::process::{Process, Recipient};
 use super::reports::Report;
 use super::wire::{Frame, FrameKind, Job, Kind};
+use crate::calls::Unfinished;
 use crate::embedder::{Embedder, Handles};
 use crate::fault::Thrown;
 use crate::quickjs::fetch::Http;
@@ -269,6 +269,10 @@ impl Recipient for Tenant {
             FrameKind::Reply => self.deliver(reply, Ok(body)),
             FrameKind::Failure => self.deliver(reply, Err(parse_json(&body).unwrap_or_else(Thrown::new))),
             FrameKind::Notice => self.handle_notice(process, &body),
+            FrameKind::Call => {
+                let access = process.access.lock().clone();
+                access.start(process, reply, &body);
+            }
             FrameKind::Command if is_gone => {}
             FrameKind::Command => self.handle_command(process, &body),
             FrameKind::Request if is_gone => {

@@ -93,6 +93,8 @@ pub(super) enum FrameKind {
     Command,
     /// A command whose response the process is waiting for.
     Request,
+    /// A request from outside all rooms, whose ID is `reply`.
+    Call,
 }
 
 pub(super) struct Frame {
@@ -104,12 +106,12 @@ pub(super) struct Frame {
 
 impl Frame {
     pub(super) fn read(from: &mut impl Read) -> io::Result<Self> {
-        use FrameKind::{Command, Failure, Notice, Reply, Request};
+        use FrameKind::{Call, Command, Failure, Notice, Reply, Request};
 
         let mut head = [[0; 4]; 4];
         from.read_exact(head.as_flattened_mut())?;
         let [len, kind, room, reply] = head.map(u32::from_le_bytes);
-        let kind = [Reply, Failure, Notice, Command, Request].get(kind as usize).copied();
+        let kind = [Reply, Failure, Notice, Command, Request, Call].get(kind as usize).copied();
         let kind = kind.ok_or(io::ErrorKind::InvalidData)?;
         if len as usize > FRAME_LEN_MAX {
             return Err(io::ErrorKind::InvalidData.into());

@@ -20,7 +20,7 @@ pub(crate) const NATIVES: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 16] = [
+const BUILT_IN: [(&str, &str); 17] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
     (API, include_str!("../../js/api.js")),
@@ -29,6 +29,7 @@ const BUILT_IN: [(&str, &str); 16] = [
     ("dunlin:bytes.js", include_str!("../../js/bytes.js")),
     ("dunlin:errors.js", include_str!("../../js/errors.js")),
     ("dunlin:foreign.js", include_str!("../../js/foreign.js")),
+    ("dunlin:handles.js", include_str!("../../js/handles.js")),
     ("dunlin:hidden.js", include_str!("../../js/hidden.js")),
     ("dunlin:hooks.js", include_str!("../../js/hooks.js")),
     ("dunlin:joins.js", include_str!("../../js/joins.js")),

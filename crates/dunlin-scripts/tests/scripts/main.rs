@@ -6,6 +6,7 @@ mod closures;
 mod entry_points;
 mod external;
 mod failed_joins;
+mod handles;
 mod lifecycle;
 mod mistakes;
 mod node;

@@ -174,6 +174,11 @@ impl RoomStore for Store {
     async fn contains(&self, _: &str, key: &str) -> Result<bool, RoomStoreError> {
         Ok(self.0.lock().get(key).is_some_and(Option::is_some))
     }
+
+    async fn room_keys(&self, _: &str) -> Result<Vec<String>, RoomStoreError> {
+        let rooms = self.0.lock();
+        Ok(rooms.iter().rev().filter(|(_, value)| value.is_some()).map(|(key, _)| key.clone()).collect())
+    }
 }
 
 /// The current thread's log.

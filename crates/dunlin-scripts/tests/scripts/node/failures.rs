@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::rig::{Log, Project, Store, app, ask, game, gate, join, pass, pushed, until};
 
 #[track_caller]
-fn wait_until(check: impl Fn() -> bool) {
+pub(crate) fn wait_until(check: impl Fn() -> bool) {
     let began = Instant::now();
     while !check() {
         assert!(began.elapsed() < Duration::from_secs(120));

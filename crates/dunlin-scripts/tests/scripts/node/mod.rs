@@ -2,7 +2,7 @@
 //! need the `dunlin` command.
 
 mod containment;
-mod failures;
+pub(crate) mod failures;
 mod grid;
 mod jobs;
 mod projects;
