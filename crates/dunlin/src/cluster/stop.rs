@@ -81,7 +81,8 @@ impl ClusterHub {
         // Members of rooms that stay here keep calling until their rooms end, which is the next step.
         timeout(share(10).max(QUIET_TIME).min(share(2)), self.await_quiet()).await.ok();
 
-        // Calls that were in flight may have opened more rooms.
+        // Calls that were in flight may have opened more rooms, also those of this node's own clients.
+        timeout(share(5), self.rooms.await_openings(wave)).await.ok();
         let mut opened = self.rooms.movable(wave);
         if !opened.is_empty() {
             let tried: BTreeSet<_> = tried.into_iter().collect();

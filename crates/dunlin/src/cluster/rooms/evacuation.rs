@@ -100,8 +100,18 @@ impl DistributedRooms {
 
     /// Lists a wave's rooms that can move and that another node could host, the most valuable first.
     pub(in crate::cluster) fn movable(&self, wave: Wave<'_>) -> Vec<RoomId> {
-        let is_meant = |service: &str| wave.includes(service) && has_other_host(&self.mesh, service);
-        self.mesh.router.parts().rooms.movable(is_meant)
+        self.mesh.router.parts().rooms.movable(|service| self.moves_in(wave, service))
+    }
+
+    /// Waits until each of a wave's rooms has opened or failed to, because only an open room can move.
+    pub(in crate::cluster) async fn await_openings(&self, wave: Wave<'_>) {
+        while self.mesh.router.parts().rooms.has_opening_room(|service| self.moves_in(wave, service)) {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    fn moves_in(&self, wave: Wave<'_>, service: &str) -> bool {
+        wave.includes(service) && has_other_host(&self.mesh, service)
     }
 
     /// Moves rooms off this draining node, in their order. It outlasts the replacement of an unreachable

@@ -148,6 +148,10 @@ impl Room {
         life.is_active() && life.is_used() && !life.is_ending() && !state.has_leavers()
     }
 
+    pub(in crate::room) fn is_opening(&self) -> bool {
+        self.lock().life.is_opening()
+    }
+
     pub(in crate::room) fn is_used(&self) -> bool {
         self.lock().life.is_used()
     }

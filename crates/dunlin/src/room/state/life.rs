@@ -339,6 +339,11 @@ impl Life {
         !matches!(self.usage, Usage::Uncalled) && !self.is_ending()
     }
 
+    /// Whether the room is loading, or has yet to finish its first call.
+    pub(in crate::room) const fn is_opening(&self) -> bool {
+        matches!(self.usage, Usage::Uncalled) && !self.is_ending()
+    }
+
     /// Whether the room accepts no more calls.
     pub(in crate::room) const fn is_ending(&self) -> bool {
         self.end.is_some()

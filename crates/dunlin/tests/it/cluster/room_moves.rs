@@ -56,6 +56,10 @@ fn reject_cursed<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::
 impl Sum {
     #[request(enter)]
     async fn join(&mut self, session: Session, Msg(room): Msg<String>) -> Result<u32> {
+        if room == "slow" {
+            sleep(Duration::from_millis(1_500)).await;
+        }
+
         self.is_cursed = room.starts_with("cursed");
         self.last.insert(session.id(), 0);
         Ok(self.total)

@@ -32,6 +32,13 @@ impl LocalServices {
         rooms.into_iter().map(|(_, room)| room).collect()
     }
 
+    /// Whether one of these services has a room that can only move once it has opened.
+    pub(crate) fn has_opening_room(&self, is_meant: impl Fn(&str) -> bool) -> bool {
+        let mut services = self.services(|service| service.may_move());
+        services.retain(|name, _| is_meant(name));
+        services.values().any(|service| service.table().lock().by_key.values().any(Room::is_opening))
+    }
+
     fn ranked(&self, service: &dyn LocalService) -> Vec<(Rank, RoomId)> {
         let moves_late = service.moves_late();
         let is_stored = service.is_stored() && !self.loses_saves(service);

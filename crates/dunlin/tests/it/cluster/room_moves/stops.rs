@@ -54,6 +54,23 @@ async fn members_follow_their_rooms_if_their_gate_is_paused_for_less_than_its_li
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_room_that_the_nodes_own_client_is_opening_moves_too() {
+    let journal = Journal::default();
+    let mut cluster = TestCluster::new();
+    cluster.start("two", host("two", &journal)).await.unwrap();
+    let founder = cluster.connect("two").await.unwrap();
+    founder.notify("Sum.join", "slow").await.unwrap();
+    founder.notify("Sum.add", 1).await.unwrap();
+    sleep(Duration::from_millis(10)).await;
+    cluster.start("one", host("one", &journal)).await.unwrap();
+
+    let stopped = cluster.node("two").stop().await;
+    assert!(stopped.is_clean, "{stopped}");
+    let guest = cluster.connect("one").await.unwrap();
+    assert_eq!(guest.request::<u32>("Sum.join", "slow").await.unwrap(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_clean_stop_logs_its_moved_rooms_without_a_warning_even_if_one_moves_late() {
     // The stop waits 5 s for moves, and then briefly for running calls.
     for busy_ms in [0_u64, 5_200] {
