@@ -227,7 +227,7 @@ pub use room::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use room::{
     Deferred, EarlierRoom, FailingRoom, FileStore, FileStoreError, Hold, Left, ListedRoom, Room,
     RoomCondition, RoomEnded, RoomHolder, RoomLeft, RoomList, RoomLost, RoomOpened, RoomRef, RoomStore,
-    RoomStoreError, Rooms, SaveId, TimedSave, UnreadableRoom, Utilization,
+    RoomStoreError, Rooms, SaveId, TimedSave, UnreadableRoom, UserRoom, Utilization,
 };
 pub use serializer::{Id64, Json, Protobuf, Serializer};
 #[cfg(feature = "protobuf")]

@@ -8,6 +8,7 @@
 //! - `receiving.rs` delivers. `sources.rs` announces this node's groups, and `source.rs` follows one sender.
 //! - `joins.rs` keeps a session from being a member twice, and `moves.rs` moves it between gates.
 //! - `flushes.rs` keeps a join, a leave or a kick behind an earlier broadcast.
+//! - `seats.rs` announces the users that have seats in this node's rooms.
 //! - `keys.rs` derives the digests of names, and `frames.rs` converts pushes.
 //!
 //! Invariants: a recipient gets one sender's pushes once and in order, or a gap notice. One lock orders
@@ -20,6 +21,7 @@ mod journal;
 mod keys;
 mod moves;
 mod receiving;
+mod seats;
 mod sending;
 mod source;
 mod sources;

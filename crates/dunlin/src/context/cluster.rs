@@ -23,6 +23,9 @@ use crate::session::{Caller, CloseReason, Rechecked, Session, SessionId};
 /// poll before the node itself does.
 const JOIN_WAIT: Duration = Duration::from_secs(2);
 
+/// Other nodes know of a seat until this is dropped.
+pub(crate) type SeatAnnouncement = Box<dyn Send + Sync>;
+
 pub(crate) trait NodeCluster: Any + Send + Sync {
     fn id(&self) -> NodeId;
 
@@ -79,6 +82,12 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
 
     /// Called when a non-member is removed from a named group.
     fn handle_absent_member(&self, session: &Session, group: &str);
+
+    /// Tells the other nodes that a user has a seat in one of this node's rooms of a service.
+    fn announce_seat(&self, service: &str, uid: &str) -> SeatAnnouncement;
+
+    /// The other nodes that have announced such a seat. It may have ended a moment ago.
+    fn hosts_of_seats(&self, service: &str, uid: &str) -> Vec<NodeId>;
 
     /// Called when a named group may have gained its first member on this node, or lost its last.
     fn handle_group_changed(&self, group: &str);

@@ -29,7 +29,7 @@ pub use calls::{CallOptions, Cluster, NodeAnswer};
 pub(crate) use calls::{OwnCall, decode_reply};
 pub(crate) use client_log::ClientLog;
 pub(crate) use clock::{deadline_in, ms, runtime_unix_ms, unix_ms, unix_us};
-pub(crate) use cluster::NodeCluster;
+pub(crate) use cluster::{NodeCluster, SeatAnnouncement};
 pub(crate) use config::EdgeLimits;
 pub use config::GateConfig;
 pub(crate) use directory::{Directory, DirectoryShell, run_timer};

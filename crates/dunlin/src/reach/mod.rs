@@ -32,7 +32,9 @@ pub use self::members::Membership;
 pub(crate) use self::members::{CloseGroup, HasMember, Removal};
 pub(crate) use self::push::push_everywhere;
 pub use self::push::{Push, Recipients};
-pub(crate) use self::request::{Scope, Served, ask_all, ask_others, serve, wait_for_cluster};
+pub(crate) use self::request::{
+    Request, Scope, Served, ask_all, ask_others, serve, serve_as, wait_for_cluster,
+};
 use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::group::Delivery;

@@ -104,24 +104,25 @@ pub(crate) async fn wait_for_cluster(app: &AppContext) -> Result<()> {
 /// Runs another node's request.
 pub(crate) fn serve(app: &AppContext, kind: &str, body: &[u8]) -> Result<Served> {
     let run = match kind {
-        Attributes::KIND => run::<Attributes>,
-        CloseGroup::KIND => run::<CloseGroup>,
-        GroupCounts::KIND => run::<GroupCounts>,
-        GroupList::KIND => run::<GroupList>,
-        GroupMembers::KIND => run::<GroupMembers>,
-        HasMember::KIND => run::<HasMember>,
-        Kick::KIND => run::<Kick>,
-        KickOthers::KIND => run::<KickOthers>,
-        Membership::KIND => run::<Membership>,
-        Online::KIND => run::<Online>,
-        Removal::KIND => run::<Removal>,
-        SessionList::KIND => run::<SessionList>,
+        Attributes::KIND => serve_as::<Attributes>,
+        CloseGroup::KIND => serve_as::<CloseGroup>,
+        GroupCounts::KIND => serve_as::<GroupCounts>,
+        GroupList::KIND => serve_as::<GroupList>,
+        GroupMembers::KIND => serve_as::<GroupMembers>,
+        HasMember::KIND => serve_as::<HasMember>,
+        Kick::KIND => serve_as::<Kick>,
+        KickOthers::KIND => serve_as::<KickOthers>,
+        Membership::KIND => serve_as::<Membership>,
+        Online::KIND => serve_as::<Online>,
+        Removal::KIND => serve_as::<Removal>,
+        SessionList::KIND => serve_as::<SessionList>,
         _ => return Err(Error::unknown_route()),
     };
     run(app, body)
 }
 
-fn run<R: Request>(app: &AppContext, body: &[u8]) -> Result<Served> {
+/// Same as [`serve`], for a request whose kind is known.
+pub(crate) fn serve_as<R: Request>(app: &AppContext, body: &[u8]) -> Result<Served> {
     let request: R = decode(body)?;
     let response = encode(&request.run(app));
     Ok(Served { response, changed: request.changed_sessions(app) })

@@ -36,12 +36,14 @@ mod utilization;
 #[cfg(feature = "cluster")]
 pub(crate) use self::{
     actor::entry::EnteredRoom,
+    call::abandoned::GiveUpSeats,
     call::sync_routes::synced_room,
     handle::membership::{Membership, RemoteRoom},
     handle::node::pauses::Pauses,
     handle::node::{LocalService, OnStopped, checks::StoreFailure, run_decoding, strikes::SharedStrikes},
     large::is_large,
     limits::KEY_LEN_MAX,
+    rooms::of_user::RoomsOfUser,
     state::samples::{Mismatch, Sample, Source},
     state::strikes::StrikeRecord,
     state::{followers::FollowerCounts, followers::Followers, rejection},
@@ -74,6 +76,7 @@ pub use large::without_stalling;
 pub(crate) use limits::ROOMS_MAX_DEFAULT;
 pub use mount::{LeftHook, MemberHook, RoomHook, RoomMount, RoomService, SerializableRoom};
 pub use rooms::lobby::{ListedRoom, RoomList};
+pub use rooms::of_user::UserRoom;
 pub use rooms::seats::NewRoom;
 pub use rooms::{RoomRef, Rooms};
 pub use state::Left;

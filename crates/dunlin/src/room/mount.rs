@@ -565,6 +565,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// Adds a hook that runs after a member leaves.
     pub fn left(&mut self, needs: fn(&mut Needs), hook: LeftHook<S>) {
         needs(&mut self.spec.needs);
+        self.options.has_left_hook = true;
         self.spec
             .left
             .push(Box::new(move |value, leaver, room, parts| hook(value.get_mut(), leaver, room, parts)));

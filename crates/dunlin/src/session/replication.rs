@@ -222,6 +222,7 @@ impl Session {
 
         if changes.login {
             self.register_login();
+            self.record_seats();
             self.refresh_private_parts();
         }
         if changes.login || has_user_left {

@@ -84,7 +84,7 @@ impl Users {
         self.0.upgrade()
     }
 
-    fn running_app(&self) -> Result<Arc<AppContext>> {
+    pub(crate) fn running_app(&self) -> Result<Arc<AppContext>> {
         self.app().ok_or_else(|| Error::unavailable("cannot reach users: the node has stopped"))
     }
 

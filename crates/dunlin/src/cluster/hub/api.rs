@@ -17,7 +17,7 @@ use crate::cluster::health::unreached_services;
 use crate::cluster::mesh::convert::{ended, ended_by_logout};
 use crate::cluster::mesh::forward;
 use crate::cluster::mesh::own::call_peer;
-use crate::context::{AppContext, GateStats, NodeAnswer, NodeCluster, NotReady, OwnCall};
+use crate::context::{AppContext, GateStats, NodeAnswer, NodeCluster, NotReady, OwnCall, SeatAnnouncement};
 use crate::error::Result;
 use crate::group::{BroadcastError, Delivery, LocalGroup};
 use crate::reach::{Kick, Push, Reached, Scope};
@@ -142,6 +142,14 @@ impl NodeCluster for ClusterHub {
 
     fn handle_absent_member(&self, session: &Session, group: &str) {
         self.reach.note_left(session.id(), group);
+    }
+
+    fn announce_seat(&self, service: &str, uid: &str) -> SeatAnnouncement {
+        self.reach.announce_seat(service, uid)
+    }
+
+    fn hosts_of_seats(&self, service: &str, uid: &str) -> Vec<NodeId> {
+        self.reach.hosts_of_seats(service, uid)
     }
 
     fn handle_group_changed(&self, group: &str) {

@@ -19,6 +19,11 @@ pub(super) fn of_group(name: &str) -> Key {
     digest(b'g', name.as_bytes())
 }
 
+/// Stands for a user's seats in the rooms of a service, whose name has no dot.
+pub(super) fn of_seat(service: &str, uid: &str) -> Key {
+    digest(b'r', format!("{service}.{uid}").as_bytes())
+}
+
 fn of_user(uid: &str) -> Key {
     digest(b'u', uid.as_bytes())
 }

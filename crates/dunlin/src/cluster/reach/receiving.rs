@@ -16,7 +16,8 @@ use super::joins::TAKEOVER;
 use super::keys::{self, Key};
 use super::{ClusterReach, report_gaps};
 use crate::context::AppContext;
-use crate::reach::{Served, serve};
+use crate::reach::{Request, Served, serve, serve_as};
+use crate::room::{GiveUpSeats, RoomsOfUser};
 use crate::session::{Session, SessionId};
 
 impl ClusterReach {
@@ -64,6 +65,8 @@ impl ClusterReach {
             FLUSH => return respond(peer, id, Bytes::new()),
             FLUSH_TO_GATES => return self.handle_flush_to_gates(&app, peer, id),
             TAKEOVER => return self.handle_takeover(&app, peer, request),
+            GiveUpSeats::KIND => serve_as::<GiveUpSeats>(&app, &request.body),
+            RoomsOfUser::KIND => serve_as::<RoomsOfUser>(&app, &request.body),
             kind => serve(&app, kind, &request.body),
         };
 

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::keys::{self, CLIENTS, Key};
 use super::moves::Recipient;
+use super::seats::SeatKeys;
 use super::source::Source;
 use super::{may_have_sessions, other_nodes};
 use crate::group::Groups;
@@ -30,6 +31,7 @@ pub(super) struct Sources {
     /// The table that `by_node` reflects.
     nodes: Arc<NodeTable>,
     groups: BTreeMap<Key, Announced>,
+    seats: SeatKeys,
     /// Whether this node wants the direct pushes.
     has_clients: bool,
     last_id: u64,
@@ -49,6 +51,7 @@ impl Sources {
             by_node: BTreeMap::new(),
             nodes: Arc::default(),
             groups: BTreeMap::new(),
+            seats: SeatKeys::default(),
             has_clients,
             last_id: 0,
             waiting: BTreeMap::new(),
@@ -94,13 +97,17 @@ impl Sources {
             }
         }
 
+        for keys in self.seats.take_unused().chunks(FRAME_KEYS_MAX) {
+            self.announce(now, &Subscribe { removed: keys.to_vec(), ..Subscribe::default() });
+        }
+
         self.by_node.retain(|node, source| nodes.get(*node).is_some() || !source.is_outdated(now));
         self.release_joins(now);
         abandoned
     }
 
     pub(super) fn handle_linked(&mut self, now: Instant, peer: &Arc<Peer>) {
-        let mut keys: Vec<Key> = self.groups.keys().copied().collect();
+        let mut keys: Vec<Key> = self.groups.keys().copied().chain(self.seats.all()).collect();
         if self.has_clients {
             keys.push(CLIENTS);
         }
@@ -139,6 +146,16 @@ impl Sources {
         if !std::mem::replace(&mut self.has_clients, true) {
             self.announce(now, &Subscribe { added: vec![CLIENTS], ..Subscribe::default() });
         }
+    }
+
+    pub(super) fn add_seat(&mut self, now: Instant, key: Key) {
+        if self.seats.add(key) {
+            self.announce(now, &Subscribe { added: vec![key], ..Subscribe::default() });
+        }
+    }
+
+    pub(super) fn remove_seat(&mut self, key: Key) {
+        self.seats.remove(key);
     }
 
     /// Announces those of these groups that have gained their first member or lost their last.

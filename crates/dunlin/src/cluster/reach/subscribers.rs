@@ -82,8 +82,14 @@ impl Subscribers {
 
     /// Whether another node has members in a group.
     pub(super) fn has_holder(&self, key: Key) -> bool {
-        let mut subscriptions = self.by_node.values().filter_map(Subscriber::ready);
-        subscriptions.any(|subscription| subscription.keys.contains(&key))
+        self.holders(key).next().is_some()
+    }
+
+    /// The linked nodes that have subscribed to a key.
+    pub(super) fn holders(&self, key: Key) -> impl Iterator<Item = NodeId> {
+        let holds =
+            move |subscriber: &Subscriber| subscriber.ready().is_some_and(|ready| ready.wants(&[key]));
+        self.by_node.iter().filter(move |(_, subscriber)| holds(subscriber)).map(|(node, _)| *node)
     }
 
     pub(super) fn has_nodes(&self) -> bool {

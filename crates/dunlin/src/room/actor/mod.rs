@@ -259,6 +259,7 @@ impl Actor {
             let outcome = run_limited("hook", Some((Code::Hook, room.service())), &self.parts, work).await;
             log_hook(&self.mounted.table.name, outcome.and_then(|outcome| outcome));
         }
+        room.forget_seat(leaver.session.id());
         self.mark_changed();
     }
 

@@ -1,7 +1,8 @@
 //! Leaves a service's rooms, and waits for their `#[left]` hooks: for a client, for a handler, or in a
 //! *switch*. That holds a seat in the next room, leaves the previous one, and only then enters.
 //!
-//! The session's gate does the work, because only it knows all of the session's rooms.
+//! The session's gate does the work, because only it knows all of the session's rooms. Read next:
+//! `abandoned.rs`, for the rooms of its user's previous sessions.
 //!
 //! Invariant: it succeeds only if each room has confirmed, or was already left and can't be reached.
 
@@ -10,6 +11,7 @@ use dunlin_wire::member::RELEASE_ROUTE;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::abandoned::GiveUpSeats;
 use super::client_handles::built_in_route;
 use crate::error::{Error, Result};
 use crate::room::actor::job::{CallOutcome, RoomCall};
@@ -17,7 +19,7 @@ use crate::room::handle::Room;
 use crate::room::handle::membership::{Membership, with_session_rooms};
 use crate::room::handle::places::HeldSeat;
 use crate::room::state::session_rooms::SessionRooms;
-use crate::room::state::{Left, rejection};
+use crate::room::state::{Left, Role, rejection};
 use crate::service::{Call, CallOrigin, CallingRoom, Reply};
 use crate::session::{Caller, Session, SessionClosed, user_changed};
 
@@ -97,12 +99,35 @@ impl Session {
     }
 }
 
-/// Whether the session may have another room of the service, which it must leave before `call` enters `next`.
-pub(super) fn is_switch(call: &Call, next: &Room) -> bool {
-    let session = call.session();
-    if next.keeps_others() || next.is_built_in() || next.is_in_audience(session) {
-        return false;
+/// What must leave the service's other rooms before a call enters one.
+pub(super) enum Departure {
+    /// The call's session.
+    Session,
+    /// The seats of its user's previous sessions.
+    Abandoned(Box<GiveUpSeats>),
+}
+
+impl Departure {
+    pub(super) fn before(room_call: &RoomCall, next: &Room) -> Option<Self> {
+        let call = &room_call.call;
+        let role = room_call.entering_role()?;
+        if !next.orders_switches() || next.is_in_audience(call.session()) {
+            return None;
+        }
+
+        if is_switch(call, next) {
+            Some(Self::Session)
+        } else if role == Role::Member {
+            Some(Self::Abandoned(Box::new(GiveUpSeats::before(call, next)?)))
+        } else {
+            None
+        }
     }
+}
+
+/// Whether the session may have another room of the service, which it must leave before `call` enters `next`.
+fn is_switch(call: &Call, next: &Room) -> bool {
+    let session = call.session();
 
     // While a session arrives, its previous gate still has its rooms.
     let knows_rooms =
@@ -125,23 +150,37 @@ fn has_room(session: &Session, service: &str, test: impl Fn(&Membership) -> bool
 }
 
 /// Leaves the service's other room while `next` holds `seat`, and then runs the entering call.
-pub(super) async fn switch(mut room_call: Box<RoomCall>, next: &Room, seat: HeldSeat) -> Result<CallOutcome> {
-    let call = &room_call.call;
-    let session = call.session().clone();
-    let requester = if call.origin() == CallOrigin::Handler {
-        Requester::Handler
-    } else {
-        Requester::EntryOn(next.cluster().map_or(0, |cluster| cluster.node().0))
-    };
-    let vacate = Vacate::new(next.service(), Keys::Except(next.key().to_owned()), requester)?;
-    let caller =
-        Caller { uid: session.uid_of_call()?, room: call.calling_room.clone(), serves_client: false };
-    vacate.send(&session, caller).await?;
+pub(super) async fn switch(
+    mut room_call: Box<RoomCall>,
+    departure: Departure,
+    next: &Room,
+    seat: HeldSeat,
+) -> Result<CallOutcome> {
+    match departure {
+        Departure::Session => leave_for(&room_call.call, next).await?,
+        Departure::Abandoned(_) if seat.is_return => {}
+        Departure::Abandoned(seats) => seats.complete(room_call.call.session().app()).await?,
+    }
 
     room_call.needs_held_seat = false;
     let outcome = room_call.send(next).outcome(next).await;
     drop(seat);
     Ok(outcome)
+}
+
+/// Makes the call's session leave the service's other room, and waits for that room's hook.
+async fn leave_for(call: &Call, next: &Room) -> Result<()> {
+    let session = call.session();
+    let requester = if call.origin() == CallOrigin::Handler {
+        Requester::Handler
+    } else {
+        Requester::EntryOn(next.cluster().map_or(0, |cluster| cluster.node().0))
+    };
+
+    let vacate = Vacate::new(next.service(), Keys::Except(next.key().to_owned()), requester)?;
+    let caller =
+        Caller { uid: session.uid_of_call()?, room: call.calling_room.clone(), serves_client: false };
+    vacate.send(session, caller).await
 }
 
 /// Handles [`VACATE_ROUTE`] on the session's gate.

@@ -3,6 +3,7 @@
 //! If another node hosts the room, the reply is that node's address. Read next: `locate.rs` finds the room,
 //! and `actor/job.rs` runs the call.
 
+pub(super) mod abandoned;
 pub(super) mod arguments;
 pub(super) mod charges;
 pub(super) mod client_handles;
@@ -18,6 +19,7 @@ pub(super) mod waking;
 
 use std::sync::Arc;
 
+use self::leaving::Departure;
 use self::locate::Located;
 use self::reply::RoomReply;
 use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Sent, Work};
@@ -167,14 +169,14 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
                 continue;
             }
 
-            room_call.needs_held_seat = !has_left
-                && room_call.entering_role().is_some()
-                && !mounted.left.is_empty()
-                && leaving::is_switch(&room_call.call, &room);
+            let departure = if has_left { None } else { Departure::before(&room_call, &room) };
+            room_call.needs_held_seat = departure.is_some();
             let mut outcome = room_call.send(&room).outcome(&room).await;
-            if let CallOutcome::Held(held_call, seat) = outcome {
+            if let Some(departure) = departure
+                && let CallOutcome::Held(held_call, seat) = outcome
+            {
                 // Boxed to keep the enclosing future small, since every entering call allocates it.
-                outcome = Box::pin(leaving::switch(held_call, &room, seat)).await?;
+                outcome = Box::pin(leaving::switch(held_call, departure, &room, seat)).await?;
                 has_left = true;
             }
 

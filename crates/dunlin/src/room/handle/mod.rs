@@ -25,6 +25,7 @@ mod syncing;
 pub(super) mod tickets;
 mod ticking;
 mod turns;
+pub(super) mod users;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -55,6 +56,7 @@ pub(super) use self::seating::SeatWatch;
 use self::syncing::Inbox;
 pub(super) use self::syncing::{Farewell, SyncRequest};
 pub(super) use self::ticking::TickTime;
+use self::users::SeatRecords;
 use super::state::life::{self, Life, Rules};
 use super::state::packed::{Finished, Opening, PastTimeline};
 use super::state::presence::Presence;
@@ -149,6 +151,7 @@ struct Locked {
     last_members: Vec<Session>,
     /// Dropping a member's entry ends every [`SeatWatch`] on its seat.
     watched_seats: BTreeMap<SessionId, Arc<()>>,
+    seat_records: SeatRecords,
     clearances: Clearances,
     founder: Option<Box<Founder>>,
     /// Set if the service has `#[dropped]` or `#[reconnected]`.
@@ -205,6 +208,7 @@ impl Room {
                 finished: None,
                 last_members: Vec::new(),
                 watched_seats: BTreeMap::new(),
+                seat_records: SeatRecords::default(),
                 clearances: Clearances::default(),
                 founder: None,
                 presence: if options.has_presence_hooks { Some(Box::default()) } else { None },

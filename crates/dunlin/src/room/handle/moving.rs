@@ -84,6 +84,12 @@ impl Locked {
     fn moving(&mut self) -> &mut Moving {
         self.moving.get_or_insert_default()
     }
+
+    /// Whether a member of a moved or loaded room has yet to follow it.
+    pub(super) fn awaits_member(&self, session: SessionId) -> bool {
+        let follower = self.moving.as_ref().and_then(|moving| moving.following.get(&session));
+        follower.is_some_and(|follower| follower.role == Role::Member)
+    }
 }
 
 /// On the previous host.
@@ -231,6 +237,7 @@ impl Room {
         while let Some((member, _)) = self.next_left() {
             absent.push(member.id());
         }
+        self.forget_seats();
         if let Some(cluster) = &cluster {
             for session in absent {
                 cluster.send_absent(session, next);
@@ -312,6 +319,9 @@ impl Room {
         let Ok(app) = self.app() else { return };
         for PackedMember { session, uid, wait, .. } in missing {
             self.add_missing(Session::ended(session, uid.map(Arc::from), app.clone()), wait);
+        }
+        for member in &room.members {
+            self.record_seat(member.session, member.uid.as_deref().map(Arc::from));
         }
     }
 

@@ -18,6 +18,8 @@ use crate::session::{Session, SessionId};
 pub(in crate::room) struct HeldSeat {
     room: Room,
     session: SessionId,
+    /// Whether the session's user already had this seat.
+    pub(in crate::room) is_return: bool,
 }
 
 impl Drop for HeldSeat {
@@ -61,13 +63,14 @@ impl Room {
     /// Keeps a place free for a session. Only the room's task may call this, so that no entry is under way.
     pub(in crate::room) fn hold_seat(&self, session: &Session, role: Role) -> Result<HeldSeat> {
         let spectators_max = self.table().options.spectators_max;
+        let is_return = self.lock().state.is_returning(session.id().get());
         let held = match role {
             Role::Member => self.lock().state.hold(session, Instant::now()),
             Role::Spectator => self.lock().state.hold_for_spectator(session.id().get(), spectators_max),
         };
 
         held.map_err(|Full| rejection::full())?;
-        Ok(HeldSeat { room: self.clone(), session: session.id() })
+        Ok(HeldSeat { room: self.clone(), session: session.id(), is_return })
     }
 
     /// Removes the members that an entering session replaces. Their `#[left]` must run before its call.

@@ -220,6 +220,7 @@ impl Room {
     /// Forgets the members of an ended room without `#[left]`, because the store has their seats.
     pub(in crate::room) fn forget_members(&self) {
         self.lock().founder = None;
+        self.forget_seats();
 
         let members = self.lock().state.take_members();
         for _ in &members {

@@ -88,6 +88,10 @@ impl Room {
         let is_member = locked.state.contains(session.id().get());
         drop(locked);
 
+        if is_member {
+            self.record_seat(session.id(), session.uid());
+        }
+
         // Invite existing members too: a reloaded page has lost its invitation.
         if is_member
             && self.0.table.options.gathers

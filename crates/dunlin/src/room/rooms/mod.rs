@@ -1,6 +1,7 @@
 //! [`Rooms`]: how other services call rooms. `lobby.rs` lists rooms, and `seats.rs` reserves seats.
 
 pub(super) mod lobby;
+pub(super) mod of_user;
 pub(super) mod seats;
 
 use std::sync::Arc;

@@ -54,7 +54,8 @@ pub enum Left {
     /// The session closed, or an expected member didn't return in time.
     Closed,
     /// The session switched to another room of the same service, or a handler called
-    /// [`Session::leave_room`](crate::Session::leave_room).
+    /// [`Session::leave_room`](crate::Session::leave_room). Or the room was waiting for the member after an
+    /// outage, and its user has entered another of the service's rooms with a new session.
     Changed,
     /// [`Room::remove`](crate::Room::remove) was called, or `admit` has rejected the member's new claims.
     Removed,
@@ -290,6 +291,11 @@ impl<M: Member> RoomState<M> {
             || self.spectators.len() + self.count_held(Role::Spectator) < spectators_max
     }
 
+    /// Whether an entering session has replaced one of its user's, or is a member itself.
+    pub(super) fn is_returning(&self, id: u64) -> bool {
+        self.successor == Some(id) || self.contains(id)
+    }
+
     /// Holds a seat for a session until it is admitted, or until [`release`](Self::release).
     pub(super) fn hold(&mut self, member: &M, now: Instant) -> Result<(), Full> {
         if self.successor.take() != Some(member.id()) && !self.has_place(member, now) {
@@ -479,7 +485,7 @@ impl<M: Member> RoomState<M> {
 
     /// Whether the session's `#[left]` is still pending. If it reentered now, the application would never
     /// learn that it is back.
-    fn has_just_left(&self, id: u64) -> bool {
+    pub(super) fn has_just_left(&self, id: u64) -> bool {
         self.left.iter().any(|(leaver, _)| leaver.id() == id)
     }
 

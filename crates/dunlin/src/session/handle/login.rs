@@ -227,6 +227,7 @@ impl Session {
             }
             self.replicate(state, SessionChange::Bound);
         }
+        self.record_seats();
         self.push_login_state();
         self.run_bound_hooks();
         self.refresh_private_parts();

@@ -1,6 +1,7 @@
 //! A world whose zones load a player's gold on entry, and slowly save it in `#[left]`.
 
 mod faults;
+mod sessions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

@@ -7,6 +7,7 @@ mod lists;
 pub(in crate::room) mod meter;
 mod movable;
 pub(in crate::room) mod pauses;
+pub(in crate::room) mod seats;
 pub(in crate::room) mod strikes;
 pub(in crate::room) mod table;
 pub(in crate::room) mod unreadable;
@@ -24,6 +25,7 @@ use tokio::time::Instant;
 use self::lists::Lists;
 use self::movable::LateServices;
 use self::pauses::Pauses;
+use self::seats::UserSeats;
 use self::strikes::StrikeBoard;
 use self::table::Table;
 use super::Room;
@@ -149,6 +151,7 @@ pub(crate) struct LocalServices {
     pub(crate) hurries_from: OnceLock<Instant>,
     late: Mutex<LateServices>,
     lists: Lists,
+    seats: Arc<UserSeats>,
     pub(in crate::room) ledger: Arc<Mutex<Ledger>>,
     /// Set if any service saves its rooms.
     pub(crate) storage: Option<Arc<Storage>>,
@@ -169,6 +172,7 @@ impl LocalServices {
             hurries_from: OnceLock::new(),
             late: Mutex::default(),
             lists: Lists::default(),
+            seats: Arc::default(),
             ledger: Arc::default(),
             storage,
             orders: BTreeMap::new(),

@@ -78,6 +78,8 @@ pub(crate) struct Options {
     pub(in crate::room) mailbox: usize,
     /// Whether the service has synchronized state.
     pub(in crate::room) has_parts: bool,
+    /// Whether the service has `#[left]`.
+    pub(in crate::room) has_left_hook: bool,
     /// Whether the service has `#[dropped]` or `#[reconnected]`.
     pub(in crate::room) has_presence_hooks: bool,
     pub(in crate::room) sync_every: Duration,
@@ -111,6 +113,7 @@ impl Options {
         expires: None,
         mailbox: 1024,
         has_parts: false,
+        has_left_hook: false,
         has_presence_hooks: false,
         sync_every: SYNC_EVERY_DEFAULT,
     };

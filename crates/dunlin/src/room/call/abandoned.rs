@@ -1,0 +1,115 @@
+//! Orders a switch that spans two of a user's sessions.
+//!
+//! A player whose gate has stopped, or who logs in on another device, enters a zone with a new session. The
+//! previous zone may still keep the old session's seat, or be running its `#[left]` hook. So before a session
+//! enters its first room of a service, the user's *abandoned* seats in the service's other rooms leave, and
+//! their hooks finish.
+//!
+//! A session that returns to its user's seat takes nothing from other rooms, so each of a user's tabs gets
+//! its own match back. The hosts announce their seats (`cluster/reach/seats.rs`), so an entry asks another
+//! node only if the user has a seat there.
+
+use std::time::Duration;
+
+use dunlin_ids::NodeId;
+use dunlin_net::retry_pause;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use crate::context::AppContext;
+use crate::error::{Error, Result};
+use crate::reach::{Request, Scope, ask_all};
+use crate::room::handle::Room;
+use crate::room::handle::users::SeatStatus;
+use crate::service::Call;
+use crate::session::SessionId;
+
+/// The pauses between two questions about a running hook, which can outlast a request between nodes.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Makes a user's abandoned seats leave. The response counts the seats whose hooks haven't finished.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct GiveUpSeats {
+    service: String,
+    user: String,
+    /// The keys of the room that the user is entering, and of the one that waits for that call.
+    spared: Vec<String>,
+}
+
+impl GiveUpSeats {
+    /// Returns the request that must precede `call`, if its user may have an abandoned seat.
+    pub(super) fn before(call: &Call, next: &Room) -> Option<Self> {
+        let session = call.session();
+        let user = session.uid()?;
+        let local_seats = next.table().started().ok()?.parts.rooms.seats_of(&user);
+        let has_other_seat =
+            local_seats.iter().any(|(room, _)| room.service() == next.service() && room != next);
+        if !has_other_seat && other_hosts(session.app(), next.service(), &user).is_empty() {
+            return None;
+        }
+
+        let service = next.service().to_string();
+        let mut spared = vec![next.key().to_owned()];
+        if let Some(caller) = &call.calling_room
+            && caller.service == service
+        {
+            spared.push(caller.key.clone());
+        }
+        Some(Self { service, user: user.to_string(), spared })
+    }
+
+    /// Repeats the request until all hooks have finished. A host that has crashed no longer counts.
+    pub(super) async fn complete(&self, app: &AppContext) -> Result<()> {
+        let waiting = async {
+            for retry in 0.. {
+                let hosts = other_hosts(app, &self.service, &self.user);
+                let running = ask_all(app, Scope::Nodes(&hosts), self).await?;
+                if running.answer == 0 && running.missing.is_empty() {
+                    break;
+                }
+                sleep(retry_pause(PAUSE_MIN, PAUSE_MAX, retry)).await;
+            }
+            Ok(())
+        };
+
+        let timed_out = |_| Error::timeout("the user's previous room did not confirm the leave in time");
+        timeout(app.gate.request_timeout, waiting).await.map_err(timed_out)?
+    }
+
+    fn seats(&self, app: &AppContext) -> Vec<(Room, SessionId)> {
+        let Ok(routes) = app.own_routes() else { return Vec::new() };
+        let mut seats = routes.parts().rooms.seats_of(&self.user);
+        seats.retain(|(room, _)| {
+            **room.service() == self.service && !self.spared.iter().any(|key| key == room.key())
+        });
+        seats
+    }
+}
+
+impl Request for GiveUpSeats {
+    const KIND: &'static str = "give_up_seats";
+    type Response = usize;
+
+    fn run(&self, app: &AppContext) -> usize {
+        let mut running = 0;
+        for (room, session) in self.seats(app) {
+            match room.seat_status(session) {
+                SeatStatus::Connected | SeatStatus::Detached => continue,
+                SeatStatus::Abandoned => room.give_up_seat(session),
+                SeatStatus::Leaving => {}
+            }
+            running += 1;
+        }
+        running
+    }
+
+    fn merge(&self, sum: &mut usize, other: usize) {
+        *sum += other;
+    }
+}
+
+/// The other nodes on which the user has a seat in one of the service's rooms.
+fn other_hosts(app: &AppContext, service: &str, user: &str) -> Vec<NodeId> {
+    app.cluster.get().map(|cluster| cluster.hosts_of_seats(service, user)).unwrap_or_default()
+}

@@ -1,0 +1,83 @@
+//! [`Users::rooms`]: the rooms in which a user has a seat, on all nodes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::context::AppContext;
+use crate::error::Result;
+use crate::reach::{Request, Scope, ask_all};
+use crate::room::handle::users::SeatStatus;
+use crate::session::Users;
+
+/// A room in which a user has a seat.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserRoom {
+    /// The name of the room's service.
+    pub service: String,
+    /// The room's key.
+    pub key: String,
+    /// Whether one of the user's clients is connected to the room. Otherwise the room is keeping the seat for
+    /// the user's return.
+    pub is_connected: bool,
+}
+
+impl Users {
+    /// Returns the open rooms in which the user is a member, or is [expected](crate::Room::expected) back,
+    /// ordered by service and key. Channels, reservations and spectators don't count.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if a node doesn't respond within a second.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect on the user.
+    pub async fn rooms(&self, uid: &str) -> Result<Vec<UserRoom>> {
+        let app = self.running_app()?;
+        let reached = ask_all(&app, Scope::All, &RoomsOfUser(uid.to_owned())).await?;
+        let mut rooms = reached.complete("list the user's rooms")?;
+
+        // A user can have several seats in a room, and two nodes report a room that is moving. Connected
+        // seats come first, so that they remain.
+        rooms.sort_unstable_by(|one, other| {
+            (&one.service, &one.key, !one.is_connected).cmp(&(
+                &other.service,
+                &other.key,
+                !other.is_connected,
+            ))
+        });
+        rooms.dedup_by(|later, first| later.service == first.service && later.key == first.key);
+        Ok(rooms)
+    }
+}
+
+/// Lists a user's seats.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RoomsOfUser(String);
+
+impl Request for RoomsOfUser {
+    const KIND: &'static str = "rooms_of_user";
+    type Response = Vec<UserRoom>;
+
+    fn run(&self, app: &AppContext) -> Vec<UserRoom> {
+        let Ok(routes) = app.own_routes() else { return Vec::new() };
+
+        let mut rooms = Vec::new();
+        for (room, session) in routes.parts().rooms.seats_of(&self.0) {
+            let is_connected = match room.seat_status(session) {
+                SeatStatus::Connected => true,
+                SeatStatus::Detached | SeatStatus::Abandoned => false,
+                SeatStatus::Leaving => continue,
+            };
+            rooms.push(UserRoom {
+                service: room.service().to_string(),
+                key: room.key().to_owned(),
+                is_connected,
+            });
+        }
+        rooms
+    }
+
+    fn merge(&self, sum: &mut Vec<UserRoom>, other: Vec<UserRoom>) {
+        sum.extend(other);
+    }
+}
