@@ -19,6 +19,9 @@ use crate::source::SourceArgs;
 use crate::store::StoreArgs;
 use crate::token::TokenArgs;
 
+#[cfg(test)]
+mod flags;
+
 /// The name of the command.
 pub(crate) const NAME: &str = "dunlin";
 
@@ -44,7 +47,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
 
 Exit codes: 0 success, 1 failure, 2 invalid arguments or settings, 3 key not
 found, 4 error response (`client`), 5 connection failed or timed out (`client`
-and `bench`). Cluster commands exit with 1 if the registry is unreachable.")]
+and `bench`), 6 unclean shutdown (`serve`) or breaking change (`gen check`).
+Cluster commands exit with 1 if the registry is unreachable.")]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
