@@ -2,7 +2,7 @@
 //! made without a signature. The target signs the path of a request whose query is `SIGN`.
 #![no_main]
 
-use dunlin::adapter::Action;
+use dunlin::internal::adapter::Action;
 use dunlin_fuzz::{Connection, UNIX_SECONDS, hex, pusher, sign};
 use libfuzzer_sys::fuzz_target;
 use md5::{Digest as _, Md5};

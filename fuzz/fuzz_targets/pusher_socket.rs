@@ -6,7 +6,7 @@
 #![no_main]
 
 use dunlin::SessionId;
-use dunlin::adapter::Action;
+use dunlin::internal::adapter::Action;
 use dunlin_fuzz::{Connection, pusher, sign};
 use dunlin_wire::ws::{Role, WsDecoder, WsEvent, WsLimits};
 use libfuzzer_sys::fuzz_target;

@@ -3,7 +3,7 @@
 #![no_main]
 
 use dunlin::SessionId;
-use dunlin::adapter::Action;
+use dunlin::internal::adapter::Action;
 use dunlin_fuzz::Connection;
 use libfuzzer_sys::fuzz_target;
 use serde_json::json;

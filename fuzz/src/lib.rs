@@ -1,6 +1,6 @@
 //! What the targets of entrances share: a connection without an agent, and the signatures of an application.
 
-use dunlin::adapter::{Action, Effects, ProtocolAdapter, Request};
+use dunlin::internal::adapter::{Action, Effects, ProtocolAdapter, Request};
 use dunlin_api::Pusher;
 use dunlin_wire::Millis;
 use ring::hmac::{self, HMAC_SHA256, Key};

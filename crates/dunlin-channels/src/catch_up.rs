@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use dunlin::Cluster;
-use dunlin::revocations::{Revocation, Revocations};
+use dunlin::internal::revocations::{Revocation, Revocations};
 use dunlin_files::chain;
 use futures_util::{StreamExt as _, stream};
 use serde::de::IgnoredAny;

@@ -9,7 +9,7 @@ pub(crate) mod logged;
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use dunlin::revocations::Revocations;
+use dunlin::internal::revocations::Revocations;
 use dunlin::{CallOptions, Cluster, Error, Raw, Result, State};
 use futures_util::future::join;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};

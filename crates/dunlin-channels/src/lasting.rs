@@ -7,7 +7,7 @@
 
 mod stored;
 
-use dunlin::revocations::{Revocation, Revocations, Span};
+use dunlin::internal::revocations::{Revocation, Revocations, Span};
 use dunlin::{Result, Session};
 
 pub(crate) use self::stored::{InHistoryStore, KeepsNoRemovals};

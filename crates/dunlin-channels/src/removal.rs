@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use dunlin::revocations::{Revocation, Revocations};
+use dunlin::internal::revocations::{Revocation, Revocations};
 use dunlin::{CallOptions, Cluster, Raw, Result, State};
 use futures_util::future::{join, join_all};
 use parking_lot::Mutex;

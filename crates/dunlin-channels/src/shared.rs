@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::revocations::{Revocation, Revocations};
+use dunlin::internal::revocations::{Revocation, Revocations};
 use dunlin::service::BoxFuture;
 use dunlin::{CallOptions, Cluster, Error, Result, Room, Session, SessionId};
 use dunlin_files::chain;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use dunlin::Session;
-use dunlin::revocations::{KEEP_TIME, TOKEN_LIFETIME_MAX};
+use dunlin::internal::revocations::{KEEP_TIME, TOKEN_LIFETIME_MAX};
 
 use crate::limits::ISSUER_LEAD_DECAY;
 use crate::patterns::{Patterns, claim};

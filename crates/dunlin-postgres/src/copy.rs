@@ -9,7 +9,8 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dunlin::{FileStore, RoomStore as _, RoomStoreError, RoomToken, revocations};
+use dunlin::internal::revocations;
+use dunlin::{FileStore, RoomStore as _, RoomStoreError, RoomToken};
 use dunlin_channels::{Position, Published, SERVICE_PREFIX};
 use serde::Deserialize;
 use tokio_postgres::types::Type;

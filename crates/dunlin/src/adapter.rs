@@ -1,4 +1,4 @@
-//! Protocol adapters, called *entrances*, serve other protocols on the client port. This module exists for
+//! Protocol adapters serve other protocols on the client port. This module exists for
 //! `dunlin-api` and isn't part of the stable API.
 //!
 //! A connection's agent drives a [`ProtocolAdapter`] (`edge/agent/adapter.rs`), so adapters share TLS,

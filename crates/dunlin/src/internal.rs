@@ -14,3 +14,21 @@ pub use crate::app::Shards;
 pub use crate::cluster::{LoadShare, MovedRooms, Operator, RunningRoom};
 pub use crate::edge::ServerTls;
 pub use crate::login::LoginStats;
+
+/// Protocol adapters, which serve other protocols on the client port.
+pub mod adapter {
+    pub use crate::adapter::*;
+}
+
+/// Sessions, users and groups on all nodes, with the nodes that didn't respond.
+pub mod reach {
+    pub use crate::reach::*;
+}
+
+/// The log of rechecks, channel removals and erasures.
+pub mod revocations {
+    pub use crate::room::revocations::{SERVICE, merge_bucket};
+    pub use crate::session::revocations::{
+        KEEP_TIME, LogError, Revocation, RevocationLog, Revocations, Span, TOKEN_LIFETIME_MAX,
+    };
+}

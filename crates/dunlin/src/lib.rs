@@ -147,8 +147,7 @@ mod pages {}
 // The macros generate `::dunlin` paths, even inside this crate.
 extern crate self as dunlin;
 
-#[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-pub mod adapter;
+mod adapter;
 mod app;
 mod capacity;
 #[cfg(feature = "cluster")]
@@ -165,16 +164,7 @@ pub mod internal;
 mod login;
 mod opaque_cell;
 mod ordered_set;
-#[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-pub mod reach;
-/// The log of rechecks, channel removals and erasures.
-#[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
-pub mod revocations {
-    pub use crate::room::revocations::{SERVICE, merge_bucket};
-    pub use crate::session::revocations::{
-        KEEP_TIME, LogError, Revocation, RevocationLog, Revocations, Span, TOKEN_LIFETIME_MAX,
-    };
-}
+mod reach;
 mod room;
 pub mod serializer;
 pub mod service;

@@ -3,7 +3,7 @@
 //!
 //! Invariant: between `subscribe` responses, the client receives each item after its position once, in order.
 
-use dunlin::adapter::Effects;
+use dunlin::internal::adapter::Effects;
 use dunlin::{ChannelPosition, Error};
 use dunlin_channels::SERVICE_PREFIX;
 use dunlin_wire::Millis;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use dunlin::adapter::Request;
+use dunlin::internal::adapter::Request;
 use dunlin::{Error, Result};
 use dunlin_wire::ws::HEADER_COUNT_MAX;
 

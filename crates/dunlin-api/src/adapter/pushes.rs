@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cell::OnceCell;
 
-use dunlin::adapter::Push;
+use dunlin::internal::adapter::Push;
 use dunlin::{ChannelPosition, Error, Result};
 use dunlin_channels::SERVICE_PREFIX;
 use serde::Deserialize;

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dunlin::reach::{Push, Reach, Recipients, SessionFilter, SessionList};
+use dunlin::internal::reach::{Push, Reach, Recipients, SessionFilter, SessionList};
 use dunlin::{Error, PushError, Session};
 use dunlin_channels::{Body, Channels, Item};
 use dunlin_wire::ROUTE_LEN_MAX;

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use base16ct::lower::encode_string as hex;
-use dunlin::adapter::{Action, Effects, ProtocolAdapter, Request};
+use dunlin::internal::adapter::{Action, Effects, ProtocolAdapter, Request};
 use dunlin::{CloseReason, Error, Result};
 use md5::{Digest as _, Md5};
 use percent_encoding::percent_decode_str;

@@ -30,8 +30,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
-use dunlin::adapter::ProtocolAdapter;
 use dunlin::bytes::Bytes;
+use dunlin::internal::adapter::ProtocolAdapter;
 use dunlin::{App, OriginPolicy};
 use dunlin_channels::WithChannels as _;
 

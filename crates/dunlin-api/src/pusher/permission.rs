@@ -9,7 +9,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use dunlin::reach::RESPONSE_TIMEOUT;
+use dunlin::internal::reach::RESPONSE_TIMEOUT;
 use dunlin::{CallOptions, Cluster, Error, Result, Session, SessionId};
 use dunlin_channels::{ChannelRules, Channels, Grant};
 use serde::{Deserialize, Serialize};

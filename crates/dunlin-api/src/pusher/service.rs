@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use dunlin::reach::{Client, Kick, RESPONSE_TIMEOUT, Reach, SessionFilter, SessionList};
+use dunlin::internal::reach::{Client, Kick, RESPONSE_TIMEOUT, Reach, SessionFilter, SessionList};
 use dunlin::{CallOptions, Cluster, Error, Groups, Json, Msg, Result, Session, SessionId, State, service};
 use dunlin_channels::{Channels, Item};
 use futures_util::future::{join, join_all};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use dunlin::adapter::{Action, Effects, ProtocolAdapter, Push, Request};
+use dunlin::internal::adapter::{Action, Effects, ProtocolAdapter, Push, Request};
 use dunlin::{CloseReason, Error, Result, SessionId};
 use dunlin_wire::{Millis, ws};
 use serde_json::json;

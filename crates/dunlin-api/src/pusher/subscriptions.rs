@@ -25,7 +25,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use dunlin::adapter::{Action, Effects, Push};
+use dunlin::internal::adapter::{Action, Effects, Push};
 use dunlin::{CloseReason, Error, Result, SessionId};
 use dunlin_wire::Millis;
 use ring::digest::{Context, SHA256};

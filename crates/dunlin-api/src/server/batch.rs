@@ -8,7 +8,7 @@
 
 use std::collections::HashSet;
 
-use dunlin::reach::Recipients;
+use dunlin::internal::reach::Recipients;
 
 use crate::server::command::Command;
 

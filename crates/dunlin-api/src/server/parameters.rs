@@ -9,7 +9,7 @@ mod push;
 
 use std::collections::BTreeSet;
 
-use dunlin::reach::{self, Client, SessionFilter};
+use dunlin::internal::reach::{self, Client, SessionFilter};
 use dunlin::{Error, Result};
 use schemars::JsonSchema;
 use serde::de::Error as _;

@@ -186,9 +186,9 @@ pub(crate) struct ListedSession {
     age_s: u64,
 }
 
-impl From<dunlin::reach::ListedSession> for ListedSession {
-    fn from(listed: dunlin::reach::ListedSession) -> Self {
-        let dunlin::reach::ListedSession { session, uid, node, address, age_s } = listed;
+impl From<dunlin::internal::reach::ListedSession> for ListedSession {
+    fn from(listed: dunlin::internal::reach::ListedSession) -> Self {
+        let dunlin::internal::reach::ListedSession { session, uid, node, address, age_s } = listed;
         Self { session, uid, node, address, age_s }
     }
 }

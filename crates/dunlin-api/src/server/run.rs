@@ -6,7 +6,7 @@ mod partial;
 
 use std::sync::Arc;
 
-use dunlin::reach::{Reach, Reached};
+use dunlin::internal::reach::{Reach, Reached};
 use dunlin::service::{AppParts, BoxFuture, Call, Extract, FromApp, Needs};
 use dunlin::{CallOptions, Cluster, Error, Result, State, Users};
 use dunlin_channels::Channels;

@@ -9,7 +9,7 @@ pub(crate) mod settings;
 mod stream;
 
 use dunlin::App;
-use dunlin::adapter::ProtocolAdapter;
+use dunlin::internal::adapter::ProtocolAdapter;
 
 use self::settings::Sse;
 use self::stream::Stream;

@@ -2,7 +2,7 @@
 //!
 //! An ID lists every channel's position, comma-separated and in URL order, so any gate can resume the stream.
 
-use dunlin::adapter::Request;
+use dunlin::internal::adapter::Request;
 use dunlin::{ChannelPosition, Error, Result};
 use dunlin_channels::split_name;
 use serde_json::{Value, json};

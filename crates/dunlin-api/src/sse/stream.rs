@@ -12,7 +12,7 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
-use dunlin::adapter::{Action, Effects, ProtocolAdapter, Push, Request};
+use dunlin::internal::adapter::{Action, Effects, ProtocolAdapter, Push, Request};
 use dunlin::{ChannelPosition, CloseReason, Error, Result, SessionId};
 use dunlin_wire::Millis;
 use serde_json::{Value, json};

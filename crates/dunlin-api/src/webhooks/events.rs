@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 
-use dunlin::reach::Reach;
+use dunlin::internal::reach::Reach;
 use dunlin::{CloseReason, NodeId, Session};
 use dunlin_channels::ChannelEvent;
 use parking_lot::Mutex;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dunlin::reach::RESPONSE_TIMEOUT;
+use dunlin::internal::reach::RESPONSE_TIMEOUT;
 use dunlin::{CallOptions, Cluster, NodeId};
 use tokio::time::Instant;
 

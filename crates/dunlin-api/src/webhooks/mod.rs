@@ -31,7 +31,7 @@ mod watch;
 
 use std::sync::Arc;
 
-use dunlin::reach::Reach;
+use dunlin::internal::reach::Reach;
 use dunlin::service::{FromApp as _, Mount, RouteOptions, Service, Stage};
 use dunlin::{App, Cluster, Node, Raw};
 use dunlin_channels::WithChannels as _;

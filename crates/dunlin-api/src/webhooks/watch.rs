@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::reach::{GroupCounts, RESPONSE_TIMEOUT, Reach};
+use dunlin::internal::reach::{GroupCounts, RESPONSE_TIMEOUT, Reach};
 use dunlin::{CallOptions, Cluster, Result};
 use futures_util::StreamExt as _;
 use futures_util::future::try_join_all;

@@ -1,6 +1,6 @@
 //! Removes members, and applies what the revocation log has that the channel has missed.
 
-use dunlin::revocations::Revocations;
+use dunlin::internal::revocations::Revocations;
 use dunlin::service::Reply;
 use dunlin::{Result, Room, Session};
 

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use dunlin::revocations::{KEEP_TIME, Revocation, Revocations, Span};
+use dunlin::internal::revocations::{KEEP_TIME, Revocation, Revocations, Span};
 
 use super::Erase;
 use crate::entry::Entry;

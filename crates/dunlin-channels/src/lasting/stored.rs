@@ -14,7 +14,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use dunlin::revocations::{LogError, Revocation, RevocationLog, Span};
+use dunlin::internal::revocations::{LogError, Revocation, RevocationLog, Span};
 use dunlin::service::BoxFuture;
 
 use super::subject;

@@ -35,7 +35,7 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     /// See [`Cluster::may_have_been_absent`](super::Cluster::may_have_been_absent).
     fn may_have_been_absent(&self, since: Instant) -> bool;
 
-    /// See [`Revocations::split_time`](crate::revocations::Revocations::split_time).
+    /// See [`Revocations::split_time`](crate::session::revocations::Revocations::split_time).
     fn split_time(&self) -> Option<Duration>;
 
     /// Returns a route that forwards to other nodes, if any node runs its service.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::future::ready;
 use std::rc::Rc;
 
-use dunlin::reach::{Push, Reach, Recipients};
+use dunlin::internal::reach::{Push, Reach, Recipients};
 use dunlin::{CallOptions, Claims, Event as _, Groups, Node, Result, Session};
 use dunlin_channels::Channels;
 use futures_util::future::{LocalBoxFuture, join_all};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dunlin::reach::{Client, Kick, Reach};
+use dunlin::internal::reach::{Client, Kick, Reach};
 use dunlin::{Logins, TestCluster};
 use dunlin_api::ServerApi as _;
 use tokio::time::sleep;

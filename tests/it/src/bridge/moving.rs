@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use dunlin::reach::{self, Membership, Push, Reach, Recipients};
+use dunlin::internal::reach::{self, Membership, Push, Reach, Recipients};
 use dunlin::{App, Event, Node, Resume, TestCluster};
 use dunlin_api::{Webhook, Webhooks as _};
 use dunlin_client::{Client, Pushes, Reconnect};

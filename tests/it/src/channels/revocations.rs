@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin::revocations::{Revocation, Revocations, Span};
+use dunlin::internal::revocations::{Revocation, Revocations, Span};
 use dunlin::{App, ClientConfig, ConnectError, FileStore, LocalClient, Node, TestCluster};
 use dunlin_channels::{ChannelRules, Erase, Item, WithChannels as _};
 use serde_json::{Value, json};

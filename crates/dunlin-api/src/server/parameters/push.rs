@@ -1,6 +1,6 @@
 //! The parameters of `push`.
 
-use dunlin::reach::{self, Recipients};
+use dunlin::internal::reach::{self, Recipients};
 use dunlin::{Error, Result};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

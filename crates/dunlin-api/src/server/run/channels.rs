@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use dunlin::reach::Reached;
+use dunlin::internal::reach::Reached;
 use dunlin::{Error, Result};
 use dunlin_channels::{HistoryPage, Item, MembersPage};
 use futures_util::future::join_all;
