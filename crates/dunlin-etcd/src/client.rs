@@ -35,7 +35,7 @@ impl Etcd {
 
     /// Adds metadata to every request.
     #[must_use]
-    pub fn with_metadata(mut self, metadata: MetadataMap) -> Self {
+    pub(crate) fn with_metadata(mut self, metadata: MetadataMap) -> Self {
         self.metadata = metadata;
         self
     }
@@ -102,7 +102,10 @@ impl Etcd {
     /// # Cancel safety
     ///
     /// Like [`put`](Self::put).
-    pub async fn delete_range(&mut self, request: DeleteRangeRequest) -> Result<DeleteRangeResponse, Status> {
+    pub(crate) async fn delete_range(
+        &mut self,
+        request: DeleteRangeRequest,
+    ) -> Result<DeleteRangeResponse, Status> {
         self.unary("/etcdserverpb.KV/DeleteRange", request).await
     }
 
@@ -128,7 +131,7 @@ impl Etcd {
     /// # Cancel safety
     ///
     /// Like [`put`](Self::put).
-    pub async fn lease_grant(&mut self, request: LeaseGrantRequest) -> Result<LeaseResponse, Status> {
+    pub(crate) async fn lease_grant(&mut self, request: LeaseGrantRequest) -> Result<LeaseResponse, Status> {
         self.unary("/etcdserverpb.Lease/LeaseGrant", request).await
     }
 
@@ -141,7 +144,7 @@ impl Etcd {
     /// # Cancel safety
     ///
     /// Like [`put`](Self::put).
-    pub async fn lease_revoke(&mut self, request: LeaseRequest) -> Result<HeaderResponse, Status> {
+    pub(crate) async fn lease_revoke(&mut self, request: LeaseRequest) -> Result<HeaderResponse, Status> {
         self.unary("/etcdserverpb.Lease/LeaseRevoke", request).await
     }
 
@@ -154,7 +157,7 @@ impl Etcd {
     /// # Cancel safety
     ///
     /// Like [`put`](Self::put).
-    pub async fn lease_keep_alive(&mut self, message: LeaseRequest) -> Result<LeaseResponse, Status> {
+    pub(crate) async fn lease_keep_alive(&mut self, message: LeaseRequest) -> Result<LeaseResponse, Status> {
         self.ready().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
         let codec = ProstCodec::<LeaseRequest, LeaseResponse>::default();
@@ -192,7 +195,7 @@ impl Etcd {
     /// # Cancel safety
     ///
     /// Dropping the future loses the token.
-    pub async fn authenticate(
+    pub(crate) async fn authenticate(
         &mut self,
         request: AuthenticateRequest,
     ) -> Result<AuthenticateResponse, Status> {

@@ -301,7 +301,7 @@ pub struct HeaderResponse {
 
 /// Starts a watch. This is the only message on its stream.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct WatchRequest {
+pub(crate) struct WatchRequest {
     /// The watch.
     #[prost(message, optional, tag = "1")]
     pub create_request: Option<WatchCreateRequest>,
@@ -409,7 +409,7 @@ impl std::fmt::Debug for AuthenticateResponse {
 
 /// Asks a member for its status.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct StatusRequest {}
+pub(crate) struct StatusRequest {}
 
 /// The status of a member.
 #[derive(Clone, PartialEq, Eq, Message)]

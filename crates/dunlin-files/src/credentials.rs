@@ -110,7 +110,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileErr
 ///
 /// Returns [`FileError`] if the file can't be read, has a malformed section, or has no unencrypted private
 /// key.
-pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
+pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
     let text = read_pem(path)?;
     let failed = |reason| FileError::new(path, reason);
     match objects(&text, "a private key") {

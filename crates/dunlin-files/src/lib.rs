@@ -33,7 +33,7 @@ mod used;
 pub use certificate::{
     Validity, common_name, is_signed_by, key_of_version_1, may_be_signed_by, unsupported_key, validity,
 };
-pub use credentials::{CertificateWarning, Credentials, certificates, private_key};
+pub use credentials::{CertificateWarning, Credentials, certificates};
 pub use error::{FileError, Reason, chain};
 pub use from_files::{FromFiles, LOOK_INTERVAL};
 pub use pem::{Section, sections};

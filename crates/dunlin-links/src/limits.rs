@@ -22,7 +22,7 @@ pub(crate) const ACK_LEN: usize = 256 * 1024;
 
 /// The approximate maximum batch size in bytes: large compared to the per-batch overhead, small compared to
 /// the HTTP/2 windows.
-pub const BATCH_LEN_MAX: usize = 256 * 1024;
+pub(crate) const BATCH_LEN_MAX: usize = 256 * 1024;
 
 /// The batching delay for a notification on a busy link: small compared to a tick or a client's latency.
 pub(crate) const CALL_DELAY: Duration = Duration::from_millis(2);
@@ -66,7 +66,7 @@ pub(crate) const RESUME_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) const REDIAL_PAUSE_MAX: Duration = Duration::from_millis(1_000);
 
 /// The maximum number of connections to the cluster port.
-pub const CONNECTIONS_MAX: usize = 4_096;
+pub(crate) const CONNECTIONS_MAX: usize = 4_096;
 
 /// The maximum number of concurrent requests per connection to the cluster port. Each registry watch is one
 /// request, and a client may have 16,384 of them. The rest is headroom for other requests.
@@ -91,7 +91,7 @@ pub(crate) const SLOWNESS_MAX: u32 = 1_000;
 pub(crate) const RESTART_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How often a node compares its missing links with its last report.
-pub const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How often a node checks its links and stores.
 pub(crate) const FITNESS_INTERVAL: Duration = Duration::from_secs(1);

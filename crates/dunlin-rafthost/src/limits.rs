@@ -13,17 +13,17 @@ pub const REMEMBERED_RESPONSE_LEN_MAX: usize = 16 * 1024;
 pub const PROPOSALS_MAX: usize = 16_384;
 
 /// Maximum total size of a member's unapplied proposals, in bytes.
-pub const PROPOSALS_LEN_MAX: usize = 64 * 1024 * 1024;
+pub(crate) const PROPOSALS_LEN_MAX: usize = 64 * 1024 * 1024;
 
 /// Maximum number of forwarded membership changes that a leader queues while another is in progress. More
 /// than operators request at once.
-pub const FORWARDED_CHANGES_MAX: usize = 64;
+pub(crate) const FORWARDED_CHANGES_MAX: usize = 64;
 
 /// Maximum total size of the queued membership changes, in bytes.
-pub const FORWARDED_CHANGES_LEN_MAX: usize = 1024 * 1024;
+pub(crate) const FORWARDED_CHANGES_LEN_MAX: usize = 1024 * 1024;
 
 /// Delay before retrying a membership change that collided with another.
-pub const CHANGE_PAUSE: Duration = Duration::from_millis(10);
+pub(crate) const CHANGE_PAUSE: Duration = Duration::from_millis(10);
 
 /// How long to retry a membership change that finds too few active voters. Gives the other voters a few
 /// heartbeats to respond to a new leader.
@@ -40,7 +40,7 @@ pub(crate) const BATCH_UNCOMMITTED_MIN: u64 = 8;
 pub(crate) const BATCH_COUNT: usize = 256;
 
 /// Maximum number of pending reads per member.
-pub const READS_MAX: usize = 65_536;
+pub(crate) const READS_MAX: usize = 65_536;
 
 /// How long a read may wait for others to share its read index request. Less than a round trip on most
 /// networks.
@@ -48,31 +48,31 @@ pub const READS_GATHER: Duration = Duration::from_millis(1);
 
 /// Maximum number of forwarded read index requests pending on a leader. Each member keeps one in flight and
 /// retries it on timeout.
-pub const READS_OF_OTHERS_MAX: usize = 256;
+pub(crate) const READS_OF_OTHERS_MAX: usize = 256;
 
 /// Maximum size in bytes of the context identifying another member's read index request, which is usually
 /// just a number.
-pub const READ_OF_OTHERS_LEN_MAX: usize = 1024;
+pub(crate) const READ_OF_OTHERS_LEN_MAX: usize = 1024;
 
 /// Maximum number of committed but unapplied entries before a member stops accepting proposals.
-pub const UNAPPLIED_ENTRIES_MAX: u64 = 65_536;
+pub(crate) const UNAPPLIED_ENTRIES_MAX: u64 = 65_536;
 
 /// How many entries a learner may lag by and still be promoted. Amounts to a brief burst of writes.
-pub const PROMOTE_LAG_MAX: u64 = 1_000;
+pub(crate) const PROMOTE_LAG_MAX: u64 = 1_000;
 
 /// Capacity of the member task's inbox. When it is full, messages are dropped and requests are rejected.
 pub const INBOX_MAX: usize = 4_096;
 
 /// Capacity of the log thread's write queue. At half full, the member stops accepting entries. When full, the
 /// driver is no longer polled.
-pub const STEPS_MAX: usize = 1_024;
+pub(crate) const STEPS_MAX: usize = 1_024;
 
 /// Maximum number of messages that steps without data may have waiting on in-progress writes. Excess messages
 /// are dropped as though the network had lost them.
-pub const HELD_MESSAGES_MAX: usize = 1_024;
+pub(crate) const HELD_MESSAGES_MAX: usize = 1_024;
 
 /// Approximate size limit for the entries in one write, in bytes.
-pub const GATHERED_LEN_MAX: usize = 16 * 1024 * 1024;
+pub(crate) const GATHERED_LEN_MAX: usize = 16 * 1024 * 1024;
 
 /// Number of snapshots kept on disk: the one the log starts from, and the previous one, which a follower may
 /// still be receiving.
@@ -87,29 +87,29 @@ pub const SNAPSHOT_LOG_LEN_MIN: u64 = 64 * 1024 * 1024;
 pub const SNAPSHOT_STATE_UNIT: u64 = 8 * 1024 * 1024;
 
 /// How many times its usual length a leader's log may grow while a follower catches up.
-pub const SNAPSHOT_DELAY_FACTOR: u64 = 8;
+pub(crate) const SNAPSHOT_DELAY_FACTOR: u64 = 8;
 
 /// Free space in bytes that a snapshot reserves for concurrent log writes. A small snapshot reserves a
 /// quarter of its own size instead.
-pub const SNAPSHOT_RESERVE_LEN: u64 = 64 * 1024 * 1024;
+pub(crate) const SNAPSHOT_RESERVE_LEN: u64 = 64 * 1024 * 1024;
 
 /// Snapshot bytes written between syncs, so the log doesn't wait for the whole snapshot. Free space is
 /// rechecked each time.
-pub const SNAPSHOT_PIECE_LEN: u64 = 512 * 1024;
+pub(crate) const SNAPSHOT_PIECE_LEN: u64 = 512 * 1024;
 
 /// The longest pause after such a piece. A slower sync means that the disk has stalled, and a stop would have
 /// to wait for as long again.
 pub(crate) const SNAPSHOT_PIECE_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Delay before a failed snapshot is retried. It doubles with each failure, up to [`SNAPSHOT_PAUSE_MAX`].
-pub const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_secs(1);
+pub(crate) const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// See [`SNAPSHOT_PAUSE_MIN`].
-pub const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(60);
+pub(crate) const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Backlog of unwritten or unapplied entries, in bytes, above which a member stops accepting entries. A
 /// leader stops proposing, and a follower drops appends, which the leader resends.
-pub const BEHIND_LEN_MAX: u64 = 64 * 1024 * 1024;
+pub(crate) const BEHIND_LEN_MAX: u64 = 64 * 1024 * 1024;
 
 /// Maximum bytes of pre-snapshot entries kept in memory for followers that are slightly behind, since they
 /// are cheaper to send than a snapshot.
@@ -120,10 +120,10 @@ pub const SNAPSHOT_TAIL_LEN_MAX: usize = 16 * 1024 * 1024;
 pub(crate) const FREED_ENTRIES_MAX: u64 = 1_024;
 
 /// Retry interval for writes to a full disk.
-pub const DISK_FULL_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const DISK_FULL_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long shutdown waits for the member's tasks.
-pub const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a stopping leader waits for a successor.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -140,11 +140,11 @@ pub const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// Maximum number of idle clients that a handle pools for reuse. Matches the typical number of concurrent
 /// commands.
-pub const NUMBERED_CLIENTS_MAX: usize = 256;
+pub(crate) const NUMBERED_CLIENTS_MAX: usize = 256;
 
 /// How long a handle waits for the response to a client's first command before registering another client.
 /// That command is proposed only once, so it may be lost.
-pub const FIRST_COMMAND_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const FIRST_COMMAND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Ticks between acknowledgment records. Adds at most one entry per second, and none while nothing is being
 /// written.
@@ -163,7 +163,7 @@ pub(crate) const BEHIND_TICKS: u64 = 20;
 pub(crate) const LEADER_SILENCE_TICKS: u32 = 40;
 
 /// How long a voter with an empty directory waits for the remaining voters after a quorum has responded.
-pub const VOTERS_RESPONSE_TIME: Duration = Duration::from_secs(3);
+pub(crate) const VOTERS_RESPONSE_TIME: Duration = Duration::from_secs(3);
 
 /// The timeout for each request from a voter with an empty directory to another voter.
 pub const VOTER_ASK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -172,10 +172,10 @@ pub const VOTER_ASK_TIMEOUT: Duration = Duration::from_secs(1);
 pub const VOTER_ASK_PAUSE: Duration = Duration::from_millis(100);
 
 /// The delay before a running voter retries recording its identity.
-pub const RECORD_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const RECORD_PAUSE: Duration = Duration::from_secs(1);
 
 /// The DNS timeout when a voter compares its address with the one in its directory.
-pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Ticks that a member with an empty directory listens for members that it can't know of. A group that lists
 /// it sends a heartbeat or a vote request within 14.

@@ -174,13 +174,14 @@ impl<D: Disk> Log<D> {
 
     /// Total length of the segments in bytes.
     #[must_use]
-    pub fn len_bytes(&self) -> u64 {
+    pub(crate) fn len_bytes(&self) -> u64 {
         self.segments.iter().map(Segment::len).sum()
     }
 
     /// Number of segments.
     #[must_use]
-    pub fn segment_count(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn segment_count(&self) -> usize {
         self.segments.len()
     }
 

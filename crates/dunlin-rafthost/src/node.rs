@@ -374,7 +374,7 @@ pub fn log_dir(dir: &Path) -> PathBuf {
 
 /// The folder for the snapshots in a member's directory.
 #[must_use]
-pub fn snapshot_dir(dir: &Path) -> PathBuf {
+pub(crate) fn snapshot_dir(dir: &Path) -> PathBuf {
     dir.join("snapshots")
 }
 

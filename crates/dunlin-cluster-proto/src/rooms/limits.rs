@@ -59,4 +59,4 @@ pub const LIST_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) const LIST_TIME: Duration = Duration::from_secs(60);
 
 /// Approximate size limit for the rooms in one list message, in bytes. A link buffers 16 MiB.
-pub const LISTED_LEN_MAX: usize = 2 * 1024 * 1024;
+pub(crate) const LISTED_LEN_MAX: usize = 2 * 1024 * 1024;

@@ -152,7 +152,7 @@ impl Survey {
 
     /// The members that have sent no report.
     #[must_use]
-    pub fn silent(&self) -> Vec<u64> {
+    pub(crate) fn silent(&self) -> Vec<u64> {
         self.asked.iter().copied().filter(|id| !self.reports.contains_key(id)).collect()
     }
 

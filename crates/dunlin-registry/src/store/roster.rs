@@ -24,11 +24,6 @@ impl Store {
         self.roster.is_removed(id)
     }
 
-    /// IDs of removed members.
-    pub fn removed_members(&self) -> impl Iterator<Item = u64> + '_ {
-        self.roster.removed_members()
-    }
-
     /// Checks whether a membership change may be proposed.
     ///
     /// # Errors

@@ -700,13 +700,6 @@ impl App {
         }
     }
 
-    /// Whether a route has been added. Unlike [`routes`](Self::routes), this works while state is missing.
-    #[doc(hidden)] // Hidden because only dunlin's own crates add shared routes on demand.
-    #[must_use]
-    pub fn has_route(&self, name: &str) -> bool {
-        self.parts.lock().as_ref().is_some_and(|parts| parts.services.has_route(name))
-    }
-
     pub(super) fn take_parts(&self) -> Result<Parts, StartError> {
         let parts = self.parts.lock().take();
         let mut parts = parts.ok_or(StartError::Again)?;

@@ -230,10 +230,6 @@ impl ServiceSet {
             && self.fallback.is_none())
     }
 
-    pub(crate) fn has_route(&self, name: &str) -> bool {
-        self.routes.iter().any(|route| &*route.name == name)
-    }
-
     /// Keeps only the services for whose name `is_kept` returns `true`.
     pub fn retain(&mut self, mut is_kept: impl FnMut(&str) -> bool) {
         self.routes.retain(|route| is_kept(service_name(&route.name)));

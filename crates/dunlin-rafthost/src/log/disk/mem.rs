@@ -102,7 +102,8 @@ struct Faults {
 
 impl MemDisk {
     /// Fails one file or directory sync after `count` successful ones.
-    pub fn fail_sync_after(&self, count: u64) {
+    #[cfg(test)]
+    pub(crate) fn fail_sync_after(&self, count: u64) {
         self.shared.lock().faults.syncs_left = Some(count);
     }
 
@@ -119,14 +120,16 @@ impl MemDisk {
 
     /// Whether every change is durable.
     #[must_use]
-    pub fn is_synced(&self) -> bool {
+    #[cfg(test)]
+    pub(crate) fn is_synced(&self) -> bool {
         let shared = self.shared.lock();
         shared.changes.is_empty() && !shared.files.values().any(|file| file.is_dirty)
     }
 
     /// Number of mutating calls, including syncs.
     #[must_use]
-    pub fn call_count(&self) -> u64 {
+    #[cfg(test)]
+    pub(crate) fn call_count(&self) -> u64 {
         self.shared.lock().call_count
     }
 

@@ -25,10 +25,9 @@ const GROUP_NAMES_LEN_MAX: usize = 1 << 20;
 
 impl Session {
     /// Whether the session also exists on other nodes, because its client is connected to one, or because
-    /// they have handled its calls. Requires the `cluster` feature.
-    #[must_use]
+    /// they have handled its calls.
     #[cfg(feature = "cluster")]
-    pub fn is_on_other_nodes(&self) -> bool {
+    pub(crate) fn is_on_other_nodes(&self) -> bool {
         self.is_remote() || self.with_copies(|copies| copies.peers().next().is_some()) == Some(true)
     }
 
