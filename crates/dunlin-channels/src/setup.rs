@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::sync::Arc;
 
+use dunlin::internal::Extension;
 use dunlin::service::{RoomMount, RoomOrder};
-use dunlin::{App, Extension, RouteOptions};
+use dunlin::{App, RouteOptions};
 
 use crate::catch_up;
 use crate::channel::{Channel, report_claims, report_logout, report_renewal};

@@ -9,7 +9,7 @@ pub use dunlin_links::{
 
 #[cfg(feature = "cluster")]
 pub use crate::app::LinkState;
-pub use crate::app::Shards;
+pub use crate::app::{Extension, Shards};
 #[cfg(feature = "cluster")]
 pub use crate::cluster::{LoadShare, MovedRooms, Operator, RunningRoom};
 pub use crate::edge::ServerTls;

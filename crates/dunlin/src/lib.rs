@@ -183,8 +183,8 @@ pub use app::ApiDocument;
 #[cfg(feature = "cluster")]
 pub use app::TestCluster;
 pub use app::{
-    App, CallError, ConnectError, ExpectError, Extension, LocalClient, LocalEnd, Node, Push, ServeError,
-    StartError, StopSignals, Stopped,
+    App, CallError, ConnectError, ExpectError, LocalClient, LocalEnd, Node, Push, ServeError, StartError,
+    StopSignals, Stopped,
 };
 pub use context::{
     Admission, Admitted, CallOptions, Cluster, GateConfig, GateStats, NodeAnswer, NotReady, Refusal, Resume,

@@ -8,7 +8,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, Cluster, Extension, OriginPolicy, Result, Timers, service};
+use dunlin::internal::Extension;
+use dunlin::{App, Cluster, OriginPolicy, Result, Timers, service};
 use dunlin_channels::Channels;
 use tokio::time::Instant;
 

@@ -18,6 +18,7 @@ pub trait Extension: Default + Send + 'static {
 
 impl App {
     /// Modifies the application's extension of type `T`, which starts out as `T::default()`.
+    #[doc(hidden)] // Hidden because only dunlin's own crates have extensions.
     #[must_use]
     pub fn extend<T: Extension>(self, change: impl FnOnce(&mut T)) -> Self {
         self.with(|parts| {

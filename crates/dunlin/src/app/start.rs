@@ -48,7 +48,7 @@ pub enum StartError {
     /// The route dictionary is invalid.
     #[error("invalid route dictionary")]
     Dictionary(#[from] dunlin_wire::DictionaryError),
-    /// The settings of an [`Extension`](crate::Extension) are invalid.
+    /// The settings that another crate has added, such as those of channels, are invalid.
     #[error(transparent)]
     Extension(Arc<dyn std::error::Error + Send + Sync>),
     /// A service failed to start.
