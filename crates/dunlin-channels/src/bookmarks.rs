@@ -2,9 +2,9 @@
 //! may have missed items. This module has no access to sessions or clocks.
 //!
 //! A client's *mark* identifies its next connection. Clients can share a mark, so a gate that shuts down
-//! *parks* all its subscriptions with that mark at one position, which makes their bookmarks interchangeable.
-//! If another gate parks the mark at a different position before they are taken, the mark is *ambiguous*
-//! until it has no bookmarks left.
+//! *bookmarks* all its subscriptions with that mark at one position, which makes their bookmarks
+//! interchangeable. If another gate bookmarks the mark at a different position before they are taken, the
+//! mark is *ambiguous* until it has no bookmarks left.
 //!
 //! A subscription ends in one of three ways: its client or the application ends it, its bookmark is taken, or
 //! it leaves a trace (`traces.rs`). A trace resets the next subscription with its mark. The client often
@@ -50,7 +50,7 @@ pub(crate) struct Arrival {
     pub(crate) last: u64,
 }
 
-/// How a subscription ended without being parked.
+/// How a subscription ended without a bookmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
     /// The client or the application ended it.
@@ -82,7 +82,7 @@ struct Marked {
     client: Client,
     /// The bookmark that it took, in case the gate misses the response and retries.
     taken: Option<Box<Bookmark>>,
-    parked_at: Option<Box<Position>>,
+    bookmarked_at: Option<Box<Position>>,
     /// The oldest item number that may not have reached the client, which sends no acks. 0 if unknown.
     #[serde(default)]
     next: u64,
@@ -97,7 +97,7 @@ enum Rank {
     /// Contains its `next` and its start time.
     Fresh(u64, u32),
     /// Contains its position's number.
-    Parked(u64),
+    Bookmarked(u64),
 }
 
 /// Saved channels contain the serialized form, so new fields need defaults.
@@ -110,7 +110,7 @@ pub(crate) struct Bookmarks {
     traces: Traces,
     #[serde(skip)]
     by_mark: BTreeSet<(u64, Rank, SessionId)>,
-    /// Parked sessions in expiry order. May include sessions whose bookmarks were already taken.
+    /// Bookmarked sessions in expiry order. May include sessions whose bookmarks were already taken.
     #[serde(skip)]
     expiries: VecDeque<(Instant, SessionId)>,
 }
@@ -120,8 +120,8 @@ const LAST: SessionId = SessionId::of(u64::MAX);
 
 impl Marked {
     fn entry(&self, session: SessionId) -> (u64, Rank, SessionId) {
-        let rank = match (&self.parked_at, self.start) {
-            (Some(position), _) => Rank::Parked(position.number),
+        let rank = match (&self.bookmarked_at, self.start) {
+            (Some(position), _) => Rank::Bookmarked(position.number),
             (None, Start::Fresh(at_s)) => Rank::Fresh(self.next, at_s),
             (None, _) => Rank::Other,
         };
@@ -134,7 +134,7 @@ impl Bookmarks {
     pub(crate) fn resume(&mut self, expires_at: Instant) {
         for (session, marked) in &self.sessions {
             self.by_mark.insert(marked.entry(*session));
-            if marked.parked_at.is_some() {
+            if marked.bookmarked_at.is_some() {
                 self.expiries.push_back((expires_at, *session));
             }
         }
@@ -145,16 +145,16 @@ impl Bookmarks {
         if let Some(marked) = self.sessions.get(&session) {
             return marked.taken.as_deref().cloned();
         }
-        let session = self.parked(mark).next_back()?;
-        let Marked { client, parked_at, .. } = self.sessions.get(&session)?;
-        let position = *parked_at.as_deref()?;
+        let session = self.bookmarked(mark).next_back()?;
+        let Marked { client, bookmarked_at, .. } = self.sessions.get(&session)?;
+        let position = *bookmarked_at.as_deref()?;
         let is_ambiguous = self.ambiguous.contains(&mark);
         Some(Bookmark { session, socket: client.socket.clone(), position, is_ambiguous })
     }
 
-    /// The parked sessions with this mark, sorted by position.
-    fn parked(&self, mark: u64) -> impl DoubleEndedIterator<Item = SessionId> {
-        let range = (mark, Rank::Parked(0), FIRST)..=(mark, Rank::Parked(u64::MAX), LAST);
+    /// The bookmarked sessions with this mark, sorted by position.
+    fn bookmarked(&self, mark: u64) -> impl DoubleEndedIterator<Item = SessionId> {
+        let range = (mark, Rank::Bookmarked(0), FIRST)..=(mark, Rank::Bookmarked(u64::MAX), LAST);
         self.by_mark.range(range).map(|(.., session)| *session)
     }
 
@@ -185,7 +185,7 @@ impl Bookmarks {
         };
 
         let taken = arrival.taken.map(Box::new);
-        self.insert(session, Marked { client, taken, parked_at: None, next, start });
+        self.insert(session, Marked { client, taken, bookmarked_at: None, next, start });
         is_reset
     }
 
@@ -204,7 +204,7 @@ impl Bookmarks {
         }
     }
 
-    /// Ends a subscription that isn't parked. Returns the session that may have replaced it after missing
+    /// Ends a subscription that has no bookmark. Returns the session that may have replaced it after missing
     /// items. That session's gate must resubscribe to receive the reset.
     pub(crate) fn handle_left(
         &mut self,
@@ -227,7 +227,7 @@ impl Bookmarks {
         }
 
         self.traces.add(mark, next, now_s);
-        let later = (mark, Rank::Fresh(next.saturating_add(1), 0), FIRST)..(mark, Rank::Parked(0), FIRST);
+        let later = (mark, Rank::Fresh(next.saturating_add(1), 0), FIRST)..(mark, Rank::Bookmarked(0), FIRST);
         let &(_, rank, successor) = self.by_mark.range(later).next_back()?;
         if !matches!(rank, Rank::Fresh(_, at_s) if age_s(at_s) < SUCCESSOR_TIME.as_secs()) {
             return None;
@@ -238,35 +238,35 @@ impl Bookmarks {
         Some(successor)
     }
 
-    /// The unparked sessions that share this session's mark.
+    /// The sessions without a bookmark that share this session's mark.
     pub(crate) fn with_mark_of(&self, session: SessionId) -> Vec<SessionId> {
         let Some(Marked { client: Client { mark, .. }, .. }) = self.sessions.get(&session) else {
             return Vec::new();
         };
-        let range = (*mark, Rank::Other, FIRST)..(*mark, Rank::Parked(0), FIRST);
+        let range = (*mark, Rank::Other, FIRST)..(*mark, Rank::Bookmarked(0), FIRST);
         self.by_mark.range(range).map(|(.., session)| *session).collect()
     }
 
     /// Turns a subscription into a bookmark. `expires_at` must not decrease from call to call.
-    pub(crate) fn park(&mut self, session: SessionId, position: Position, expires_at: Instant) {
+    pub(crate) fn keep(&mut self, session: SessionId, position: Position, expires_at: Instant) {
         let Some(mut marked) = self.remove(session) else { return };
         let mark = marked.client.mark;
         // Unless the mark is already ambiguous, its bookmarks share one position, so comparing one is enough.
-        let other = self.parked(mark).next();
+        let other = self.bookmarked(mark).next();
         if let Some(other) = other.and_then(|other| self.sessions.get_mut(&other)) {
             // A tab that inherited another tab's socket ID would skip items that exclude only the other tab.
             other.client.socket = Default::default();
             marked.client.socket = Default::default();
-            if other.parked_at.as_deref() != Some(&position) {
+            if other.bookmarked_at.as_deref() != Some(&position) {
                 self.ambiguous.insert(mark);
             }
         }
-        self.insert(session, Marked { parked_at: Some(Box::new(position)), taken: None, ..marked });
+        self.insert(session, Marked { bookmarked_at: Some(Box::new(position)), taken: None, ..marked });
         self.expiries.push_back((expires_at, session));
     }
 
-    pub(crate) fn is_parked(&self, session: SessionId) -> bool {
-        self.sessions.get(&session).is_some_and(|marked| marked.parked_at.is_some())
+    pub(crate) fn is_bookmarked(&self, session: SessionId) -> bool {
+        self.sessions.get(&session).is_some_and(|marked| marked.bookmarked_at.is_some())
     }
 
     fn insert(&mut self, session: SessionId, marked: Marked) {
@@ -277,7 +277,7 @@ impl Bookmarks {
     fn remove(&mut self, session: SessionId) -> Option<Marked> {
         let marked = self.sessions.remove(&session)?;
         self.by_mark.remove(&marked.entry(session));
-        if self.parked(marked.client.mark).next().is_none() {
+        if self.bookmarked(marked.client.mark).next().is_none() {
             self.ambiguous.remove(&marked.client.mark);
         }
         if self.sessions.len() <= self.sessions.capacity() / 8 {
@@ -294,8 +294,8 @@ impl Bookmarks {
     pub(crate) fn next_expired(&mut self, now: Option<Instant>, now_s: u32) -> Option<SessionId> {
         while self.due().is_some_and(|due| now.is_none_or(|now| due <= now)) {
             let (_, session) = self.expiries.pop_front()?;
-            if self.is_parked(session)
-                && let Some(Marked { client, parked_at: Some(position), .. }) = self.remove(session)
+            if self.is_bookmarked(session)
+                && let Some(Marked { client, bookmarked_at: Some(position), .. }) = self.remove(session)
             {
                 self.traces.add(client.mark, position.number + 1, now_s);
                 return Some(session);

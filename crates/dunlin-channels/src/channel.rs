@@ -3,8 +3,8 @@
 //!
 //! Invariants: items are added only in the room's turn (while it handles nothing else), so a subscriber
 //! receives each one either in its `subscribe` response or as a push. The subscribed sessions are the room's
-//! members, except for parked ones (`channel/adapters.rs`). Parking a subscription leaves a bookmark for a
-//! protocol adapter's next connection, and is unrelated to the parked rooms of `dunlin`.
+//! members, except for bookmarked ones, which wait for a protocol adapter's next connection
+//! (`channel/adapters.rs`). The protocol's word for leaving a bookmark is `park`.
 //!
 //! Per session and namespace, up to 32 subscription checks and 128 other calls run concurrently, and don't
 //! count toward `unanswered_max`. `docs/channels.md` has their order, with these rare cases:
@@ -174,13 +174,13 @@ impl Channel {
     /// Ends a protocol adapter's subscription, and keeps a bookmark for the client's next connection.
     #[request(to = key)]
     async fn park(&mut self, room: Room, session: Session, Msg(_ask): Msg<Key>) -> Result<()> {
-        self.park_with(&room, &session)
+        self.bookmark_all(&room, &session)
     }
 
     /// Same as `park`, for a subscription whose connection broke after the given position.
     #[request(to = key)]
     async fn park_at(&mut self, room: Room, session: Session, Msg(ask): Msg<ParkAt>) -> Result<()> {
-        self.park_broken(&room, &session, ask.position)
+        self.bookmark_broken(&room, &session, ask.position)
     }
 
     /// Sets the user's presence info.
@@ -428,7 +428,7 @@ impl Channel {
 
     #[left]
     async fn left(&mut self, room: Room, session: Session, why: Left) -> Result<()> {
-        if self.bookmarks.as_ref().is_some_and(|bookmarks| bookmarks.is_parked(session.id())) {
+        if self.bookmarks.as_ref().is_some_and(|bookmarks| bookmarks.is_bookmarked(session.id())) {
             return Ok(());
         }
         self.trace(&room, &session, why);

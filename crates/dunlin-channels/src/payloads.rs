@@ -227,12 +227,12 @@ impl Event for Removed<'_> {
 
 /// Tells a protocol adapter that its subscription became a bookmark.
 #[derive(Serialize)]
-pub(crate) struct Parked<'a> {
+pub(crate) struct Bookmarked<'a> {
     pub(crate) channel: &'a str,
     pub(crate) position: Position,
 }
 
-impl Event for Parked<'_> {
+impl Event for Bookmarked<'_> {
     const ROUTE: &'static str = "$channel.parked";
 
     fn encode(&self, _: &SerializerKind, out: &mut Vec<u8>) -> Result<(), SerializeError> {

@@ -125,7 +125,7 @@ impl Feed {
                 self.handle_loss();
                 return None;
             }
-            News::Removed | News::Parked(_) | News::Member(_) => return None,
+            News::Removed | News::Bookmarked(_) | News::Member(_) => return None,
         };
 
         if !self.is_live() {

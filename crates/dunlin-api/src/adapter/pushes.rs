@@ -98,7 +98,7 @@ pub(crate) enum News {
     /// The application has ended the subscription.
     Removed,
     /// The subscription has become a bookmark at this position.
-    Parked(ChannelPosition),
+    Bookmarked(ChannelPosition),
     Member(MemberChange),
 }
 
@@ -138,7 +138,7 @@ impl Pushed {
             "$channel.item" => News::Item(item()?),
             "$channel.event" => News::Passing(item()?),
             "$channel.removed" => News::Removed,
-            "$channel.parked" => News::Parked(item()?.position),
+            "$channel.parked" => News::Bookmarked(item()?.position),
             "$channel.member" => News::Member(serde_json::from_slice(body).ok()?),
             "$room.lost" | "$room.ended" => News::Lost,
             "$room.left" => News::Left,

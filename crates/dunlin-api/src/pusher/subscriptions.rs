@@ -73,7 +73,7 @@ pub(super) struct Subscriptions {
     list: Vec<Subscription>,
     last_call: u64,
     /// The number of in-flight `park` calls. Set while the gate is stopping.
-    parking: Option<u16>,
+    bookmark_calls: Option<u16>,
     /// Until then, a broken connection counts as a reload.
     reloads_until: Millis,
     pub(super) random: fastrand::Rng,
@@ -89,7 +89,7 @@ struct Subscription {
     /// The connection whose bookmark this subscription took. Cleared once it catches up.
     earlier_socket: Option<Box<str>>,
     is_confirmed: bool,
-    is_parked: bool,
+    is_bookmarked: bool,
 }
 
 /// Hashes the parts. The result is stable across versions.
@@ -207,7 +207,7 @@ impl Subscriptions {
             client,
             list: Vec::new(),
             last_call: PARK,
-            parking: None,
+            bookmark_calls: None,
             reloads_until: Millis::ZERO,
             random: fastrand::Rng::with_seed(seed),
         }
@@ -231,7 +231,7 @@ impl Subscriptions {
 
         let index = match self.find(&channel) {
             // The client subscribes again on its next connection.
-            _ if self.parking.is_some() => return Ok(()),
+            _ if self.bookmark_calls.is_some() => return Ok(()),
             Ok(index) => {
                 let subscription = &mut self.list[index];
                 subscription.member = member;
@@ -257,7 +257,7 @@ impl Subscriptions {
                     member,
                     earlier_socket: None,
                     is_confirmed: false,
-                    is_parked: false,
+                    is_bookmarked: false,
                 };
                 self.list.insert(index, new);
                 index
@@ -273,7 +273,7 @@ impl Subscriptions {
             self.client.account.channel_of(name).ok().and_then(|channel| self.find(&channel).ok())
         {
             self.list.remove(index).call(UNSUBSCRIBE, "unsubscribe", effects);
-            self.close_if_parked(effects);
+            self.close_if_bookmarked(effects);
         }
     }
 
@@ -289,15 +289,15 @@ impl Subscriptions {
     fn advance(&mut self, index: usize, effects: &mut Effects<'_>) {
         let Client { account, session, socket, mark, tracking, .. } = &self.client;
         let subscription = &mut self.list[index];
-        if subscription.is_parked {
+        if subscription.is_bookmarked {
             return;
         }
 
-        if let Some(parking) = self.parking.as_mut()
+        if let Some(bookmark_calls) = self.bookmark_calls.as_mut()
             && subscription.feed.is_live()
         {
-            *parking += 1;
-            subscription.is_parked = true;
+            *bookmark_calls += 1;
+            subscription.is_bookmarked = true;
             subscription.call(PARK, "park", effects);
         } else if subscription.feed.is_due(effects) {
             let last = if name::is_cache(subscription.name()) { Some(1) } else { None };
@@ -324,10 +324,10 @@ impl Subscriptions {
     }
 
     pub(super) fn handle_response(&mut self, id: u64, response: Result<&[u8]>, effects: &mut Effects<'_>) {
-        if let Some(parking) = self.parking.as_mut()
+        if let Some(bookmark_calls) = self.bookmark_calls.as_mut()
             && id == PARK
         {
-            *parking = parking.saturating_sub(1);
+            *bookmark_calls = bookmark_calls.saturating_sub(1);
         } else if let Some(index) = self.list.iter().position(|subscription| subscription.feed.awaits(id)) {
             let subscription = &mut self.list[index];
             match Page::read(response) {
@@ -339,7 +339,7 @@ impl Subscriptions {
                     subscription.handle_page(page, &self.client, effects.out);
                 }
                 // pusher-js doesn't retry failed subscriptions.
-                Err(error) if is_temporary(&error) && self.parking.is_none() => {
+                Err(error) if is_temporary(&error) && self.bookmark_calls.is_none() => {
                     subscription.feed.handle_failure(effects.now, &mut self.random);
                 }
                 Err(error) => {
@@ -349,13 +349,13 @@ impl Subscriptions {
                         message::write_subscription_error(subscription.name(), &error, effects.out);
                     }
                     self.list.remove(index);
-                    return self.close_if_parked(effects);
+                    return self.close_if_bookmarked(effects);
                 }
             }
             self.advance(index, effects);
         }
 
-        self.close_if_parked(effects);
+        self.close_if_bookmarked(effects);
     }
 
     pub(super) fn handle_push(&mut self, push: Push<'_>, effects: &mut Effects<'_>) {
@@ -373,7 +373,7 @@ impl Subscriptions {
 
         match news {
             // Another connection with this mark may have asked for it, so this one has to leave too.
-            News::Parked(position) => {
+            News::Bookmarked(position) => {
                 if subscription.feed.position != Some(*position) && self.client.tracking.is_none() {
                     subscription.write_reset(effects.out);
                 }
@@ -383,7 +383,7 @@ impl Subscriptions {
             News::Removed => {
                 let error = Error::forbidden("the application ended the subscription");
                 message::write_subscription_error(self.list.remove(index).name(), &error, effects.out);
-                self.close_if_parked(effects);
+                self.close_if_bookmarked(effects);
             }
             News::Member(change) if subscription.feed.is_live() => {
                 effects
@@ -407,16 +407,16 @@ impl Subscriptions {
         }
     }
 
-    /// Parks all subscriptions, and then closes the connection.
+    /// Bookmarks all subscriptions, and then closes the connection.
     pub(super) fn stop(&mut self, effects: &mut Effects<'_>) {
         if !self.client.account.has_bookmarks {
             self.list.clear();
         }
-        if self.parking.is_none() {
-            self.parking = Some(0);
+        if self.bookmark_calls.is_none() {
+            self.bookmark_calls = Some(0);
             self.advance_all(effects);
         }
-        self.close_if_parked(effects);
+        self.close_if_bookmarked(effects);
     }
 
     /// A shutdown or isolation closes the connection. A subscription whose bookmark was confirmed has left
@@ -433,7 +433,9 @@ impl Subscriptions {
     pub(super) fn handle_loss(&self, effects: &mut Effects<'_>) {
         // A trace or a bookmark in any channel could reset the reloaded page again, and so on forever.
         if effects.now < self.reloads_until {
-            for Subscription { feed, .. } in self.list.iter().filter(|subscription| !subscription.is_parked) {
+            for Subscription { feed, .. } in
+                self.list.iter().filter(|subscription| !subscription.is_bookmarked)
+            {
                 let (route, key) = feed.route("unsubscribe");
                 effects.call(UNSUBSCRIBE, route, json!({ "key": key, "linger": true }).to_string());
             }
@@ -445,7 +447,7 @@ impl Subscriptions {
         if !(has_bookmarks && (has_bookmarks_after_breaks || self.client.tracking.is_some())) {
             return;
         }
-        for Subscription { feed, .. } in self.list.iter().filter(|subscription| !subscription.is_parked) {
+        for Subscription { feed, .. } in self.list.iter().filter(|subscription| !subscription.is_bookmarked) {
             if let Some(position) = feed.position {
                 let (route, key) = feed.route("park_at");
                 effects.call(UNSUBSCRIBE, route, json!({ "key": key, "position": position }).to_string());
@@ -453,8 +455,8 @@ impl Subscriptions {
         }
     }
 
-    fn close_if_parked(&self, effects: &mut Effects<'_>) {
-        if self.parking == Some(0) && self.list.iter().all(|subscription| subscription.is_parked) {
+    fn close_if_bookmarked(&self, effects: &mut Effects<'_>) {
+        if self.bookmark_calls == Some(0) && self.list.iter().all(|subscription| subscription.is_bookmarked) {
             effects.actions.push(Action::Close(CloseReason::Shutdown));
         }
     }

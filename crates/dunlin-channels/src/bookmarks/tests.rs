@@ -20,7 +20,7 @@ fn subscribe(bookmarks: &mut Bookmarks, session: u64) -> (Option<Position>, bool
 fn bookmarks_survive_a_move() {
     let mut bookmarks = Bookmarks::default();
     subscribe(&mut bookmarks, 1);
-    bookmarks.park(SessionId::of(1), POSITION, Instant::now());
+    bookmarks.keep(SessionId::of(1), POSITION, Instant::now());
 
     let mut bookmarks: Bookmarks = serde_json::from_str(&json!(bookmarks).to_string()).unwrap();
     bookmarks.resume(Instant::now());
@@ -31,7 +31,7 @@ fn bookmarks_survive_a_move() {
 fn a_saved_trace_resets_one_subscription_and_again_if_its_gate_retries() {
     let mut bookmarks = Bookmarks::default();
     subscribe(&mut bookmarks, 1);
-    bookmarks.park(SessionId::of(1), POSITION, Instant::now());
+    bookmarks.keep(SessionId::of(1), POSITION, Instant::now());
     assert!(bookmarks.to_saved().is_none());
     assert_eq!(bookmarks.next_expired(None, NOW_S), Some(SessionId::of(1)));
     let mut saved: Bookmarks = serde_json::from_str(&json!(bookmarks.to_saved()).to_string()).unwrap();

@@ -1,7 +1,7 @@
 //! Support for protocol adapters (*entrances*), whose clients track no position and read no synchronized
 //! state. The channel keeps bookmarks for them, and sends presence as a list followed by pushes.
 //!
-//! A parked subscription's session has left the room, but the subscription still counts for presence and
+//! A bookmarked subscription's session has left the room, but the subscription still counts for presence and
 //! occupancy until its bookmark is taken or expires. A trace counts for neither. Read next: `bookmarks.rs`.
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use crate::bookmarks::{Arrival, Client, Ending};
 use crate::limits::{BOOKMARK_TIME, RECONNECT_TIME};
 use crate::members::{Change, Subscription};
 use crate::open::Occupied;
-use crate::payloads::{MemberChange, Parked};
+use crate::payloads::{Bookmarked, MemberChange};
 use crate::position::Position;
 use crate::rejection;
 use crate::rules::Basis;
@@ -138,35 +138,40 @@ impl Channel {
         }
     }
 
-    /// Parks all subscriptions that share this session's gate and mark.
-    pub(super) fn park_with(&mut self, room: &Room, session: &Session) -> Result<()> {
+    /// Bookmarks all subscriptions that share this session's gate and mark.
+    pub(super) fn bookmark_all(&mut self, room: &Room, session: &Session) -> Result<()> {
         let channel = self.place()?.name.clone();
         let position = self.history.lock().last();
         let bookmarks = self.bookmarks.as_mut().ok_or_else(rejection::not_subscribed)?;
         let members = bookmarks.with_mark_of(session.id()).into_iter().filter_map(|id| room.member(id));
         for member in members.filter(|member| member.gate() == session.gate()) {
-            bookmarks.park(member.id(), position, Instant::now() + BOOKMARK_TIME);
-            // If the push is lost, the gate parks the subscription itself.
-            member.push(&Parked { channel: &channel, position }).ok();
+            bookmarks.keep(member.id(), position, Instant::now() + BOOKMARK_TIME);
+            // If the push is lost, the gate bookmarks the subscription itself.
+            member.push(&Bookmarked { channel: &channel, position }).ok();
             room.remove(&member);
         }
         self.settle(room)
     }
 
-    /// Parks one subscription. Its page may be gone for good, so presence waits only `RECONNECT_TIME`.
-    pub(super) fn park_broken(&mut self, room: &Room, session: &Session, position: Position) -> Result<()> {
+    /// Bookmarks one subscription. Its page may be gone for good, so presence waits only `RECONNECT_TIME`.
+    pub(super) fn bookmark_broken(
+        &mut self,
+        room: &Room,
+        session: &Session,
+        position: Position,
+    ) -> Result<()> {
         let bookmarks = self.bookmarks.as_mut().ok_or_else(rejection::not_subscribed)?;
         let now = Instant::now();
-        if bookmarks.is_parked(session.id()) {
+        if bookmarks.is_bookmarked(session.id()) {
             return Ok(());
         }
-        bookmarks.park(session.id(), position, now + BOOKMARK_TIME);
+        bookmarks.keep(session.id(), position, now + BOOKMARK_TIME);
         self.members.handle_left(session.id(), Some(now + RECONNECT_TIME));
         room.remove(session);
         self.settle(room)
     }
 
-    /// Ends the subscriptions whose bookmarks have expired, or all parked ones if `now` is `None`.
+    /// Ends the subscriptions whose bookmarks have expired, or all bookmarked ones if `now` is `None`.
     pub(super) fn expire_bookmarks(&mut self, room: &Room, now: Option<Instant>) {
         let Some(bookmarks) = self.bookmarks.as_mut() else { return };
         let now_s = now_s(self.place.as_ref());

@@ -104,7 +104,7 @@ async fn replacing_all_nodes_loses_and_repeats_no_event_and_changes_no_presence(
 }
 
 /// A client of `private-a` whose gate has stopped, after which one event was published.
-async fn parked(nodes: &mut Nodes) {
+async fn bookmarked(nodes: &mut Nodes) {
     let mut socket = Socket::connect(&nodes.node("a")).await;
     socket.subscribe("private-a", None).await;
     socket.subscribe("presence-a", Some("ann")).await;
@@ -121,7 +121,7 @@ async fn parked(nodes: &mut Nodes) {
 #[tokio::test(start_paused = true)]
 async fn a_bookmark_outlasts_a_rejected_upgrade_and_is_taken_once_and_only_with_the_permission() {
     let mut nodes = Nodes::start(app).await;
-    parked(&mut nodes).await;
+    bookmarked(&mut nodes).await;
     nodes.add("d").await;
     nodes.stop("b").await;
     pause(15.0).await;
@@ -167,7 +167,7 @@ async fn tabs_that_may_have_swapped_their_bookmarks_get_a_reset() {
             tabs.push(tab);
         }
 
-        // Both tabs are now parked at one position.
+        // Both tabs are now bookmarked at one position.
         nodes.stop("c").await;
         trigger(&nodes.node("d"), event).await;
         assert_eq!(Socket::connect(&nodes.node("d")).await.subscribe("private-a", None).await, ["n=1"]);
@@ -178,7 +178,7 @@ async fn tabs_that_may_have_swapped_their_bookmarks_get_a_reset() {
 async fn a_bookmark_that_is_not_taken_ends_its_subscription_after_half_a_minute() {
     let hooks = Log::default();
     let mut nodes = Nodes::start(logging(&hooks)).await;
-    parked(&mut nodes).await;
+    bookmarked(&mut nodes).await;
     pause(25.0).await;
     assert_eq!(
         hooks.lock().unwrap().drain(..).count(),
@@ -199,7 +199,7 @@ async fn more_events_than_the_history_has_are_a_reset_and_without_bookmarks_none
         (Pusher { bookmarks: false, ..pusher() }, &[]),
     ] {
         let mut nodes = Nodes::start(move || app_with(pusher.clone())).await;
-        parked(&mut nodes).await;
+        bookmarked(&mut nodes).await;
         assert_eq!(Socket::connect(&nodes.node("b")).await.subscribe("private-a", None).await, expected);
     }
 }

@@ -275,7 +275,7 @@ async fn a_gate_that_cannot_reach_the_channel_in_its_stop_sends_a_reset_and_so_d
 #[tokio::test(start_paused = true)]
 async fn both_tabs_get_a_reset_if_one_has_a_bookmark_and_the_other_a_trace() {
     let (mut nodes, host, [gate, _]) = cluster().await;
-    let (_parked, node) = (page(&nodes.node(gate)).await, nodes.node(host));
+    let (_bookmarked, node) = (page(&nodes.node(gate)).await, nodes.node(host));
     break_and_miss(&node, &node).await;
     nodes.stop(gate).await;
     let tabs = [page(&node).await, page(&node).await];

@@ -1,4 +1,4 @@
-//! The fast path for idle rooms. While a room's task waits, its actor is parked, and any thread can borrow it
+//! The fast path for idle rooms. While a room's task waits, its actor is in a slot. Any thread can borrow it
 //! for a quick call or for [`Room::try_with`].
 //!
 //! Invariants: the task only dequeues a call while it owns the actor, so a borrower never overtakes a call; a
@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep};
 use super::Actor;
 use super::job::{Response, RoomCall, Sent};
 use crate::error::Result;
-use crate::room::handle::parking::{Parked, Returned};
+use crate::room::handle::slot::{Occupant, Returned};
 use crate::room::handle::{OWN_ROOM, Room};
 use crate::service::{AnyValue, BoxFuture, Reply};
 
@@ -33,11 +33,11 @@ pub(super) enum Cause {
 type Rest = BoxFuture<'static, Box<Actor>>;
 
 impl Actor {
-    /// Parks the actor until there is work, and then takes it back.
+    /// Leaves the actor in its slot until there is work, and then takes it back.
     pub(super) async fn idle(mut self: Box<Self>, alarm: &mut Option<Pin<Box<Sleep>>>) -> (Box<Self>, Cause) {
         let room = self.instance.room.clone();
         self.has_changed_elsewhere = false;
-        room.parking().park(self);
+        room.slot().put(self);
 
         let mut cause = tokio::select! {
             biased;
@@ -47,15 +47,15 @@ impl Actor {
         };
 
         // If the actor is lent, its borrower wakes the task when it returns it.
-        let parked = loop {
-            if let Some(parked) = room.parking().take() {
-                break parked;
+        let occupant = loop {
+            if let Some(occupant) = room.slot().take() {
+                break occupant;
             }
             cause = Cause::Change;
             room.changed().await;
         };
 
-        match parked.downcast::<Self>() {
+        match occupant.downcast::<Self>() {
             Ok(actor) => {
                 // A borrower may have run since the wakeup, and may have ended the room.
                 if room.changed().now_or_never().is_some() {
@@ -72,7 +72,7 @@ impl Actor {
 
     /// Records a borrower's change, and wakes the task if that reschedules a sync round.
     fn changed_elsewhere(&mut self) {
-        // No round runs while the actor is parked, so the first report covers all later changes.
+        // No round runs while the actor is idle, so the first report covers all later changes.
         if self.has_changed_elsewhere {
             return;
         }
@@ -132,10 +132,10 @@ impl<'a> BorrowedActor<'a> {
         }
 
         // A borrower must not overtake the first call, a queued call, a member's hook or the room's end.
-        // Ticks, other hooks and moves need no check, because the actor isn't parked while they run.
+        // Ticks, other hooks and moves need no check, because the actor isn't in its slot while they run.
         let is_idle =
             |actor: &Actor| actor.jobs.is_empty() && room.is_settled() && !room.is_presence_outdated();
-        let actor = room.parking().borrow(|actor| is_idle(actor) && !actor.is_held())?;
+        let actor = room.slot().borrow(|actor| is_idle(actor) && !actor.is_held())?;
         Some(Self { room, actor, runtime: tasks.room_runtime() })
     }
 
@@ -177,12 +177,12 @@ impl Room {
         Sent::Waits(response)
     }
 
-    fn return_actor(&self, parked: Parked, needs_task: bool) {
-        match self.parking().give_back(parked, needs_task) {
+    fn return_actor(&self, occupant: Occupant, needs_task: bool) {
+        match self.slot().give_back(occupant, needs_task) {
             Returned::Nothing => {}
             Returned::WakeTask => self.wake(),
-            Returned::Drop(parked) => {
-                crate::context::contain("dropping a room", || drop(parked));
+            Returned::Drop(occupant) => {
+                crate::context::contain("dropping a room", || drop(occupant));
             }
         }
     }

@@ -69,7 +69,7 @@ struct Actor {
     instance: Instance,
     jobs: Jobs,
     parts: Arc<AppParts>,
-    /// Whether a borrower has reported a change to the syncer since the actor was parked.
+    /// Whether a borrower has reported a change to the syncer since the actor became idle.
     has_changed_elsewhere: bool,
     /// Whether the last tick had to wait for a thread.
     is_crowded: bool,
@@ -101,8 +101,8 @@ struct KeyGuard(Room);
 
 impl Drop for KeyGuard {
     fn drop(&mut self) {
-        // The actor is still parked if the task was aborted while idle.
-        let actor = self.0.parking().close();
+        // The actor is still in its slot if the task was aborted while idle.
+        let actor = self.0.slot().close();
         crate::context::contain("dropping a room", || drop(actor));
         self.0.release_key();
     }
@@ -153,8 +153,8 @@ fn run(
                     actor.set_alarm(&mut alarm, until, round, has_ticks);
 
                     // Other threads can borrow the actor during this wait.
-                    let (unparked, cause) = actor.idle(&mut alarm).await;
-                    actor = unparked;
+                    let (woken, cause) = actor.idle(&mut alarm).await;
+                    actor = woken;
                     match cause {
                         _ if actor.is_held() => {}
                         Cause::Alarm if has_begun => Box::pin(actor.tick()).await,

@@ -44,14 +44,14 @@ async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
     let thread: String = client.request("Mill.thread", &()).await.unwrap();
     assert_eq!(thread, "dunlin-room", "nothing is known of the route");
 
-    // The room's task sends a response before it parks.
+    // The room's task sends a response before it becomes idle.
     let room = &node.open_rooms()[0];
-    let parking = async {
+    let idle = async {
         while room.try_with(|_: &mut Mill| ()).is_none() {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(Duration::from_secs(60), parking).await.unwrap();
+    timeout(Duration::from_secs(60), idle).await.unwrap();
     for blocks in [false, true] {
         let thread: String = client.request("Mill.quick", &blocks).await.unwrap();
         assert!(thread.starts_with("dunlin-shard"), "{thread}");

@@ -13,13 +13,13 @@ mod listing;
 pub(super) mod membership;
 mod moving;
 pub(super) mod node;
-pub(super) mod parking;
 pub(super) mod places;
 mod presence;
 mod rejoin;
 mod saving;
 mod scheduled;
 mod seating;
+pub(super) mod slot;
 mod strict;
 mod syncing;
 pub(super) mod tickets;
@@ -48,11 +48,11 @@ use self::moving::Moving;
 use self::node::OnOpened;
 use self::node::cluster::RoomCluster;
 use self::node::table::Table;
-use self::parking::Parking;
 pub(super) use self::presence::PresenceHook;
 use self::saving::SaveWaiters;
 pub(crate) use self::scheduled::{DueCall, RoomAddress, due_call};
 pub(super) use self::seating::SeatWatch;
+use self::slot::ActorSlot;
 use self::syncing::Inbox;
 pub(super) use self::syncing::{Farewell, SyncRequest};
 pub(super) use self::ticking::TickTime;
@@ -112,7 +112,7 @@ pub struct Room(Arc<Inner>);
 #[repr(C)] // Keeps what every call reads in adjacent cache lines, up to the start of `locked`.
 struct Inner {
     table: Arc<Table>,
-    parking: Parking,
+    slot: ActorSlot,
     locked: Mutex<Locked>,
     /// Created when the room first needs a sync round.
     sync: OnceLock<Box<Mutex<Inbox>>>,
@@ -217,7 +217,7 @@ impl Room {
             changes: Notify::new(),
             over: Notify::new(),
             mailbox,
-            parking: Parking::default(),
+            slot: ActorSlot::default(),
             sync: OnceLock::new(),
         })))
     }
@@ -450,8 +450,8 @@ impl Room {
         &self.0.mailbox
     }
 
-    pub(super) fn parking(&self) -> &Parking {
-        &self.0.parking
+    pub(super) fn slot(&self) -> &ActorSlot {
+        &self.0.slot
     }
 
     /// Whether the service is built into the framework, as channels are.

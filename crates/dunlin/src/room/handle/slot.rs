@@ -1,4 +1,4 @@
-//! The slot where a room's actor is parked while its task waits, so that other threads can borrow it.
+//! The slot that holds a room's actor while its task waits, so that other threads can borrow it.
 //!
 //! Invariants: no application code runs under the lock. Once the task has asked for the actor, no caller can
 //! borrow it until the task has had it.
@@ -11,22 +11,22 @@ use parking_lot::Mutex;
 use crate::room::limits::BORROW_ATTEMPTS;
 
 /// The actor, or unfinished work that owns it. Callers know the concrete type.
-pub(in crate::room) type Parked = Box<dyn Any + Send>;
+pub(in crate::room) type Occupant = Box<dyn Any + Send>;
 
 #[derive(Default)]
-pub(in crate::room) struct Parking(Mutex<Place>);
+pub(in crate::room) struct ActorSlot(Mutex<Place>);
 
 #[derive(Default)]
 enum Place {
     /// The task owns the actor, or has ended.
     #[default]
     Empty,
-    Idle(Parked),
+    Idle(Occupant),
     Lent,
     /// The actor is lent, and the task is waiting for it.
     Wanted,
     /// Only the task may take it.
-    Reserved(Parked),
+    Reserved(Occupant),
 }
 
 /// What a borrower must do after returning the actor.
@@ -34,29 +34,29 @@ pub(in crate::room) enum Returned {
     Nothing,
     WakeTask,
     /// The task was aborted in the meantime.
-    Drop(Parked),
+    Drop(Occupant),
 }
 
-impl Parking {
-    pub(in crate::room) fn park(&self, actor: Parked) {
+impl ActorSlot {
+    pub(in crate::room) fn put(&self, actor: Occupant) {
         *self.0.lock() = Place::Idle(actor);
     }
 
     /// Takes the actor back for the task. If it is lent, returns `None`, and the borrower wakes the task
     /// later.
-    pub(in crate::room) fn take(&self) -> Option<Parked> {
+    pub(in crate::room) fn take(&self) -> Option<Occupant> {
         self.take_or(Place::Wanted)
     }
 
     /// Takes the actor for an ending task. If it is lent, the borrower has to drop it.
-    pub(in crate::room) fn close(&self) -> Option<Parked> {
+    pub(in crate::room) fn close(&self) -> Option<Occupant> {
         self.take_or(Place::Empty)
     }
 
-    fn take_or(&self, otherwise: Place) -> Option<Parked> {
+    fn take_or(&self, otherwise: Place) -> Option<Occupant> {
         let mut place = self.0.lock();
-        if let Place::Idle(parked) | Place::Reserved(parked) = mem::take(&mut *place) {
-            return Some(parked);
+        if let Place::Idle(occupant) | Place::Reserved(occupant) = mem::take(&mut *place) {
+            return Some(occupant);
         }
         *place = otherwise;
         None
@@ -83,18 +83,18 @@ impl Parking {
     }
 
     /// Returns the borrowed actor. Set `needs_task` if the room's task must continue the work.
-    pub(in crate::room) fn give_back(&self, parked: Parked, needs_task: bool) -> Returned {
+    pub(in crate::room) fn give_back(&self, occupant: Occupant, needs_task: bool) -> Returned {
         let mut place = self.0.lock();
         match *place {
             Place::Lent if !needs_task => {
-                *place = Place::Idle(parked);
+                *place = Place::Idle(occupant);
                 Returned::Nothing
             }
             Place::Lent | Place::Wanted => {
-                *place = Place::Reserved(parked);
+                *place = Place::Reserved(occupant);
                 Returned::WakeTask
             }
-            Place::Empty | Place::Idle(_) | Place::Reserved(_) => Returned::Drop(parked),
+            Place::Empty | Place::Idle(_) | Place::Reserved(_) => Returned::Drop(occupant),
         }
     }
 }
@@ -103,31 +103,31 @@ impl Parking {
 mod tests {
     use super::*;
 
-    fn lent() -> (Parking, Box<u8>) {
-        let parking = Parking::default();
-        parking.park(Box::new(7_u8));
-        assert_eq!(parking.borrow(|_: &u8| false), None);
-        assert_eq!(parking.borrow(|_: &u16| true), None, "another type");
-        let actor = parking.borrow(|_: &u8| true).unwrap();
-        assert_eq!(parking.borrow(|_: &u8| true), None, "it is lent");
-        (parking, actor)
+    fn lent() -> (ActorSlot, Box<u8>) {
+        let slot = ActorSlot::default();
+        slot.put(Box::new(7_u8));
+        assert_eq!(slot.borrow(|_: &u8| false), None);
+        assert_eq!(slot.borrow(|_: &u16| true), None, "another type");
+        let actor = slot.borrow(|_: &u8| true).unwrap();
+        assert_eq!(slot.borrow(|_: &u8| true), None, "it is lent");
+        (slot, actor)
     }
 
     #[test]
     fn a_task_that_has_asked_for_its_actor_gets_it_before_the_next_borrower() {
-        let (parking, actor) = lent();
-        assert!(matches!(parking.give_back(actor, false), Returned::Nothing));
-        let actor = parking.borrow(|_: &u8| true).unwrap();
-        assert!(parking.take().is_none());
-        assert!(matches!(parking.give_back(actor, false), Returned::WakeTask));
-        assert_eq!(parking.borrow(|_: &u8| true), None);
-        assert_eq!(parking.take().unwrap().downcast_ref(), Some(&7_u8));
+        let (slot, actor) = lent();
+        assert!(matches!(slot.give_back(actor, false), Returned::Nothing));
+        let actor = slot.borrow(|_: &u8| true).unwrap();
+        assert!(slot.take().is_none());
+        assert!(matches!(slot.give_back(actor, false), Returned::WakeTask));
+        assert_eq!(slot.borrow(|_: &u8| true), None);
+        assert_eq!(slot.take().unwrap().downcast_ref(), Some(&7_u8));
     }
 
     #[test]
     fn the_borrower_drops_the_actor_of_a_task_that_was_aborted() {
-        let (parking, actor) = lent();
-        assert!(parking.close().is_none());
-        assert!(matches!(parking.give_back(actor, true), Returned::Drop(_)));
+        let (slot, actor) = lent();
+        assert!(slot.close().is_none());
+        assert!(matches!(slot.give_back(actor, true), Returned::Drop(_)));
     }
 }
