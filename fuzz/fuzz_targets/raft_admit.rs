@@ -62,7 +62,7 @@ fuzz_target!(|data: &[u8]| {
         members: &members,
         joining: &joining,
         removed: &removed,
-        strangers: if others & 1 == 0 { UnknownPeers::Announced } else { UnknownPeers::Any },
+        unknown_peers: if others & 1 == 0 { UnknownPeers::Announced } else { UnknownPeers::Any },
         term: u64::from(*last_index % 8),
         last_index: u64::from(*last_index),
     };

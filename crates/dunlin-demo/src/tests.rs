@@ -272,9 +272,9 @@ async fn only_the_slow_client_is_disconnected() {
     let (closed, slow) = ended();
     page.press("slow_client", json!({})).await.unwrap();
     assert_eq!(page.press("slow_client", json!({})).await, Err(409));
-    let is_told =
+    let is_reported =
         |now: &Snapshot| now.events.iter().any(|event| event.text.contains("disconnected the slow client"));
-    let now = page.cluster("the slow client ended", is_told).await;
+    let now = page.cluster("the slow client ended", is_reported).await;
     assert_eq!(ended(), (closed + 1, slow + 1), "it alone was ended");
     assert!(now.counters.is_clean(), "{:?}", now.counters);
     page.pond("it is back", |pond| NAMES.iter().map(|node| count(pond, node)).sum::<usize>() == 8).await;

@@ -183,7 +183,7 @@ impl Node {
     /// Logs why a posted message was rejected. A leader retries with every heartbeat, so the warnings are
     /// rate-limited.
     pub(crate) fn log_admit_error(&self, sender: MemberId, rejection: &AdmitError) {
-        if !matches!(rejection, AdmitError::Stranger { .. }) {
+        if !matches!(rejection, AdmitError::UnknownPeer { .. }) {
             self.log_rejection(sender, rejection);
         } else if self.unknown_senders.admit().is_some() {
             tracing::warn!(
@@ -265,7 +265,7 @@ impl Node {
             members: directory.members(),
             joining: directory.joining(),
             removed: &removed,
-            strangers: self.config.unknown_peers,
+            unknown_peers: self.config.unknown_peers,
             term: progress.term,
             last_index: progress.last_index,
         };

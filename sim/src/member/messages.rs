@@ -32,7 +32,7 @@ impl Member {
             members: &running.known,
             joining: &joining,
             removed: &none,
-            strangers: UnknownPeers::Announced,
+            unknown_peers: UnknownPeers::Announced,
             term: running.view.0,
             last_index: running.view.1,
         };
@@ -64,7 +64,7 @@ impl Member {
                 });
             }
             // A member that has just restarted from an early snapshot does not know all members yet.
-            Err(rejection @ AdmitError::Stranger { .. }) => {
+            Err(rejection @ AdmitError::UnknownPeer { .. }) => {
                 environment.note(13, [self.id, envelope.from, 0], || {
                     format!("{} refuses a message of {}: {rejection}", self.id, envelope.from)
                 });

@@ -13,11 +13,15 @@ use super::{Finding, Source};
 mod tests;
 
 /// Words to replace: their common part, their forms, and what to write instead.
-const WORDS: [(&str, &[&str], &str); 4] = [
+const WORDS: [(&str, &[&str], &str); 8] = [
     ("answer", &["answer", "answers", "answered", "answering", "unanswered"], "response, respond, reply"),
     ("refus", &["refuse", "refuses", "refused", "refusing", "refusal", "refusals"], "reject, rejection"),
     ("said", &["said"], "message"),
     ("entrance", &["entrance", "entrances"], "adapter"),
+    ("told", &["told", "untold"], "notified, reported, logged, configured"),
+    ("heard", &["heard", "unheard"], "received, seen, last contact"),
+    ("stranger", &["stranger", "strangers"], "unknown peer, outsider"),
+    ("remed", &["remedy", "remedies"], "fix"),
 ];
 
 /// Derived traits that make the names of a type's members visible outside of the program.
@@ -45,6 +49,11 @@ pub(super) const EXCEPTIONS: &[(&str, &str)] = &[
     ("", "unanswered_max"),
     ("context/stats.rs", "answers_out"),
     ("context/stats.rs", "s_refused"),
+    // An idiom.
+    ("", "told_apart"),
+    // Not renamed yet.
+    ("dunlin-matchmaking/src/", "remedy"),
+    ("dunlin-scripts/tests/", "is_told"),
     // TCP's and HTTP/2's own word, for a connection or a stream that the other end doesn't accept.
     ("", "refuse_connections"),
     ("", "refuses_connections"),

@@ -38,12 +38,7 @@ const TERMS: [Term; 25] = [
     term("anybody", "name the role: any client, any node"),
     term("everybody", "name the role: all clients, all nodes"),
     term("stranger", "unknown peer, remote client, unauthenticated caller"),
-    Term {
-        phrase: "strangers",
-        instead: "unknown peers, remote clients, unauthenticated callers",
-        // A public field.
-        allowed: &["strangers:"],
-    },
+    term("strangers", "unknown peers, remote clients, unauthenticated callers"),
     term("mend", "fix, repair, restore"),
     term("mends", "fixes, repairs, restores"),
     term("mended", "fixed, repaired, restored"),

@@ -73,24 +73,25 @@ fn list(status: &StatusResponse, is_json: bool, out: &mut impl Write) -> Result<
             (false, false) => "voter",
         };
         let Member { id, name, urls, .. } = member;
-        let heard = status.heard.iter().find(|heard| heard.member == *id);
+        let contact = status.heard.iter().find(|contact| contact.member == *id);
         // The responding voter is always in contact with itself.
-        let heard_ms = if *id == status.id { Some(0) } else { heard.map(|heard| heard.ago_ms) };
+        let ago_ms = if *id == status.id { Some(0) } else { contact.map(|contact| contact.ago_ms) };
 
         if is_json {
             let directory = status.directories.iter().find(|directory| directory.member == *id);
             let place = directory.map_or(0, |directory| directory.place);
             let mut shown = json!({ "id": id, "name": name, "role": role, "urls": urls });
-            if let Some(heard_ms) = heard_ms {
-                shown["heard_ms"] = json!(heard_ms);
+            if let Some(ago_ms) = ago_ms {
+                shown["heard_ms"] = json!(ago_ms);
             }
             if place != 0 {
                 shown["replaces"] = json!(place);
             }
             print_line(out, format_args!("{shown}"))?;
         } else {
-            let heard = heard_ms.map_or_else(|| "never".to_owned(), |ms| format!("{} s ago", ms / 1_000));
-            columns.add([id.to_string(), role.to_owned(), name.clone(), urls.join(" "), heard]);
+            let last_contact =
+                ago_ms.map_or_else(|| "never".to_owned(), |ms| format!("{} s ago", ms / 1_000));
+            columns.add([id.to_string(), role.to_owned(), name.clone(), urls.join(" "), last_contact]);
         }
     }
 
@@ -278,18 +279,19 @@ mod tests {
     #[test]
     fn a_voter_is_listed_with_its_last_contact_and_the_voter_that_it_replaces() {
         let member = |id| Member { id, urls: vec![format!("http://{id}")], ..Member::default() };
-        let heard = vec![Heard { member: 4, ago_ms: 61_500 }];
+        let contacts = vec![Heard { member: 4, ago_ms: 61_500 }];
         let directories = vec![Directory { member: 4, token: 9, place: 3 }];
         let members = vec![member(1), member(2), member(4)];
-        let status = StatusResponse { id: 1, members, heard, directories, ..StatusResponse::default() };
+        let status =
+            StatusResponse { id: 1, members, heard: contacts, directories, ..StatusResponse::default() };
         let table = shown(|out| list(&status, false, out));
-        let heard: Vec<&str> = table
+        let last_contacts: Vec<&str> = table
             .lines()
             .skip(2)
             .filter_map(|line| line.split_once("http://")?.1.split_once(' '))
-            .map(|(_, heard)| heard.trim())
+            .map(|(_, contact)| contact.trim())
             .collect();
-        assert_eq!(heard, ["0 s ago", "never", "61 s ago"]);
+        assert_eq!(last_contacts, ["0 s ago", "never", "61 s ago"]);
         let json = shown(|out| list(&status, true, out));
         let last: Value = serde_json::from_str(json.lines().last().unwrap()).unwrap();
         assert_eq!((&last["heard_ms"], &last["replaces"]), (&json!(61_500), &json!(3)));

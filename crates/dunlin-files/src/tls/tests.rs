@@ -128,7 +128,7 @@ fn all_authorities_of_a_file_are_trusted_and_an_invalid_one_is_named_by_its_plac
 }
 
 #[test]
-fn a_server_rejects_a_foreign_certificate_and_requires_one_only_if_told_to() {
+fn a_server_rejects_a_foreign_certificate_and_requires_one_only_if_configured_to() {
     let (own, foreign) = (Authority::new("own"), Authority::new("foreign"));
     let roots = Roots::only(&own.path()).unwrap();
     let outcomes = |server: fn(&Roots) -> TlsServerBuilder| {

@@ -37,10 +37,10 @@ async fn post_is_never_sent_on_a_connection_that_was_closed_while_idle() {
 async fn get_succeeds_after_all_idle_connections_are_closed_at_once() {
     for turns in 0..12 {
         let (closes, dead) = (CancellationToken::new(), Arc::new(AtomicUsize::new(3)));
-        let told = closes.clone();
+        let server_signal = closes.clone();
         let (_net, builder) = net(move |mut peer| {
             let closes = if peer.index < dead.load(Ordering::SeqCst) {
-                told.clone()
+                server_signal.clone()
             } else {
                 CancellationToken::new()
             };
@@ -103,11 +103,11 @@ async fn five_hundred_requests_to_a_server_that_often_closes_connections_all_com
 #[tokio::test(start_paused = true)]
 async fn error_of_a_socket_is_returned_unchanged() {
     let breaks = Arc::new(Breaks::default());
-    let told = breaks.clone();
+    let server_signal = breaks.clone();
     let transport = Transport::builder()
         .dial_context(move |_: DialContext| {
             let (client, server) = tokio::io::duplex(1024);
-            let breaks = told.clone();
+            let breaks = server_signal.clone();
             tokio::spawn(async move {
                 let mut peer = Peer { io: server, index: 0, host: String::new() };
                 peer.head().await;
@@ -115,7 +115,7 @@ async fn error_of_a_socket_is_returned_unchanged() {
                 peer.write("H").await;
                 peer.closed().await;
             });
-            let breaks = told.clone();
+            let breaks = server_signal.clone();
             async move { Ok::<_, Error>(Connection::new(Fragile { io: client, breaks })) }
         })
         .build();

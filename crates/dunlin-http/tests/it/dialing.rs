@@ -209,12 +209,12 @@ async fn request_at_the_idle_timeout_uses_the_old_connection_or_a_new_one() {
 async fn request_succeeds_while_the_server_closes_an_unused_connection() {
     for polls in 0..12 {
         let closes = CancellationToken::new();
-        let told = closes.clone();
+        let shared = closes.clone();
         let (net, builder) = net(move |mut peer| {
-            let told = told.clone();
+            let shared = shared.clone();
             async move {
                 if peer.index == 0 {
-                    return told.cancelled().await;
+                    return shared.cancelled().await;
                 }
                 while peer.head().await.is_some() {
                     peer.write(OK).await;
@@ -283,12 +283,12 @@ struct Tenant(&'static str);
 #[tokio::test(start_paused = true)]
 async fn dial_receives_the_target_and_the_extensions_of_its_request() {
     let seen = Arc::new(std::sync::Mutex::new(Vec::new()));
-    let told = seen.clone();
+    let shared = seen.clone();
     let transport = Transport::builder()
         .dial(|_: Target| async { Err::<Connection, _>("the plain hook was asked") })
         .dial_context(move |cx: DialContext| {
             let tenant = cx.values.get::<Tenant>().cloned();
-            told.lock().unwrap().push((tenant, cx.target.host.clone(), cx.target.port));
+            shared.lock().unwrap().push((tenant, cx.target.host.clone(), cx.target.port));
             async { Err::<Connection, _>(Wanted) }
         })
         .build();

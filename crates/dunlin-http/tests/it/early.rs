@@ -79,7 +79,7 @@ async fn response_of_a_server_that_rejects_a_large_body_and_closes_is_always_rec
 
 #[tokio::test(start_paused = true)]
 async fn response_shortly_after_a_failed_write_is_received_and_a_later_one_is_not() {
-    for (pause, is_heard) in [(20, true), (200, false)] {
+    for (pause, is_received) in [(20, true), (200, false)] {
         let breaks = Arc::new(Breaks::default());
         let transport = Transport::builder()
             .dial_context(move |_: DialContext| {
@@ -101,7 +101,7 @@ async fn response_shortly_after_a_failed_write_is_received_and_a_later_one_is_no
             sleep(Duration::from_millis(500)).await;
             feeder.send(Ok("late".into())).unwrap();
         });
-        assert_eq!(result.is_ok(), is_heard, "after {pause} ms");
+        assert_eq!(result.is_ok(), is_received, "after {pause} ms");
         match result {
             Ok(response) => assert_eq!(read(response).await.unwrap(), "no"),
             Err(error) => assert!(is_caused_by_test(&error) && error.has_sent_bytes(), "{error:?}"),
@@ -114,9 +114,9 @@ async fn response_shortly_after_a_failed_write_is_received_and_a_later_one_is_no
 #[tokio::test(start_paused = true)]
 async fn rejection_of_an_endless_body_is_received_completely_and_stops_the_upload() {
     let rejection = "no".repeat(100_000);
-    let told = rejection.clone();
+    let server_rejection = rejection.clone();
     let (net, builder) = net(move |mut peer| {
-        let rejection = told.clone();
+        let rejection = server_rejection.clone();
         async move {
             peer.head().await;
             let head = format!("HTTP/1.1 401 Unauthorized\r\nContent-Length: {}\r\n\r\n", rejection.len());
@@ -257,8 +257,8 @@ async fn header_and_body_frames_are_sent_without_delay() {
         peer.write(OK).await;
         peer.closed().await;
     });
-    let (heard, mut hears) = tokio::sync::mpsc::unbounded_channel();
-    let transport = builder.trace(Arc::new(Hints(heard))).build();
+    let (sender, mut hints) = tokio::sync::mpsc::unbounded_channel();
+    let transport = builder.trace(Arc::new(Hints(sender))).build();
     let (feeder, body, _) = fed();
     let sending =
         tokio::spawn(
@@ -267,7 +267,7 @@ async fn header_and_body_frames_are_sent_without_delay() {
     for frame in ["a", "bc"] {
         // The next part is sent only after the server has received this one.
         feeder.send(Ok(frame.into())).unwrap();
-        hears.recv().await.unwrap();
+        hints.recv().await.unwrap();
     }
     drop(feeder);
     assert_eq!(sending.await.unwrap().unwrap(), "ok");

@@ -23,14 +23,14 @@ fn send_body(mut respond: Respond, body: &'static str) {
 async fn refused_stream_is_retried_a_limited_number_of_times() {
     for rejected in [1, usize::MAX] {
         let log = Log::default();
-        let told = log.clone();
+        let server_log = log.clone();
         let (net, builder) = net(move |peer| {
-            let told = told.clone();
+            let server_log = server_log.clone();
             async move {
                 let mut server = h2::server::handshake(peer.io).await.unwrap();
                 let mut left = None;
                 while let Some(Ok((request, mut respond))) = server.accept().await {
-                    told.add(request.method());
+                    server_log.add(request.method());
                     match left {
                         Some(0) | None => send_body(respond, "ok"),
                         Some(_) => respond.send_reset(h2::Reason::REFUSED_STREAM),

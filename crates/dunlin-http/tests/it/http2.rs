@@ -108,9 +108,9 @@ async fn at_the_stream_limit_a_request_waits_for_a_stream_if_configured() {
 }
 
 /// Logs when it is dropped.
-struct Told(Log);
+struct LogsDrop(Log);
 
-impl Drop for Told {
+impl Drop for LogsDrop {
     fn drop(&mut self) {
         self.0.add("dropped");
     }
@@ -120,14 +120,14 @@ impl Drop for Told {
 async fn cancelled_request_resets_only_its_own_stream() {
     for by_token in [false, true] {
         let log = Log::default();
-        let told = log.clone();
+        let server_log = log.clone();
         let (net, builder) = http2(100, move |request, index| {
-            let told = told.clone();
+            let server_log = server_log.clone();
             async move {
                 if request.uri().path() != "/hang" {
                     return numbered(request, index).await;
                 }
-                let _told = Told(told);
+                let _guard = LogsDrop(server_log);
                 request.into_body().collect().await.ok();
                 std::future::pending().await
             }

@@ -121,7 +121,7 @@ async fn policy_retries_neither_streams_nor_sent_requests() {
 
 #[tokio::test(start_paused = true)]
 async fn policy_retries_on_a_configured_status() {
-    for (is_told, expected) in [(true, 200), (false, 503)] {
+    for (is_configured, expected) in [(true, 200), (false, 503)] {
         let (_net, builder) = net(|mut peer| async move {
             for _ in 0..2 {
                 peer.head().await;
@@ -131,7 +131,7 @@ async fn policy_retries_on_a_configured_status() {
             peer.write(OK).await;
         });
         let mut policy = RetryPolicy::new(5, Duration::from_millis(10));
-        if is_told {
+        if is_configured {
             policy = policy.on_status(|status| status == 503);
         }
         let mut service = RetryLayer::new(policy).layer(builder.build());

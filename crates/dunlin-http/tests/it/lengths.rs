@@ -87,9 +87,9 @@ async fn streamed_body_that_matches_its_content_length_arrives_completely() {
 #[tokio::test(start_paused = true)]
 async fn post_put_and_patch_without_a_body_have_content_length_zero() {
     let heads = Log::default();
-    let told = heads.clone();
+    let server_log = heads.clone();
     let (_net, builder) = scripted(move |head| {
-        told.add(head.to_lowercase().contains("\r\ncontent-length: 0\r\n"));
+        server_log.add(head.to_lowercase().contains("\r\ncontent-length: 0\r\n"));
         crate::support::OK.to_owned()
     });
     let transport = builder.build();

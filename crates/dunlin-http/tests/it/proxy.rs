@@ -18,12 +18,12 @@ fn through(proxy: &str) -> Proxies {
 /// A proxy that logs its own name and the request headers, and responds itself.
 fn plain() -> (Log, Arc<Net>, Builder) {
     let log = Log::default();
-    let told = log.clone();
+    let logged = log.clone();
     let (net, builder) = net(move |mut peer| {
-        let told = told.clone();
+        let logged = logged.clone();
         async move {
             while let Some(head) = peer.head().await {
-                told.add(format!("{} {}", peer.host, head.to_lowercase()));
+                logged.add(format!("{} {}", peer.host, head.to_lowercase()));
                 peer.write(OK).await;
             }
         }
@@ -37,12 +37,12 @@ async fn request_without_tls_is_sent_to_the_proxy_without_its_password() {
     let transport = builder.proxies(through("http://ann:secret@proxy.test:3128")).build();
     fetch(&transport, PLAIN).await.unwrap();
     fetch(&transport, "http://bob:word@other.test:8080/").await.unwrap();
-    let told = log.all();
-    assert!(told[0].starts_with("proxy.test get http://far.test/path?query http/1.1\r\n"), "{told:?}");
-    assert!(told[0].contains("\r\nhost: far.test\r\n"), "{told:?}");
+    let logged = log.all();
+    assert!(logged[0].starts_with("proxy.test get http://far.test/path?query http/1.1\r\n"), "{logged:?}");
+    assert!(logged[0].contains("\r\nhost: far.test\r\n"), "{logged:?}");
     // `ann:secret`, in lower case like the whole header.
-    assert!(told[0].contains("\r\nproxy-authorization: basic yw5uonnly3jlda==\r\n"), "{told:?}");
-    assert!(told[1].starts_with("proxy.test get http://other.test:8080/ http/1.1\r\n"), "{told:?}");
+    assert!(logged[0].contains("\r\nproxy-authorization: basic yw5uonnly3jlda==\r\n"), "{logged:?}");
+    assert!(logged[1].starts_with("proxy.test get http://other.test:8080/ http/1.1\r\n"), "{logged:?}");
     assert_eq!(net.dials(), 1, "one connection to the proxy serves all hosts");
 }
 
@@ -68,11 +68,11 @@ async fn serve_behind(peer: Peer, authority: Arc<Authority>) {
 #[tokio::test(start_paused = true)]
 async fn https_uses_a_tunnel_with_the_password_of_the_proxy() {
     let (authority, log) = (Arc::new(Authority::new()), Log::default());
-    let (served, told) = (authority.clone(), log.clone());
+    let (served, logged) = (authority.clone(), log.clone());
     let (net, builder) = net(move |mut peer| {
-        let (authority, told) = (served.clone(), told.clone());
+        let (authority, logged) = (served.clone(), logged.clone());
         async move {
-            told.add(peer.head().await.unwrap());
+            logged.add(peer.head().await.unwrap());
             peer.write("HTTP/1.1 200 Connection established\r\n\r\n").await;
             serve_behind(peer, authority).await;
         }
@@ -83,9 +83,9 @@ async fn https_uses_a_tunnel_with_the_password_of_the_proxy() {
         assert_eq!(fetch(&transport, TLS_URL).await.unwrap(), "HTTP/2.0");
     }
     assert_eq!(net.dials(), 1);
-    let told = log.all();
-    assert!(told[0].starts_with("CONNECT host.test:443 HTTP/1.1\r\n"), "{told:?}");
-    assert!(told[0].contains("Proxy-Authorization: Basic YW5uOnNlY3JldA==\r\n"), "{told:?}");
+    let logged = log.all();
+    assert!(logged[0].starts_with("CONNECT host.test:443 HTTP/1.1\r\n"), "{logged:?}");
+    assert!(logged[0].contains("Proxy-Authorization: Basic YW5uOnNlY3JldA==\r\n"), "{logged:?}");
     let key = transport.key(&TLS_URL.parse().unwrap()).unwrap();
     assert!(!key.to_string().contains("secret"), "{key}");
 }
@@ -135,9 +135,9 @@ async fn socks_proxy_connects_http_and_https_requests() {
         (PLAIN, "socks5h://ann:secret@proxy.test", Some(&b"\x01\x03ann\x06secret"[..])),
         (TLS_URL, "socks5h://proxy.test:1080", None),
     ] {
-        let (served, told) = (authority.clone(), log.clone());
+        let (served, logged) = (authority.clone(), log.clone());
         let (_net, builder) = net(move |mut peer| {
-            let (authority, log) = (served.clone(), told.clone());
+            let (authority, log) = (served.clone(), logged.clone());
             async move {
                 socks(&mut peer, &log, password).await;
                 if url == TLS_URL {
@@ -216,10 +216,10 @@ async fn proxy_of_a_scheme_takes_precedence_and_excepted_hosts_are_reached_direc
     fetch(&transport, PLAIN).await.unwrap();
     fetch(&transport, "http://near.test/").await.unwrap();
 
-    let told = log.all();
-    assert!(told[0].starts_with("plain.test get http://far.test/path?query "), "{told:?}");
-    assert!(told[0].contains("\r\nproxy-authorization: basic yw5uonnly3jlda==\r\n"), "{told:?}");
-    assert!(told[1].starts_with("near.test get / "), "{told:?}");
+    let logged = log.all();
+    assert!(logged[0].starts_with("plain.test get http://far.test/path?query "), "{logged:?}");
+    assert!(logged[0].contains("\r\nproxy-authorization: basic yw5uonnly3jlda==\r\n"), "{logged:?}");
+    assert!(logged[1].starts_with("near.test get / "), "{logged:?}");
     assert_eq!(transport.key(&TLS_URL.parse().unwrap()).unwrap().proxy(), Some("http://all.test/"));
 }
 

@@ -29,10 +29,10 @@ fn dying(death: Death) -> (Arc<Net>, Builder) {
     let counted = net.clone();
     let builder = Transport::builder().dial_context(move |cx: DialContext| {
         let breaks = Arc::new(Breaks::default());
-        let told = breaks.clone();
+        let server_signal = breaks.clone();
         let index = counted.dials();
         let (client, server) = tokio::io::duplex(64 * 1024);
-        let serve = move |peer: Peer| serve_dying(Peer { io: server, ..peer }, death, told);
+        let serve = move |peer: Peer| serve_dying(Peer { io: server, ..peer }, death, server_signal);
         let serve = std::sync::Mutex::new(Some(serve));
         // Swap in a pipe that the test can break.
         let start = |peer| {

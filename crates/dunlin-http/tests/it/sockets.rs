@@ -21,7 +21,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::time::{sleep, timeout};
 
 use crate::support::{fetch, fetch_all, get, post, read, total};
-use crate::tracing::Told;
+use crate::tracing::TraceLog;
 
 /// Responds with the client's address and the length of the request body.
 async fn serve(io: impl AsyncRead + AsyncWrite + Unpin, peer: String) {
@@ -94,16 +94,16 @@ async fn sequential_requests_use_one_connection_and_concurrent_ones_at_most_the_
 async fn connection_has_both_addresses_and_trace_reports_the_name_lookup() {
     let (addr, _) = server().await;
     let transport = Transport::default();
-    let told = Told::default();
+    let steps = TraceLog::default();
     let mut request = get(&format!("http://localhost:{}/", addr.port()));
-    request.extensions_mut().insert(RequestTrace::new(Arc::new(told.clone())));
+    request.extensions_mut().insert(RequestTrace::new(Arc::new(steps.clone())));
     let response = transport.round_trip(request).await.unwrap();
     let conn = response.body().conn().unwrap().clone();
     let body = read(response).await.unwrap();
     assert_eq!(body, format!("{} 0", conn.local_addr.unwrap()));
     assert_eq!(conn.remote_addr, Some(addr));
-    let told = told.0.all();
-    assert_eq!(told[1..5], ["dns localhost", "dns done true", "connect localhost", "connected true"]);
+    let steps = steps.0.all();
+    assert_eq!(steps[1..5], ["dns localhost", "dns done true", "connect localhost", "connected true"]);
 }
 
 #[tokio::test]
@@ -112,16 +112,16 @@ async fn trace_reports_the_lookup_of_a_proxy_before_connecting_and_none_for_an_a
     let url = format!("http://{addr}/");
     let connect = ["connect 127.0.0.1", "connected true", "got fresh None"];
 
-    let told = Told::default();
-    let transport = Transport::builder().trace(Arc::new(told.clone())).build();
+    let steps = TraceLog::default();
+    let transport = Transport::builder().trace(Arc::new(steps.clone())).build();
     fetch(&transport, &url).await.unwrap();
-    assert_eq!(told.0.all()[1..4], connect);
+    assert_eq!(steps.0.all()[1..4], connect);
 
-    let told = Told::default();
+    let steps = TraceLog::default();
     let proxies = Proxies::default().all(&format!("http://localhost:{}", addr.port())).unwrap();
-    let transport = Transport::builder().proxies(proxies).trace(Arc::new(told.clone())).build();
+    let transport = Transport::builder().proxies(proxies).trace(Arc::new(steps.clone())).build();
     fetch(&transport, &url).await.unwrap();
-    assert_eq!(told.0.all()[1..6], [&["dns localhost", "dns done true"][..], &connect].concat());
+    assert_eq!(steps.0.all()[1..6], [&["dns localhost", "dns done true"][..], &connect].concat());
 }
 
 #[tokio::test]

@@ -49,10 +49,10 @@ async fn certificate_of_a_trusted_authority_is_accepted() {
 
 #[tokio::test(start_paused = true)]
 async fn certificate_with_wrong_name_unknown_authority_or_expired_is_rejected() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let (authority, outsider) = (Authority::new(), Authority::new());
     for (what, identity) in [
         ("name", authority.sign("other.test", 2999)),
-        ("authority", stranger.sign("host.test", 2999)),
+        ("authority", outsider.sign("host.test", 2999)),
         ("expired", authority.sign("host.test", 2001)),
     ] {
         let (net, builder) = server(&authority, identity, &["h2", "http/1.1"], false);
@@ -109,13 +109,13 @@ async fn upgrade_request_uses_an_http1_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn server_with_client_authentication_accepts_only_certificates_of_its_authority() {
-    let (authority, stranger) = (Authority::new(), Authority::new());
+    let (authority, outsider) = (Authority::new(), Authority::new());
     for protocols in [&["h2"][..], &["http/1.1"][..]] {
         let (_net, builder) = server(&authority, authority.sign("host.test", 2999), protocols, true);
         let known = authority.client(Some(authority.sign("client", 2999)));
         assert!(fetch(&builder.tls(known).build(), TLS_URL).await.is_ok());
 
-        for identity in [None, Some(stranger.sign("client", 2999)), Some(authority.sign("client", 2001))] {
+        for identity in [None, Some(outsider.sign("client", 2999)), Some(authority.sign("client", 2001))] {
             let (net, builder) = server(&authority, authority.sign("host.test", 2999), protocols, true);
             let transport = builder.tls(authority.client(identity)).build();
             // In TLS 1.3 the client completes its handshake before the server checks its certificate, so the

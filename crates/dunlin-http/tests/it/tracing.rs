@@ -16,9 +16,9 @@ use crate::support::{Log, OK, URL, fetch, get, net, post, read, settle, text};
 
 /// Logs all events.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Told(pub(crate) Log);
+pub(crate) struct TraceLog(pub(crate) Log);
 
-impl Trace for Told {
+impl Trace for TraceLog {
     fn get_conn(&self, key: &ConnKey) {
         self.0.add(format!("get {key}"));
     }
@@ -69,9 +69,9 @@ impl Trace for Told {
 }
 
 fn traced(mut request: Request<RequestBody>) -> (Log, Request<RequestBody>) {
-    let told = Told::default();
-    request.extensions_mut().insert(RequestTrace::new(Arc::new(told.clone())));
-    (told.0, request)
+    let steps = TraceLog::default();
+    request.extensions_mut().insert(RequestTrace::new(Arc::new(steps.clone())));
+    (steps.0, request)
 }
 
 async fn send(transport: &Transport, request: Request<RequestBody>) -> Log {
@@ -124,8 +124,8 @@ async fn header_of_a_request_with_many_body_frames_is_reported_once() {
         traced
     };
     read(transport.round_trip(request).await.unwrap()).await.unwrap();
-    let told = log.all();
-    assert_eq!(told[4..], ["wrote headers", "wrote request true", "first byte", "put Ok(())"], "{told:?}");
+    let steps = log.all();
+    assert_eq!(steps[4..], ["wrote headers", "wrote request true", "first byte", "put Ok(())"], "{steps:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +136,7 @@ async fn trace_reports_the_100_response_as_an_informational_one_too() {
     drop(feeder);
     let mut request = post(URL, RequestBody::stream(body));
     request.headers_mut().insert("expect", "100-continue".parse().unwrap());
-    let told = send(&transport, request).await.all();
+    let steps = send(&transport, request).await.all();
     let expected = [
         "waits",
         "wrote headers",
@@ -147,7 +147,7 @@ async fn trace_reports_the_100_response_as_an_informational_one_too() {
         "wrote request true",
         "put Ok(())",
     ];
-    assert_eq!(told[4..], expected, "{told:?}");
+    assert_eq!(steps[4..], expected, "{steps:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -170,8 +170,8 @@ async fn trace_reports_the_protocol_failure_or_timeout_of_a_tls_handshake() {
             }
         });
         let transport = builder.tls(authority.client(None)).build();
-        let told = send(&transport, get(TLS_URL)).await.all();
-        assert_eq!(told[2..5], ["connected true", "tls", expected], "{told:?}");
+        let steps = send(&transport, get(TLS_URL)).await.all();
+        assert_eq!(steps[2..5], ["connected true", "tls", expected], "{steps:?}");
     }
 }
 
@@ -179,12 +179,12 @@ async fn trace_reports_the_protocol_failure_or_timeout_of_a_tls_handshake() {
 async fn trace_reports_a_shared_connection_to_each_request_and_never_its_return() {
     let (_net, builder) = net(|peer| serve_http2(peer.io, peer.index, 100, |_, _| async { text("ok") }));
     let transport = builder.protocols(Protocols::Http2PriorKnowledge).build();
-    let told = send(&transport, get(URL)).await.all();
-    assert_eq!(told[3..], ["got fresh None", "wrote request true", "first byte"], "{told:?}");
+    let steps = send(&transport, get(URL)).await.all();
+    assert_eq!(steps[3..], ["got fresh None", "wrote request true", "first byte"], "{steps:?}");
     sleep(Duration::from_secs(2)).await;
-    let told = send(&transport, get(URL)).await.all();
+    let steps = send(&transport, get(URL)).await.all();
     let expected = ["get http://host.test", "got reused Some(2)", "wrote request true", "first byte"];
-    assert_eq!(told, expected);
+    assert_eq!(steps, expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -192,8 +192,8 @@ async fn trace_reports_failures() {
     let failing =
         |_: dunlin_http::dial::DialContext| async { Err::<dunlin_http::dial::Connection, _>(Wanted) };
     let transport = Transport::builder().dial_context(failing).build();
-    let told = send(&transport, get(URL)).await.all();
-    assert_eq!(told, ["get http://host.test", "connect host.test", "connected false"]);
+    let steps = send(&transport, get(URL)).await.all();
+    assert_eq!(steps, ["get http://host.test", "connect host.test", "connected false"]);
 
     let (_net, builder) = net(|mut peer| async move {
         peer.head().await;
@@ -202,15 +202,15 @@ async fn trace_reports_failures() {
     let transport = builder.build();
     let (feeder, body, _) = fed();
     feeder.send(Err(Wanted.into())).unwrap();
-    let told = send(&transport, post(URL, RequestBody::stream(body))).await.all();
-    assert_eq!(told.last().unwrap(), "wrote request false", "{told:?}");
+    let steps = send(&transport, post(URL, RequestBody::stream(body))).await.all();
+    assert_eq!(steps.last().unwrap(), "wrote request false", "{steps:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn trace_reports_why_a_connection_is_not_kept() {
     let transport = responding().disable_keep_alives(true).build();
-    let told = send(&transport, get(URL)).await.all();
-    assert!(told.last().unwrap().starts_with("put Err("), "{told:?}");
+    let steps = send(&transport, get(URL)).await.all();
+    assert!(steps.last().unwrap().starts_with("put Err("), "{steps:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -222,16 +222,16 @@ async fn trace_reports_each_attempt_of_a_retried_request() {
     });
     let transport = builder.build();
     fetch(&transport, URL).await.unwrap();
-    let told = send(&transport, get(URL)).await.all();
-    let attempts: Vec<_> = told.iter().filter(|what| what.starts_with("got ")).collect();
+    let steps = send(&transport, get(URL)).await.all();
+    let attempts: Vec<_> = steps.iter().filter(|what| what.starts_with("got ")).collect();
     assert_eq!(attempts, ["got reused Some(0)", "got fresh None"]);
-    assert_eq!(told.iter().filter(|what| *what == "first byte").count(), 1);
-    assert_eq!(told.iter().filter(|what| *what == "wrote request true").count(), 2);
+    assert_eq!(steps.iter().filter(|what| *what == "first byte").count(), 1);
+    assert_eq!(steps.iter().filter(|what| *what == "wrote request true").count(), 2);
 }
 
 #[tokio::test(start_paused = true)]
 async fn trace_of_a_request_takes_precedence_over_that_of_the_transport() {
-    let common = Told::default();
+    let common = TraceLog::default();
     let transport = responding().trace(Arc::new(common.clone())).build();
     let own = send(&transport, get(URL)).await;
     assert!(own.all().len() == 8 && common.0.all().is_empty());

@@ -158,7 +158,7 @@ impl Contacts {
     }
 
     /// When a node was last seen alive; `None` if it was never connected to this one.
-    pub(crate) fn heard_at(&self, now: Instant, node: NodeId) -> Option<Instant> {
+    pub(crate) fn seen_at(&self, now: Instant, node: NodeId) -> Option<Instant> {
         Some(self.silent_since(self.by_node.get(&node)?).unwrap_or(now))
     }
 

@@ -178,15 +178,15 @@ impl Roster {
     /// The deadline for a node that has left the table to return with its rooms.
     fn may_run_until(&self, node: &NodeRecord, evidence: &Evidence<'_>) -> Instant {
         let Evidence { now, contacts, troubled_at, .. } = *evidence;
-        let heard_at = contacts.heard_at(now, node.node_id());
+        let seen_at = contacts.seen_at(now, node.node_id());
         // A stopping node removes its own record just before it closes its links.
         let has_withdrawn =
-            is_stopping(node, evidence) && heard_at.is_none_or(|at| now < at + self.waits.exposure);
+            is_stopping(node, evidence) && seen_at.is_none_or(|at| now < at + self.waits.exposure);
         if node.state() == NodeState::Joining || contacts.has_parted(node.node_id()) {
             return now;
         }
         // etcd lets leases expire during an outage. Here, as in the other registries, they restart after it.
-        let active_at = if has_withdrawn { None } else { Some(heard_at.unwrap_or(now)) };
+        let active_at = if has_withdrawn { None } else { Some(seen_at.unwrap_or(now)) };
         let since = troubled_at.max(active_at);
         since.map_or(now, |since| since + self.waits.absence)
     }

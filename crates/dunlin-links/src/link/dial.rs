@@ -175,9 +175,9 @@ impl Links<'_> {
                     addresses.current += usize::from(self.link.is_none());
                     addresses.current %= peer.record().urls.len().max(1);
                     let is_last = addresses.current == 0;
-                    let may_be_stranger =
+                    let may_be_other_machine =
                         matches!(error, LinkError::Rejected(_) | LinkError::Broken(_) | LinkError::OtherNode);
-                    if is_last || !may_be_stranger {
+                    if is_last || !may_be_other_machine {
                         log_failure(peer, &error);
                     }
                 }

@@ -135,7 +135,7 @@ pub(crate) struct IncomingLinks {
     by_node: Mutex<HashMap<NodeId, NodeLinks>>,
     /// Signaled for each new link.
     opened: watch::Sender<()>,
-    strangers: LogLimit,
+    rejection_log: LogLimit,
 }
 
 /// One node's connections. Only the latest is active.
@@ -168,8 +168,8 @@ struct ConnectionGuard {
 
 impl IncomingLinks {
     pub(crate) fn new(me: Hello, group: KnownGroup, node: LocalNode, registry: RelayedRegistry) -> Arc<Self> {
-        let (by_node, opened, strangers) = Default::default();
-        Arc::new(Self { me, group, node, registry, by_node, opened, strangers })
+        let (by_node, opened, rejection_log) = Default::default();
+        Arc::new(Self { me, group, node, registry, by_node, opened, rejection_log })
     }
 
     /// Whether another node belongs to this cluster. One whose record has just expired keeps its link.
@@ -304,7 +304,7 @@ impl IncomingLinks {
         }
 
         if !self.is_member(NodeId(hello.node)).await {
-            if self.strangers.admit().is_some() {
+            if self.rejection_log.admit().is_some() {
                 tracing::warn!(
                     node = hello.name,
                     url = hello.url,

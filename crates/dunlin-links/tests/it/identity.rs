@@ -211,8 +211,8 @@ async fn voters_that_start_as_moved_can_switch_their_group_to_tls() {
     assert!(has(&nodes[1], "key").await);
     for node in &nodes {
         let registry = node.cluster.voter().unwrap().registry();
-        let is_told = || registry.members().iter().all(|member| member.urls[0].starts_with("https:"));
-        until(|| is_told().then_some(())).await;
+        let is_reported = || registry.members().iter().all(|member| member.urls[0].starts_with("https:"));
+        until(|| is_reported().then_some(())).await;
     }
     stop(nodes).await;
     secure.iter_mut().for_each(|config| config.voter_has_moved = false);

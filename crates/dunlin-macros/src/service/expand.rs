@@ -212,8 +212,8 @@ fn route_needs(method: &Method, role: &CallRole, options: &ServiceOptions) -> To
 
     let output = method.output_type();
     // A type that cannot be named has no known requirements.
-    let is_told = role.is_request && !role.outside.is_deferred() && output.to_string() != "_";
-    let output = if is_told {
+    let has_known_output = role.is_request && !role.outside.is_deferred() && output.to_string() != "_";
+    let output = if has_known_output {
         Some(quote_spanned!(at(method.span())=> <#output as __dunlin::service::RequestOutput>::needs(needs);))
     } else {
         None

@@ -73,11 +73,11 @@ impl ConfigArgs {
             return None;
         }
 
-        let remedy = self.unread_file()?;
+        let fix = self.unread_file()?;
         let unread: toml::Table = read_text(Path::new(PROJECT_FILE)).ok()?.parse().ok()?;
         let clients = unread.get("clients")?;
         let section = ["jwt", "login"].into_iter().find(|section| clients.get(section).is_some())?;
-        let message = format!("would be open without the logins of [clients.{section}], because {remedy}");
+        let message = format!("would be open without the logins of [clients.{section}], because {fix}");
         Some(Problem::error("clients.listen", message))
     }
 

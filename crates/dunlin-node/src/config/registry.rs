@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_with_only_ipv6_is_told_to_listen_on_it() {
+    fn a_machine_with_only_ipv6_is_advised_to_listen_on_it() {
         let error =
             choose(Ipv4Addr::UNSPECIFIED.into(), &ips::<Vec<_>>("fd00::2"), &ips("127.0.0.1 fd00::2"));
         assert!(

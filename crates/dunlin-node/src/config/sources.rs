@@ -61,7 +61,7 @@ pub enum ConfigError {
         suggestion: Option<String>,
     },
     /// A variable looks like a setting, but isn't one.
-    #[error("the variable {name} is not a setting; {}", remedy(suggestion.as_deref()))]
+    #[error("the variable {name} is not a setting; {}", fix(suggestion.as_deref()))]
     Variable {
         /// Its name.
         name: String,
@@ -84,7 +84,7 @@ fn meant(suggestion: Option<&str>) -> String {
     suggestion.map(|key| format!("; did you mean `{key}`?")).unwrap_or_default()
 }
 
-fn remedy(suggestion: Option<&str>) -> String {
+fn fix(suggestion: Option<&str>) -> String {
     match suggestion {
         Some(variable) => format!("write {variable} instead, or unset it"),
         None => {

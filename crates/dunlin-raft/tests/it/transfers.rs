@@ -81,7 +81,7 @@ fn leadership_goes_neither_to_learners_nor_to_unknown_or_removed_members() {
 }
 
 #[test]
-fn a_member_that_is_no_voter_any_more_does_not_campaign_when_told_to() {
+fn a_member_that_is_no_voter_any_more_does_not_campaign_when_asked_to() {
     let mut group = Group::with(&[1, 2], &[3], |_| {});
     group.campaign(1);
     let order = dunlin_raftpb::Message { to: 3, ..crate::messages::message(MessageType::TimeoutNow, 1, 1) };

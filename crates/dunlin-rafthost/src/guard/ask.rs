@@ -209,7 +209,7 @@ pub async fn ask_until_decided<P: Peers>(
 
         let elapsed = begin.elapsed();
         let had_waited = std::mem::replace(&mut has_waited, elapsed >= VOTERS_RESPONSE_TIME);
-        let has_heard_all = elapsed >= patience.listen && survey.is_complete();
+        let have_all_responded = elapsed >= patience.listen && survey.is_complete();
         match decide(me, &survey.reports, has_waited) {
             Decision::Wait => {}
             Decision::AskToJoin if patience.waits_to_be_added => {}
@@ -218,15 +218,15 @@ pub async fn ask_until_decided<P: Peers>(
             rejected @ Decision::Reject(_) => return Ok(rejected),
             // The founders have shown it the running group.
             joining @ Decision::Join(_) if knows_peers => return Ok(joining),
-            decision if has_heard_all || patience.listen.is_zero() => return Ok(decision),
+            decision if have_all_responded || patience.listen.is_zero() => return Ok(decision),
             _ => {}
         }
 
-        if has_heard_all && is_lenient && survey.has_unsupported {
+        if have_all_responded && is_lenient && survey.has_unsupported {
             return Ok(as_configured(settings));
         }
 
-        if has_heard_all || (knows_peers && survey.is_complete()) {
+        if have_all_responded || (knows_peers && survey.is_complete()) {
             on_wait(&survey);
         }
         if has_waited && !had_waited {

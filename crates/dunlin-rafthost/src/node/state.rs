@@ -45,7 +45,7 @@ pub struct State {
     /// Progress of all members. Empty unless this member is the leader.
     pub progress: Vec<Progress>,
     /// When each peer last contacted this member, by ID. Accurate to a few seconds.
-    pub heard: Vec<(u64, Instant)>,
+    pub last_contacts: Vec<(u64, Instant)>,
     /// IDs of the peers that have sent this member Raft messages since it started. A voter waiting with an
     /// empty directory sends none.
     pub received_from: Vec<u64>,
@@ -68,7 +68,7 @@ impl Default for State {
             sync_took: Duration::ZERO,
             log_len: 0,
             progress: Vec::new(),
-            heard: Vec::new(),
+            last_contacts: Vec::new(),
             received_from: Vec::new(),
             snapshot_failure: None,
         }

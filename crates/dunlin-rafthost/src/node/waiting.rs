@@ -62,9 +62,9 @@ impl<O> Default for Waiting<O> {
 
 impl<O> Waiting<O> {
     pub(crate) fn insert(&mut self, request: RequestId) -> oneshot::Receiver<Done<O>> {
-        let (tell, told) = oneshot::channel();
-        self.requests.insert(request, tell);
-        told
+        let (sender, receiver) = oneshot::channel();
+        self.requests.insert(request, sender);
+        receiver
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -94,13 +94,13 @@ impl<O> Waiting<O> {
     /// Completes a request. Returns whether its caller was still waiting.
     pub(crate) fn complete(&mut self, request: RequestId, done: Done<O>) -> bool {
         // The caller may stop waiting at the same moment.
-        self.take(request).is_some_and(|tell| tell.send(done).is_ok())
+        self.take(request).is_some_and(|sender| sender.send(done).is_ok())
     }
 
     /// Fails all pending requests with [`NodeError::Stopped`].
     pub(crate) fn stop(&mut self) {
-        for (_, tell) in self.requests.drain() {
-            tell.send(Done::Rejected(NodeError::Stopped)).ok();
+        for (_, sender) in self.requests.drain() {
+            sender.send(Done::Rejected(NodeError::Stopped)).ok();
         }
     }
 }

@@ -63,7 +63,7 @@ pub struct LocalView<'a> {
     /// Removed members.
     pub removed: &'a BTreeSet<MemberId>,
     /// Which unknown peers may send leader and candidate messages.
-    pub strangers: UnknownPeers,
+    pub unknown_peers: UnknownPeers,
     /// Current term of this member.
     pub term: Term,
     /// Last index of this member's log.
@@ -140,7 +140,7 @@ impl fmt::Display for Ignored {
 ///     members: &members,
 ///     joining: &none,
 ///     removed: &none,
-///     strangers: UnknownPeers::Announced,
+///     unknown_peers: UnknownPeers::Announced,
 ///     term: 4,
 ///     last_index: 100,
 /// };
@@ -217,7 +217,7 @@ fn check_envelope(
     if view.members.contains(&from) {
         return Ok(None);
     }
-    check_stranger(view, from, msg_type)
+    check_unknown_peer(view, from, msg_type)
 }
 
 /// Checks that the author sent the message itself, unless it is of a type that followers forward to the
@@ -234,14 +234,14 @@ fn check_sender(view: &LocalView<'_>, from: MemberId, msg_type: MessageType) -> 
             Ok(())
         }
         MessageType::Prop | MessageType::ReadIndex | MessageType::TransferLeader => {
-            Err(AdmitError::Stranger { from: sender, msg_type })
+            Err(AdmitError::UnknownPeer { from: sender, msg_type })
         }
         _ => Err(AdmitError::InAnothersName { from, sender }),
     }
 }
 
 /// Checks whether a non-member may send this message.
-fn check_stranger(
+fn check_unknown_peer(
     view: &LocalView<'_>,
     from: MemberId,
     msg_type: MessageType,
@@ -256,7 +256,7 @@ fn check_stranger(
         | MessageType::Snap
         | MessageType::Vote
         | MessageType::PreVote => {
-            is_joining || view.members.is_empty() || view.strangers == UnknownPeers::Any
+            is_joining || view.members.is_empty() || view.unknown_peers == UnknownPeers::Any
         }
         // A new member may have applied its own addition before this member has.
         MessageType::AppResp | MessageType::HeartbeatResp if is_joining => true,
@@ -271,7 +271,7 @@ fn check_stranger(
         _ => false,
     };
 
-    if is_allowed { Ok(None) } else { Err(AdmitError::Stranger { from, msg_type }) }
+    if is_allowed { Ok(None) } else { Err(AdmitError::UnknownPeer { from, msg_type }) }
 }
 
 fn check_term(view: &LocalView<'_>, message: &Message, msg_type: MessageType) -> Result<(), AdmitError> {

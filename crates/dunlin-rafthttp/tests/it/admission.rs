@@ -17,7 +17,7 @@ struct Node {
     members: BTreeSet<MemberId>,
     joining: BTreeSet<MemberId>,
     removed: BTreeSet<MemberId>,
-    strangers: UnknownPeers,
+    unknown_peers: UnknownPeers,
     term: u64,
     last_index: u64,
 }
@@ -30,7 +30,7 @@ impl Node {
             members: &self.members,
             joining: &self.joining,
             removed: &self.removed,
-            strangers: self.strangers,
+            unknown_peers: self.unknown_peers,
             term: self.term,
             last_index: self.last_index,
         }
@@ -47,14 +47,14 @@ fn any_node() -> impl Strategy<Value = Node> {
     let ids = |range: std::ops::Range<u64>, count_max: usize| {
         vec(range.prop_map(MemberId), 0..count_max).prop_map(BTreeSet::from_iter)
     };
-    let strangers = prop_oneof![Just(UnknownPeers::Any), Just(UnknownPeers::Announced)];
+    let unknown_peers = prop_oneof![Just(UnknownPeers::Any), Just(UnknownPeers::Announced)];
     let number = || prop_oneof![4 => 0..6_u64, 1 => any_number()];
-    (ids(1..6, 6), ids(1..7, 2), ids(1..7, 2), strangers, number(), number()).prop_map(
-        |(members, joining, removed, strangers, term, last_index)| Node {
+    (ids(1..6, 6), ids(1..7, 2), ids(1..7, 2), unknown_peers, number(), number()).prop_map(
+        |(members, joining, removed, unknown_peers, term, last_index)| Node {
             members,
             joining,
             removed,
-            strangers,
+            unknown_peers,
             term,
             last_index,
         },
@@ -137,7 +137,7 @@ fn assert_safe_for_raft(node: &Node, sent: &Message, taken: &Message) {
     assert!(taken.to == 1 && taken.from > 1 && !node.removed.contains(&from));
     if !node.members.contains(&from) {
         let may_follow = node.joining.contains(&from);
-        let may_lead = may_follow || node.members.is_empty() || node.strangers == UnknownPeers::Any;
+        let may_lead = may_follow || node.members.is_empty() || node.unknown_peers == UnknownPeers::Any;
         assert!(match number {
             3 | 5 | 7 | 8 | 17 => may_lead,
             2 | 4 | 9 | 15 => may_follow,
@@ -236,7 +236,7 @@ fn everything_that_real_nodes_sent_is_admitted() {
             members: [message.from, message.to].map(MemberId).into(),
             joining: BTreeSet::new(),
             removed: BTreeSet::new(),
-            strangers: UnknownPeers::Announced,
+            unknown_peers: UnknownPeers::Announced,
             term: message.term,
             last_index: INDEX_MAX,
         };

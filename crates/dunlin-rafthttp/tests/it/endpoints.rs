@@ -144,16 +144,16 @@ async fn requests_without_a_sender_are_rejected() {
 #[tokio::test]
 async fn a_node_of_another_cluster_is_rejected_and_does_not_learn_the_cluster_id() {
     let member = Member::start(1).await;
-    for stranger in [
+    for outsider in [
         TestPeer::of(&member).with("x-etcd-cluster-id", "1001"),
         TestPeer::of(&member).with("x-etcd-cluster-id", "0x1000"),
         TestPeer::of(&member).without("x-etcd-cluster-id"),
     ] {
-        let response = stranger.ask(Method::POST, "/raft", "").await;
+        let response = outsider.ask(Method::POST, "/raft", "").await;
         assert!(!response.headers().contains_key("x-etcd-cluster-id"));
         let rejected = (StatusCode::PRECONDITION_FAILED, "cluster ID mismatch".to_owned());
         assert_eq!(received(response).await, rejected);
-        assert_eq!(stranger.get("/raft/stream/message/2").await, rejected);
+        assert_eq!(outsider.get("/raft/stream/message/2").await, rejected);
     }
 }
 
@@ -228,8 +228,8 @@ async fn a_second_stream_of_a_kind_ends_the_first() {
 async fn a_node_that_announces_urls_gets_a_response_before_it_is_a_member() {
     let member = Member::start(1).await;
     let mut newcomer = Member::start(2).await;
-    let stranger = TestPeer::of(&member).with("x-peerurls", &newcomer.url);
-    stranger.get("/raft/stream/message/2").await;
+    let outsider = TestPeer::of(&member).with("x-peerurls", &newcomer.url);
+    outsider.get("/raft/stream/message/2").await;
     member.transport.send([message(MessageType::Heartbeat)]);
     assert_eq!(newcomer.next_message().await, message(MessageType::Heartbeat));
     let bad = TestPeer::of(&member).with("x-peerurls", "nonsense").with("x-server-from", "3");

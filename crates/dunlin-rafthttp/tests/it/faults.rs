@@ -100,7 +100,7 @@ async fn stopping_does_not_wait_for_peers_that_hang() {
 }
 
 #[tokio::test]
-async fn raft_is_told_of_each_unreachable_peer() {
+async fn raft_is_notified_of_each_unreachable_peer() {
     let mut one = Member::start(1).await;
     one.transport.add_peer(MemberId(2), ["http://127.0.0.1:9"]).unwrap();
     one.transport.send([heartbeat(1)]);

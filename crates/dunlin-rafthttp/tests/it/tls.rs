@@ -110,15 +110,15 @@ async fn replaced_certificates_are_used_for_new_connections() {
 
 #[tokio::test]
 async fn a_certificate_of_another_authority_is_rejected() {
-    let stranger = Member::start_tls(1, Authority::new().tls("1.cluster.test")).await;
+    let outsider = Member::start_tls(1, Authority::new().tls("1.cluster.test")).await;
     let mut two = Member::start_tls(2, Authority::new().tls("2.cluster.test")).await;
-    stranger.transport.add_peer(MemberId(2), [two.url.as_str()]).unwrap();
+    outsider.transport.add_peer(MemberId(2), [two.url.as_str()]).unwrap();
     for _ in 0..20 {
-        stranger.transport.send([message(MessageType::Heartbeat)]);
+        outsider.transport.send([message(MessageType::Heartbeat)]);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     assert!(two.received.try_recv().is_err());
-    assert_eq!(stranger.transport.active_peers(), 0);
+    assert_eq!(outsider.transport.active_peers(), 0);
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ async fn every_kind_of_message_arrives_as_it_was_sent() {
 }
 
 #[tokio::test]
-async fn a_removed_member_is_told_and_the_condition_is_kept() {
+async fn a_removed_member_is_notified_and_the_condition_is_kept() {
     let (one, two) = (Member::start(1).await, Member::start(2).await);
     two.removed.lock().unwrap().push(MemberId(1));
     one.transport.add_peer(MemberId(2), [two.url.as_str()]).unwrap();

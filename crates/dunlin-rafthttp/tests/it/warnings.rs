@@ -9,7 +9,7 @@ use tracing::subscriber::NoSubscriber;
 use crate::members::{Call, Member, PATIENCE, message};
 
 #[tokio::test]
-async fn missing_urls_and_peers_are_logged_with_their_remedy() {
+async fn missing_urls_and_peers_are_logged_with_their_fix() {
     // With a single dispatcher, another test's thread could cache an event as disabled for all threads.
     let _second = tracing::Dispatch::new(NoSubscriber::new());
     let log = NamedTempFile::new().unwrap();

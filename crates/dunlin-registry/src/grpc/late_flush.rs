@@ -74,24 +74,24 @@ mod tests {
     #[tokio::test]
     async fn writes_before_a_delayed_flush_are_flushed_together() {
         let (mut near, mut far) = pair();
-        let mut heard = [0; 64];
+        let mut received = [0; 64];
         near.write_all(b"head").await.unwrap();
         assert!(poll!(std::pin::pin!(near.flush())).is_pending(), "other tasks run first");
         near.write_all(b" and body").await.unwrap();
-        assert!(poll!(std::pin::pin!(far.read(&mut heard))).is_pending(), "nothing was written");
+        assert!(poll!(std::pin::pin!(far.read(&mut received))).is_pending(), "nothing was written");
         near.flush().await.unwrap();
-        assert_eq!(far.read(&mut heard).await.unwrap(), 13);
+        assert_eq!(far.read(&mut received).await.unwrap(), 13);
     }
 
     #[tokio::test]
     async fn each_flush_is_delayed_once() {
         let (mut near, mut far) = pair();
-        let mut heard = [0; 64];
+        let mut received = [0; 64];
         for word in [b"one", b"two"] {
             near.write_all(word).await.unwrap();
             assert!(poll!(std::pin::pin!(near.flush())).is_pending());
             near.flush().await.unwrap();
-            assert_eq!(far.read(&mut heard).await.unwrap(), 3);
+            assert_eq!(far.read(&mut received).await.unwrap(), 3);
         }
         assert!(poll!(std::pin::pin!(near.flush())).is_ready(), "the buffer is empty");
     }
@@ -101,8 +101,8 @@ mod tests {
         let (mut near, mut far) = pair();
         near.write_all(b"last words").await.unwrap();
         assert!(poll!(std::pin::pin!(near.shutdown())).is_ready());
-        let mut heard = Vec::new();
-        far.read_to_end(&mut heard).await.unwrap();
-        assert_eq!(heard, b"last words");
+        let mut received = Vec::new();
+        far.read_to_end(&mut received).await.unwrap();
+        assert_eq!(received, b"last words");
     }
 }

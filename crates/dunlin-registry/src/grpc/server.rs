@@ -128,7 +128,7 @@ impl Service for Served {
         Ok(Response::new(StatusResponse {
             term: state.term,
             revision: self.registry.revision(),
-            heard: state.heard.iter().map(heard).collect(),
+            heard: state.last_contacts.iter().map(last_contact).collect(),
             ..self.registry.handle.report().into()
         }))
     }
@@ -162,7 +162,7 @@ impl Service for Served {
     }
 }
 
-fn heard((member, at): &(u64, Instant)) -> Heard {
+fn last_contact((member, at): &(u64, Instant)) -> Heard {
     Heard { member: *member, ago_ms: u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX) }
 }
 

@@ -135,8 +135,8 @@ async fn an_unlimited_timeout_does_not_overflow() {
 async fn a_client_switches_to_another_member_when_its_member_fails() {
     let mut served = Served::of(3).await;
     let client = served.client();
-    let (told, first) = (client.clone(), put("key", "1"));
-    tokio::spawn(async move { told.execute(first).await.unwrap() }).await.unwrap();
+    let (writer, first) = (client.clone(), put("key", "1"));
+    tokio::spawn(async move { writer.execute(first).await.unwrap() }).await.unwrap();
     let mut watch = client.watch(KeyRange::key("key"), 0).await.unwrap();
     served.kill(1).await;
     client.execute(put("key", "2")).await.unwrap();

@@ -273,8 +273,8 @@ async fn a_follower_responds_to_configuration_changes_after_it_has_applied_them(
     assert_eq!(again, Err(RegistryError::Member(MemberError::Removed { id: other })));
     let back = registry.add_learner(&Member { id: other, ..Member::default() }).await;
     assert_eq!(back, Err(RegistryError::Member(MemberError::Removed { id: other })));
-    let stranger = registry.promote(99).await;
-    assert_eq!(stranger, Err(RegistryError::Change(ChangeError::NotLearner { id: 99 })));
+    let of_unknown = registry.promote(99).await;
+    assert_eq!(of_unknown, Err(RegistryError::Change(ChangeError::NotLearner { id: 99 })));
 }
 
 #[tokio::test]

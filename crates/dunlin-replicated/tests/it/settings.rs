@@ -37,15 +37,15 @@ async fn members_with_tls_form_a_group_that_another_authority_cannot_join() {
     write_certificates(&foreign);
     let first = start(with_tls(site.bare(1), &own)).await;
 
-    let stranger = start(with_tls(site.bare(2), &foreign)).await;
+    let outsider = start(with_tls(site.bare(2), &foreign)).await;
     let is_explained =
         |reason: &str| reason.contains("cannot ask member 1") && reason.contains("certificate");
     wait_status(
-        &stranger,
+        &outsider,
         |status| matches!(&status.health, Health::Waiting(reason) if is_explained(reason)),
     )
     .await;
-    stranger.stop().await;
+    outsider.stop().await;
 
     let second = start(with_tls(site.bare(2), &own)).await;
     write(&first, "a").await;

@@ -104,7 +104,7 @@ async fn text_that_javascript_cut_within_a_character_is_read_as_go_reads_it() {
 }
 
 #[tokio::test]
-async fn only_our_own_clients_are_told_the_size_limit() {
+async fn only_our_own_clients_receive_the_size_limit() {
     let (node, addr) = serve(echo().configure(|gate| gate.packet_body_in_max = 16_384)).await;
     for (hello, limit) in [(r#"{"sys":{"caps":["err/1"]}}"#, json!(16_384)), ("{}", json!(null))] {
         let welcome = Wire::tcp(addr).await.shake_hands(hello).await;

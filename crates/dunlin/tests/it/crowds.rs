@@ -251,7 +251,7 @@ async fn a_socket_that_takes_nothing_is_closed_by_the_write_timeout() {
 }
 
 #[tokio::test]
-async fn a_kick_over_websocket_is_told_as_a_packet_and_as_a_close_code() {
+async fn a_kick_over_websocket_is_sent_as_a_packet_and_as_a_close_code() {
     let app = App::for_tests().route("Bye.now", |session: Session| async move {
         session.kick("enough")?;
         Ok(())

@@ -128,7 +128,7 @@ async fn requests_that_the_server_fails_are_logged_with_route_and_user_and_rejec
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_login_is_logged_with_what_the_client_is_told() {
+async fn a_rejected_login_is_logged_with_what_the_client_receives() {
     let (lines, _guard) = Lines::caught();
     let app = room().validate(|_, _| async { Err::<Admitted, _>(Refusal::new(401, "the token is expired")) });
     for _ in 0..3 {

@@ -317,8 +317,8 @@ async fn a_stop_sends_away_packets_only_to_clients_that_support_them() {
     let reason = tokio::time::timeout(Duration::from_secs(30), ours.closed()).await.unwrap();
     let dunlin_client::CloseReason::SentAway { within } = reason else { panic!("{reason}") };
     assert_eq!(within, Duration::from_secs(3));
-    let told = nanos.expect_closed().await;
-    assert!(!told.contains(&PacketKind::Kick), "it would take it for one: {told:?}");
+    let received = nanos.expect_closed().await;
+    assert!(!received.contains(&PacketKind::Kick), "it would take it for one: {received:?}");
 }
 
 #[tokio::test]

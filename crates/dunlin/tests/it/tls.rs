@@ -95,7 +95,7 @@ async fn the_header_of_a_proxy_comes_before_the_tls_handshake() {
         Ok(session.remote_addr().map(|addr| addr.to_string()))
     });
     let (node, addr, trusted) = serve_on(app, |listen| listen.proxy_protocol(["127.0.0.1"])).await;
-    let heard = tokio::task::spawn_blocking(move || {
+    let received = tokio::task::spawn_blocking(move || {
         let mut socket = TcpStream::connect(addr).unwrap();
         socket.write_all(&crate::proxies::header([203, 0, 113, 7], 40_000)).unwrap();
         let mut stream = connect_over(socket, trusted);
@@ -104,7 +104,7 @@ async fn the_header_of_a_proxy_comes_before_the_tls_handshake() {
         stream.read_exact(&mut response).unwrap();
         String::from_utf8_lossy(&response).into_owned()
     });
-    assert!(heard.await.unwrap().ends_with("\"203.0.113.7:40000\""));
+    assert!(received.await.unwrap().ends_with("\"203.0.113.7:40000\""));
     node.stop().await;
 }
 

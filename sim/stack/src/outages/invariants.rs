@@ -28,7 +28,7 @@ pub(super) fn check(cell: &Outage, history: &History, rooms: &[String]) -> Vec<S
         found.extend([lost_state(cell, history, room), late_takeover(cell, history, room)]);
     }
     for member in 0..history.member_count {
-        found.extend([untold_member(history, member), stranded_member(cell, history, member)]);
+        found.extend([unnotified_member(history, member), stranded_member(cell, history, member)]);
     }
     found.into_iter().flatten().collect()
 }
@@ -152,13 +152,14 @@ fn late_takeover(cell: &Outage, history: &History, room: &str) -> Option<String>
     if pause > TAKEOVER { Some(format!("{room} continued only {pause:?} after the kill")) } else { None }
 }
 
-fn untold_member(history: &History, member: usize) -> Option<String> {
+fn unnotified_member(history: &History, member: usize) -> Option<String> {
     history.responses(member).windows(2).find_map(|pair| {
         let (first, earlier) = pair[0];
         let (second, run) = pair[1];
         let between = first.began..=second.ended;
-        let is_told = history.notices.iter().any(|(at, told)| *told == member && between.contains(at));
-        if is_told || history.builds_on(run, earlier) {
+        let is_notified =
+            history.notices.iter().any(|(at, notified)| *notified == member && between.contains(at));
+        if is_notified || history.builds_on(run, earlier) {
             return None;
         }
         Some(format!("member {member} lost run {earlier} without a notice"))

@@ -226,9 +226,13 @@ impl Connection<'_> {
             }
             Topic::RoomRollCall => {
                 let ran_in = self.respond(note).await;
-                self.client.record(Event::HeardRoom { roll_call: number, room: note.room.clone(), ran_in });
+                self.client.record(Event::ReceivedInRoom {
+                    roll_call: number,
+                    room: note.room.clone(),
+                    ran_in,
+                });
             }
-            Topic::GroupRollCall => self.client.record(Event::HeardGroup { roll_call: number }),
+            Topic::GroupRollCall => self.client.record(Event::ReceivedInGroup { roll_call: number }),
         }
     }
 

@@ -31,12 +31,12 @@ pub(super) enum Event {
     Recovering {
         rooms: Vec<String>,
     },
-    HeardRoom {
+    ReceivedInRoom {
         roll_call: u64,
         room: String,
         ran_in: Result<String, String>,
     },
-    HeardGroup {
+    ReceivedInGroup {
         roll_call: u64,
     },
 }
@@ -94,7 +94,7 @@ pub(super) fn check_roll_call(events: &[Event], number: u64, has_group: bool) ->
 
     let mut has_seat = false;
     for event in connection {
-        if let Event::HeardRoom { roll_call, room, ran_in } = event
+        if let Event::ReceivedInRoom { roll_call, room, ran_in } = event
             && *roll_call == number
         {
             if ran_in.as_ref() != Ok(room) {
@@ -107,7 +107,7 @@ pub(super) fn check_roll_call(events: &[Event], number: u64, has_group: bool) ->
     if !has_seat {
         return Err(format!("is connected without its seat in {entered}"));
     }
-    if has_group && !connection.contains(&Event::HeardGroup { roll_call: number }) {
+    if has_group && !connection.contains(&Event::ReceivedInGroup { roll_call: number }) {
         return Err("is connected without its group".to_owned());
     }
     Ok(())

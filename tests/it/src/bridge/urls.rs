@@ -86,7 +86,7 @@ async fn application_is_reached_through_its_unix_socket() {
 }
 
 #[tokio::test]
-async fn log_of_a_redirect_names_url_location_and_remedy_but_no_value_of_the_query() {
+async fn log_of_a_redirect_names_url_location_and_fix_but_no_value_of_the_query() {
     let log = Log::begin();
     let app = WebApp::start(|request| async move {
         (StatusCode::MOVED_PERMANENTLY, [("location", request.path.replace('?', "/?"))])

@@ -66,8 +66,8 @@ const OF_BOTH: [(&str, &str); 4] = [
     ("Small.join", "use the route that takes"),
 ];
 
-fn assert_names(error: &str, route: &str, remedy: &str) {
-    assert!(["code: 500", route, remedy].iter().all(|part| error.contains(part)), "{route}: {error}");
+fn assert_names(error: &str, route: &str, fix: &str) {
+    assert!(["code: 500", route, fix].iter().all(|part| error.contains(part)), "{route}: {error}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,20 +77,20 @@ async fn the_matchmaker_names_each_mistake() {
     let error: String = without.connect().await.unwrap().request("Lobby.find", "Small.open").await.unwrap();
     assert_names(&error, "Small.open", ".rooms::<Matchmaker>()");
     let client = with.connect().await.unwrap();
-    for (route, remedy) in OF_BOTH.into_iter().chain([("Small.forgetful", "room.set_info")]) {
-        assert_names(&client.request::<String>("Lobby.find", route).await.unwrap(), route, remedy);
+    for (route, fix) in OF_BOTH.into_iter().chain([("Small.forgetful", "room.set_info")]) {
+        assert_names(&client.request::<String>("Lobby.find", route).await.unwrap(), route, fix);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_names_each_mistake() {
-    for (route, remedy) in OF_BOTH.into_iter().chain([("Small.line_up", "members_max")]) {
+    for (route, fix) in OF_BOTH.into_iter().chain([("Small.line_up", "members_max")]) {
         let app = App::for_tests().rooms::<Small>().rooms::<Waiting>();
         let (ann, bob) = (app.connect().await.unwrap(), app.connect().await.unwrap());
         for client in [&ann, &bob] {
             client.request::<Value>("Waiting.wait", route).await.unwrap();
         }
         pause(0.1).await;
-        assert_names(&ann.request::<String>("Waiting.tick", ()).await.unwrap(), route, remedy);
+        assert_names(&ann.request::<String>("Waiting.tick", ()).await.unwrap(), route, fix);
     }
 }

@@ -87,7 +87,7 @@ fn counts(site: &Site) -> Vec<usize> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stranger_never_finds_a_room_whose_key_is_an_invitation() {
+async fn an_uninvited_user_never_finds_a_room_whose_key_is_an_invitation() {
     let site = Site::new(app).await;
     let (ann, eve) = (site.connect("ann").await, site.connect("eve").await);
     let invitation: String = ann.request("Table.create", &()).await.unwrap();

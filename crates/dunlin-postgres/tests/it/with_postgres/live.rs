@@ -112,8 +112,8 @@ async fn only_a_subscriber_learns_which_tables_feed_its_channel() {
     let reader = Reader::new(node.connect_with(ClientConfig::default()).await.unwrap()).await;
     let feed: Value = reader.client.request("$channel:chat.tables", json!({"key": "pond"})).await.unwrap();
     assert_eq!(feed, json!({"stored": true, "tables": ["issues"]}));
-    let stranger = node.connect_with(ClientConfig::default()).await.unwrap();
-    let denied: Result<Value, _> = stranger.request("$channel:chat.tables", json!({"key": "pond"})).await;
+    let outsider = node.connect_with(ClientConfig::default()).await.unwrap();
+    let denied: Result<Value, _> = outsider.request("$channel:chat.tables", json!({"key": "pond"})).await;
     assert!(denied.is_err());
 }
 

@@ -219,7 +219,7 @@ fn a_committed_change_is_synced_and_a_leader_cannot_leave_a_group_of_two() {
         let sent = group.member(other).perform_steps();
         sent.into_iter().for_each(|message| group.member(leader).receive(message));
 
-        let mut heard = Vec::new();
+        let mut received = Vec::new();
         let driver = group.driver(leader);
         while let Some(step) = driver.poll() {
             driver.handle_persisted(step.number);
@@ -227,9 +227,9 @@ fn a_committed_change_is_synced_and_a_leader_cannot_leave_a_group_of_two() {
             if let Some(last) = step.committed.last() {
                 is_synced = is_synced.or(Some(step.persist.must_sync && commit >= last.index));
             }
-            heard.extend(step.messages.into_iter().chain(step.messages_after));
+            received.extend(step.messages.into_iter().chain(step.messages_after));
         }
-        heard.into_iter().for_each(|message| group.member(other).receive(message));
+        received.into_iter().for_each(|message| group.member(other).receive(message));
     }
 
     assert_eq!(is_synced, Some(true));

@@ -44,7 +44,7 @@ impl<M: Machine> Runner<M> {
             sync_took: self.sync_took.max(self.ticks.period().saturating_mul(self.driver.write_ticks())),
             log_len: self.log_len,
             progress: self.driver.progress(),
-            heard: self.transport.last_contacts().into_iter().map(|(id, at)| (id.0, at)).collect(),
+            last_contacts: self.transport.last_contacts().into_iter().map(|(id, at)| (id.0, at)).collect(),
             received_from: self.transport.received_from().into_iter().map(|id| id.0).collect(),
             snapshot_failure: self.snapshot_failure.clone(),
         };

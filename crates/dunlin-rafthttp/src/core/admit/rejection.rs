@@ -39,7 +39,7 @@ pub enum AdmitError {
     },
     /// The author is not a member, and only members may send this type.
     #[error("message of type {msg_type:?} from unknown member {from}")]
-    Stranger {
+    UnknownPeer {
         /// Author of the message.
         from: MemberId,
         /// Type of the message.

@@ -41,7 +41,7 @@ struct Node {
     members: BTreeSet<MemberId>,
     joining: BTreeSet<MemberId>,
     removed: BTreeSet<MemberId>,
-    strangers: UnknownPeers,
+    unknown_peers: UnknownPeers,
 }
 
 impl Node {
@@ -50,7 +50,7 @@ impl Node {
             members: [1, 2, 3].map(MemberId).into(),
             joining: [MemberId(4)].into(),
             removed: [MemberId(5)].into(),
-            strangers: UnknownPeers::Announced,
+            unknown_peers: UnknownPeers::Announced,
         }
     }
 
@@ -64,14 +64,14 @@ impl Node {
     }
 
     fn admit_from(&self, sender: MemberId, mut message: Message) -> Result<Outcome, AdmitError> {
-        let Self { members, joining, removed, strangers } = self;
+        let Self { members, joining, removed, unknown_peers } = self;
         let view = LocalView {
             me: MemberId(1),
             sender,
             members,
             joining,
             removed,
-            strangers: *strangers,
+            unknown_peers: *unknown_peers,
             term: TERM,
             last_index: LAST_INDEX,
         };
@@ -90,7 +90,7 @@ impl Node {
                 Ok(Outcome::Ignore(Ignored::ResponseFromUnknownPeer)) => ignored.push(msg_type),
                 Ok(Outcome::Ignore(ignored)) => panic!("{msg_type:?}: {ignored}"),
                 Err(rejection) => {
-                    assert_eq!(rejection, AdmitError::Stranger { from: MemberId(from), msg_type });
+                    assert_eq!(rejection, AdmitError::UnknownPeer { from: MemberId(from), msg_type });
                 }
             }
         }
@@ -180,15 +180,15 @@ fn a_member_may_forward_only_requests_to_the_leader() {
     let node = Node::member();
     for msg_type in BETWEEN_NODES {
         let by_member = node.admit_from(MemberId(3), message(msg_type));
-        let by_stranger = node.admit_from(MemberId(9), message(msg_type));
+        let by_unknown_peer = node.admit_from(MemberId(9), message(msg_type));
         if [Prop, ReadIndex, TransferLeader].contains(&msg_type) {
             assert!(matches!(by_member, Ok(Outcome::Deliver(_))), "{msg_type:?}");
-            assert_eq!(by_stranger, Err(AdmitError::Stranger { from: MemberId(9), msg_type }));
+            assert_eq!(by_unknown_peer, Err(AdmitError::UnknownPeer { from: MemberId(9), msg_type }));
         } else {
             let rejection = by_member.unwrap_err();
             assert_eq!(rejection.status().as_u16(), 401);
             assert_eq!(rejection, AdmitError::InAnothersName { from: MemberId(2), sender: MemberId(3) });
-            assert!(by_stranger.is_err());
+            assert!(by_unknown_peer.is_err());
         }
     }
 }
@@ -231,7 +231,7 @@ fn a_joining_node_may_lead_and_follow_but_not_vote() {
 fn an_unknown_node_may_lead_only_if_peers_need_not_be_announced() {
     use MessageType::{App, Heartbeat, PreVote, Snap, Vote};
     assert_eq!(Node::member().accepts_from(9).0, []);
-    let open = Node { strangers: UnknownPeers::Any, ..Node::member() };
+    let open = Node { unknown_peers: UnknownPeers::Any, ..Node::member() };
     assert_eq!(open.accepts_from(9).0, [App, Vote, Snap, Heartbeat, PreVote]);
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn examples_of_rfc_6455_section_5_7_are_heard() {
+fn examples_of_rfc_6455_section_5_7_are_decoded() {
     let single = b"\x81\x05\x48\x65\x6c\x6c\x6f";
     assert_eq!(decode_as(Role::Client, single), Ok(vec![text("Hello")]));
     let masked = b"\x81\x85\x37\xfa\x21\x3d\x7f\x9f\x4d\x51\x58";

@@ -185,8 +185,8 @@ async fn a_group_of_a_backend_has_sessions_of_any_gate_and_counts_what_was_queue
         client.request::<IgnoredAny>("Room.join", ()).await.unwrap();
         clients.push(client);
     }
-    let told = clients[0].request::<(usize, usize)>("Room.shout", "all").await.unwrap();
-    assert_eq!(told, (20, 0));
+    let delivery = clients[0].request::<(usize, usize)>("Room.shout", "all").await.unwrap();
+    assert_eq!(delivery, (20, 0));
     for client in &clients {
         assert_eq!(client.expect::<Line>().await.unwrap().text, "all");
     }

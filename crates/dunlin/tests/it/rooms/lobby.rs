@@ -133,14 +133,14 @@ async fn a_reserved_seat_is_kept_for_its_user_until_its_time_is_over() {
     let users: Vec<String> = (0..PLACES).map(|number| number.to_string()).collect();
     let begin = Instant::now();
     rooms.reserve("Hall", "pond", &users, Duration::from_secs(15)).await.unwrap();
-    let (first, stranger) = (guest(&app, "0").await, guest(&app, "stranger").await);
-    assert_eq!(visit(&stranger, "pond").await, Err(because(409, "full")));
+    let (first, outsider) = (guest(&app, "0").await, guest(&app, "stranger").await);
+    assert_eq!(visit(&outsider, "pond").await, Err(because(409, "full")));
     assert_eq!(rejected(&app.connect().await.unwrap(), "Hall.$reserve", ()).await.0, 404, "for nodes only");
     assert_eq!(visit(&first, "pond").await, Ok(()));
     let full = rooms.reserve("Hall", "pond", &["stranger"], Duration::from_secs(1)).await.unwrap_err();
     assert_eq!(full.details().unwrap()["reason"], "full");
     sleep(Duration::from_secs(15) - begin.elapsed()).await;
-    assert_eq!(visit(&stranger, "pond").await, Ok(()));
+    assert_eq!(visit(&outsider, "pond").await, Ok(()));
 }
 
 #[tokio::test(start_paused = true)]

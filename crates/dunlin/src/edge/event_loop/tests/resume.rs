@@ -156,7 +156,7 @@ async fn client_is_back_before_its_loss_is_noticed_and_late_news_changes_nothing
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_connection_that_still_works_is_told_that_the_session_has_moved() {
+async fn old_connection_that_still_works_is_notified_that_the_session_has_moved() {
     let mut rig = Rig::with(with_resume);
     let mut player = Player::open(&mut rig);
     let old = player.line;

@@ -58,7 +58,7 @@ struct Seen {
     is_aborted: bool,
     is_stopping: bool,
     is_superseded: bool,
-    told: Option<EndReason>,
+    notified: Option<EndReason>,
     has_tried_commit: bool,
     has_shut_down: bool,
     has_moved: bool,
@@ -271,14 +271,15 @@ impl World {
             || !seen.is_initialized;
         match effect {
             Effect::Serve { .. } | Effect::Save | Effect::Carry(Content::Value) => {
-                assert!(!is_over && seen.told.is_none(), "the room runs after its end");
+                assert!(!is_over && seen.notified.is_none(), "the room runs after its end");
                 assert!(!seen.is_closed && !seen.is_superseded, "a closed or superseded room continues");
                 assert!(!is_replaced || !matches!(effect, Effect::Serve { .. }), "it runs without a lease");
             }
             Effect::RunLeft | Effect::BeforeShutdown | Effect::Shutdown(_) => {
                 assert!(!is_over, "a hook runs after the end");
                 assert!(
-                    !((is_replaced || !setup.rules.is_built_in) && seen.told == Some(EndReason::Superseded)),
+                    !((is_replaced || !setup.rules.is_built_in)
+                        && seen.notified == Some(EndReason::Superseded)),
                     "a replaced room runs a hook"
                 );
             }
@@ -289,7 +290,8 @@ impl World {
                 );
             }
             Effect::Write(_) => assert!(
-                setup.is_finished || (seen.told.is_some_and(|why| setup.is_final(why)) && seen.has_shut_down),
+                setup.is_finished
+                    || (seen.notified.is_some_and(|why| setup.is_final(why)) && seen.has_shut_down),
                 "a save is erased before the room has ended for good"
             ),
             // A room that failed to open has no state to send.
@@ -311,7 +313,9 @@ impl World {
         if seen.has_moved || !(seen.is_initialized || setup.is_finished) {
             return;
         }
-        let Some(why) = seen.told else { return assert!(setup.is_finished, "the members weren't notified") };
+        let Some(why) = seen.notified else {
+            return assert!(setup.is_finished, "the members weren't notified");
+        };
         let is_replaced = setup.rules.is_strict && (seen.is_cut_off || seen.was_rejected);
         if why == EndReason::Superseded && (is_replaced || !setup.rules.is_built_in) {
             return;
@@ -406,7 +410,7 @@ impl World {
             Effect::ReportAbort => self.seen.has_reported_loss = true,
             Effect::Finish => self.report(Event::Finished { until: self.now + WAIT }),
             Effect::DropValue => (self.seen.is_dropped, self.seen.saving) = (true, None),
-            Effect::CountEnd(why) => assert_eq!(self.seen.told, Some(why)),
+            Effect::CountEnd(why) => assert_eq!(self.seen.notified, Some(why)),
             Effect::CheckStore | Effect::Drain | Effect::BeforeShutdown | Effect::Exit { .. } => {}
         }
         self.poll();
@@ -453,7 +457,7 @@ impl World {
 
     fn dismiss(&mut self, why: EndReason, keeps_seats: bool) {
         let seen = &mut self.seen;
-        assert_eq!(seen.told.replace(why), None, "the members are notified twice");
+        assert_eq!(seen.notified.replace(why), None, "the members are notified twice");
         assert!(!seen.is_closed || why == EndReason::Closed, "`Room::end` is undone by {why:?}");
         if why == EndReason::Idle {
             assert!(self.seats.is_empty(), "a room with a member ends as idle");
