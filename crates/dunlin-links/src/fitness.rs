@@ -259,8 +259,8 @@ impl Monitor {
         let marked = |&kind| {
             let of_kind = |report: &NodeReport| report.faults.iter().find(|of| of.kind() == kind).cloned();
             let fault = of_kind(report);
-            let earlier = of_kind(before);
-            let was_own = earlier.as_ref().is_some_and(|fault| fault.is_own);
+            let previous = of_kind(before);
+            let was_own = previous.as_ref().is_some_and(|fault| fault.is_own);
 
             // A dead node looks like a missing link, and would inherit this node's keys.
             let may_mislead = kind == FaultKind::Links && !report.has_wrong_address && may_list_dead_nodes;
@@ -280,7 +280,7 @@ impl Monitor {
 
             let mut fault = match fault {
                 Some(fault) => fault,
-                None if is_own => earlier?,
+                None if is_own => previous?,
                 None => return None,
             };
             fault.is_own = is_own;

@@ -268,8 +268,8 @@ impl Master {
         let ids = |registry: &RegistryAccess| {
             records_at(&registry.nodes.borrow(), addr).map(NodeRecord::node_id).collect()
         };
-        let earlier_records = self.registry.get().map(ids).unwrap_or_default();
-        let member = Member { addr: addr.to_owned(), id, earlier_records };
+        let previous_records = self.registry.get().map(ids).unwrap_or_default();
+        let member = Member { addr: addr.to_owned(), id, previous_records };
         let running = run(self.clone(), member);
         self.node.tasks.spawn(self.node.stop.clone().run_until_cancelled_owned(running));
     }
@@ -315,7 +315,7 @@ struct Member {
     addr: String,
     id: NodeId,
     /// Records with its address from before its registration.
-    earlier_records: BTreeSet<NodeId>,
+    previous_records: BTreeSet<NodeId>,
 }
 
 impl Member {
@@ -323,7 +323,7 @@ impl Member {
     fn has_other_master(&self, table: &NodeTable, addr: &str) -> bool {
         records_at(table, &self.addr).any(|node| match self.id == node.id {
             true => convert::master_of(node).is_some_and(|master| master != addr),
-            false => !self.earlier_records.contains(&node.node_id()),
+            false => !self.previous_records.contains(&node.node_id()),
         })
     }
 }

@@ -30,7 +30,7 @@ mod stop;
 mod table;
 mod watch;
 
-pub use self::announce::{AnnounceError, Announced, Reporter, remove_earlier};
+pub use self::announce::{AnnounceError, Announced, Reporter, remove_previous};
 pub use self::missing::{MissingLink, missing_links, report_missing_links};
 pub use self::protocol::{PROTOCOL, ProtocolMismatch, find_mismatch};
 pub use self::question::Question;

@@ -19,7 +19,7 @@ pub struct Origin {
     /// Whether the previous gate relies on a copy that this node has ended.
     pub has_lost_copy: bool,
     /// The state from the session's last stay at this gate.
-    pub earlier: Option<Residence>,
+    pub last_stay: Option<Residence>,
 }
 
 /// An event for a session at one of its gates.

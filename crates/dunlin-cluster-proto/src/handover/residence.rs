@@ -160,8 +160,8 @@ impl Residence {
     /// A session that this gate has claimed from `previous`.
     #[must_use]
     pub fn arriving(epoch: Epoch, previous: NodeId, origin: Origin) -> Self {
-        let Origin { copies, detour, has_lost_copy, earlier } = origin;
-        let mut before = earlier.map(|earlier| earlier.before).unwrap_or_default();
+        let Origin { copies, detour, has_lost_copy, last_stay } = origin;
+        let mut before = last_stay.map(|last_stay| last_stay.before).unwrap_or_default();
         before.retain(|gate| *gate != previous);
         before.push(previous);
         let mut residence =

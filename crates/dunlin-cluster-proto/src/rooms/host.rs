@@ -308,8 +308,8 @@ impl Host {
             // The owner didn't know about this room. End it before starting the newer one.
             Some(room) if room.token < id.token => {
                 room.next = Some((id.token, owner));
-                let earlier = RoomId { token: room.token, ..id };
-                self.out.push_back(RoomOutput::End(earlier));
+                let previous = RoomId { token: room.token, ..id };
+                self.out.push_back(RoomOutput::End(previous));
             }
             Some(_) => {}
         }

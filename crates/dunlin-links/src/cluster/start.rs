@@ -13,7 +13,7 @@ use dunlin_net::own_addresses;
 use dunlin_registry::grpc::{self, RemoteRegistry};
 use dunlin_registry::nodes::{
     AnnounceError, Announced, NodeRecord, NodeRole, NodeState, NodeTable, Nodes, PROTOCOL, ProtocolMismatch,
-    find_mismatch, remove_earlier, removed_early,
+    find_mismatch, remove_previous, removed_early,
 };
 use dunlin_registry::relay::RelayedRegistry;
 use dunlin_registry::{Health, Node as Voter, Registry, RegistryError};
@@ -330,7 +330,7 @@ async fn announce(
             return Ok(Err(mismatch));
         }
         // This process listens at the record's URLs, so the node's previous process is gone.
-        remove_earlier(registry, &node.record).await?;
+        remove_previous(registry, &node.record).await?;
         Announced::announce(registry.clone(), node.record.clone(), timing.lease_ttl).await.map(Ok)
     };
 

@@ -370,7 +370,7 @@ impl Announcer {
 /// # Cancel safety
 ///
 /// Dropping the future may leave some of the records until their leases expire.
-pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Result<(), RegistryError> {
+pub async fn remove_previous(registry: &impl Registry, node: &NodeRecord) -> Result<(), RegistryError> {
     let (entries, _) = all(registry, KeyRange::prefix(RECORDS)).await?;
     let table = NodeTable::of(&entries);
 
@@ -378,20 +378,20 @@ pub async fn remove_earlier(registry: &impl Registry, node: &NodeRecord) -> Resu
     let has_same_place = |urls: &[String]| {
         !urls.is_empty() && !node.urls.is_empty() && urls.iter().zip(&node.urls).all(|(url, own)| url == own)
     };
-    let is_earlier =
+    let is_previous =
         |other: &&NodeRecord| other.id != node.id && other.name == node.name && has_same_place(&other.urls);
 
-    for earlier in table.iter().filter(is_earlier) {
-        let key = Bytes::from(key_of(earlier.id));
+    for previous in table.iter().filter(is_previous) {
+        let key = Bytes::from(key_of(previous.id));
         let lease = entries.iter().find(|entry| entry.key == key).map_or(0, |entry| entry.lease);
         tracing::info!(
             node = node.name,
-            id = earlier.id,
+            id = previous.id,
             "removing the record that this node's previous process left behind"
         );
 
         // This may be the only node, so no other one would notice the crash.
-        if earlier.state() == NodeState::Up {
+        if previous.state() == NodeState::Up {
             metrics::counter!("dunlin_node_crashes_total").increment(1);
         }
         // The number is released with the same lease.

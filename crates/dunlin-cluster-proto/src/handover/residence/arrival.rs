@@ -216,12 +216,12 @@ impl Transition<'_> {
         }
 
         self.state.overtaken = epoch;
-        let earlier = self.state.detour;
-        if earlier.is_some() {
+        let previous = self.state.detour;
+        if previous.is_some() {
             self.step(Step::HoldPushes);
             self.begin_detour(gate);
         }
-        self.step(Step::Confirm { node: self.facts.own(), through: earlier.unwrap_or(gate), epoch });
+        self.step(Step::Confirm { node: self.facts.own(), through: previous.unwrap_or(gate), epoch });
     }
 
     pub(super) fn handle_gate_lost(&mut self, gate: NodeId) {

@@ -64,7 +64,7 @@ fn arriving(previous: NodeId, detour: Option<NodeId>) -> Residence {
     Residence::arriving(
         3,
         previous,
-        Origin { copies: vec![BACKEND], detour, has_lost_copy: false, earlier: None },
+        Origin { copies: vec![BACKEND], detour, has_lost_copy: false, last_stay: None },
     )
 }
 

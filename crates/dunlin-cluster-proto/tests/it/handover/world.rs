@@ -421,8 +421,8 @@ impl World {
         let known = self.outlet(gate, session).known.take();
         let detour = known.map(|known| known.gate()).filter(|_| !self.has(Fault::DetourMissing));
         self.outlet(gate, session).detour = detour;
-        let earlier = self.copies.remove(&(gate, session)).map(|copy| copy.residence);
-        let origin = Origin { copies: state.known_to.clone(), detour, has_lost_copy: false, earlier };
+        let last_stay = self.copies.remove(&(gate, session)).map(|copy| copy.residence);
+        let origin = Origin { copies: state.known_to.clone(), detour, has_lost_copy: false, last_stay };
         let mut copy = Copy::new(Residence::arriving(epoch, from, origin), state, [from].into());
         copy.is_held &= !self.has(Fault::CallsNotHeld);
         self.copies.insert((gate, session), copy);

@@ -207,7 +207,7 @@ impl GateCluster for Handovers {
             copies: state.known_to.iter().copied().map(NodeId).collect(),
             detour: session.detour().map(|gate| gate.node()),
             has_lost_copy,
-            earlier: sessions.remove(&id).map(|entry| entry.residence),
+            last_stay: sessions.remove(&id).map(|entry| entry.residence),
         };
 
         let residence = Residence::arriving(state.epoch, from.node_id(), origin);

@@ -73,9 +73,9 @@ impl Session {
 
     /// Returns whether an expiry was already set.
     fn replace_expiry(&self, expiry: Option<Expiry>) -> bool {
-        let earlier = std::mem::replace(&mut self.state().get_or_insert_default().expiry, expiry);
-        let Some(earlier) = earlier else { return false };
-        earlier.timer.stop();
+        let previous = std::mem::replace(&mut self.state().get_or_insert_default().expiry, expiry);
+        let Some(previous) = previous else { return false };
+        previous.timer.stop();
         true
     }
 

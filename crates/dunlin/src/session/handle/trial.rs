@@ -334,7 +334,7 @@ impl Trial {
         }
 
         values.remove::<UpgradeHeaders>();
-        let earlier_claims = session.get::<Claims>();
+        let previous_claims = session.get::<Claims>();
         self.apply_values(values, &grants, has_bound);
         self.apply_shared(&shared);
         self.apply_groups(groups, &grants);
@@ -344,7 +344,7 @@ impl Trial {
             session.note_sign_in();
         }
 
-        let are_claims_new = session.get() != earlier_claims;
+        let are_claims_new = session.get() != previous_claims;
         if is_sign_in || are_claims_new || grants != self.granted {
             session.announce(SessionChange::Granted);
         }
