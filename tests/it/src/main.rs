@@ -6,11 +6,11 @@
 mod adapters;
 mod admin;
 mod api;
-mod bridge;
 mod channels;
 mod examples;
 mod features;
 mod grants;
+mod http_services;
 mod jwt;
 mod layouts;
 mod matchmaking;

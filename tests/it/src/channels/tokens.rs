@@ -8,9 +8,9 @@ use dunlin_channels::ChannelRules;
 use dunlin_client::RequestError;
 use serde_json::{Value, json};
 
-use crate::bridge::rig::Log;
 use crate::channels::logins::{by_token, chat, renew};
 use crate::channels::support::{Member, channels, pause};
+use crate::http_services::rig::Log;
 
 const WARNING: &str = "a removal could not deny this token";
 

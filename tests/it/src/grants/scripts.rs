@@ -5,7 +5,7 @@ use dunlin_api::HttpServices as _;
 use dunlin_scripts::{ScriptOptions, Scripts};
 use serde_json::{Value, json};
 
-use crate::bridge::rig::{WebApp, code, login_at};
+use crate::http_services::rig::{WebApp, code, login_at};
 
 const ROOMS: &str = r#"
 import { Room } from "dunlin";

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use super::program::Program;
 use super::services::{Hall, Line, Records, Scene};
 use super::web;
-use crate::bridge::rig::WebApp;
+use crate::http_services::rig::WebApp;
 
 /// The paused clock skips to its next timer while Node or a socket is busy, so one is always this near.
 const CLOCK_STEP: Duration = Duration::from_millis(10);

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::program::Args;
 use super::services::{REJECTED, Records};
-use crate::bridge::rig::{Received, WebApp};
+use crate::http_services::rig::{Received, WebApp};
 
 pub(super) async fn start(records: Records) -> WebApp {
     WebApp::start(move |request| reply(records.clone(), request)).await

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 use tokio::time::{Instant, advance, timeout};
 
-use crate::bridge::rig::{WebApp, hold_clock, read_call};
+use crate::http_services::rig::{WebApp, hold_clock, read_call};
 
 /// When a server closes an idle connection.
 #[derive(Debug, Clone, Copy)]

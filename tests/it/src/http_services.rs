@@ -1,4 +1,4 @@
-//! HTTP services against web applications on the loopback.
+//! HTTP services and webhooks against web applications on the loopback.
 
 mod channels;
 mod delivery;

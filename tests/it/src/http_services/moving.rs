@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use crate::bridge::rig::{WEBHOOK_EVENTS, WebApp, webhook_at};
+use crate::http_services::rig::{WEBHOOK_EVENTS, WebApp, webhook_at};
 
 const SESSION_MOVED: &str = "session.moved";
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -143,7 +143,7 @@ async fn session_keeps_user_attributes_and_groups_when_its_gate_stops_and_webhoo
 #[tokio::test]
 async fn session_is_a_member_once_whether_its_backend_or_the_api_adds_and_removes_it() {
     let app = WebApp::obedient().await;
-    let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
+    let mut cluster = TestCluster::new().timing(crate::http_services::rig::patient_timing());
     cluster.start("backend", app.gate()).await.unwrap();
     cluster.start("gate", App::for_tests()).await.unwrap();
     let reach: Reach = cluster.node("gate").extract().unwrap();

@@ -9,7 +9,7 @@ use dunlin_api::{Webhook, Webhooks as _};
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::bridge::rig::{WebApp, webhook_at};
+use crate::http_services::rig::{WebApp, webhook_at};
 
 /// Logs these users in while the application is down. It then responds to each request with what `status`
 /// returns for the body. Returns the names that it accepted within ten minutes, and `lost` for each loss

@@ -4,7 +4,7 @@ use axum::Json;
 use dunlin::TestCluster;
 use serde_json::{Value, json};
 
-use crate::bridge::rig::WebApp;
+use crate::http_services::rig::WebApp;
 
 #[tokio::test]
 async fn event_for_a_group_or_a_user_reaches_clients_of_each_gate_once() {
@@ -17,7 +17,7 @@ async fn event_for_a_group_or_a_user_reaches_clients_of_each_gate_once() {
         })
     })
     .await;
-    let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
+    let mut cluster = TestCluster::new().timing(crate::http_services::rig::patient_timing());
     cluster.start("one", app.gate()).await.unwrap();
     cluster.start("two", app.gate()).await.unwrap();
     let ann = cluster.connect("one").await.unwrap();
@@ -45,7 +45,7 @@ async fn event_for_a_group_or_a_user_reaches_clients_of_each_gate_once() {
 #[tokio::test]
 async fn event_with_several_kinds_of_receivers_reaches_each_of_them_once() {
     let app = WebApp::start(|request| async move { Json(request.call["body"].clone()) }).await;
-    let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
+    let mut cluster = TestCluster::new().timing(crate::http_services::rig::patient_timing());
     cluster.start("one", app.gate()).await.unwrap();
     cluster.start("two", app.gate()).await.unwrap();
     let mut clients = Vec::new();

@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::yield_now;
 use tokio::time::sleep;
 
-use crate::bridge::rig::{WebApp, code, read_call};
+use crate::http_services::rig::{WebApp, code, read_call};
 
 const SEED: u64 = 1;
 const CALLS: u64 = 10_000;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::net::UnixListener;
 use tokio::time::sleep;
 
-use crate::bridge::rig::{Log, WebApp, login_at, webhook_at};
+use crate::http_services::rig::{Log, WebApp, login_at, webhook_at};
 
 /// A gate with a service, a login and a webhook, whose settings `at` makes from their paths.
 fn gate(at: impl Fn(&str) -> HttpService) -> App {

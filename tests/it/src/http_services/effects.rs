@@ -5,7 +5,7 @@ use dunlin::Error;
 use dunlin::serializer::Protobuf;
 use serde_json::{Value, json};
 
-use crate::bridge::rig::{WebApp, code};
+use crate::http_services::rig::{WebApp, code};
 
 #[tokio::test]
 async fn application_receives_the_session_and_the_payload_as_it_came() {

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::bridge::rig::{WebApp, code};
+use crate::http_services::rig::{WebApp, code};
 
 /// An application that takes a moment and counts how many calls it handles at a time.
 async fn slow(pause: Duration) -> (WebApp, Arc<AtomicUsize>) {

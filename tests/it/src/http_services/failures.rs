@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::task::yield_now;
 use tokio::time::{Instant, advance};
 
-use crate::bridge::rig::{WebApp, code, hold_clock};
+use crate::http_services::rig::{WebApp, code, hold_clock};
 
 #[tokio::test(start_paused = true)]
 async fn hanging_application_costs_its_callers_the_timeout_and_others_no_time() {

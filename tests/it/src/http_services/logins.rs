@@ -10,7 +10,7 @@ use dunlin_api::{HttpServices as _, Login, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::bridge::rig::{Log, WEBHOOK_EVENTS, WebApp, code, login_at, webhook_at};
+use crate::http_services::rig::{Log, WEBHOOK_EVENTS, WebApp, code, login_at, webhook_at};
 
 /// Settings of a client that sends this in its handshake.
 fn with_user(user: Value) -> ClientConfig {

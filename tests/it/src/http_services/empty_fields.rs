@@ -4,7 +4,7 @@ use dunlin::{App, ClientConfig, ConnectError, LocalEnd, Session};
 use dunlin_api::HttpServices as _;
 use serde_json::{Value, json};
 
-use crate::bridge::rig::{Log, WebApp, login_at};
+use crate::http_services::rig::{Log, WebApp, login_at};
 
 #[tokio::test]
 async fn login_with_an_empty_uid_the_number_0_or_no_object_is_rejected() {

@@ -11,7 +11,7 @@ use dunlin_api::{HttpServices as _, Webhook, Webhooks as _};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::bridge::rig::{Log, WebApp, webhook_at};
+use crate::http_services::rig::{Log, WebApp, webhook_at};
 
 /// An application whose clients log in and join a group by themselves, and whose events go to `app`.
 fn gate(app: &WebApp) -> App {

@@ -11,8 +11,8 @@ use dunlin_api::{HttpServices as _, Webhook, Webhooks as _};
 use dunlin_channels::{ChannelRules, Channels, ITEM_LEN_MAX, WithChannels as _};
 use serde_json::{Value, json};
 
-use crate::bridge::rig::{Log, Received, WebApp, code, hold_clock, login_at, webhook_at};
-use crate::bridge::webhooks::{events, wait_for};
+use crate::http_services::rig::{Log, Received, WebApp, code, hold_clock, login_at, webhook_at};
+use crate::http_services::webhooks::{events, wait_for};
 
 const CHANNEL_EVENTS: [&str; 4] = ["channel.occupied", "channel.empty", "presence.joined", "presence.left"];
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -163,7 +163,7 @@ async fn application_that_keeps_failing_gets_no_further_subscriptions_for_a_whil
 #[tokio::test]
 async fn items_of_replies_reach_subscribers_of_all_gates_in_order_and_an_id_once() {
     let app = application().await;
-    let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
+    let mut cluster = TestCluster::new().timing(crate::http_services::rig::patient_timing());
     cluster.start("one", gate(&app)).await.unwrap();
     cluster.start("two", gate(&app)).await.unwrap();
     cluster.start("without channels", app.gate()).await.unwrap();
@@ -320,7 +320,7 @@ async fn each_change_of_a_channel_in_a_cluster_is_reported_once_and_only_if_it_i
     let app = application().await;
     let (hooks, others) =
         (WebApp::start(|_| async { StatusCode::NO_CONTENT }).await, WebApp::start(|_| async {}).await);
-    let mut cluster = TestCluster::new().timing(crate::bridge::rig::patient_timing());
+    let mut cluster = TestCluster::new().timing(crate::http_services::rig::patient_timing());
     for name in ["one", "two", "three"] {
         let webhooks = [
             ("all".to_owned(), webhook_at(hooks.service())),
