@@ -28,8 +28,8 @@ impl EventQueue {
         let delivery = Arc::new(Delivery::new(name, endpoint, Vec::new(), Some(format))?);
         let mut task = JoinSet::new();
         task.spawn(delivery.clone().run());
-        let sender = Sender { delivery: delivery.clone(), _task: task };
-        Ok((app.service_as(&format!("${name}_webhooks"), sender), Self(delivery)))
+        let service = QueueService { delivery: delivery.clone(), _task: task };
+        Ok((app.service_as(&format!("${name}_webhooks"), service), Self(delivery)))
     }
 
     /// Reads the files and checks the URL, as [`add_to`](Self::add_to) does.
@@ -48,14 +48,15 @@ impl EventQueue {
     }
 }
 
-struct Sender {
+/// Owns a queue's task, reports its metrics, and flushes it at shutdown.
+struct QueueService {
     delivery: Arc<Delivery>,
     /// Ends with the node.
     _task: JoinSet<()>,
 }
 
 #[service]
-impl Sender {
+impl QueueService {
     #[every("500ms")]
     async fn measure(&self) {
         self.delivery.measure();

@@ -167,7 +167,7 @@ impl Webhooks for App {
         let app = with_route(app, OCCUPIED_ROUTE, &watch, Watch::handle_occupied);
         let app = with_route(app, ADOPT_ROUTE, &watch, Watch::handle_adopted);
         let app = with_route(app, BACKUP_ROUTE, &watch, Watch::handle_backup);
-        Ok(app.service(Sender { events, watch, _tasks: tasks }))
+        Ok(app.service(WebhookService { events, watch, _tasks: tasks }))
     }
 }
 
@@ -195,15 +195,15 @@ fn start(node: &Node, name: &str, watch: &Arc<Watch>, running: &mut JoinSet<()>)
 #[derive(Debug, Default)]
 struct Tasks(Arc<Mutex<JoinSet<()>>>);
 
-/// The service that hands off groups and flushes remaining events at shutdown. The requests themselves are
-/// sent by the tasks that [`start`] spawns.
-struct Sender {
+/// The service `$webhooks`. It owns the tasks that [`start`] spawns. At shutdown, it hands off groups and
+/// flushes the remaining events.
+struct WebhookService {
     events: Arc<Events>,
     watch: Arc<Watch>,
     _tasks: Tasks,
 }
 
-impl Sender {
+impl WebhookService {
     async fn finish(&self, cluster: &Cluster, undelivered: &Undelivered) -> dunlin::Result<()> {
         self.watch.end(cluster);
         join_all(self.events.deliveries.iter().map(|delivery| delivery.finish(undelivered))).await;
@@ -211,7 +211,7 @@ impl Sender {
     }
 }
 
-impl Service for Sender {
+impl Service for WebhookService {
     const NAME: &'static str = SERVICE;
 
     fn mount(self, mount: Mount<'_>) {
