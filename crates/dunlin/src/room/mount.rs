@@ -2,37 +2,32 @@
 //! generates the calls to it. Read next: `actor/mounted.rs`, which opens the service's rooms.
 
 mod component;
+mod spec;
 
 use std::any::TypeId;
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin_wire::sync::{Encoded, SerializeError};
-use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::component::RoomComponent;
+use self::spec::{AddedRoute, RoomSpec};
 use super::actor::draining::{Erased, ExternalRooms};
-use super::actor::mounted::{Hook, Leaver, Make, MountedService, OnLeft, OnMember, StoreCheck};
-use super::actor::quarantine::Quarantine;
+use super::actor::mounted::{Hook, Leaver, OnMember};
 use super::call::closures::{RoomRequest, RoomRoute};
-use super::call::{sync_routes, waking};
 use super::handle::Room;
 use super::handle::membership::logout::OnRenewal;
-use super::handle::node::table::{Options, Table};
-use super::rooms::seats;
+use super::handle::node::table::Options;
 use super::state::Parting;
 use super::state::codec::{Codec, Downgrade, EarlierRoom, Migrate, ReadPurpose, Version};
 use super::state::presence::PresenceChange;
 use super::state::survival::Survival;
-use super::sync::{EncodeFn, Methods, PartKey, SyncSpec, VersionFn};
+use super::sync::{EncodeFn, Methods, PartKey, VersionFn};
 use crate::error::Result;
 use crate::serializer::SerializerKind;
 use crate::service::{
-    AnyValue, AppParts, BoxFuture, CallFuture, Hooks, Mount, Needs, RoomOrder, RouteFn, RouteKind,
-    RouteOwner, RouteSpec, Stage, is_application_name, route_fn,
+    AnyValue, AppParts, BoxFuture, CallFuture, Mount, Needs, RoomOrder, RouteKind, RouteSpec, Stage, route_fn,
 };
 use crate::session::Session;
 
@@ -95,36 +90,6 @@ pub struct RoomMount<'a, S> {
     serializer: Option<SerializerKind>,
     /// Overrides the options that the macro set.
     changes: Option<Changes<S>>,
-}
-
-/// A room service's type-erased functions and their requirements.
-struct RoomSpec {
-    value_type: TypeId,
-    make: Make,
-    hooks: Hooks<Hook>,
-    left: Vec<OnLeft>,
-    presence: Vec<(PresenceChange, OnMember)>,
-    synced: SyncSpec,
-    codec: Option<Codec>,
-    external: Option<Box<dyn ExternalRooms<AnyValue>>>,
-    version: Option<Version>,
-    downgrade: Option<Downgrade>,
-    history_check: Option<StoreCheck>,
-    routes: Vec<AddedRoute>,
-    needs: Needs,
-}
-
-struct AddedRoute {
-    method: Cow<'static, str>,
-    function: Arc<dyn RouteFn>,
-    spec: RouteSpec,
-    serializer: Option<SerializerKind>,
-}
-
-impl AddedRoute {
-    fn new(spec: RouteSpec, serializer: Option<SerializerKind>) -> Self {
-        Self { method: spec.method.into(), function: (spec.function)(), spec, serializer }
-    }
 }
 
 type Changes<S> = Box<dyn FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S>>;
@@ -618,71 +583,4 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
 fn erased<S: 'static>(hook: RoomHook<S>) -> Hook {
     Arc::new(move |value, room, parts| hook(value.get_mut(), room, parts))
-}
-
-impl RoomSpec {
-    fn new(value_type: TypeId, make: Make) -> Self {
-        Self {
-            value_type,
-            make,
-            hooks: Hooks::default(),
-            left: Vec::new(),
-            presence: Vec::new(),
-            synced: SyncSpec::new(),
-            codec: None,
-            external: None,
-            version: None,
-            downgrade: None,
-            history_check: None,
-            routes: Vec::new(),
-            needs: Needs::default(),
-        }
-    }
-
-    fn add_to(self, mut mount: Mount<'_>, mut options: Options) {
-        let Self { make, hooks, left, synced, mut codec, history_check, routes, mut needs, .. } = self;
-        if let Some(codec) = &mut codec {
-            codec.set_version(self.version, self.downgrade);
-        }
-
-        let survival = options.survival;
-        needs.room_store = survival.save_interval().is_some();
-        needs.is_room_store_optional |= !survival.outlives_members();
-        needs.lacks_room_codec = survival.moves() && codec.is_none();
-        if is_application_name(mount.name()) {
-            options.apply_survival_defaults();
-        }
-
-        let mut table = Table::new(mount.name().clone(), self.value_type, options);
-        table.order.clone_from(&needs.room_order);
-
-        let mounted = Arc::new(MountedService {
-            table: Arc::new(table),
-            make,
-            hooks,
-            left,
-            presence: self.presence,
-            synced,
-            is_converted: codec.as_ref().is_some_and(Codec::is_converted),
-            codec: if survival.moves() { codec } else { None },
-            external: self.external,
-            arriving: Mutex::default(),
-            quarantine: Quarantine::default(),
-            history_check,
-        });
-
-        let sync_routes = if options.has_parts { Some(sync_routes::specs(options.has_many)) } else { None };
-        let wake_route = if needs.room_store && options.wakes { Some(waking::route()) } else { None };
-        let built_in = sync_routes.into_iter().flatten().chain([seats::route()]).chain(wake_route);
-        for route in routes.into_iter().chain(built_in.map(|spec| AddedRoute::new(spec, None))) {
-            let AddedRoute { method, function, mut spec, serializer } = route;
-            spec.may_move = survival.moves();
-            spec.may_post = options.is_external && !spec.names_room && !spec.is_concurrent;
-            let service = Arc::new(mounted.clone());
-            let owner = RouteOwner { service, serializer, is_serial: true, is_room: true };
-            mount.add_route_as(&method, function, &spec, owner);
-        }
-
-        mount.add_component(Box::new(RoomComponent(mounted)), needs);
-    }
 }
