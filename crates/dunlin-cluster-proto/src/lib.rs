@@ -12,6 +12,14 @@
 //!
 //! A single node runs the same state machines, but encodes nothing. So everything that needs `prost` is
 //! behind the feature `frames`.
+//!
+//! # Why a message has two forms
+//!
+//! Logins, rooms and keys each have a typed form (`message.rs`) and a wire form (`frame.rs`), because the two
+//! allow different values. Protocol Buffers can leave out any field, and send any number as an enum, or any
+//! bytes as a token. `convert.rs` rejects such frames in one place, so that a state machine only matches on
+//! valid messages. With one form, each handler would repeat those checks, and a single node would need
+//! `prost`.
 
 pub mod directory;
 #[cfg(feature = "frames")]
