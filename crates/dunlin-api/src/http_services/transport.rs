@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use dunlin_files::{Credentials, Roots, TlsClientBuilder};
 use dunlin_http::limits::WEB_APP_MAX_LIFETIME;
 use dunlin_http::{Protocols, Transport};
+use http::uri::Scheme;
 use rustls::ClientConfig;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
@@ -29,16 +30,25 @@ pub(crate) fn transport(settings: &HttpService, runtime: Handle) -> Result<Trans
         .max_idle_conns_per_host(connections_max)
         .idle_conn_timeout(settings.idle_timeout.0)
         .max_lifetime(WEB_APP_MAX_LIFETIME)
-        .dial_timeout(settings.timeout.0)
-        .tls(Arc::new(tls(settings)?));
+        .dial_timeout(settings.timeout.0);
+
+    if let Some(tls) = tls(settings)? {
+        builder = builder.tls(Arc::new(tls));
+    }
     if let Some(path) = settings.unix_socket.clone() {
         builder = builder.dial(move |_| UnixStream::connect(path.clone()));
     }
     Ok(builder.build())
 }
 
-/// Builds the TLS configuration, with the service's CA and client certificate if it has them.
-pub(crate) fn tls(settings: &HttpService) -> Result<ClientConfig, SetupError> {
+/// Builds the TLS configuration, with the service's CA and client certificate if it has them. Returns
+/// `None` for an `http://` URL without those files, because the system's CAs are slow to load.
+pub(crate) fn tls(settings: &HttpService) -> Result<Option<ClientConfig>, SetupError> {
+    let is_plain = settings.parse_url()?.uri().scheme() == Some(&Scheme::HTTP);
+    if is_plain && settings.authority.is_none() && settings.tls.is_none() {
+        return Ok(None);
+    }
+
     let roots = settings.authority.as_deref().map(Roots::only).transpose()?.unwrap_or_default();
     let identity = match &settings.tls {
         Some(Certificate { certificate, key }) => {
@@ -46,7 +56,8 @@ pub(crate) fn tls(settings: &HttpService) -> Result<ClientConfig, SetupError> {
         }
         None => None,
     };
-    TlsClientBuilder::trusting(&roots).build_with(identity.as_ref()).map_err(SetupError::TlsSetup)
+    let config = TlsClientBuilder::trusting(&roots).build_with(identity.as_ref());
+    config.map(Some).map_err(SetupError::TlsSetup)
 }
 
 #[cfg(test)]
@@ -54,6 +65,16 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn only_https_needs_the_cas_of_the_system() {
+        assert!(tls(&HttpService::new("http://web.test")).unwrap().is_none());
+        assert!(tls(&HttpService::new("https://web.test")).unwrap().is_some());
+
+        let missing =
+            HttpService { authority: Some("/no/such".into()), ..HttpService::new("http://web.test") };
+        assert!(tls(&missing).is_err(), "a configured file is still checked");
+    }
 
     #[tokio::test]
     async fn a_connection_is_not_reused_after_a_minute() {
