@@ -8,6 +8,8 @@ mod query;
 pub(crate) mod settings;
 mod stream;
 
+use std::sync::Arc;
+
 use dunlin::App;
 use dunlin::internal::adapter::ProtocolAdapter;
 
@@ -18,7 +20,8 @@ impl Sse {
     /// Adds the streams to an application.
     #[must_use]
     pub fn add_to(self, app: App) -> App {
-        app.adapter(&self.path.clone(), None, move || self.open(fastrand::u64(..)))
+        let token_at = Arc::<str>::from(self.token_at);
+        app.adapter(&self.path, None, move || Box::new(Stream::new(token_at.clone(), fastrand::u64(..))))
     }
 
     /// The state machine of one connection. Only for tests and fuzzers.
