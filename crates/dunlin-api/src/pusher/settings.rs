@@ -22,7 +22,7 @@ use crate::values::{Limit, Secret, Size, Time, list, unless_empty};
 /// ```
 ///
 /// The client port then serves sockets at `/app/KEY` and the HTTP API at `/apps/ID`, behind any prefix. The
-/// channel `private-orders` is `pusher:private-orders` for [`Channels`](dunlin_channels::Channels), and
+/// channel `private-orders` is `pusher:private-orders` for `dunlin_channels::Channels`, and
 /// `presence-room` is `pusher-presence:presence-room`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
