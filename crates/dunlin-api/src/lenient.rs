@@ -49,7 +49,7 @@ impl fmt::Display for ParseError {
 
 impl std::error::Error for ParseError {}
 
-/// Parses a document as an [`object`]. Skips a byte order mark, and treats an empty document as an empty
+/// Parses a document as an [`object`]. Follows a byte order mark, and treats an empty document as an empty
 /// object. A lone surrogate, which JavaScript can leave when it truncates a string, becomes U+FFFD.
 ///
 /// # Errors
@@ -60,7 +60,9 @@ pub(crate) fn parse<T: DeserializeOwned>(document: &[u8]) -> Result<T, ParseErro
     #[serde(bound = "T: Deserialize<'de>")]
     struct Document<T>(#[serde(deserialize_with = "object")] T);
 
-    let document = document.strip_prefix("\u{feff}".as_bytes()).unwrap_or(document);
+    // A replaced character could change a user ID, so the parser receives malformed text as it is.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(document);
+    let document = if is_malformed { document } else { text.as_bytes() };
     let document = if document.trim_ascii().is_empty() { b"{}" } else { document };
     dunlin_wire::parse_json(document).map(|Document(value)| value).or_else(|_| parse_with_path(document))
 }

@@ -31,6 +31,14 @@ fn rejection(document: &str) -> ParseError {
 }
 
 #[test]
+fn text_from_windows_is_read_and_malformed_text_is_rejected() {
+    let document = r#"{"kick":"für"}"#;
+    let utf16: Vec<u8> = format!("\u{feff}{document}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(format!("{:?}", parse::<Fields>(&utf16).unwrap()), format!("{:?}", read(document)));
+    assert!(parse::<Fields>(b"{\"kick\":\"f\xfcr\"}").is_err());
+}
+
+#[test]
 fn null_and_empty_values_are_unset() {
     for document in [
         "",
