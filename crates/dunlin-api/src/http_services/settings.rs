@@ -9,68 +9,54 @@ use dunlin_net::masked_url;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::values::{Certificate, Secret, Size, Time, list, unless_empty};
+use crate::endpoint_section;
+use crate::values::{Size, Time, list, unless_empty};
 
-/// A service whose calls your web app handles. The fields are those of `[http_services.NAME]`.
-///
-/// ```
-/// use dunlin_api::HttpService;
-///
-/// let chat = HttpService {
-///     idempotent: vec!["history".to_owned()],
-///     ..HttpService::new("http://127.0.0.1:8000/chat").secret_file("dunlin.secret")
-/// };
-/// # drop(chat);
-/// ```
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct HttpService {
-    /// The service's URL. The method name replaces `{method}`, or is appended to the path if there is no
-    /// placeholder: `Chat.join` becomes a `POST` to `url/join`.
-    pub url: String,
-    /// File of request-signing secrets, one per line. Reloaded when it changes.
-    #[serde(default)]
-    pub secret_file: PathBuf,
-    /// Inline signing secrets, separated by commas. Overrides `secret_file`. One of the two is required.
-    #[serde(default, deserialize_with = "unless_empty")]
-    pub secret: Option<Secret>,
-    /// Unix socket to connect to instead of the URL's host.
-    #[serde(default)]
-    pub unix_socket: Option<PathBuf>,
-    /// Headers to add to every request, such as `host` or `x-forwarded-proto`. Put secrets in
-    /// `fixed_header_files`.
-    #[serde(default)]
-    pub fixed_headers: BTreeMap<String, String>,
-    /// Like `fixed_headers`, but each value is read from a file. Reloaded when the files change.
-    #[serde(default)]
-    pub fixed_header_files: BTreeMap<String, PathBuf>,
-    /// CA certificate for verifying your web app. Not needed for a public CA.
-    #[serde(default)]
-    pub authority: Option<PathBuf>,
-    /// Client certificate and key that the node presents to your web app, as PEM files.
-    #[serde(default)]
-    pub tls: Option<Certificate>,
-    /// Response timeout, including the wait for a connection. Must be shorter than `clients.request_timeout`.
-    #[serde(default = "timeout")]
-    pub timeout: Time,
-    /// Maximum concurrent requests.
-    #[serde(default = "requests_max")]
-    pub requests_max: usize,
-    /// Maximum queued calls. Additional calls fail with code 529.
-    #[serde(default = "waiting_max")]
-    pub waiting_max: usize,
-    /// Maximum response size.
-    #[serde(default = "response_max")]
-    pub response_max: Size,
-    /// How long to keep an idle connection open. Must be shorter than your web server's keep-alive timeout.
-    #[serde(default = "idle_timeout")]
-    pub idle_timeout: Time,
-    /// Methods that one session may call concurrently.
-    #[serde(default, deserialize_with = "list")]
-    pub concurrent: Vec<String>,
-    /// Methods that your web app can safely handle twice. The node retries them after a failure.
-    #[serde(default, deserialize_with = "list")]
-    pub idempotent: Vec<String>,
+endpoint_section! {
+    /// A service whose calls your web app handles. The fields are those of `[http_services.NAME]`.
+    ///
+    /// ```
+    /// use dunlin_api::HttpService;
+    ///
+    /// let chat = HttpService {
+    ///     idempotent: vec!["history".to_owned()],
+    ///     ..HttpService::new("http://127.0.0.1:8000/chat").secret_file("dunlin.secret")
+    /// };
+    /// # drop(chat);
+    /// ```
+    #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields)]
+    pub struct HttpService {
+        /// The service's URL. The method name replaces `{method}`, or is appended to the path if there is no
+        /// placeholder: `Chat.join` becomes a `POST` to `url/join`.
+        pub url: String,
+        /// File of request-signing secrets, one per line. Reloaded when it changes.
+        #[serde(default)]
+        pub secret_file: PathBuf,
+        /// Response timeout, including the wait for a connection. Must be shorter than
+        /// `clients.request_timeout`.
+        #[serde(default = "timeout")]
+        pub timeout: Time,
+        /// Maximum concurrent requests.
+        #[serde(default = "requests_max")]
+        pub requests_max: usize,
+        /// Maximum queued calls. Additional calls fail with code 529.
+        #[serde(default = "waiting_max")]
+        pub waiting_max: usize,
+        /// Maximum response size.
+        #[serde(default = "response_max")]
+        pub response_max: Size,
+        /// How long to keep an idle connection open. Must be shorter than your web server's keep-alive
+        /// timeout.
+        #[serde(default = "idle_timeout")]
+        pub idle_timeout: Time,
+        /// Methods that one session may call concurrently.
+        #[serde(default, deserialize_with = "list")]
+        pub concurrent: Vec<String>,
+        /// Methods that your web app can safely handle twice. The node retries them after a failure.
+        #[serde(default, deserialize_with = "list")]
+        pub idempotent: Vec<String>,
+    }
 }
 
 impl HttpService {
@@ -110,41 +96,24 @@ impl fmt::Debug for HttpService {
     }
 }
 
-/// Logins that your web app accepts or rejects. The fields are those of `[clients.login]`.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Login {
-    /// Exact URL to call when a client logs in, renews its login, or has to prove it again.
-    pub url: String,
-    /// File of request-signing secrets, one per line. Reloaded when it changes.
-    #[serde(default)]
-    pub secret_file: PathBuf,
-    /// Inline signing secrets, separated by commas. Overrides `secret_file`. One of the two is required.
-    #[serde(default, deserialize_with = "unless_empty")]
-    pub secret: Option<Secret>,
-    /// Unix socket to connect to instead of the URL's host.
-    #[serde(default)]
-    pub unix_socket: Option<PathBuf>,
-    /// Headers to add to every request, such as `host` or `x-forwarded-proto`. Put secrets in
-    /// `fixed_header_files`.
-    #[serde(default)]
-    pub fixed_headers: BTreeMap<String, String>,
-    /// Like `fixed_headers`, but each value is read from a file. Reloaded when the files change.
-    #[serde(default)]
-    pub fixed_header_files: BTreeMap<String, PathBuf>,
-    /// CA certificate for verifying your web app. Not needed for a public CA.
-    #[serde(default)]
-    pub authority: Option<PathBuf>,
-    /// Client certificate and key that the node presents to your web app, as PEM files.
-    #[serde(default)]
-    pub tls: Option<Certificate>,
-    /// Response timeout.
-    #[serde(default = "timeout")]
-    pub timeout: Time,
-    /// Headers to forward from the client's WebSocket upgrade request, such as `cookie`. `cookie:NAME`
-    /// forwards a single cookie.
-    #[serde(default, deserialize_with = "list")]
-    pub headers: Vec<String>,
+endpoint_section! {
+    /// Logins that your web app accepts or rejects. The fields are those of `[clients.login]`.
+    #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields)]
+    pub struct Login {
+        /// Exact URL to call when a client logs in, renews its login, or has to prove it again.
+        pub url: String,
+        /// File of request-signing secrets, one per line. Reloaded when it changes.
+        #[serde(default)]
+        pub secret_file: PathBuf,
+        /// Response timeout.
+        #[serde(default = "timeout")]
+        pub timeout: Time,
+        /// Headers to forward from the client's WebSocket upgrade request, such as `cookie`. `cookie:NAME`
+        /// forwards a single cookie.
+        #[serde(default, deserialize_with = "list")]
+        pub headers: Vec<String>,
+    }
 }
 
 impl Login {
@@ -166,28 +135,10 @@ impl Login {
 
     /// The settings of the requests.
     pub(crate) fn endpoint(&self) -> HttpService {
-        let Self {
-            url,
-            secret_file,
-            secret,
-            unix_socket,
-            fixed_headers,
-            fixed_header_files,
-            authority,
-            tls,
-            timeout,
-            headers: _,
-        } = self.clone();
         HttpService {
-            secret_file,
-            secret,
-            unix_socket,
-            fixed_headers,
-            fixed_header_files,
-            authority,
-            tls,
-            timeout,
-            ..HttpService::new(url)
+            secret_file: self.secret_file.clone(),
+            timeout: self.timeout,
+            ..self.service_at(&self.url)
         }
     }
 }

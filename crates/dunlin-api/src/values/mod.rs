@@ -1,5 +1,6 @@
 //! The types of settings, as `dunlin.toml` and environment variables write them.
 
+mod endpoint;
 mod list;
 mod secret;
 mod tls;

@@ -1,13 +1,12 @@
 //! `[channels.NAME]`: namespaces of channels. `allow = "application"` needs the `http-services` feature.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use dunlin::App;
-use dunlin_api::HttpService;
-use dunlin_api::values::{Certificate, Secret, Time, list, unless_empty};
+use dunlin_api::values::{Time, list, unless_empty};
+use dunlin_api::{HttpService, endpoint_section};
 use dunlin_channels::{ChannelRules, WithChannels as _, check_namespace};
 use schemars::JsonSchema;
 use serde::de::Error as _;
@@ -22,99 +21,86 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 const HISTORY_COUNT_MAX: usize = 50_000;
 const CENTURY: Duration = Duration::from_secs(36_525 * 24 * 60 * 60);
 
-/// A channel namespace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ChannelSection {
-    /// Who may subscribe to `NAME:KEY` channels. Required. `application` asks your web app at `url`, `owner`
-    /// allows the user whose ID is `KEY`, and `matching` uses `patterns`.
-    pub(crate) allow: Allow,
-    /// Channel names that a user may read with `allow = "matching"`, such as `org:{claims.org_id}/*` or
-    /// `{claims.channels}`. A substituted value matches nothing if it contains the separator that follows it.
-    #[serde(default, deserialize_with = "list")]
-    pub(crate) patterns: Vec<String>,
-    /// How long a removal denies a user the channel. Default: a day, or the tokens' lifetime if that is
-    /// longer. With `allow = "application"` or `"anyone"`, the default is 0s.
-    #[serde(default)]
-    pub(crate) removal_lasts: Option<Time>,
-    /// Take a final `*` in a removal literally, instead of as a wildcard. Set this if users choose channel
-    /// keys, which may then end with `*`.
-    #[serde(default)]
-    pub(crate) literal_removals: bool,
-    /// How often to recheck all permissions; at least 1s. By default, they are rechecked only when a login is
-    /// renewed.
-    #[serde(default)]
-    pub(crate) recheck_every: Option<Time>,
-    /// Call `url` again when a subscriber renews its login. Turn this off if `data` is a single-use ticket.
-    #[serde(default = "yes")]
-    pub(crate) recheck_at_renewal: bool,
-    /// Token claims to show in presence, unless your web app's reply includes `info`.
-    #[serde(default, deserialize_with = "list")]
-    pub(crate) info_claims: Vec<String>,
-    /// Number of items that each channel keeps in memory so clients can catch up, up to 2.5 MiB.
-    #[serde(default)]
-    pub(crate) history: usize,
-    /// Age at which items expire, in memory and in the store. With `stored`, `none` keeps them for a century.
-    #[serde(default = "history_age", deserialize_with = "age")]
-    pub(crate) history_age: Time,
-    /// Persist items in `[store]` before acknowledging them. With `store.directory`, also set `history`.
-    #[serde(default)]
-    pub(crate) stored: bool,
-    /// Let subscribers see which users are in the channel.
-    #[serde(default)]
-    pub(crate) presence: bool,
-    /// How long a user stays in presence after a disconnect; at most 1h. Default: 10s.
-    #[serde(default)]
-    pub(crate) linger: Option<Time>,
-    /// Let users publish, unless your web app's reply says otherwise.
-    #[serde(default)]
-    pub(crate) may_send: bool,
-    /// Let all users send ephemeral events, which are not kept in the history.
-    #[serde(default)]
-    pub(crate) may_pass: bool,
-    /// Maximum sessions per channel. Default: 100,000.
-    #[serde(default)]
-    pub(crate) members_max: Option<usize>,
-    /// Maximum channels per node. Default: 1,000,000.
-    #[serde(default)]
-    pub(crate) channels_max: Option<usize>,
-    /// Maximum subscriptions per session. Default: 128.
-    #[serde(default)]
-    pub(crate) subscriptions_max: Option<usize>,
-    /// Exact URL to call for each subscription with `allow = "application"`.
-    #[serde(default)]
-    pub(crate) url: Option<String>,
-    /// Same as in `http_services`. If you set `url`, this or `secret` is required.
-    #[serde(default)]
-    pub(crate) secret_file: Option<PathBuf>,
-    /// Same as in `http_services`.
-    #[serde(default, deserialize_with = "unless_empty")]
-    pub(crate) secret: Option<Secret>,
-    /// Same as in `http_services`.
-    #[serde(default)]
-    pub(crate) unix_socket: Option<PathBuf>,
-    /// Same as in `http_services`.
-    #[serde(default)]
-    pub(crate) fixed_headers: BTreeMap<String, String>,
-    /// Same as in `http_services`.
-    #[serde(default)]
-    pub(crate) fixed_header_files: BTreeMap<String, PathBuf>,
-    /// Same as in `http_services`.
-    #[serde(default)]
-    pub(crate) authority: Option<PathBuf>,
-    /// Client certificate and key that the node presents to your web app, as PEM files.
-    #[serde(default)]
-    pub(crate) tls: Option<Certificate>,
-    /// Same as in `http_services`.
-    #[serde(default = "http_timeout")]
-    pub(crate) timeout: Time,
-    /// Same as in `http_services`.
-    #[serde(default = "requests_max")]
-    pub(crate) requests_max: usize,
-    /// Same as in `http_services`.
-    #[serde(default = "waiting_max")]
-    pub(crate) waiting_max: usize,
+endpoint_section! {
+    /// A channel namespace.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields)]
+    #[non_exhaustive]
+    pub struct ChannelSection {
+        /// Who may subscribe to `NAME:KEY` channels. Required. `application` asks your web app at `url`,
+        /// `owner` allows the user whose ID is `KEY`, and `matching` uses `patterns`.
+        pub(crate) allow: Allow,
+        /// Channel names that a user may read with `allow = "matching"`, such as `org:{claims.org_id}/*` or
+        /// `{claims.channels}`. A substituted value matches nothing if it contains the separator that follows
+        /// it.
+        #[serde(default, deserialize_with = "list")]
+        pub(crate) patterns: Vec<String>,
+        /// How long a removal denies a user the channel. Default: a day, or the tokens' lifetime if that is
+        /// longer. With `allow = "application"` or `"anyone"`, the default is 0s.
+        #[serde(default)]
+        pub(crate) removal_lasts: Option<Time>,
+        /// Take a final `*` in a removal literally, instead of as a wildcard. Set this if users choose
+        /// channel keys, which may then end with `*`.
+        #[serde(default)]
+        pub(crate) literal_removals: bool,
+        /// How often to recheck all permissions; at least 1s. By default, they are rechecked only when a
+        /// login is renewed.
+        #[serde(default)]
+        pub(crate) recheck_every: Option<Time>,
+        /// Call `url` again when a subscriber renews its login. Turn this off if `data` is a single-use
+        /// ticket.
+        #[serde(default = "yes")]
+        pub(crate) recheck_at_renewal: bool,
+        /// Token claims to show in presence, unless your web app's reply includes `info`.
+        #[serde(default, deserialize_with = "list")]
+        pub(crate) info_claims: Vec<String>,
+        /// Number of items that each channel keeps in memory so clients can catch up, up to 2.5 MiB.
+        #[serde(default)]
+        pub(crate) history: usize,
+        /// Age at which items expire, in memory and in the store. With `stored`, `none` keeps them for a
+        /// century.
+        #[serde(default = "history_age", deserialize_with = "age")]
+        pub(crate) history_age: Time,
+        /// Persist items in `[store]` before acknowledging them. With `store.directory`, also set `history`.
+        #[serde(default)]
+        pub(crate) stored: bool,
+        /// Let subscribers see which users are in the channel.
+        #[serde(default)]
+        pub(crate) presence: bool,
+        /// How long a user stays in presence after a disconnect; at most 1h. Default: 10s.
+        #[serde(default)]
+        pub(crate) linger: Option<Time>,
+        /// Let users publish, unless your web app's reply says otherwise.
+        #[serde(default)]
+        pub(crate) may_send: bool,
+        /// Let all users send ephemeral events, which are not kept in the history.
+        #[serde(default)]
+        pub(crate) may_pass: bool,
+        /// Maximum sessions per channel. Default: 100,000.
+        #[serde(default)]
+        pub(crate) members_max: Option<usize>,
+        /// Maximum channels per node. Default: 1,000,000.
+        #[serde(default)]
+        pub(crate) channels_max: Option<usize>,
+        /// Maximum subscriptions per session. Default: 128.
+        #[serde(default)]
+        pub(crate) subscriptions_max: Option<usize>,
+        /// Exact URL to call for each subscription with `allow = "application"`.
+        #[serde(default)]
+        pub(crate) url: Option<String>,
+        /// Same as in `http_services`. If you set `url`, this or `secret` is required.
+        #[serde(default)]
+        pub(crate) secret_file: Option<PathBuf>,
+        /// Same as in `http_services`.
+        #[serde(default = "http_timeout")]
+        pub(crate) timeout: Time,
+        /// Same as in `http_services`.
+        #[serde(default = "requests_max")]
+        pub(crate) requests_max: usize,
+        /// Same as in `http_services`.
+        #[serde(default = "waiting_max")]
+        pub(crate) waiting_max: usize,
+    }
 }
 
 /// Who may subscribe to a channel.
@@ -357,16 +343,10 @@ impl ChannelSection {
 
         Some(HttpService {
             secret_file: self.secret_file.clone().unwrap_or_default(),
-            secret: self.secret.clone(),
-            unix_socket: self.unix_socket.clone(),
-            fixed_headers: self.fixed_headers.clone(),
-            fixed_header_files: self.fixed_header_files.clone(),
-            authority: self.authority.clone(),
-            tls: self.tls.clone(),
             timeout: self.timeout,
             requests_max: self.requests_max,
             waiting_max: self.waiting_max,
-            ..HttpService::new(url)
+            ..self.service_at(url)
         })
     }
 
