@@ -1,5 +1,7 @@
-// Connects an Express app to dunlin: verifies calls, sends replies, pushes and publishes. Copy it into any project.
+// Connects an Express app to dunlin: verifies calls, sends replies, pushes and publishes. Copy it into any project,
+// and run `npm install @exodus/bytes standardwebhooks`.
 import { readFileSync } from "node:fs";
+import { legacyHookDecode as decode } from "@exodus/bytes/encoding-lite.js";
 import express from "express";
 import { Webhook } from "standardwebhooks";
 
@@ -21,10 +23,8 @@ import { Webhook } from "standardwebhooks";
 
 /** Reads an environment variable, or falls back to a UTF-8 or UTF-16 file in this directory. @param {string} variable @param {string} file */
 function setting(variable, file) {
-  const value = process.env[variable];
-  if (value) return value.trim();
-  const bytes = readFileSync(new URL(file, import.meta.url));
-  return new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8").decode(bytes).trim();
+  const value = process.env[variable] || decode(readFileSync(new URL(file, import.meta.url)));
+  return value.trim();
 }
 
 // One secret per line; there are two during a rotation. Comments, quotes and `DUNLIN_SECRET=` are ignored.
