@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// ```
 ///
 /// A page then opens `new EventSource("/events?channel=orders:7")`. Validators, channel rules and
-/// [`GateConfig::origin`](dunlin::GateConfig::origin) apply as they do to any other client.
+/// `GateConfig::origin` apply as they do to any other client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sse {
