@@ -1,4 +1,4 @@
-# Runs the gate for each pull request and each push to main. See CONTRIBUTING.md.
+# Runs the gate for each pull request and each push to main. See .ci/README.md.
 name: ci
 
 on:
