@@ -22,15 +22,21 @@ function pages(folder) {
 /** The path in the checkout, from the page, of a link that leads out of the book, or undefined. mdBook has made `.html` of `.md`. */
 function outside(page, target) {
   const inSource = relative(root, resolve(dirname(page), target));
-  if (!inSource.startsWith("..")) return undefined;
   const path = join(source, inSource);
   const file = path.replace(/\.html$/, ".md");
   const found = [file, path].find((candidate) => existsSync(candidate));
   return found && encodeURI(relative(dirname(page), resolve(found)));
 }
 
+/** The anchors of a Markdown file that is not in the book, as GitHub derives them from its headings. */
+function headings(path) {
+  const titles = readFileSync(path, "utf8").match(/(?<=^#+ ).*/gm) ?? [];
+  return titles.map((title) => title.toLowerCase().replace(/[^\p{L}\p{N}_ -]/gu, "").replaceAll(" ", "-"));
+}
+
 /** Whether a page has the heading that a link names. */
 function hasPlace(path, part) {
+  if (path.endsWith(".md")) return headings(path).includes(decodeURI(part.slice(1)));
   return !path.endsWith(".html") || readFileSync(path, "utf8").includes(`id="${decodeURI(part.slice(1))}"`);
 }
 
@@ -47,7 +53,11 @@ for (const page of pages(root)) {
       return whole;
     }
     const there = outside(page, decodeURI(target));
-    if (there) return `${name}="${there}${part}"`;
+    if (there) {
+      const file = resolve(dirname(page), decodeURI(there));
+      if (part && !hasPlace(file, part)) faults.push(`${relative(root, page)}: ${target} has no ${part}`);
+      return `${name}="${there}${part}"`;
+    }
     faults.push(`${relative(root, page)}: the link to ${target} leads nowhere`);
     return whole;
   });

@@ -25,7 +25,7 @@ fn main() {
     let link = Service::builder()
         .name("Link")
         .package("dunlin.cluster.v1")
-        .comment("A link between two nodes. Frames: `docs/protocol/cluster.md`.")
+        .comment("A link between two nodes. Frames: `crates/dunlin-cluster-proto/docs/protocol.md`.")
         .method(open)
         .method(ask)
         .build();

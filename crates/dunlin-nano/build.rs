@@ -46,8 +46,10 @@ fn sibling() -> Service {
 }
 
 fn service(package: &str, name: &str, methods: &[(&str, &str, &str, &str)]) -> Service {
-    let service =
-        Service::builder().name(name).package(package).comment("Messages: `docs/protocol/nano-cluster.md`.");
+    let service = Service::builder()
+        .name(name)
+        .package(package)
+        .comment("Messages: `crates/dunlin-nano/docs/protocol.md`.");
     let methods = methods.iter().map(|(name, route, input, output)| {
         Method::builder()
             .name(*name)

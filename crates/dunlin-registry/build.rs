@@ -17,7 +17,7 @@ fn main() {
     let service = Service::builder()
         .name("Registry")
         .package("dunlin.registry.v1")
-        .comment("The registry. Messages: `docs/protocol/registry.md`.")
+        .comment("The registry. Messages: `crates/dunlin-registry/docs/protocol.md`.")
         .method(method("execute", "Execute", "ExecuteRequest", "ExecuteResponse").build())
         .method(method("range", "Range", "RangeRequest", "RangeResponse").build())
         .method(method("watch", "Watch", "WatchRequest", "WatchResponse").server_streaming().build())

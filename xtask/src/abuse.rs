@@ -1,4 +1,5 @@
-//! `cargo xtask abuse`: runs the test that attacks a gate with default settings, and lets it write `docs/abuse.md`.
+//! `cargo xtask abuse`: runs the test that attacks a gate with default settings, and lets it write
+//! `THREAT_MODEL.md`.
 
 use anyhow::{Context, Result, ensure};
 

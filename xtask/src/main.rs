@@ -32,7 +32,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Attack a gate with default settings, and write the results to docs/abuse.md.
+    /// Attack a gate with default settings, and write the results to the threat model.
     Abuse,
     /// Measure dunlin beside other programs.
     Bench(bench::BenchArguments),

@@ -1,4 +1,4 @@
-// scripts.test.js: the scripts that all clients pass, see docs/protocol/client-scripts.md.
+// scripts.test.js: the scripts that all clients pass, see interop/golden/client-scripts.md.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { describe, test } from "node:test";

@@ -2,7 +2,7 @@
 //!
 //! A link is dialed by the node whose sessions it carries. That node sends [`Call`], [`Ended`] and [`Alive`];
 //! the other end sends [`Answer`], [`Push`] and [`Close`]. Both ends start with [`Hello`], and both send
-//! [`Altered`], [`Ping`] and [`Pong`]. `docs/protocol/cluster.md` describes the protocol.
+//! [`Altered`], [`Ping`] and [`Pong`]. `crates/dunlin-cluster-proto/docs/protocol.md` describes the protocol.
 //!
 //! These types are internal to dunlin. Releases with the same protocol number only add fields and variants
 //! that the others can skip.

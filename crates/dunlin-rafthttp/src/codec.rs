@@ -1,9 +1,9 @@
 //! Codecs for rafthttp's two long-lived streams and its snapshot body.
 //!
 //! They are independent of HTTP: the connection's owner feeds received bytes to a decoder, and pulls messages
-//! until it needs more input. `docs/protocol/raft.md` in the repository specifies the wire format. The body
-//! of a `POST /raft` is a single message, so it only needs [`decode`](crate::raftpb::decode) and
-//! [`encode`](crate::raftpb::encode).
+//! until it needs more input. `crates/dunlin-rafthttp/docs/protocol.md` in the repository specifies the wire
+//! format. The body of a `POST /raft` is a single message, so it only needs [`decode`](crate::raftpb::decode)
+//! and [`encode`](crate::raftpb::encode).
 //!
 //! - `codec/message.rs`: the message stream. `codec/msgapp.rs` and its folder: the msgapp stream.
 //! - `codec/snapshot.rs`: the body of a snapshot.
@@ -33,7 +33,7 @@ use crate::raftpb::{self, Message};
 #[expect(clippy::large_enum_variant, reason = "most items are the large variant, and none is stored")]
 pub enum StreamEvent {
     /// A connection-level heartbeat, not a Raft one. See section "The link heartbeat" of
-    /// `docs/protocol/raft.md`.
+    /// `crates/dunlin-rafthttp/docs/protocol.md`.
     LinkHeartbeat,
     /// A Raft message. Its type, sender and recipient have not been validated.
     Message(Message),

@@ -16,8 +16,9 @@
 //! - `raft`: the [`Raft`] trait, which the application implements.
 //! - [`limits`]: every limit with its reason.
 //!
-//! `docs/protocol/raft.md` in the repository describes the wire format, and section references in these docs
-//! point to it. This crate's `docs/behaviours.md` lists etcd's behaviors and the test for each.
+//! `crates/dunlin-rafthttp/docs/protocol.md` in the repository describes the wire format, and section
+//! references in these docs point to it. This crate's `docs/behaviours.md` lists etcd's behaviors and the
+//! test for each.
 //!
 //! Invariants:
 //!

@@ -12,7 +12,7 @@
 //!
 //! Fields and numeric values match etcd's. The Rust `raft` crate numbers configuration changes differently,
 //! and would misread a member update as a demotion to learner. Section references in these docs point to
-//! `docs/protocol/raft.md` in the repository.
+//! `crates/dunlin-rafthttp/docs/protocol.md` in the repository.
 //!
 //! [`encode`] writes the dialect of etcd 3.4 and 3.5, which includes numbers and the snapshot even if they
 //! are zero or empty; [`decode`] reads all dialects. Fields 13 to 16 of a message have different meanings in

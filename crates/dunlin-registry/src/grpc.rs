@@ -6,7 +6,7 @@
 //! if it is overloaded, `DEADLINE_EXCEEDED` if the outcome is unknown, `INVALID_ARGUMENT` for an oversized
 //! command, and `OUT_OF_RANGE` for a watch whose events have been compacted.
 //!
-//! - `grpc/messages.rs`: requests and responses, described in `docs/protocol/registry.md`.
+//! - `grpc/messages.rs`: requests and responses, described in `crates/dunlin-registry/docs/protocol.md`.
 //! - Server: `grpc/server.rs` implements the service, `grpc/served_watch.rs` streams watches, and
 //!   `grpc/waiting.rs` stands in while a voter has no registry yet.
 //! - Client: `grpc/remote.rs` tries each member in turn, and `grpc/lanes.rs` owns the connections.

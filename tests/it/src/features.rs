@@ -36,7 +36,7 @@ async fn a_node_with_rooms_announces_them() {
 
 #[test]
 fn the_protocol_page_lists_each_feature() {
-    let page = include_str!("../../../docs/protocol/cluster.md");
+    let page = include_str!("../../../crates/dunlin-cluster-proto/docs/protocol.md");
     let (_, section) = page.split_once("\n## Node features\n").unwrap();
     let lines =
         section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));

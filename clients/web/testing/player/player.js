@@ -1,4 +1,4 @@
-// player.js: plays a client script (docs/protocol/client-scripts.md). server.js and application.js act and observe; this file has the
+// player.js: plays a client script (interop/golden/client-scripts.md). server.js and application.js act and observe; this file has the
 // order of steps, the time, and the comparison.
 import { isDeepStrictEqual } from "node:util";
 import { inflateSync } from "node:zlib";

@@ -1,4 +1,4 @@
-//! The scripts that all clients pass, see `docs/protocol/client-scripts.md`.
+//! The scripts that all clients pass, see `interop/golden/client-scripts.md`.
 
 use serde_json::Value;
 

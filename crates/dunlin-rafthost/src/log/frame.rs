@@ -1,6 +1,6 @@
 //! Frames batches within a segment, and distinguishes corrupt frames from torn ones.
 //!
-//! Payloads are opaque here. See `docs/design/003-log-on-disk.md` for the byte layout.
+//! Payloads are opaque here. See `crates/dunlin-rafthost/docs/log-format.md` for the byte layout.
 //!
 //! Invariants: a header never crosses a sector boundary, and every sector of a written frame contains a
 //! header or a [`MARK`], so it is nonzero regardless of the payload. An all-zero sector was therefore never

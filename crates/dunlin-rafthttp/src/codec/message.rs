@@ -1,6 +1,7 @@
 //! The message stream, `/raft/stream/message`, which carries length-prefixed messages.
 //!
-//! For the wire format, see section "The message stream" of `docs/protocol/raft.md` in the repository.
+//! For the wire format, see section "The message stream" of `crates/dunlin-rafthttp/docs/protocol.md` in the
+//! repository.
 //!
 //! Invariants: a length is checked before any memory is allocated for it; messages that are complete in the
 //! input are decoded without a copy.

@@ -2,8 +2,8 @@
 //!
 //! Both ends track the last log position sent on the connection. An append that starts exactly there uses a
 //! short form with only its entries and the commit index. The other fields are inferred from the position and
-//! the stream's endpoints. See section "The msgapp stream" of `docs/protocol/raft.md` in the repository for
-//! the wire format and the position rules.
+//! the stream's endpoints. See section "The msgapp stream" of `crates/dunlin-rafthttp/docs/protocol.md` in
+//! the repository for the wire format and the position rules.
 //!
 //! - `codec/msgapp/encode.rs`: [`MsgAppEncoder`]. `codec/msgapp/decode.rs`: [`MsgAppDecoder`].
 //!

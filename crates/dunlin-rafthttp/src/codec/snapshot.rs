@@ -1,10 +1,11 @@
 //! The body of a `POST /raft/snapshot`: a length, a snapshot message, and the database until the end of the
 //! body.
 //!
-//! See section "The snapshot" of `docs/protocol/raft.md` in the repository for the wire format. The body
-//! doesn't include the database's length, so a truncated database looks like a short one. The sender must
-//! therefore never finish an incomplete body: it counts the bytes with a [`SnapshotBody`] and aborts the
-//! connection on a mismatch. The receiver only accepts the snapshot if HTTP reports a complete body.
+//! See section "The snapshot" of `crates/dunlin-rafthttp/docs/protocol.md` in the repository for the wire
+//! format. The body doesn't include the database's length, so a truncated database looks like a short one.
+//! The sender must therefore never finish an incomplete body: it counts the bytes with a [`SnapshotBody`] and
+//! aborts the connection on a mismatch. The receiver only accepts the snapshot if HTTP reports a complete
+//! body.
 //!
 //! Invariants: the database is streamed without buffering, and the message length is checked before
 //! allocating.

@@ -4,7 +4,7 @@
 //! entries that a follower lacks, or when a leader receives an empty proposal. Each message is therefore
 //! first validated against this member's state, a [`LocalView`]. Messages that etcd accepts and then drops
 //! yield [`Admission::Ignore`], and messages that no correct member would send yield an [`AdmitError`]. See
-//! section "What a node takes" of `docs/protocol/raft.md` in the repository.
+//! section "What a node takes" of `crates/dunlin-rafthttp/docs/protocol.md` in the repository.
 //!
 //! Size limits are enforced by the codecs, not here.
 //!

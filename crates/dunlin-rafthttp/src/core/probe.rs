@@ -3,7 +3,8 @@
 //!
 //! The prober decides when to send a probe, handles the result, and periodically returns an observation for
 //! logs and metrics. It has no URLs and no connections: the caller picks the next URL after a failure. Probes
-//! do not affect the status of a peer. See section "Probing" of `docs/protocol/raft.md` in the repository.
+//! do not affect the status of a peer. See section "Probing" of `crates/dunlin-rafthttp/docs/protocol.md` in
+//! the repository.
 //!
 //! - `probe/response.rs`: [`ProbeResponse`], the peer's response.
 //!

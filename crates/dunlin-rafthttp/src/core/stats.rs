@@ -3,7 +3,7 @@
 //! etcd reports an infinite rate, which is not valid JSON, when all requests in the window arrived at the
 //! same time. It also reports 2⁶³ as the minimum latency of a follower that never responded. This module
 //! omits a rate with no measured duration, just like a zero rate, and reports that latency as 0. The fields
-//! are described in section "Statistics" of `docs/protocol/raft.md` in the repository.
+//! are described in section "Statistics" of `crates/dunlin-rafthttp/docs/protocol.md` in the repository.
 //!
 //! - `stats/server.rs`: received and sent appends, and the current leader.
 //! - `stats/leader.rs`: a leader's per-follower statistics.

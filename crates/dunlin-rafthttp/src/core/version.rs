@@ -2,8 +2,8 @@
 //! streams they both support.
 //!
 //! Only major and minor are compared; patch, pre-release and build are parsed and ignored. The rules are in
-//! the section "Who talks to whom" of `docs/protocol/raft.md` in the repository. A header that does not parse
-//! makes the peer incompatible; etcd closes the connection in that case.
+//! the section "Who talks to whom" of `crates/dunlin-rafthttp/docs/protocol.md` in the repository. A header
+//! that does not parse makes the peer incompatible; etcd closes the connection in that case.
 
 use std::cmp::Ordering;
 use std::fmt;

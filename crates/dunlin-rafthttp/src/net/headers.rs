@@ -1,5 +1,5 @@
 //! Builds the headers that identify a node, and interprets peers' responses. See section "Headers" of
-//! `docs/protocol/raft.md`.
+//! `crates/dunlin-rafthttp/docs/protocol.md`.
 
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};

@@ -1,4 +1,4 @@
-//! Handles requests from peers. See section "Endpoints" of `docs/protocol/raft.md`.
+//! Handles requests from peers. See section "Endpoints" of `crates/dunlin-rafthttp/docs/protocol.md`.
 
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};

@@ -1,10 +1,10 @@
 //! Routes calls to the nodes that serve them, and fails over if one is unreachable.
 //!
-//! `ARCHITECTURE.md` has the path of a forwarded call. This file has its first steps, *route* and *send*.
-//! `calls/order.rs` keeps a service's calls in order if they go to different nodes. On the receiving node,
-//! `calls/remote_calls.rs` runs them in order, with the exceptions that `calls/ordered_routes.rs` announces.
-//! `calls/session_calls.rs` takes a handler's call to its gate, and `calls/bridged_calls.rs` runs a Go
-//! handler's there.
+//! `crates/dunlin/docs/cluster.md` has the path of a forwarded call. This file has its first steps, *route*
+//! and *send*. `calls/order.rs` keeps a service's calls in order if they go to different nodes. On the
+//! receiving node, `calls/remote_calls.rs` runs them in order, with the exceptions that
+//! `calls/ordered_routes.rs` announces. `calls/session_calls.rs` takes a handler's call to its gate, and
+//! `calls/bridged_calls.rs` runs a Go handler's there.
 
 pub(super) mod bridged_calls;
 mod order;

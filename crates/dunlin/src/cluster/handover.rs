@@ -1,5 +1,6 @@
 //! Session handover between gates. `dunlin-cluster-proto` decides, and this module executes its decisions.
-//! `docs/design/008-moving-sessions.md` describes the protocol and the lock order.
+//! `docs/design/008-moving-sessions.md` describes the protocol, and `crates/dunlin/docs/cluster.md` the lock
+//! order.
 //!
 //! - The rest of the cluster calls `handover/subsystem.rs`. The shards, whose agents freeze and resume
 //!   sessions, call `handover/shards.rs`. `claims.rs` sends and receives claims.

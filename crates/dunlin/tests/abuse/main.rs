@@ -1,5 +1,5 @@
 //! Attacks on a gate with default settings, over sockets. `cargo xtask abuse` writes the results to
-//! `docs/abuse.md`.
+//! `THREAT_MODEL.md`.
 
 // Memory is read from `/proc`.
 #![cfg(target_os = "linux")]
@@ -56,7 +56,7 @@ fn table(rows: &[Row]) -> String {
 
 /// Writes the table between the page's markers, if requested.
 fn publish(table: &str) {
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/abuse.md");
+    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../THREAT_MODEL.md");
     const MARKS: [&str; 2] = ["<!-- table -->\n", "<!-- end -->\n"];
     if std::env::var_os("UPDATE").is_none() {
         return;

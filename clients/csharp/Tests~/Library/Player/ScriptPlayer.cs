@@ -1,4 +1,4 @@
-// Plays a client script (docs/protocol/client-scripts.md): the order of steps, the time, and the comparison.
+// Plays a client script (interop/golden/client-scripts.md): the order of steps, the time, and the comparison.
 using System;
 using System.Collections.Generic;
 using System.Linq;

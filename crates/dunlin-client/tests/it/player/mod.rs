@@ -1,4 +1,4 @@
-//! Plays a client script (`docs/protocol/client-scripts.md`) on paused time.
+//! Plays a client script (`interop/golden/client-scripts.md`) on paused time.
 //!
 //! `server.rs`, `application.rs` and `channels.rs` act and observe, and `packets.rs` converts between steps
 //! and bytes. This file sequences the steps, controls time and compares results.

@@ -1,4 +1,4 @@
-// Writes a state in the format of docs/protocol/script-state.md. Read next: unpack.js.
+// Writes a state in the format of crates/dunlin-scripts/docs/stored-state.md. Read next: unpack.js.
 //
 // Invariants: a state that js/state.js can save has the same text here, unless it holds a listed constant. Nothing
 // recurses, so any depth works. Nothing throws: what can't be kept is reported, and marked for the reader.

@@ -1,4 +1,4 @@
-// Reads a state in the format of docs/protocol/script-state.md, as any release wrote it.
+// Reads a state in the format of crates/dunlin-scripts/docs/stored-state.md, as any release wrote it.
 //
 // Invariants: a state that would come back changed is rejected, unless `migrate` is about to repair it. No
 // setter runs, and a constructor only to give its class's new fields their values. Nothing recurses, and neither does

@@ -1,7 +1,7 @@
 //! Moves rooms between this node and others: at shutdown, at an operator's request, or to balance load.
 //!
-//! The directory decides each step of the path in `ARCHITECTURE.md`. This file queues the moves, and performs
-//! the steps up to *take*. Read next: `follow.rs`.
+//! The directory decides each step of the path in `crates/dunlin/docs/rooms.md`. This file queues the moves,
+//! and performs the steps up to *take*. Read next: `follow.rs`.
 
 mod attempts;
 

@@ -1,5 +1,5 @@
 //! The room's task during a move: it *stops* between two calls, lets the directory *carry* its state, and
-//! then asks its members to *follow*. `ARCHITECTURE.md` has the whole path.
+//! then asks its members to *follow*. `crates/dunlin/docs/rooms.md` has the whole path.
 
 use bytes::Bytes;
 use dunlin_cluster_proto::rooms::limits::{PIECE_LEN, PIECES_TIMEOUT};

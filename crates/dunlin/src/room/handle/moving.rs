@@ -1,5 +1,5 @@
-//! A room's side of its move (live migration), whose path is in `ARCHITECTURE.md`. A room that is loaded from
-//! a store is restored in the same way.
+//! A room's side of its move (live migration), whose path is in `crates/dunlin/docs/rooms.md`. A room that is
+//! loaded from a store is restored in the same way.
 //!
 //! ```text
 //! previous host   stop ─▶ carry, while calls wait in the mailbox ─▶ ask the members to follow, or resume

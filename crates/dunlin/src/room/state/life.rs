@@ -1,4 +1,5 @@
-//! [`Life`]: the state machine that decides a room's life on one node. `ARCHITECTURE.md` has its diagram.
+//! [`Life`]: the state machine that decides a room's life on one node. `crates/dunlin/docs/rooms.md` has its
+//! diagram.
 //!
 //! Any thread reports [`Event`]s. Only the room's task (`actor/mod.rs`) polls, and it completes each
 //! [`Effect`] before it polls again. Knows nothing of sessions, stores, tasks or clocks. Read next:
