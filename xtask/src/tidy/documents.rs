@@ -9,16 +9,15 @@
 
 use std::collections::HashSet;
 
-use super::markdown::{
-    first_column_spans, joined_spans, links, links_below, prose_words, rust_blocks, spans,
-};
+use super::markdown::{first_column_spans, joined_spans, links, rust_blocks, spans};
 use super::{Finding, Source, resolve};
 
+mod length;
 #[cfg(test)]
 mod tests;
 
 /// Pages about the code, or path prefixes of them, whose names must exist.
-const ABOUT_CODE: [&str; 9] = [
+const ABOUT_CODE: [&str; 24] = [
     "ARCHITECTURE.md",
     "README.md",
     "docs/guarantees.md",
@@ -26,8 +25,23 @@ const ABOUT_CODE: [&str; 9] = [
     "docs/sessions.md",
     "docs/limits.md",
     "crates/dunlin-http/docs/",
-    "crates/dunlin-rafthttp/docs/",
+    "crates/dunlin-rafthttp/docs/behaviours.md",
+    "crates/dunlin-rafthttp/docs/limits.md",
+    "crates/dunlin-rafthttp/docs/path.md",
+    "crates/dunlin-rafthttp/docs/performance.md",
     "docs/design/",
+    "crates/dunlin/docs/cluster.md",
+    "crates/dunlin/docs/limits.md",
+    "crates/dunlin/docs/rooms.md",
+    "crates/dunlin-api/docs/",
+    "crates/dunlin-channels/docs/",
+    "crates/dunlin-gen/docs/",
+    "crates/dunlin-rafthost/docs/",
+    "crates/dunlin-registry/docs/path.md",
+    "crates/dunlin-scripts/docs/path.md",
+    "sim/README.md",
+    "tests/README.md",
+    "xtask/manual-limits.md",
 ];
 
 /// The page that shows parts of an example, and the folder of the example.
@@ -41,11 +55,8 @@ const CITED_ENDINGS: [&str; 9] = [".rs", ".js", ".mjs", ".md", ".toml", ".txt", 
 const BOOK: &str = "docs/";
 const BOOK_CONTENTS: &str = "docs/SUMMARY.md";
 
-/// The parts of the book that users read from top to bottom.
-const GUIDE_PARTS: [&str; 2] = ["Start", "Guides"];
-
-/// Words of prose in a guide: about ten minutes of reading.
-const GUIDE_WORDS_MAX: usize = 2_000;
+/// The pages in that folder, or path prefixes of them, that are for contributors and not in the book.
+const FOR_CONTRIBUTORS: [&str; 2] = ["docs/design/", "docs/stored-formats.md"];
 
 /// The page whose tables quote errors and log lines in their first column.
 const SYMPTOMS: &str = "docs/troubleshooting.md";
@@ -75,7 +86,7 @@ pub(crate) fn check(files: &[Source]) -> Vec<Finding> {
 
     if let Some(contents) = files.iter().find(|file| file.path == BOOK_CONTENTS) {
         findings.extend(unlisted_pages(contents, &paths));
-        findings.extend(long_guides(contents, files));
+        findings.extend(length::check(contents, files));
     }
     if let Some(page) = files.iter().find(|file| file.path == SYMPTOMS) {
         findings.extend(stale_symptoms(page, files));
@@ -106,26 +117,13 @@ fn unlisted_pages(contents: &Source, paths: &[&str]) -> Vec<Finding> {
     let listed: HashSet<String> =
         links(&contents.text).iter().filter_map(|(_, target)| resolve(BOOK_CONTENTS, target)).collect();
     let pages = paths.iter().filter(|path| path.starts_with(BOOK) && path.ends_with(".md"));
+    let pages = pages.filter(|path| !is_for_contributors(path));
     let unlisted = pages.filter(|path| **path != BOOK_CONTENTS && !listed.contains(**path));
     unlisted.map(|path| Finding::new(BOOK_CONTENTS, format!("does not list {path}"))).collect()
 }
 
-/// Finds guides with too much prose.
-fn long_guides(contents: &Source, files: &[Source]) -> Vec<Finding> {
-    let targets = links_below(&contents.text, &GUIDE_PARTS);
-    let guides: HashSet<String> =
-        targets.iter().filter_map(|target| resolve(BOOK_CONTENTS, target)).collect();
-
-    let mut findings = Vec::new();
-    for guide in files.iter().filter(|file| guides.contains(&file.path)) {
-        let words = prose_words(&guide.text);
-        if words > GUIDE_WORDS_MAX {
-            let fault =
-                format!("{words} words of prose, over {GUIDE_WORDS_MAX}; move rare cases to the reference");
-            findings.push(Finding::new(&guide.path, fault));
-        }
-    }
-    findings
+fn is_for_contributors(path: &str) -> bool {
+    FOR_CONTRIBUTORS.iter().any(|start| path.starts_with(start))
 }
 
 /// Whether a page describes the current tree; the changelog also describes earlier ones.

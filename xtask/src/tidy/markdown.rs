@@ -68,20 +68,23 @@ pub(super) fn links(text: &str) -> Vec<(usize, String)> {
     links
 }
 
-/// Returns the targets of the links below the top-level headings that have one of `titles`.
-pub(super) fn links_below(text: &str, titles: &[&str]) -> Vec<String> {
-    let mut targets = Vec::new();
-    let mut is_selected = false;
+/// Returns the title of each top-level heading, with the targets of the links below it.
+pub(super) fn links_by_title(text: &str) -> Vec<(&str, Vec<String>)> {
+    let mut parts: Vec<(&str, Vec<String>)> = Vec::new();
     for (event, range) in events(text) {
         match event {
             Event::Start(Tag::Heading { level: HeadingLevel::H1, .. }) => {
-                is_selected = titles.contains(&text[range].trim_start_matches('#').trim());
+                parts.push((text[range].trim_start_matches('#').trim(), Vec::new()));
             }
-            Event::Start(Tag::Link { dest_url, .. }) if is_selected => targets.push(dest_url.into_string()),
+            Event::Start(Tag::Link { dest_url, .. }) => {
+                if let Some((_, targets)) = parts.last_mut() {
+                    targets.push(dest_url.into_string());
+                }
+            }
             _ => {}
         }
     }
-    targets
+    parts
 }
 
 /// Returns the code of the fenced blocks of Rust.
@@ -114,25 +117,6 @@ pub(super) fn prose_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     }
 
     (1..).zip(text.lines()).filter(move |(number, _)| !blocks.iter().any(|block| block.contains(number)))
-}
-
-/// Counts the words of a page, without those of code blocks, pictures and HTML.
-pub(super) fn prose_words(text: &str) -> usize {
-    let mut prose = String::new();
-    let mut is_counted = true;
-    for (event, _) in events(text) {
-        match event {
-            Event::Start(Tag::CodeBlock(_) | Tag::Image { .. }) => is_counted = false,
-            Event::End(TagEnd::CodeBlock | TagEnd::Image) => is_counted = true,
-            Event::Text(words) | Event::Code(words) if is_counted => prose.push_str(&words),
-            // Inline markup can begin or end within a word.
-            Event::Start(Tag::Emphasis | Tag::Strong | Tag::Link { .. })
-            | Event::End(TagEnd::Emphasis | TagEnd::Strong | TagEnd::Link) => {}
-            _ => prose.push(' '),
-        }
-    }
-
-    prose.split_whitespace().filter(|word| word.chars().any(char::is_alphanumeric)).count()
 }
 
 fn events(text: &str) -> impl Iterator<Item = (Event<'_>, Range<usize>)> {
@@ -172,7 +156,8 @@ mod tests {
     }
 
     #[test]
-    fn cells_are_separate_words_and_markup_is_none() {
-        assert_eq!(prose_words("|a|b|\n|-|-|\n|[c](c.md)'s|**d**|\n"), 4);
+    fn link_belongs_to_the_title_above_it() {
+        let found = links_by_title("# One\n\n# Two\n\n- [a](a.md)\n  - [b](b.md)\n");
+        assert_eq!(found, [("One", vec![]), ("Two", vec!["a.md".to_owned(), "b.md".to_owned()])]);
     }
 }

@@ -114,14 +114,7 @@ fn quoted_symptom_must_be_a_text_of_the_product() {
 }
 
 #[test]
-fn only_the_prose_of_a_guide_counts_as_length() {
-    let parts = "# dunlin\n\n# Guides\n\n- [Rooms](rooms.md)\n\n# Reference\n\n- [Limits](limits.md)\n";
-    let contents = page(BOOK_CONTENTS, parts);
-    let full = "word ".repeat(GUIDE_WORDS_MAX);
-    let faults =
-        |path: &str, more: &str| long_guides(&contents, &[page(path, &format!("{full}\n{more}"))]).len();
-
-    assert_eq!(faults("docs/rooms.md", "more"), 1);
-    assert_eq!(faults("docs/rooms.md", "```rust\nmore\n```\n![A room](room.svg)"), 0);
-    assert_eq!(faults("docs/limits.md", "more"), 0);
+fn pages_for_contributors_need_not_be_in_the_book() {
+    let contents = page(BOOK_CONTENTS, "# dunlin\n");
+    assert_eq!(unlisted_pages(&contents, &["docs/design/one.md", "docs/stored-formats.md"]), []);
 }
