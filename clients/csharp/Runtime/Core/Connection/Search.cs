@@ -1,5 +1,5 @@
 // The pace of the search for a room's gate, without I/O or clocks. A round is one series of probes.
-// See "Gathering" in docs/protocol/writing-a-client.md.
+// See interop/golden/gathering.md.
 using System;
 
 namespace Dunlin

@@ -1,4 +1,4 @@
-// Interpolates entities that the player doesn't control. See docs/protocol/inputs.md.
+// Interpolates entities that the player doesn't control. See interop/golden/interpolation.md.
 //
 // Reads no clock: the application passes in each frame's time. Invariant: render time never goes backward.
 using System;
