@@ -26,9 +26,9 @@ const WORDS_MAX: &[(&str, usize)] = &[
     ("Migrating", 13_700),
     ("Reference", 27_300),
     ("Commands, settings and metrics", 14_600),
-    ("Client protocol", 12_300),
-    (ROOT, 12_900),
-    (CONTRIBUTORS, 18_700),
+    ("Client protocol", 10_300),
+    (ROOT, 12_700),
+    (CONTRIBUTORS, 18_500),
 ];
 
 /// The file of that table.
