@@ -98,7 +98,8 @@ final class Dunlin
     /** Reads an environment variable, or falls back to a UTF-8 or UTF-16 file in the project. */
     private static function setting(string $variable, string $file): string
     {
-        // PHP has no decoder that follows a byte order mark. Secrets are ASCII, so the other bytes can go.
+        // PHP has no decoder that follows a byte order mark: mbstring guesses the encoding, and keeps the mark
+        // of UTF-8. Secrets are ASCII, so the other bytes can go.
         return trim(preg_replace('/[^\n -~]/', '', env($variable) ?: file_get_contents(base_path($file))));
     }
 }
