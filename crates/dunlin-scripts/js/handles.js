@@ -21,12 +21,14 @@ export function setEngine(engine) {
   Object.defineProperty(globalThis, ENGINE, { value: engine, configurable: true });
 }
 
-/** Rejects all uses while a project loads. Only some loads happen on a running node, and all must behave alike. */
+/** Only some loads happen on a running node, but all must behave alike. @returns {never} */
+export function rejectWhileLoading() {
+  throw notReady("the project is still loading, so use them in a handler or another callback");
+}
+
+/** Rejects all uses until the next `setEngine`. */
 export function suspendHandles() {
-  const reject = () => {
-    throw notReady("the project is still loading, so use them in a handler or another callback");
-  };
-  setEngine({ link: reject, servicesOf: reject });
+  setEngine({ link: rejectWhileLoading, servicesOf: rejectWhileLoading });
 }
 
 /** @param {string} cause */
@@ -127,6 +129,9 @@ export const users = Object.freeze({
 
   /** @param {string} userId @param {string} reason */
   kick: async (userId, reason) => ask("Kick", { ...userOf(userId), reason: text(reason, "the reason of a kick") }),
+
+  /** @param {string} userId @param {unknown} [service] */
+  rooms: async (userId, service) => ask("RoomsOf", { ...userOf(userId), service: service === undefined ? null : serviceOf(service) }),
 });
 
 export const channels = Object.freeze({

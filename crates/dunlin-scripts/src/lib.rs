@@ -15,8 +15,8 @@
 //! sandbox.
 
 // From the bottom up: `quickjs` and `node` run a script, `script` hides which one does, and `class` and
-// `program` check it. `embedder`, `calls` and `outside` serve its calls. `room` and `auth` own the scripts, and
-// `service` connects them to dunlin.
+// `program` check it. `embedder`, `calls` and `outside` serve its calls. `room` and `auth` own the
+// scripts, and `service` connects them to dunlin.
 mod auth;
 mod blocking;
 mod calls;
@@ -155,7 +155,7 @@ struct Loaded {
     files: Mutex<BTreeSet<PathBuf>>,
     /// Those of the current program, and of older ones that may still have rooms.
     supervisors: Mutex<Vec<Weak<Supervisor>>>,
-    /// What the supervisors have been told. Lock it after them.
+    /// What a new supervisor starts with. Lock it after `supervisors`.
     access: Mutex<NodeAccess>,
 }
 

@@ -123,6 +123,7 @@ impl Outside {
     /// Returns JSON.
     pub(crate) async fn run(&self, request: Request) -> Result<String, Rejection> {
         let Self { rooms, users, channels, .. } = self;
+
         let result = match request {
             Request::Call { route, payload, key } => return self.call(&route, payload.get(), key).await,
             Request::List(Page { service, after, limit }) => {

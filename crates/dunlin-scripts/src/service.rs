@@ -31,6 +31,7 @@ impl RoomService for ScriptRoom {
 
     fn mount(mut mount: Mount<'_>) {
         mount.serializer(Json);
+
         mount.hook(
             Stage::AfterInit,
             |_| {},

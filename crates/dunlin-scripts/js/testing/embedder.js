@@ -5,6 +5,7 @@ import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";
 import { decodePayload, encodeShown } from "../payloads.js";
 import { Handler, Runner } from "../runner.js";
+import { origin } from "./context.js";
 import { received, withPrecision } from "./view.js";
 
 /**
@@ -13,6 +14,7 @@ import { received, withPrecision } from "./view.js";
  * @property {string} service
  * @property {import("./room.js").Settings} settings
  * @property {import("./server.js").FakeServer} server
+ * @property {import("./node.js").TestNode} node
  * @property {unknown[]} failures What a server would only log. It fails the current step.
  * @property {Set<string>} warnings
  */
@@ -20,6 +22,26 @@ import { received, withPrecision } from "./view.js";
 // A test may install fake timers later.
 const { setImmediate } = globalThis;
 const nextTask = () => new Promise((resolve) => setImmediate(resolve));
+
+/** Returns a result as its recipient decodes it. @param {unknown} result */
+const asResponse = (result) => decodePayload(encodeShown(result, "result"));
+
+/**
+ * Returns a request's outcome for `Link.settle`.
+ * @param {() => unknown} respond
+ * @param {unknown[]} [failures] Those of the room that has made the request.
+ */
+export async function outcomeOf(respond, failures) {
+  try {
+    return { Ok: asResponse(await respond()) };
+  } catch (error) {
+    if (error instanceof ApiError) return { Err: error };
+
+    // A room could catch a failed assertion, and hide it from the test.
+    failures?.push(error);
+    return { Err: { code: 500, message: failures ? "internal error" : `internal error: ${Object(error).stack ?? error}` } };
+  }
+}
 
 export class TestEmbedder {
   codec = codec;
@@ -30,6 +52,8 @@ export class TestEmbedder {
   /** The saved state from before a callback used the room. @type {string | undefined} */
   #beforeCallback;
   #lastOperation = 0;
+  /** The IDs of the requests that the test server has received. @type {Set<number>} */
+  #served = new Set();
   #context;
 
   /** @param {Function} Class @param {Context} context */
@@ -95,8 +119,8 @@ export class TestEmbedder {
     this.#noticeCallback();
     this.#isInJob = true;
     try {
-      const result = await this.runner.run(kind, data, slot, detail);
-      return hasResponse ? this.#asResponse(result) : undefined;
+      const result = await origin.run({ node: this.#context.node, embedder: this }, () => this.runner.run(kind, data, slot, detail));
+      return hasResponse ? asResponse(result) : undefined;
     } finally {
       this.#isInJob = false;
       // `onAuth` runs outside the room.
@@ -104,6 +128,11 @@ export class TestEmbedder {
       // Calls that the handler didn't await reach the test's functions now.
       if (this.runner.link.waiting.size > 0) await nextTask();
     }
+  }
+
+  /** Whether the test server owes the room a response. A real move would wait for it. */
+  get awaitsResponse() {
+    return [...this.runner.link.waiting.keys()].some((id) => this.#served.has(id));
   }
 
   /** @param {number} slot */
@@ -171,8 +200,7 @@ export class TestEmbedder {
     if (["Schedule", "CancelTimer", "Remove"].includes(name)) this.#context.server.needsRound = true;
 
     const fields = decodePayload(toJson(rawFields));
-    if (fields.Call) return this.#start("call", [fields.Call.route, fields.Call.payload, fields.Call.key]);
-    if (fields.List) return this.#start("listRooms", [fields.List.service]);
+    if (name === "Outside") return this.#start(rawFields, fields);
     return this.#context.server.perform(name, fields, body);
   }
 
@@ -195,32 +223,23 @@ export class TestEmbedder {
     return this.#context.server.sessions.get(slot)?.isConnected ?? false;
   }
 
-  /** Starts an operation, and returns its ID. @param {"call" | "listRooms"} method @param {unknown[]} values */
-  #start(method, values) {
+  /** Starts a request, and returns its ID. @param {object} request @param {any} decoded */
+  #start(request, { Call, List }) {
+    const { failures, node, settings } = this.#context;
+    const { call, listRooms } = settings;
+    const { link } = this.runner;
     const id = ++this.#lastOperation;
-    setImmediate(async () => this.runner.link.settle(id, await this.#respond(method, values)));
-    return id;
-  }
+    const respondWith = (/** @type {() => unknown} */ respond) => setImmediate(async () => link.settle(id, await outcomeOf(respond, failures)));
 
-  /** @param {"call" | "listRooms"} method @param {unknown[]} values */
-  async #respond(method, values) {
-    const { settings, failures } = this.#context;
-    try {
-      const respond = settings[method];
-      if (!respond) throw new Error(`the room used \`this.${method}("${values[0]}")\`: pass \`${method}\` to \`open\``);
-      return { Ok: this.#asResponse(await respond(...values)) };
-    } catch (error) {
-      if (error instanceof ApiError) return { Err: error };
-
-      // The room could catch a failed assertion, and hide it from the test.
-      failures.push(error);
-      return { Err: { code: 500, message: "internal error" } };
+    if (Call && call) {
+      respondWith(() => call(Call.route, Call.payload, Call.key));
+    } else if (List && listRooms) {
+      respondWith(() => listRooms(List.service));
+    } else {
+      node.start(request, id, link, this.#context);
+      this.#served.add(id);
     }
-  }
-
-  /** Returns a result as its recipient decodes it. @param {unknown} result */
-  #asResponse(result) {
-    return decodePayload(encodeShown(result, "result"));
+    return id;
   }
 
   #noticeCallback() {

@@ -14,8 +14,51 @@ import type { Delivered, ListedRoom, Received, Room } from "dunlin";
 export function open<Module, Service extends ServiceOf<Module>>(
   load: () => Promise<Module>,
   service: Service,
-  settings?: Settings<ClassOf<Module, Service>>,
-): Promise<TestRoom<ClassOf<Module, Service>, Service>>;
+  settings?: Settings<ClassOf<Module, Service>> & Pick<ServerSettings, "channels">,
+): Promise<TestRoom<ClassOf<Module, Service>, Service> & { readonly server: TestServer<Module> }>;
+
+/**
+ * Starts a server without rooms, as `open` does for its room. `rooms`, `users` and `channels` then work in the test
+ * itself, and in the routes that it calls. There they use the latest server, so such tests can't run concurrently.
+ */
+export function serve<Module>(load: () => Promise<Module>, settings?: ServerSettings): Promise<TestServer<Module>>;
+
+export interface ServerSettings {
+  /** The namespaces of the server's channels, such as `["news"]`. Publishing in any other fails with 404. */
+  channels?: readonly string[];
+  /** The default for all rooms. */
+  moves?: boolean;
+  /** Responds to the calls of services that the module doesn't export. */
+  call?(route: string, body: any, key: string | undefined): unknown;
+}
+
+export interface TestServer<Module> {
+  /** The users for whom `users.recheck` was called, oldest first. No hook runs for that. */
+  readonly rechecked: string[];
+
+  /** Opens a room on this server, and runs `onCreate`. */
+  open<Service extends ServiceOf<Module>>(
+    service: Service,
+    settings?: Settings<ClassOf<Module, Service>>,
+  ): Promise<TestRoom<ClassOf<Module, Service>, Service>>;
+  /** Returns a room that has opened, as with `rooms.create`. Each room has its own clock. */
+  room<Service extends ServiceOf<Module>>(service: Service, key: string): TestRoom<ClassOf<Module, Service>, Service>;
+  /** Logs a user in, without joining a room. */
+  connect(userId: string): TestUser;
+  /** Returns what a channel's subscribers have received, oldest first. */
+  published(channel: string): { name: string; data: any }[];
+  /** Waits for the requests that nothing has awaited. Each step of a room ends with this. */
+  settle(): Promise<void>;
+}
+
+export interface TestUser {
+  readonly userId: string;
+  /** What `users.push` has sent, oldest first. */
+  readonly events: { name: string; data: any }[];
+  /** Set once `users.kick` has closed the session. */
+  readonly kickReason: string | undefined;
+  close(): void;
+}
 
 export interface Settings<Class extends RoomClass = typeof Room> {
   /** The payload of `onCreate`. The default is `{}`. */
@@ -26,9 +69,9 @@ export interface Settings<Class extends RoomClass = typeof Room> {
   key?: string;
   /** With `false`, the room shares the test's modules, and stays in them. Its state is still checked. */
   moves?: boolean;
-  /** Responds to `this.call`. Throw an `ApiError` to fail the call; any other error also fails the step. */
+  /** Responds to the room's calls, in place of other rooms. Throw an `ApiError` to fail the call; any other error also fails the step. */
   call?(route: string, body: any, key: string | undefined): unknown;
-  /** Responds to `this.listRooms`. */
+  /** Responds to the room's `rooms.list`, in place of the server. */
   listRooms?(service: string): ListedRoom[] | Promise<ListedRoom[]>;
   /** Lets a fake `Date` follow the room's clock. In Vitest, pass `vi.setSystemTime`. */
   setTime?(ms: number): unknown;
@@ -53,8 +96,8 @@ export interface TestRoom<Class extends RoomClass = typeof Room, Service extends
   join(userId: string | undefined, ...rest: JoinArguments<JoinOptions<Class>>): Promise<TestClient<Class>>;
   /** Reserves a seat for 15 s, as `find` does. Returns `false` if the room is full, locked or not listed. */
   reserve(userId: string): Promise<boolean>;
-  /** Calls an entry of `messages` as another room or service. */
-  call: Request<InstanceType<Class>["messages"]>;
+  /** Calls an entry of `serverMessages` or `messages` as the server. */
+  call: Request<WithCaller<InstanceType<Class>["serverMessages"]>> & Request<InstanceType<Class>["messages"]>;
   /** Runs the timers and ticks of the next `ms`. The clock stops early if one throws, or if the room ends. */
   advance(ms: number): Promise<void>;
   /** Moves the room into fresh modules. */
@@ -87,6 +130,8 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
   /** The received events, oldest first. */
   readonly events: { name: string; data: any }[];
   readonly isMember: boolean;
+  /** Set once `users.kick` has closed the session. */
+  readonly kickReason: string | undefined;
 
   /** Calls an entry of `messages`. */
   request: Request<InstanceType<Class>["messages"]>;
@@ -133,6 +178,12 @@ type Request<Table> = <Name extends keyof Table & string>(
   name: Name,
   ...data: Payload<Parameter<Table[Name], "1", undefined>>
 ) => Promise<Result<Table[Name]>>;
+
+/** Gives the entries of `serverMessages` the form of those in `messages`. */
+type WithCaller<Table> = {
+  [Name in keyof Table as string extends Name ? never : Name]:
+    Table[Name] extends (...values: infer Values) => infer Value ? (caller: never, ...values: Values) => Value : never;
+};
 
 /** A client sends `{}` for an omitted payload, so a parameter's default value never applies. */
 type Payload<Data> = [Data] extends [void] ? [data?: Data] : {} extends Data ? [data?: Data] : [data: Exclude<Data, undefined>];

@@ -7,7 +7,7 @@ import { hintFor } from "../errors.js";
 import { unknownOption } from "../foreign.js";
 import { ApiError } from "../embedder.js";
 import { decodePayload, encodeExact } from "../payloads.js";
-import { classesOf, Handler } from "../runner.js";
+import { Handler } from "../runner.js";
 import { TestEmbedder } from "./embedder.js";
 import { FakeServer } from "./server.js";
 
@@ -26,6 +26,17 @@ import { FakeServer } from "./server.js";
  * @property {number} [resumeGrace]
  */
 
+/**
+ * A room as its test server sees it.
+ * @typedef {object} Hosted
+ * @property {TestRoom} room
+ * @property {string} service
+ * @property {FakeServer} server
+ * @property {boolean} isEphemeral
+ * @property {unknown[]} failures
+ * @property {(session: Session) => Promise<void>} close
+ */
+
 const SETTINGS = ["options", "creator", "key", "moves", "call", "listRooms", "setTime", "resumeGrace"];
 const DEFAULT_MAX_CLIENTS = 1000;
 const DEFAULT_TICK_RATE = 20;
@@ -39,7 +50,6 @@ export class TestRoom {
   #server;
   #embedder;
   #load;
-  #importFresh;
   #openedAt = Date.now();
   /** The session that opened the room, until it joins. @type {Session | undefined} */
   #creator;
@@ -52,18 +62,19 @@ export class TestRoom {
    * @param {Load} load
    * @param {string} service
    * @param {Settings} settings
-   * @param {(load: Load) => ReturnType<Load>} importFresh
+   * @param {import("./node.js").TestNode} node
    */
-  static async open(load, service, settings, importFresh) {
-    if (typeof load !== "function") throw new TypeError('`open` needs a function, such as `() => import("./rooms.ts")`');
+  static async open(load, service, settings, node) {
     const unknown = Object.keys(settings).find((name) => !SETTINGS.includes(name));
     if (unknown) throw new TypeError(`\`open\` has no setting \`${unknown}\`: the payload of \`onCreate\` goes in \`options\``);
 
     const server = new FakeServer(settings.key ?? "test");
-    const context = { service, settings, server, failures: [], warnings: new Set() };
-    const Class = classIn(await (settings.moves === false ? load() : importFresh(load)), service);
+    const context = { service, settings, server, node, failures: [], warnings: new Set() };
+    const Class = await node.project.loadClass(load, settings.moves !== false, service);
 
-    const room = new TestRoom(Class, context, load, importFresh);
+    const room = new TestRoom(Class, context, load);
+    const { isEphemeral } = room.#embedder.runner;
+    node.host({ room, service, server, isEphemeral, failures: context.failures, close: (session) => room.#close(() => session) });
     await room.#step(() => room.#create());
     return room;
   }
@@ -72,14 +83,16 @@ export class TestRoom {
    * @param {Function} Class
    * @param {import("./embedder.js").Context} context
    * @param {Load} load
-   * @param {(load: Load) => ReturnType<Load>} importFresh
    */
-  constructor(Class, context, load, importFresh) {
+  constructor(Class, context, load) {
     this.#context = context;
     this.#server = context.server;
     this.#embedder = new TestEmbedder(Class, context);
     this.#load = load;
-    this.#importFresh = importFresh;
+  }
+
+  get server() {
+    return this.#context.node;
   }
 
   get key() {
@@ -126,7 +139,13 @@ export class TestRoom {
       session.claims = JSON.parse(JSON.stringify(login.claims ?? {}));
       session.payload = payload;
 
-      await this.#admit(session);
+      try {
+        await this.#admit(session);
+      } catch (error) {
+        // The test gets no client for this session, so its user must not stay online.
+        session.isConnected = false;
+        throw error;
+      }
       return this.#clientOf(session);
     });
   }
@@ -223,6 +242,9 @@ export class TestRoom {
       get view() {
         return currentView();
       },
+      get kickReason() {
+        return current().kickReason;
+      },
       get isMember() {
         return server.members.has(current());
       },
@@ -236,12 +258,16 @@ export class TestRoom {
       },
       disconnect: () => this.#disconnect(current()),
       reconnect: () => this.#reconnect(current()),
-      leave: () =>
-        this.#step(async () => {
-          current().isConnected = false;
-          server.remove(current(), "closed");
-        }),
+      leave: () => this.#close(current),
     };
+  }
+
+  /** @param {() => Session} current A crash before this step would replace the session. */
+  #close(current) {
+    return this.#step(async () => {
+      current().isConnected = false;
+      this.#server.remove(current(), "closed");
+    });
   }
 
   /** @param {Session} session */
@@ -279,7 +305,16 @@ export class TestRoom {
   }
 
   /** @template T @param {() => Promise<T>} work */
-  #step(work) {
+  async #step(work) {
+    try {
+      return await this.#ownStep(work);
+    } finally {
+      await this.#context.node.finishStep();
+    }
+  }
+
+  /** Runs the part of a step that happens in this room. @template T @param {() => Promise<T>} work */
+  #ownStep(work) {
     return this.#enqueue(async () => {
       const { failures } = this.#context;
       // A rejection may be what the test expects, so any other error takes precedence.
@@ -314,7 +349,9 @@ export class TestRoom {
     if (this.#embedder.isGone) return;
 
     this.#embedder.check();
-    if (this.#context.settings.moves !== false && !this.#embedder.runner.isEphemeral) {
+    // The response may need this step's result, so the room can't wait for it here.
+    const canMove = !this.#embedder.runner.isEphemeral && !this.#embedder.awaitsResponse;
+    if (this.#context.settings.moves !== false && canMove) {
       // A real move computes all parts again, but here that would hide each forgotten version.
       const { versioned } = this.#embedder;
       await this.#moveTo(this.#load);
@@ -411,7 +448,7 @@ export class TestRoom {
 
   /** If this throws, the room keeps its old code. @param {Load} load */
   async #moveTo(load) {
-    const Class = classIn(await this.#importFresh(load), this.#context.service);
+    const Class = await this.#context.node.project.loadClass(load, true, this.#context.service);
     if (Class === this.#embedder.Class) {
       throw new Error('cannot move the room into fresh modules: pass `() => import("./rooms.ts")`, or set `moves: false`');
     }
@@ -514,7 +551,8 @@ export class TestRoom {
   #request(sender, name, data) {
     return this.#step(async () => {
       const session = sender();
-      const index = this.#embedder.description.messages.indexOf(name);
+      const { messages, serverMessages } = this.#embedder.description;
+      const index = (session === this.#server.ownSession ? [...messages, ...serverMessages] : messages).indexOf(name);
       if (index < 0) throw new ApiError(404, `\`messages\` has no entry \`${name}\``);
 
       this.#checkSender(session);
@@ -573,12 +611,4 @@ export class TestRoom {
       throw error;
     }
   }
-}
-
-/** @param {Record<string, any>} exports @param {string} service */
-function classIn(exports, service) {
-  // Node finds only some names of a CommonJS module.
-  const classes = classesOf(typeof exports.default === "object" ? { ...exports.default, ...exports } : exports);
-  if (classes.has(service)) return classes.get(service);
-  throw new TypeError(`the module exports no room \`${service}\`; it has: ${[...classes.keys()].join(", ") || "none"}`);
 }

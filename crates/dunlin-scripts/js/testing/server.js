@@ -8,8 +8,15 @@ import { Reservations } from "./reservations.js";
 
 /** @typedef {{ name: string, data: unknown }} Event */
 
+/** Rejects the names of dunlin's own events. @param {string} name @param {ErrorConstructor} Failure */
+export function checkEvent(name, Failure) {
+  if (!/^[^$]/.test(name)) throw new Failure("an event's name can't be empty or start with `$`");
+}
+
 export class Session {
   isConnected = true;
+  /** @type {string | undefined} */
+  kickReason;
   /** When it ends unless its client resumes it. */
   expiresAt = Infinity;
   /** What the client has received. @type {Event[]} */
@@ -160,7 +167,7 @@ export class FakeServer {
 
   /** @param {Session[]} sessions @param {{ event: string, afterSync: boolean }} fields @param {string} body */
   #push(sessions, { event: name, afterSync }, body) {
-    if (!/^[^$]/.test(name)) throw new Error("an event's name can't be empty or start with `$`");
+    checkEvent(name, Error);
 
     for (const session of sessions) {
       const event = { name, data: decodePayload(body) };

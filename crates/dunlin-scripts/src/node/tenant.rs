@@ -265,6 +265,7 @@ impl Recipient for Tenant {
     fn handle_frame(self: Arc<Self>, process: &Arc<Process>, frame: Frame) -> Option<String> {
         let Frame { kind, room, reply, body } = frame;
         let is_gone = room != self.id;
+
         match kind {
             FrameKind::Reply => self.deliver(reply, Ok(body)),
             FrameKind::Failure => self.deliver(reply, Err(parse_json(&body).unwrap_or_else(Thrown::new))),

@@ -25,9 +25,9 @@ describe("a real node", () => {
 
 test("the rooms of this suite use each member of `Room` and `Client`", () => {
   const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8");
-  const declarations = read("../../js/dunlin.d.ts").match(/export (class Room|interface Client) \{[^]*?\n {2}\}/g).join();
+  const declarations = read("../../js/dunlin.d.ts").match(/export (class Room<.*>|interface Client) \{[^]*?\n {2}\}/g).join();
   const members = Array.from(declarations.matchAll(/^ {4}(?:static |readonly )?(\w+)/gm), (match) => match[1]);
-  const words = new Set(["first", "migrated", "presence"].map((name) => read(`rooms/${name}.ts`)).join(" ").match(/\w+/g));
+  const words = new Set(["first", "handles", "migrated", "presence"].map((name) => read(`rooms/${name}.ts`)).join(" ").match(/\w+/g));
 
   assert.ok(members.length > 30);
   assert.deepEqual(members.filter((member) => !words.has(member)), []);

@@ -273,10 +273,10 @@ async fn a_stuck_room_neither_holds_nor_crowds_out_the_requests_from_outside() {
 async fn a_timer_at_module_level_is_told_that_the_node_is_starting_and_works_afterward() {
     let timer = "import { users } from 'dunlin'; import { writeFileSync } from 'node:fs';
         setInterval(() => users.push('ann', 'onTick', 1).catch(({ status, reason }) =>
-            writeFileSync(`${import.meta.dirname}/${status} ${reason}`, '')), 10);";
+            reason === 'not_ready' && writeFileSync(`${import.meta.dirname}/${status}`, '')), 10);";
     let project = Project::new(&format!("{timer} {}", game("")));
     let scripts = project.load(false).unwrap();
-    wait_until(|| project.0.path().join("game/503 not_ready").exists());
+    wait_until(|| project.0.path().join("game/503").exists());
 
     let app = scripts.mount(gate());
     let ann = app.connect_with(user("ann")).await.unwrap();
