@@ -25,6 +25,7 @@ pub(crate) enum Request {
     Online { user: String },
     Recheck { user: String },
     Kick { user: String, reason: String },
+    RoomsOf { user: String, service: Option<String> },
     Publish(Publication),
     Pass(Publication),
 }
@@ -75,7 +76,7 @@ impl Request {
             Self::Push { user, .. } | Self::Recheck { user } | Self::Kick { user, .. } => {
                 Target::User(user.clone())
             }
-            Self::Online { .. } => Target::Lookups,
+            Self::Online { .. } | Self::RoomsOf { .. } => Target::Lookups,
             Self::Publish(item) | Self::Pass(item) => Target::Channel(item.channel.clone()),
         }
     }
@@ -141,6 +142,7 @@ impl Outside {
                 json!({ "count": rechecked.count, "isDurable": rechecked.is_durable })
             }
             Request::Kick { user, reason } => json!(users.kick(&user, &reason).await?),
+            Request::RoomsOf { user, service } => self.rooms_of(&user, service.as_deref()).await?,
             Request::Publish(publication) => {
                 let (channel, item) = publication.into_item()?;
                 json!(channels.publish_item(&channel, item).await?.to_string())
@@ -175,6 +177,17 @@ impl Outside {
         keys.sort_unstable();
         keys.truncate(limit.min(LISTED_MAX));
         Ok(keys)
+    }
+
+    /// Returns `UserRoom`s of `js/dunlin.d.ts`.
+    async fn rooms_of(&self, user: &str, service: Option<&str>) -> Result<Value, Error> {
+        let mut rooms = self.users.rooms(user).await?;
+        rooms.retain(|room| service.is_none_or(|service| room.service == service));
+
+        let rooms = rooms.into_iter().map(
+            |room| json!({ "service": room.service, "key": room.key, "isConnected": room.is_connected }),
+        );
+        Ok(rooms.collect())
     }
 }
 

@@ -1,7 +1,8 @@
 // Runs the rooms of docs/typescript-rooms.md, with a move after each step.
-import { ApiError } from "dunlin";
-import { open } from "dunlin/testing";
+import { ApiError, rooms } from "dunlin";
+import { open, serve } from "dunlin/testing";
 import { expect, test, vi } from "vitest";
+import { archive, ban, challenge, profile, replay } from "../accounts.ts";
 
 test("a chat greets, relays, lists and kicks", async () => {
   const chat = await open(() => import("../chat.ts"), "Chat", { key: "pond" });
@@ -154,16 +155,36 @@ test("a table has its mode's size until it's locked and hidden", async () => {
 });
 
 test("a league opens and lists matches, and trusts only their reports", async () => {
-  const call = vi.fn(() => "new");
-  const listRooms = () => [1, 2].map((clients) => ({ key: `with ${clients}`, clients, maxClients: 2, info: { league: "north" } }));
-  const league = await open(() => import("../league.ts"), "League", { key: "north", call, listRooms });
-  const ann = await league.join("ann");
+  const server = await serve(() => import("../league.ts"), { call: () => 1200 });
+  const ann = await (await server.open("League", { key: "north" })).join("ann");
+  const [free, full] = [await ann.request("open"), await ann.request("open")];
+  await rooms.create("Match", { league: "south" });
+  const [bob] = await Promise.all(["bob", "cid"].map((name) => server.room("Match", full).join(name)));
 
-  expect(await ann.request("open")).toBe("new");
-  expect(await ann.request("vacancies")).toEqual(["with 1"]);
-  await expect(ann.request("report", "forged")).rejects.toMatchObject({ code: 403 });
-  await league.call("report", "new");
-  expect(ann.events).toEqual([{ name: "finished", data: "new" }]);
+  expect(await ann.request("vacancies")).toEqual([free]);
+  expect(await ann.request("rating")).toBe(1200);
+  await expect(ann.request("report" as never, "forged" as never)).rejects.toMatchObject({ code: 404 });
+  await bob.request("resign");
+  expect(ann.events).toEqual([{ name: "finished", data: full }]);
+});
+
+test("routes open, find and read postal games, and ban a player", async () => {
+  const server = await serve(() => import("../postal.ts"), { channels: ["games"], call: () => 1200 });
+  for (const key of ["b", "a"]) await challenge(key, ["ann", "bob"]);
+  const game = server.room("Postal", "a");
+  const bob = await game.join("bob");
+
+  await expect(game.join("eve")).rejects.toMatchObject({ code: 403 });
+  await expect(bob.request("move", "e5")).rejects.toMatchObject({ code: 409 });
+  await bob.request("think");
+  expect(server.published("games:a")).toEqual([{ name: "thinking", data: "bob" }]);
+  expect([await archive(), await archive("a"), await replay("c")]).toEqual([["a", "b"], ["b"], null]);
+  await expect(replay("")).rejects.toThrow("can't be empty");
+  expect(await profile("bob")).toEqual({ rating: 1200, isOnline: true, plays: ["Postal"] });
+
+  await ban("bob");
+  await server.settle();
+  expect([bob.kickReason, bob.isMember]).toEqual(["banned", false]);
 });
 
 test("a match warns if its league is gone", async () => {

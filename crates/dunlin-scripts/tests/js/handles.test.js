@@ -77,7 +77,7 @@ class RealServer {
     const events = [];
     const subscription = subscribe(client, channel);
     subscription.on("news", (data) => events.push({ name: "news", data }));
-    await subscription.ready();
+    await eventually(() => assert.equal(subscription.status.state, "live"));
     return () => events;
   }
 

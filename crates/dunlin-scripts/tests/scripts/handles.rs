@@ -182,6 +182,26 @@ async fn a_user_on_another_node_is_pushed_to_and_kicked_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_users_rooms_are_found_on_all_nodes_and_after_a_move() {
+    let (mut cluster, ann) = cluster_with(serve(ROOMS)).await;
+    cluster.start("new", serve(ROOMS)).await.unwrap();
+    ann.request::<Value>("Desk.join", json!({ "room": "d" })).await.unwrap();
+    let desk = json!({ "service": "Desk", "key": "d", "isConnected": true });
+    let own = json!({ "service": "Game", "key": "a", "isConnected": true });
+
+    for has_moved in [false, true] {
+        if has_moved {
+            cluster.stop("old").await;
+        }
+        for place in places() {
+            assert_eq!(ask(&ann, place, "users.rooms('ann')").await, json!([desk, own]));
+            assert_eq!(ask(&ann, place, "users.rooms('ann', Desk)").await, json!([desk]));
+            assert_eq!(ask(&ann, place, "users.rooms('bob')").await, json!([]));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_channel_gets_its_items_in_order_and_once() {
     for place in places() {
         let (cluster, ann) = cluster_with(serve(ROOMS)).await;
@@ -249,6 +269,20 @@ async fn a_dead_node_fails_a_request_with_503_until_it_has_left() {
         pass(20).await;
         assert_eq!(ask(&ann, place, "users.push('bob', 'onTurn')").await, 0);
     }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn requests_from_outside_follow_their_room_while_the_node_drains() {
+    let (mut cluster, ann) = cluster_with(serve(ROOMS)).await;
+    ask(&ann, "outside", "{ await rooms.open(Desk, 'd') }").await;
+    cluster.start("new", serve(ROOMS)).await.unwrap();
+
+    ask(&ann, "outside", "{ for (let n = 0; n < 25; n++) rooms.get(Desk, 'd').call('note', n) }").await;
+    cluster.stop("old").await;
+
+    let notes = ask(&ann, "outside", "rooms.get(Desk, 'd').call('notes')").await;
+    assert_eq!(notes, json!(Vec::from_iter(0..25)));
 }
 
 #[tokio::test(start_paused = true)]
