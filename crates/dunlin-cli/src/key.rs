@@ -16,8 +16,8 @@ use dunlin_node::cli::OutputClosed;
                                             allow only publishing to chat:* channels
   KEY=$(dunlin key ops --may '*')           allow everything
 
-Permissions: push, kick, recheck, join, leave, set, online, members, groups, sessions, publish,
-pass, erase, history, position, call, call:ROUTE, *
+Permissions: push, kick, recheck, join, leave, set, online, members, groups, sessions, rooms,
+publish, pass, erase, history, position, call, call:ROUTE, *
 
 The command prints the key and stores only its hash in the file. Point `api.keys_file` at that
 file; nodes reload it when it changes. To revoke a key, delete its table from the file.")]

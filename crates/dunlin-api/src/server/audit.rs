@@ -86,6 +86,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::Members(_)
         | Command::Groups(_)
         | Command::Sessions(_)
+        | Command::Rooms(_)
         | Command::History(_)
         | Command::Position(_) => return None,
     })

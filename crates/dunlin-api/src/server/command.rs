@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::lenient;
 use crate::server::parameters::{
     Attributes, Call, Erase, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push,
-    Recheck, Sessions, limited,
+    Recheck, Rooms, Sessions, limited,
 };
 
 /// Maximum number of users, sessions, commands or list items per request.
@@ -38,6 +38,7 @@ pub(crate) enum Command {
     Pass(Publish),
     Erase(Erase),
     Recheck(Recheck),
+    Rooms(Rooms),
 }
 
 /// A command as typed languages serialize it: one field per method, all but one of them missing or `null`.
@@ -60,6 +61,7 @@ struct CommandFields {
     pass: Option<Object<Publish>>,
     erase: Option<Object<Erase>>,
     recheck: Option<Object<Recheck>>,
+    rooms: Option<Object<Rooms>>,
 }
 
 /// The parameters of a command in a batch.
@@ -99,6 +101,7 @@ impl Task {
             "members" => Command::Members(read(body)?),
             "groups" => Command::Groups(read(body)?),
             "sessions" => Command::Sessions(read(body)?),
+            "rooms" => Command::Rooms(read(body)?),
             "call" => Command::Call(read(body)?),
             "publish" => Command::Publish(read(body)?),
             "history" => Command::History(read(body)?),
@@ -153,6 +156,7 @@ impl Command {
             Self::Members(_) => "members",
             Self::Groups(_) => "groups",
             Self::Sessions(_) => "sessions",
+            Self::Rooms(_) => "rooms",
             Self::Call(_) => "call",
             Self::Publish(_) => "publish",
             Self::History(_) => "history",
@@ -236,6 +240,7 @@ impl<'de> Deserialize<'de> for Command {
             fields.pass.map(|Object(pass)| Self::Pass(pass)),
             fields.erase.map(|Object(erase)| Self::Erase(erase)),
             fields.recheck.map(|Object(recheck)| Self::Recheck(recheck)),
+            fields.rooms.map(|Object(rooms)| Self::Rooms(rooms)),
         ];
 
         let mut commands = commands.into_iter().flatten();

@@ -41,8 +41,8 @@ const CALLS_PER_SECOND_MAX_DEFAULT: u32 = 1_000;
 const CHANNEL_PERMISSIONS: [&str; 8] =
     ["*", "publish", "pass", "erase", "history", "position", "members", "leave"];
 /// The remaining permissions, apart from `call:` followed by a route.
-const OTHER_PERMISSIONS: [&str; 9] =
-    ["push", "kick", "recheck", "join", "set", "online", "groups", "sessions", "call"];
+const OTHER_PERMISSIONS: [&str; 10] =
+    ["push", "kick", "recheck", "join", "set", "online", "groups", "sessions", "rooms", "call"];
 
 /// An error loading or updating a key file.
 #[derive(Debug, thiserror::Error)]
@@ -106,7 +106,7 @@ impl KeySection {
     fn check(&self) -> Result<(), &'static str> {
         if !self.may.iter().all(|may| is_permission(may)) {
             return Err(
-                "`may` allows push, kick, recheck, join, leave, set, online, members, groups, sessions, publish, pass, erase, history, position, call, call:ROUTE and *",
+                "`may` allows push, kick, recheck, join, leave, set, online, members, groups, sessions, rooms, publish, pass, erase, history, position, call, call:ROUTE and *",
             );
         }
         if self.namespaces.is_some() && !self.may.iter().all(|may| CHANNEL_PERMISSIONS.contains(&&**may)) {

@@ -12,18 +12,18 @@ use serde_json::{Map, Value, json};
 use crate::server::command::Batch;
 use crate::server::parameters::{
     Attributes, Call, Erase, Groups, History, Kick, Members, Membership, Online, Position, Publish, Push,
-    Recheck, Sessions,
+    Recheck, Rooms, Sessions,
 };
 use crate::server::responses::{
     Changed, ChannelPosition, Delivered, Failed, Failure, GroupPage, ItemPage, Passed, Presence, Results,
-    SessionPage, UserPage,
+    SessionPage, UserPage, UserRooms,
 };
 
 /// Generates a type's schema, or a reference to it.
 type MakeSchema = fn(&mut SchemaGenerator) -> Schema;
 
 /// Each method's name, summary, parameters and response.
-const METHODS: [(&str, &str, MakeSchema, MakeSchema); 17] = [
+const METHODS: [(&str, &str, MakeSchema, MakeSchema); 18] = [
     ("push", "Send an event to clients", of::<Push>, of::<Delivered>),
     ("kick", "End sessions", of::<Kick>, of::<Changed>),
     ("recheck", "Make a user's clients prove their login again", of::<Recheck>, of::<Changed>),
@@ -34,6 +34,7 @@ const METHODS: [(&str, &str, MakeSchema, MakeSchema); 17] = [
     ("members", "List the users in a group or a channel", of::<Members>, of::<UserPage>),
     ("groups", "List groups with their session counts", of::<Groups>, of::<GroupPage>),
     ("sessions", "List sessions", of::<Sessions>, of::<SessionPage>),
+    ("rooms", "List the rooms in which a user has a seat", of::<Rooms>, of::<UserRooms>),
     ("call", "Call a service route", of::<Call>, any),
     ("publish", "Add an item to channels", of::<Publish>, of::<ChannelPosition>),
     ("pass", "Send an ephemeral event to current subscribers", of::<Publish>, of::<Passed>),
@@ -44,7 +45,7 @@ const METHODS: [(&str, &str, MakeSchema, MakeSchema); 17] = [
 ];
 
 /// The methods that either succeed or fail as a whole.
-const INDIVISIBLE_METHODS: [&str; 4] = ["call", "erase", "history", "position"];
+const INDIVISIBLE_METHODS: [&str; 5] = ["call", "erase", "history", "position", "rooms"];
 
 fn of<T: JsonSchema>(generator: &mut SchemaGenerator) -> Schema {
     generator.subschema_for::<T>()
@@ -78,7 +79,7 @@ impl JsonSchema for CommandResult {
     }
 
     fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let kinds: [MakeSchema; 11] = [
+        let kinds: [MakeSchema; 12] = [
             of::<Failed>,
             of::<Delivered>,
             of::<Changed>,
@@ -86,6 +87,7 @@ impl JsonSchema for CommandResult {
             of::<UserPage>,
             of::<GroupPage>,
             of::<SessionPage>,
+            of::<UserRooms>,
             of::<ChannelPosition>,
             of::<ItemPage>,
             of::<Passed>,

@@ -49,6 +49,16 @@ pub(crate) struct Recheck {
     pub(crate) user: Option<String>,
 }
 
+/// A user whose rooms are listed.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rooms {
+    /// The user's ID.
+    #[serde(deserialize_with = "lenient::id")]
+    #[schemars(with = "String")]
+    pub(crate) user: Option<String>,
+}
+
 /// Sessions, and a group or a channel. Either `user` or `session` selects the sessions.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -46,6 +46,30 @@ pub(crate) struct Presence {
     pub(crate) missing: Vec<String>,
 }
 
+/// The open rooms in which a user is a member or is expected back.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct UserRooms {
+    /// The rooms on all nodes.
+    pub(crate) rooms: Vec<UserRoom>,
+}
+
+/// A room in which a user has a seat.
+#[derive(Debug, Serialize, JsonSchema)]
+pub(crate) struct UserRoom {
+    /// The room's service.
+    pub(crate) service: String,
+    /// The room's key, for `call`.
+    pub(crate) key: String,
+    /// `false` while the room keeps the seat of a user who is away.
+    pub(crate) connected: bool,
+}
+
+impl From<dunlin::UserRoom> for UserRoom {
+    fn from(room: dunlin::UserRoom) -> Self {
+        Self { service: room.service, key: room.key, connected: room.is_connected }
+    }
+}
+
 /// A page of users.
 #[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct UserPage {

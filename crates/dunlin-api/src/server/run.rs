@@ -20,7 +20,9 @@ use crate::server::batch::{is_of_publishes, waves};
 use crate::server::command::{Command, Task};
 use crate::server::idempotency::ResponseCache;
 use crate::server::parameters;
-use crate::server::responses::{Changed, Delivered, Failure, GroupPage, Presence, SessionPage, UserPage};
+use crate::server::responses::{
+    Changed, Delivered, Failure, GroupPage, Presence, SessionPage, UserPage, UserRooms,
+};
 
 /// The internal route that forwards a command to the node that caches its response.
 pub(crate) const ROUTE: &str = "$api.run";
@@ -133,6 +135,7 @@ impl Runner {
             Command::Members(members) => self.list_members(members).await,
             Command::Groups(groups) => self.list_groups(groups).await,
             Command::Sessions(sessions) => self.list_sessions(sessions).await,
+            Command::Rooms(rooms) => self.list_rooms(rooms).await,
             Command::Call(call) => self.call(call).await,
             Command::Publish(publish) => self.publish(publish).await,
             Command::Pass(pass) => self.pass(pass).await,
@@ -168,6 +171,12 @@ impl Runner {
         let next = last.map(|(id, _)| id.to_string());
         let page = SessionPage { sessions: response.into_values().map(Into::into).collect(), next, missing };
         Ok(Done::new(&page, 0).with_missing(page.missing))
+    }
+
+    async fn list_rooms(&self, parameters::Rooms { user }: parameters::Rooms) -> Result<Done> {
+        let user = user.ok_or_else(|| Error::bad_request("field `user`: must not be empty"))?;
+        let rooms = self.users.rooms(&user).await?.into_iter().map(Into::into).collect();
+        Ok(Done::new(&UserRooms { rooms }, 0))
     }
 
     async fn set(&self, set: parameters::Attributes) -> Result<Done> {

@@ -1,6 +1,6 @@
 //! What commands do to clients on any gate.
 
-use dunlin::{App, Logins};
+use dunlin::{App, Logins, Msg, Result, service};
 use serde_json::{Value, json};
 
 use crate::api::rig::{Rig, gate, with_routes};
@@ -307,4 +307,30 @@ async fn a_recheck_reaches_another_node_and_needs_a_user() {
 
     let batch = json!({ "commands": [{ "recheck": { "user": "bob" } }] });
     assert_eq!(rig.post(0, "batch", batch).await.1, json!({ "results": [{ "count": 0 }] }));
+}
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Table;
+
+#[service(room)]
+impl Table {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn rooms_lists_a_users_seats_whichever_node_is_asked() {
+    let rig = Rig::start(&GATES, || gate().rooms::<Table>()).await;
+    let (ann, _) = rig.client("one", "7").await;
+    ann.request::<()>("Table.join", "pond").await.unwrap();
+
+    let seats = json!({ "rooms": [{ "service": "Table", "key": "pond", "connected": true }] });
+    for api in 0..GATES.len() {
+        assert_eq!(rig.post(api, "rooms", json!({ "user": 7 })).await, (200, seats.clone()));
+    }
+    let batch = json!({ "commands": [{ "rooms": { "user": "bob" } }] });
+    assert_eq!(rig.post(0, "batch", batch).await, (200, json!({ "results": [{ "rooms": [] }] })));
+    assert_eq!(rig.post(0, "rooms", json!({ "user": "" })).await.0, 400);
 }
