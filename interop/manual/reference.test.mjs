@@ -1,4 +1,4 @@
-// reference.test.mjs: runs the settings, JSON and JavaScript of docs/reference against a real server.
+// reference.test.mjs: runs the settings, JSON and JavaScript of the manual against a real server.
 //
 // interop/manual/run runs it in the built project of extract.mjs, and sets PROGRAM and LOGS. The tests share one
 // server, and run in order.
@@ -44,6 +44,21 @@ for (const page of GUIDES) {
 }
 
 for (const page of ["capacity.md", "clusters.md", "failures.md"]) settings.push(...blocksOf(page, "toml"));
+
+/** Each JavaScript block of these pages must run here, except those that match the page's pattern. */
+const SKIPPED = {
+  "rooms.md": /onScored|showTable|turn_ends_at|leaveRoom/,
+  "state.md": /showHand|showNotice|tied: true|inPlace/,
+  "users.md": /\{ user: \{ token \} \}\);\n$|SignJWT|"kick"|fetchToken/,
+  "channels.md": /last: 20|"typing"|showOnline|onErased/,
+  "http-services.md": /client\.stay|catch \(error\)|fetchToken|express-session/,
+  "coming-from-pusher.md": /new Echo|function onMissedEvents|const orders/,
+};
+for (const [page, skipped] of Object.entries(SKIPPED)) {
+  for (const code of blocksOf(page, "js")) {
+    if (!skipped.test(code)) unused.add(code);
+  }
+}
 
 function block(page, language, text) {
   const found = blocksOf(GUIDES.includes(page) ? page : `reference/${page}`, language).find((code) => code.includes(text));
