@@ -113,6 +113,12 @@ impl Contents {
         if is_marked("README.md") { Some(Self::NpmPackages) } else { None }
     }
 
+    /// An npm project gets no Rust source, unless it also has a crate or names the directory.
+    fn for_new_copy(args: &SourceArgs, project: &Path) -> Self {
+        let is_npm_project = project.join("package.json").is_file() && !project.join("Cargo.toml").exists();
+        if is_npm_project && args.folder.is_none() { Self::NpmPackages } else { Self::Workspace }
+    }
+
     fn files(self) -> BTreeMap<String, String> {
         let mut files = FILES.clone();
         match self {
@@ -137,6 +143,7 @@ impl Contents {
 #[derive(Debug, Clone, Args)]
 #[command(after_help = "Examples:
   dunlin source              update your project's copy and web modules to this CLI's version
+                             (an npm project gets only the two npm packages)
   dunlin source ../dunlin    write the source to another directory")]
 pub(crate) struct SourceArgs {
     /// Output directory, third-party/dunlin by default; must be empty, new, or contain a previous copy
@@ -178,8 +185,15 @@ pub(crate) fn run(args: &SourceArgs, out: &mut impl Write) -> Result<()> {
         if is_replacing {
             clear(folder)?;
         }
-        write_to(folder, previous.unwrap_or(Contents::Workspace))?;
-        format!("wrote the source of dunlin {version} to {shown}")
+        let contents = previous.unwrap_or_else(|| Contents::for_new_copy(args, &project));
+        write_to(folder, contents)?;
+        match contents {
+            Contents::Workspace => format!("wrote the source of dunlin {version} to {shown}"),
+            Contents::NpmPackages => format!(
+                "wrote the npm packages of dunlin {version} to {shown}; install them with\n  \
+                 npm install ./{shown}/crates/dunlin-scripts/js ./{shown}/clients/web"
+            ),
+        }
     };
 
     writeln!(out, "{summary}").context(OutputClosed)?;

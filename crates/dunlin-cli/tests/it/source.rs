@@ -234,6 +234,23 @@ fn a_game_on_node_depends_on_local_packages_that_the_command_updates() {
     assert!(!project.path(LIBRARY).exists());
 }
 
+#[test]
+fn an_npm_project_gets_no_rust_source_unless_it_has_a_crate() {
+    for (manifests, has_rust) in [(&["package.json"][..], false), (&["package.json", "Cargo.toml"][..], true)]
+    {
+        let project = Project(tempfile::tempdir().unwrap());
+        for manifest in manifests {
+            fs::write(project.0.path().join(manifest), "{}").unwrap();
+        }
+        project.source(&[]).unwrap();
+
+        let is_rust = |path: &String| Path::new(path).extension().is_some_and(|extension| extension == "rs");
+        assert_eq!(project.files().iter().any(is_rust), has_rust, "{manifests:?}");
+        assert!(project.path("clients/web/package.json").is_file());
+        assert!(project.path("crates/dunlin-scripts/js/package.json").is_file());
+    }
+}
+
 /// Creates a project from a template.
 fn project_of(flags: &[&str]) -> Project {
     let project = Project(tempfile::tempdir().unwrap());
