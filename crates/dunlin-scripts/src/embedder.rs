@@ -340,9 +340,10 @@ impl Embedder {
             return Ok(());
         }
 
-        let sent = match after_sync {
-            true => self.room()?.push_after_sync(&session, push),
-            false => session.push(push).map(drop).map_err(BroadcastError::Push),
+        let sent = match self.attached() {
+            // `onAuth` runs outside the room.
+            None if !after_sync => session.push(push).map(drop).map_err(BroadcastError::Push),
+            _ => push.send(self.room()?, &session, after_sync),
         };
         match sent {
             // A client that is gone or slow must not fail the handler halfway.
@@ -359,14 +360,8 @@ impl Embedder {
         // The room includes a joiner only in some cases, so it is left out here and sent its own copy.
         let skipped: HashSet<_> =
             except.iter().chain(&joiner).filter_map(|slot| Some(self.session(*slot)?.id())).collect();
-        let is_recipient = |session: &Session| !skipped.contains(&session.id());
+        push.broadcast(room, &skipped, after_sync)?;
 
-        match (skipped.is_empty(), after_sync) {
-            (true, false) => room.broadcast(push).map(drop),
-            (true, true) => room.broadcast_after_sync(push),
-            (false, false) => room.multicast(push, is_recipient).map(drop),
-            (false, true) => room.multicast_after_sync(push, is_recipient),
-        }?;
         match joiner {
             Some(slot) if !except.contains(&slot) => self.send(slot, push, after_sync),
             _ => Ok(()),

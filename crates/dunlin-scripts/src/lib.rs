@@ -22,6 +22,7 @@ mod blocking;
 mod calls;
 mod class;
 mod embedder;
+mod events;
 mod fault;
 mod handler;
 mod joining;

@@ -1,6 +1,6 @@
 //! The routes with which clients open, find, list and join rooms.
 //!
-//! Invariants: `onAuth` guards each of them; `onCreate` never takes a client's options for the server's.
+//! Invariants: `onAuth` guards each that reaches a room; `onCreate` never takes a client's options for the server's.
 
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use super::{Mount, Request, add_route, nothing};
 use crate::auth::Auth;
 use crate::class::LIST;
 use crate::embedder::is_server;
+use crate::events::{EVENTS, ask_for_room_events};
 use crate::limits::LIST_PAGE_LEN;
 use crate::outside;
 use crate::payload::{check, check_as_value, parse, payload};
@@ -75,6 +76,10 @@ pub(super) fn add_adapters(mount: &mut Mount<'_>, service: &Arc<Service>) {
     add("joinExisting", route, EntryPoints::join_existing);
     add("create", route, EntryPoints::create);
     add("find", route, EntryPoints::find);
+    add(EVENTS, route, |_, request| {
+        ask_for_room_events(request.call().session())?;
+        Ok(request.respond(async { Ok(nothing()) }))
+    });
     add(OPEN, route.internal(), EntryPoints::open);
     if service.class.options.public_list {
         add(LIST, route, EntryPoints::list);

@@ -4,6 +4,7 @@
 mod api;
 mod closures;
 mod entry_points;
+mod events;
 mod external;
 mod failed_joins;
 mod handles;
