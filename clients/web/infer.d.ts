@@ -16,6 +16,18 @@ export interface InferApi<Module, Events extends object = Record<string, any>> {
   channels: {};
 }
 
+/** What `joinRoom` knows about a room, from its class or an instance of it. */
+export type InferRoom<R, Room = R extends new () => infer Made ? Made : R> = 0 extends 1 & R
+  ? { state: any; messages: Record<string, { in: any; out: any }>; events: Record<string, any>; data: Record<string, any>; reply: any }
+  : {
+      state: StateOf<Room>;
+      messages: MessagesOf<Room>;
+      events: Room extends { events: infer Events } ? { [Name in keyof Events]: Delivered<Events[Name]> } : Record<string, any>;
+      data: DataOf<R, Room>;
+      /** With `create` and no key, it is the key instead. */
+      reply: Result<Hook<Room, "onJoin">>;
+    };
+
 /** A room's state as a client receives it. */
 export type Received<T> = Shown<T, readonly number[]>;
 
@@ -100,6 +112,17 @@ type Methods<Service, Class, Room = Instance<Class>> = Entrances<Service, Class,
   ("list" extends keyof Table<Room, "messages"> ? {} : List<Class>) &
   (Room extends { onInput: infer Handler } ? { inputs: RoomRoute<Service, Inputs<Parameter<Handler, "1">>, null> } : {});
 
+type MessagesOf<Room> = Messages<string, Table<Room, "messages">> &
+  (Room extends { onInput: infer Handler } ? { inputs: Route<Inputs<Parameter<Handler, "1">>, null> } : {});
+
+/** The options of all hooks but the key. An instance doesn't have `onAuth`, so it accepts other fields too. */
+type DataOf<
+  R,
+  Room,
+  Join = AuthOptions<R> & Options<Parameter<Hook<Room, "onJoin">, "1">>,
+  Create = Options<Parameter<Hook<Room, "onCreate">, "0">>,
+> = Omit<Fields<unknown extends Create ? Join : Join & Partial<Create>>, "room"> & (R extends new () => unknown ? {} : Record<string, unknown>);
+
 type Route<In, Out> = { in: In; out: Out; errors: {} };
 
 type RoomRoute<Service, In, Out, Enters = false> = Route<In, Out> & { room: { service: Service; enters: Enters } };
@@ -136,7 +159,7 @@ type List<Class> = "publicList" extends keyof Table<Class, "options">
   ? { list: Route<WithAuth<Class, { after?: string }>, readonly ListedRoom[]> }
   : {};
 
-type ListedRoom = Readonly<{ key: string; clients: number; maxClients: number; info: any }>;
+export type ListedRoom<Info = any> = Readonly<{ key: string; clients: number; maxClients: number; info: Info }>;
 
 type AuthOptions<Class> = Options<Parameter<Hook<Class, "onAuth">, "1">>;
 

@@ -2,7 +2,7 @@
 import type { ChangesOptions, LiveStatus, Refetch } from "./channels.js";
 import type { AnyItem, Channel, ChannelNamed, Erasure, EventItem, Item, Presence, SubscribeOptions, TooLarge } from "./channels.js";
 import type { Api, Client, EnteringRoute, RoomState, WithBody } from "./dunlin.js";
-import type { SyncOptions, SyncStatus, Synced } from "./sync.js";
+import type { SyncOptions, Synced } from "./sync.js";
 
 /**
  * Calls `sync` on mount, and closes the handle on unmount. In strict mode, it enters only once. Changing the
@@ -25,7 +25,7 @@ export function useSynced<T>(handle: Synced<T> | null | undefined): T | undefine
 export function useSynced<T, S>(handle: Synced<T> | null | undefined, select: (value: T) => S): S | undefined;
 
 /** Returns a handle's status, or `joining` if there is no handle. */
-export function useSyncStatus(handle: Synced | Channel | null | undefined): SyncStatus;
+export function useSyncStatus<H extends Synced | Channel = Synced>(handle: H | null | undefined): H["status"];
 
 /**
  * Whether the server has reported the client's API version as unsupported, even if `$outdated` fired before
@@ -136,3 +136,11 @@ export function useChannel<Events = any, Info = any, A extends Api = any, Name e
 
 /** Returns a channel's presence, for `useSynced`. Initially `null`. */
 export function usePresence<Info>(channel: Channel<any, Info> | null | undefined): Synced<Presence<Info>> | null;
+
+// For react-room.js.
+
+/** Keeps the result of `open` while the component is mounted, and closes it afterward. */
+export function moduleUseHandle<T extends { close(): void }>(open: () => T | null | undefined): T | null;
+
+/** Makes `useSynced` hide a handle's value once it is a previous user's. */
+export function moduleOwn<T extends Synced>(client: Client<any>, handle: T): T;

@@ -10,9 +10,9 @@ import { transformSync } from "@babel/core";
 import { node } from "../testing/runtimes.js";
 
 const WEB = fileURLToPath(new URL("..", import.meta.url));
-const MODULES = ["dunlin.js", "sync.js", "predict.js", "channels.js", "minigame.js", ...scriptsIn("minigame")];
+const MODULES = ["dunlin.js", "sync.js", "room.js", "predict.js", "channels.js", "minigame.js", ...scriptsIn("minigame")];
 /** The others are about these runtimes themselves or the tabs and streams of a browser, or read the source as it is written. */
-const TESTS = scriptsIn("test").filter((path) => !/^test\/(connection|events|files|minigame.*|page|sequences|sse)\.test\.js$/.test(path));
+const TESTS = scriptsIn("test").filter((path) => !/^test\/(connection|events|files|minigame.*|page|room-tabs|sequences|sse)\.test\.js$/.test(path));
 const HARNESS = ["runtimes", "fake-platform", "in-runtime", "through-platform"].map((name) => `testing/${name}.js`);
 
 // Cocos and Metro compile with Babel 7.

@@ -1,4 +1,5 @@
-// build.js: generates dunlin.js, sync.js, channels.js and changes.js. With `--check`, it fails if they are stale.
+// build.js: generates dunlin.js, sync.js, room.js, channels.js and changes.js. With `--check`, it fails if they
+// are stale.
 //
 // It only joins the modules, because users read and copy the result, and a bundler would reorder the code and
 // detach `export` from its declaration. So a top-level name must be unique within its folder, and an import
@@ -25,6 +26,7 @@ const MODULES = {
     "format", "replica", "decoder", "branch", "entries", "values", "reader", "../shared/removed",
     "../shared/exact", "../shared/proxies",
   ],
+  room: ["runtime", "joined", "entry", "search", "events", "lobby", "guest"],
   channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status"],
   changes: [
     "runtime", "refetch", "follower", "tracker", "query", "calls", "writes", "lag", "backoff", "timers",
@@ -33,10 +35,10 @@ const MODULES = {
 };
 
 /** The handwritten files that have a version check. */
-const HANDWRITTEN = ["matchmaking", "predict", "pusher", "react", "react-rows", "rows"];
+const HANDWRITTEN = ["matchmaking", "predict", "pusher", "react", "react-room", "react-rows", "rows"];
 
 /** The generated files that modules may import. */
-const OUTER = ["../../dunlin.js", "../../sync.js", "../../channels.js"];
+const OUTER = ["../../dunlin.js", "../../sync.js", "../../channels.js", "../../matchmaking.js"];
 const SHARED = "../shared/";
 
 const HEADER = /^(?:\/\/.*\n)+/;

@@ -16,10 +16,12 @@ const NEEDS = {
   sync: ["dunlin"],
   predict: ["dunlin", "sync"],
   matchmaking: ["dunlin", "sync"],
+  room: ["dunlin", "sync", "matchmaking", "infer"],
   channels: ["dunlin", "sync"],
   changes: ["dunlin", "sync", "channels"],
   pusher: ["dunlin", "sync", "channels"],
   react: ["dunlin", "sync", "channels"],
+  "react-room": ["dunlin", "sync", "react", "room", "infer"],
   rows: ["dunlin", "sync", "channels"],
   "react-rows": ["dunlin", "sync", "channels", "rows"],
 };

@@ -129,12 +129,15 @@ for (const [tag, outcome] of [["ann", "sent"], ["bob", "other_user"]]) {
     page.client.renewLogin().catch(() => {});
     await page.wait(1_000);
 
-    const handle = Object.create(page.client, { status: { value: { state: "stale" } } });
+    let report = () => {};
+    const watchStatus = (fn) => void (report = fn);
+    const handle = Object.create(page.client, { status: { value: { state: "stale" } }, watchStatus: { value: watchStatus } });
     const call = whenLive(handle, async () => "sent").catch((error) => error.details.reason);
     user = () => tag;
     page.client.check();
     await page.admit(tag);
     handle.status.state = "live";
+    report();
     await page.wait(1_000);
     assert.equal(await call, outcome);
   });

@@ -412,7 +412,7 @@ test("`whenLive` sends waiting, rejected and new requests in their order, withou
 });
 
 test("a `whenLive` that has timed out blocks no later one", async () => {
-  const table = { status: { state: "returning" } };
+  const table = { status: { state: "returning" }, watchStatus: () => () => {} };
   const first = whenLive(table, async () => "sent").catch(({ code }) => code);
   await tick(15_000);
   assert.equal(await first, "not_connected");

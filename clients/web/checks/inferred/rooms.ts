@@ -32,6 +32,7 @@ export abstract class Base extends Room {}
 
 export class Duel extends Base {
   static options = { maxClients: 2, publicList: true };
+  declare events: { over: { winners: Set<string> } };
   state = { heroes: new Map<number, Hero>(), deck: new Deck(), notes: [] as Json };
   sync = {
     heroes: () => this.state.heroes,

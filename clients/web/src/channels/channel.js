@@ -159,6 +159,11 @@ class Channel {
     return this.#client.moduleIdentity;
   }
 
+  /** @param {() => void} fn */
+  moduleWatchUser(fn) {
+    return this.#client.on("$identity", fn);
+  }
+
   get modulePresence() {
     return this.#presence;
   }

@@ -1,6 +1,6 @@
 // Encodes and decodes the application's values as JSON with bytes, or rejects what would change on the way.
 // docs/protocol/message.md specifies the form of bytes.
-import { bytesOf, encodeText, isBytes, parsed, toBytes } from "./bytes.js";
+import { bytesOf, encodeText, isBytes, parsed } from "./bytes.js";
 import { DunlinError } from "./errors.js";
 import { inexactError, markInexact, mayBeInexact } from "./integers.js";
 import { runtime } from "./runtime.js";
@@ -35,7 +35,7 @@ export class Bodies {
   /** @param {any} body @param {string} [route] */
   encode(body = {}, route = "") {
     if (isBytes(body) && !this.taggingServices.includes(route.slice(0, route.lastIndexOf(".")))) {
-      return toBytes(body);
+      return bytesOf(body);
     }
     return encodeText(JSON.stringify(body, checkValue(body, ["body"]) ? replaceBytes : undefined));
   }

@@ -1,5 +1,5 @@
 // Converts between bytes, text and JSON.
-import { DunlinError, protocolError } from "./errors.js";
+import { protocolError } from "./errors.js";
 import { runtime } from "./runtime.js";
 
 /**
@@ -27,13 +27,6 @@ export function bytesOf(data) {
   const bytes = new Uint8Array(data.length);
   for (let offset = 0; offset < data.length; offset += 1) bytes[offset] = data.charCodeAt(offset);
   return bytes;
-}
-
-export function toBytes(body = {}) {
-  if (isBytes(body)) return bytesOf(body);
-  const text = JSON.stringify(body);
-  if (text === undefined) throw new DunlinError("invalid", `a ${typeof body} cannot be sent as JSON`);
-  return encodeText(text);
 }
 
 /** @param {string} text */

@@ -1,5 +1,6 @@
 // Routes each incoming packet and message to the part that handles it. An error that it throws ends the
 // connection.
+import { bytesOf } from "./bytes.js";
 import { protocolError } from "./errors.js";
 import { decodeMessage, readVarint } from "./message.js";
 import { MESSAGE, PACKET } from "./protocol.js";
@@ -9,9 +10,12 @@ import { handleRoomEvent } from "./stay.js";
 /** @import { Parts } from "./parts.js" */
 /** @import { Packet } from "./protocol.js" */
 
+/** An event with the name of its room. room.js asks for this form. */
+const ROOM_EVENT = "$room.event";
+
 const OWN_PUSHES = new Set([
   "$login.expires", "$login.user", "$session.gap", "$session.invited",
-  "$room.opened", "$room.lost", "$room.ended", "$room.left",
+  "$room.opened", "$room.lost", "$room.ended", "$room.left", ROOM_EVENT,
 ]);
 
 export class Receiver {
@@ -51,7 +55,7 @@ export class Receiver {
     const { type, id, route, flags, body } = decodeMessage(bytes, inbox.dictionary);
     // The next session enters the same rooms, so this one's pushes would repeat or undo its own.
     if (type === MESSAGE.push && link.isReplaced) {
-      link.hasDroppedPushes ||= !route.startsWith("$");
+      link.hasDroppedPushes ||= !route.startsWith("$") || route === ROOM_EVENT;
       return;
     }
     if (type === MESSAGE.push) return this.#handlePush(route, body);
@@ -113,7 +117,7 @@ export class Receiver {
    * @param {any} value
    */
   #handleOwnPush(route, value) {
-    const { client, gatherer, heartbeat, login, stays, users } = this.#parts;
+    const { bodies, client, gatherer, heartbeat, listeners, login, stays, users } = this.#parts;
     if (route === "$login.expires") {
       if (client.state === "connected") login.handleExpiry(value.in_ms);
     } else if (route === "$login.user") {
@@ -123,6 +127,11 @@ export class Receiver {
     } else if (route === "$room.opened") {
       for (const stay of stays.list()) stay.handleOpened(value);
       if (client.state === "connected") heartbeat.checkSilence();
+    } else if (route === ROOM_EVENT) {
+      // The client's own listeners receive the event as they would without its room.
+      for (const { fn, binary } of listeners.ofPush(value.name)) {
+        listeners.call(fn, binary ? bytesOf(bodies.encode(value.data)) : value.data);
+      }
     } else if (route === "$session.invited") {
       gatherer?.handleInvitation(value);
     } else {

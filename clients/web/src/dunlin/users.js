@@ -85,7 +85,7 @@ export class Users {
    * @param {boolean} isNew
    */
   #sortCalls(verdict, isNew) {
-    const { calls, client, identity } = this.#parts;
+    const { calls, client, identity, listeners } = this.#parts;
     if (verdict === "changed") {
       client.moduleUserChanges += 1;
       // Within a session, requests that were sent, such as the logout, still receive their responses.
@@ -95,6 +95,7 @@ export class Users {
     } else if (!identity.isUndecided) {
       calls.unhold();
     }
+    listeners.emit("$identity");
   }
 }
 

@@ -17,25 +17,37 @@ export function sync(client, route, body, options = {}) {
   rejectRemovedOptions(options);
   client = moduleOriginalOf(client);
   const service = route.slice(0, route.lastIndexOf("."));
-  // The call enters its room even if the handle is closed before the response.
-  if (options.room === undefined) remember(client, service, JSON.stringify(textsOf(body)));
-  return new Synced(client, service, options, (hooks) => {
-    const stay = client.stay(route, body, (answer) => hooks.entered(body, answer), {
-      ...hooks,
-      room: options.room,
-      moduleSync: { startsOver: options.startsOver ?? false },
-      entering: () => hooks.entering(true),
-    });
-    const isOwn = (/** @type {{ stay?: number }} */ event) => (event.stay ?? stay.moduleId) === stay.moduleId;
+  return new Synced(client, service, options, (hooks) => moduleEnter(client, route, body, options, hooks));
+}
 
-    return [
-      client.on("$room.opened", (event) => event && isOwn(event) && hooks.opened(event)),
-      // `stay` doesn't know the key from a snapshot.
-      client.on("$room.left", hooks.left),
-      client.on("$room.ended", (event) => event?.reason === "closed" && hooks.left(event)),
-      stay,
-    ];
+/**
+ * Makes a handle's entering call. Returns the functions that stop it.
+ * @param {Client} client
+ * @param {string} route
+ * @param {unknown} body
+ * @param {SyncOptions} options
+ * @param {import("../../sync.js").EntranceHooks} hooks
+ * @returns {(() => void)[]}
+ */
+export function moduleEnter(client, route, body, options, hooks) {
+  // The call enters its room even if the handle is closed before the response.
+  if (options.room === undefined) remember(client, route.slice(0, route.lastIndexOf(".")), JSON.stringify(textsOf(body)));
+
+  const stay = client.stay(route, body, (answer) => hooks.entered(body, answer), {
+    ...hooks,
+    room: options.room,
+    moduleSync: { startsOver: options.startsOver ?? false },
+    entering: () => hooks.entering(true),
   });
+  const isOwn = (/** @type {{ stay?: number }} */ event) => (event.stay ?? stay.moduleId) === stay.moduleId;
+
+  return [
+    client.on("$room.opened", (event) => event && isOwn(event) && hooks.opened(event)),
+    // `stay` doesn't know the key from a snapshot.
+    client.on("$room.left", hooks.left),
+    client.on("$room.ended", (event) => event?.reason === "closed" && hooks.left(event)),
+    stay,
+  ];
 }
 
 /**

@@ -102,6 +102,8 @@ export class Synced {
    * @type {Partial<SyncStatus> | null}
    */
   #setback = null;
+  /** The fields that the entrance adds to the status until the first value. */
+  #joiningFields = {};
   /** The time of the last push, or 0 if it came from a previous room with this key. */
   #pushedAt = 0;
   /** The time of the last `$room.called` since the room opened, or 0. */
@@ -145,6 +147,7 @@ export class Synced {
         entered: (body, answer) => this.#handleEntered(body, answer),
         opened: (event) => this.#handleOpened(event),
         left: (event) => this.#handleLeft(event),
+        describe: (fields) => this.#describe(fields),
         entering: (reportsLoss) => this.#handleEntering(reportsLoss !== true),
         failed: (error, isRetried) => (isRetried ? this.#update(error) : this.#handleRejection(error)),
         ended: (reason, error) => (error?.details?.finished ? this.#handleFinished(error.details.room) : this.#end(reason, error)),
@@ -174,6 +177,11 @@ export class Synced {
 
   get moduleIdentity() {
     return this.#client.moduleIdentity;
+  }
+
+  /** @param {() => void} fn */
+  moduleWatchUser(fn) {
+    return this.#client.on("$identity", fn);
   }
 
   get isLive() {
@@ -605,11 +613,22 @@ export class Synced {
     const isInRoom = this.#client.state === "connected" && !(this.#mayBeOut && this.#entry === null);
     const isLive = this.#isCurrent && isInRoom && this.#tickError === null;
     const state = isLive ? "live" : this.value === undefined ? "joining" : "returning";
-    if (state !== this.status.state || error !== this.status.error) this.status = { state, reason: null, error };
+    if (state !== this.status.state || error !== this.status.error) {
+      this.status = { state, reason: null, error, ...(state === "joining" && this.#joiningFields) };
+    }
     if (isLive && this.#setback !== null) {
       this.status = { ...this.status, ...this.#setback };
       this.#setback = null;
     }
+    this.#notify();
+  }
+
+  /** @param {object} fields */
+  #describe(fields) {
+    if (this.status.state !== "joining" || JSON.stringify(fields) === JSON.stringify(this.#joiningFields)) return;
+
+    this.#joiningFields = fields;
+    this.status = { ...this.status, ...fields };
     this.#notify();
   }
 

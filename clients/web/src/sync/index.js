@@ -9,7 +9,8 @@
 //
 // As in dunlin.js, spread only arrays.
 export { moduleAllowProxies } from "../shared/proxies.js";
-export { moduleFollow, sync } from "./enter.js";
+export { moduleEnter, moduleFollow, sync } from "./enter.js";
+export { Synced } from "./handle.js";
 export { whenLive } from "./live.js";
 export { moduleOriginalOf } from "./original.js";
 export { readHead } from "./reader.js";

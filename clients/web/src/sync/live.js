@@ -5,9 +5,23 @@ import { runtime } from "./runtime.js";
 
 /** @import { Client, SyncStatus } from "./handle.js" */
 
-/** How long `whenLive` waits, which is more than a cluster needs to replace a node, and its retry pause. */
+/** How long `whenLive` waits, which is more than a cluster needs to replace a node. */
 const LIVE_WAIT_MAX_MS = 15_000;
+/** The pause after `not_in_room`, which can arrive before the notice that makes the handle stale. */
 const LIVE_RETRY_MS = 200;
+/** A longer timer would fire at once. */
+const LIVE_TIMER_MAX_MS = 0x7fff_ffff;
+/** Far more than a player can cause within the wait. */
+const LIVE_CALLS_MAX = 1_024;
+
+/**
+ * @typedef {object} LiveHandle
+ * @property {SyncStatus} status
+ * @property {(fn: () => void) => () => void} watchStatus
+ * @property {(fn: () => void) => () => void} [moduleWatchUser]
+ * @property {number} [moduleUserChanges]
+ * @property {Client["moduleIdentity"]} [moduleIdentity]
+ */
 
 /**
  * @typedef {object} LiveCall
@@ -22,12 +36,13 @@ const liveQueues = new WeakMap();
 /**
  * Makes a request once the handle is live, and retries it if the session wasn't in the room.
  * @template T
- * @param {{ status: SyncStatus, moduleUserChanges?: number, moduleIdentity?: Client["moduleIdentity"] }} handle
+ * @param {LiveHandle} handle
  * @param {() => Promise<T>} request
+ * @param {{ timeout?: number, signal?: AbortSignal }} [options]
  */
-export async function whenLive(handle, request) {
+export async function whenLive(handle, request, { timeout = LIVE_WAIT_MAX_MS, signal } = {}) {
   handle = moduleOriginalOf(handle);
-  const deadline = runtime.performance.now() + LIVE_WAIT_MAX_MS;
+  const deadline = runtime.performance.now() + timeout;
   const userChanges = handle.moduleUserChanges;
   const holdCount = handle.moduleIdentity?.holdCount;
 
@@ -38,11 +53,13 @@ export async function whenLive(handle, request) {
 
   try {
     while (runtime.performance.now() < deadline) {
+      if (signal?.aborted) throw new DunlinError("aborted", "the request was aborted", { cause: signal.reason });
       if (handle.moduleUserChanges !== userChanges) {
         throw new DunlinError("dropped", "the user has changed", { details: { reason: "other_user" } });
       }
       if (handle.status.state === "ended") break;
 
+      let pause = deadline - runtime.performance.now();
       if (handle.status.state === "live" && queue.first() === call) {
         queue.remove(call);
         try {
@@ -50,9 +67,10 @@ export async function whenLive(handle, request) {
         } catch (error) {
           if (!(error instanceof DunlinError) || error.details?.reason !== "not_in_room") throw error;
           queue.add(call);
+          pause = LIVE_RETRY_MS;
         }
       }
-      await pauseLiveCall(call);
+      await pauseLiveCall(handle, call, pause, signal);
     }
   } finally {
     queue.remove(call);
@@ -61,17 +79,25 @@ export async function whenLive(handle, request) {
 }
 
 /**
+ * Resolves once the status or the user changes, the call is the next one, the signal aborts or the time is up.
+ * @param {LiveHandle} handle
  * @param {LiveCall} call
- * @returns {Promise<void>}
+ * @param {number} pause
+ * @param {AbortSignal | undefined} signal
  */
-function pauseLiveCall(call) {
-  return new Promise((resolve) => {
-    const timer = setTimeout(resolve, LIVE_RETRY_MS);
-    call.wake = () => {
-      clearTimeout(timer);
-      resolve();
-    };
-  });
+async function pauseLiveCall(handle, call, pause, signal) {
+  // `watchStatus` calls this at once, which must not end the pause.
+  const wake = () => call.wake?.();
+  call.wake = undefined;
+  const stops = [handle.watchStatus(wake), handle.moduleWatchUser?.(wake)];
+  const timer = setTimeout(wake, Math.min(pause, LIVE_TIMER_MAX_MS));
+  signal?.addEventListener("abort", wake);
+
+  await new Promise((resolve) => (call.wake = () => resolve(undefined)));
+
+  clearTimeout(timer);
+  signal?.removeEventListener("abort", wake);
+  for (const stop of stops) stop?.();
 }
 
 /** One handle's unsent calls, oldest first. No call waits for another one's response. */
@@ -85,6 +111,8 @@ class LiveQueue {
    * @returns {LiveCall}
    */
   begin(isHeld) {
+    if (this.#calls.length >= LIVE_CALLS_MAX) throw new DunlinError("overflow", `${LIVE_CALLS_MAX} calls are waiting for the room`);
+
     this.#lastNumber += 1;
     const call = { number: this.#lastNumber, isHeld };
     this.#calls.push(call);

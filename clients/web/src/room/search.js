@@ -1,0 +1,75 @@
+// The two ways to get a room's key from the server: a free seat, and the queue.
+import { matchmaking } from "../../matchmaking.js";
+
+/** @import { Client } from "./guest.js" */
+
+/** @typedef {import("../../room.js").JoinOptions} JoinOptions */
+/** @typedef {import("../../dunlin.js").DunlinError} DunlinError */
+/** @typedef {{ close(): void, start?(): void }} Search */
+/**
+ * @typedef {object} SearchHooks
+ * @property {(key: string) => void} found
+ * @property {(error: DunlinError | null, isRetried: boolean) => void} failed
+ * @property {(search: import("../../room.js").QueueStatus) => void} waiting
+ */
+
+/**
+ * `find` returns the user's seat if there is one, so it is safe to repeat.
+ * @param {Client} client
+ * @param {string} service
+ * @param {JoinOptions} options
+ * @param {SearchHooks} hooks
+ * @returns {Search}
+ */
+export function findSeat(client, service, { data, filter }, hooks) {
+  const found = (/** @type {string} */ key) => {
+    close();
+    hooks.found(key);
+  };
+  const close = client.stay(`${service}.find`, { ...data, filter }, found, {
+    rooms: false,
+    silent: true,
+    // Each attempt would open another room whose `onCreate` hangs.
+    failed: (error, isRetried) => hooks.failed(error, isRetried && error.details?.reason !== "opening"),
+  });
+  return { close };
+}
+
+/**
+ * Accepts each match that the queue finds, and reports the one that starts.
+ * @param {Client} client
+ * @param {string} service
+ * @param {JoinOptions} options
+ * @param {SearchHooks} hooks
+ * @returns {Search}
+ */
+export function waitInQueue(client, service, { data, party, queue }, hooks) {
+  const mode = `${service}.${queue}`;
+  const player = matchmaking(client, { join: `${service}.joinExisting`, data, hasStarted: (value) => value.hasStarted });
+  let hasBegun = false;
+  let isOver = false;
+
+  player.subscribe(({ stage, search, key, friends, error }) => {
+    if (isOver || stage === "loading") return;
+
+    if (key !== undefined && (stage === "playing" || stage === "ended")) {
+      isOver = true;
+      hooks.found(key);
+    } else if (stage === "found") {
+      player.accept();
+    } else if (stage === "idle" && !hasBegun) {
+      hasBegun = true;
+      if (party === undefined) player.search(mode);
+      else player.setParty(party);
+    } else if (stage === "idle" && friends.length === 0 && (error || party === undefined)) {
+      hooks.failed(error, false);
+    } else {
+      if (error || client.state === "connected") hooks.failed(error, true);
+      if (!search && friends.length === 0) return;
+
+      const shown = stage === "idle" ? "party" : stage === "waiting" ? "waiting" : "found";
+      hooks.waiting({ stage: shown, friends, waitedSecs: search?.waited_secs ?? 0 });
+    }
+  });
+  return { close: () => player.close(), start: () => party !== undefined && !isOver && player.search(mode) };
+}
