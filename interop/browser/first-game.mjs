@@ -16,6 +16,8 @@ import { claim, newPage, verdict } from "./claims.mjs";
 
 /** Time in which a room is saved. */
 const SAVE_MS = 4000;
+/** For the server and the page together, including blank lines. */
+const LINES_MAX = 55;
 
 const [folder, project, dunlin] = process.argv.slice(2);
 const launcher = new Launcher(project, dunlin, folder);
@@ -93,6 +95,12 @@ async function cause(fault) {
   return playground;
 }
 
+await claim(`the whole game has at most ${LINES_MAX} lines, none of them long`, () => {
+  const lines = [guideBlocks().line, ...Object.values(gameAfter())].flatMap((code) => code.trimEnd().split("\n"));
+  assert(lines.length <= LINES_MAX, `it has ${lines.length}`);
+  assert.deepEqual(lines.filter((line) => line.length > 120), []);
+});
+
 await startDev(1);
 await restart(() => {
   for (const [path, code] of Object.entries(gameAfter("Write your own"))) writeFileSync(join(project, path), code);
@@ -100,8 +108,8 @@ await restart(() => {
 });
 await eventually(() => get(`${url}duel.ts`));
 const browser = await launch();
-let ann = await openDuel();
-let bob = await openDuel();
+const ann = await openDuel();
+const bob = await openDuel();
 
 await claim("the first game is playable in two tabs", async () => {
   await press(ann, "paper");
@@ -121,23 +129,20 @@ await claim("the score survives a reload", async () => {
   await shows(ann, "paper wins, your score: 1");
 });
 await claim("each pair has its own room, which a reload returns to", async () => {
-  await Promise.all([ann.close(), bob.close()]);
-  await save("Find a rival");
-  ann = await openDuel();
-  bob = await openDuel();
-  await playRound(1);
+  await follow("Find a rival");
+  await playRound(2);
 
   const third = await openDuel();
   await press(third, "rock");
   await shows(third, "wait for a rival");
   await third.close();
 
-  await ann.reload();
-  await shows(ann, "paper wins, your score: 1");
+  for (const page of [ann, bob]) await page.reload();
+  await shows(ann, "paper wins, your score: 2");
+  await shows(bob, "paper wins, your score: 0");
 });
 await claim("the score survives a crash", async () => {
   await follow("Survive a crash");
-  await playRound(2);
   await sleep(SAVE_MS);
   await restart(() => cause("crash"));
   await playRound(3);

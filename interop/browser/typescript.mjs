@@ -74,7 +74,7 @@ async function checkServedSources() {
   await checkMovement(browser, launcher.host, complaints);
   await claim("shared code is served without types, and the server's files aren't served", async () => {
     assert.doesNotMatch(await get(`${url}shared/step.ts`), /: Point/);
-    for (const path of ["rooms.ts", "dunlin.toml", "api.d.ts"]) assert.equal((await fetch(url + path)).status, 404, path);
+    for (const path of ["rooms.ts", "dunlin.toml", "room.d.ts"]) assert.equal((await fetch(url + path)).status, 404, path);
   });
 }
 

@@ -10,12 +10,17 @@ import { eventually } from "../processes/wait.mjs";
 
 const { connect } = await import(resolve("node_modules/@dunlin/client/dunlin.js"));
 const { sync } = await import(resolve("node_modules/@dunlin/client/sync.js"));
-const { browse, host, meet, quickMatch } = await import(resolve("page/tables.ts"));
+const { browse } = await import(resolve("page/halls.ts"));
+const { accept, host, meet, quickMatch } = await import(resolve("page/tables.ts"));
 const { unlock } = await import(resolve("page/vaults.ts"));
 const launcher = new Launcher(".", process.env.PROGRAM, process.env.LOGS);
 launcher.describe = () => ({ config: "dunlin.toml", listeners: ["clients", "admin"], settings: { "store.directory": "data" } });
 
-before(() => launcher.start(0));
+before(async () => {
+  await launcher.start(0);
+  // The examples connect to their page's host. Without a document, each call is another guest.
+  globalThis.location = new URL(launcher.url);
+});
 after(() => launcher.close());
 
 async function newGuest(t) {
@@ -31,33 +36,32 @@ test("the built page is served, with its fallback", async () => {
   assert.equal(await get(`${origin}/game/KEY`, { accept: "text/html" }), await get(origin));
 });
 
-test("pages find, create, join and list tables", async (t) => {
-  for (let seat = 0; seat < 2; seat++) await quickMatch(await newGuest(t));
-  const ann = await newGuest(t);
-  const key = await new Promise((invite) => host(ann, invite));
-  meet(await newGuest(t), key);
-  const bob = await newGuest(t);
-  meet(bob, "attic");
-  await eventually(async () => assert.deepEqual((await browse(ann)).sort(), ["duo: 2/2", "party: 1/4"]));
+/** Closes a handle, and with it its client, after the test. */
+function closing(t, handle) {
+  t.after(() => handle.close());
+  return handle;
+}
 
-  await bob.request("Table.start");
-  await eventually(async () => assert.deepEqual(await browse(ann), ["duo: 2/2"]));
+test("pages find, create, join and list tables", async (t) => {
+  let lines;
+  closing(t, browse((shown) => (lines = shown.sort())));
+  for (let seat = 0; seat < 2; seat++) await closing(t, quickMatch()).ready();
+  let invitation;
+  closing(t, await host((key) => (invitation = key)));
+  await closing(t, accept(invitation)).ready();
+  const attic = closing(t, meet("attic"));
+  await eventually(() => assert.deepEqual(lines, ["duo: 2/2", "party: 1/4"]));
+
+  await attic.request("start");
+  await eventually(() => assert.deepEqual(lines, ["duo: 2/2"]));
 });
 
 test("a page awaits the verdict on its password", async (t) => {
   await (await newGuest(t)).request("Vault.join", { room: "cave", password: "sesame" });
-  const bob = await newGuest(t);
-  await assert.rejects(unlock(bob, "cave", "barley"), { code: 403 });
-  await assert.rejects(unlock(bob, "cellar", "sesame"), { code: 404 });
+  await assert.rejects(unlock("cave", "barley"), { code: 403 });
+  await assert.rejects(unlock("cellar", "sesame"), { code: 404 });
 
-  const vault = await unlock(bob, "cave", "sesame");
-  await eventually(() => assert.equal(vault.value?.gold, 100));
-});
-
-test("a hall shows a table as it opens", async (t) => {
-  const hall = sync(await newGuest(t), "Hall.join", "main");
-  meet(await newGuest(t), "porch");
-  await eventually(() => assert.equal(hall.value?.tables.porch?.clients, 1));
+  assert.equal(closing(t, await unlock("cave", "sesame")).value.gold, 100);
 });
 
 test("only a league opens matches, and learns of their end", async (t) => {

@@ -207,15 +207,6 @@ test("a vault admits only those who know its first player's password", async () 
   expect((await vault.join("bob", { password: "sesame" })).isMember).toBe(true);
 });
 
-test("a hall follows the tables", async () => {
-  const tables = [{ key: "attic", clients: 1, maxClients: 4, info: { mode: "party" } }];
-  const hall = await open(() => import("../hall.ts"), "Hall", { listRooms: () => tables });
-  const ann = await hall.join("ann");
-
-  await hall.advance(1000);
-  expect(ann.view.tables).toEqual({ attic: tables[0] });
-});
-
 test("an island rounds its boat's position, and shows a new tree", async () => {
   const island = await open(() => import("../island.ts"), "Island");
   const ann = await island.join("ann");

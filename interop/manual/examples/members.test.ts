@@ -54,6 +54,6 @@ test("each member of dunlin.d.ts has an example in docs/typescript-rooms.md", ()
 });
 
 test("a missing example is noticed, even if another type has a member of that name", () => {
-  const unused = unusedBy(examples.filter((path) => path !== "league.ts" && path !== "hall.ts"));
+  const unused = unusedBy(examples.filter((path) => path !== "league.ts"));
   expect(unused).toEqual(expect.arrayContaining(["Room.onDispose", "Room.call", "RoomOptions.serverCreates", "ListedRoom.key"]));
 });

@@ -50,8 +50,7 @@ const SETTINGS: Settings = Settings {
     has_rooms: true,
 };
 
-const SHARED_FILES: [(&str, &str); 7] = [
-    ("page/api.d.ts", include_str!("../../templates/typescript/page/api.d.ts")),
+const SHARED_FILES: [(&str, &str); 6] = [
     ("page/game.css", include_str!("../../templates/game/page/game.css")),
     ("page/index.html", include_str!("../../templates/game/page/index.html")),
     ("page/reload.js", include_str!("../../templates/game/page/reload.js")),
@@ -87,39 +86,74 @@ const NODE_FILES: [(&str, &str); 12] = [
     ("vite.config.ts", include_str!("../../templates/node/vite.config.ts")),
 ];
 
-const INFER_TYPES: &str = include_str!("../../../../clients/web/infer.d.ts");
+/// The modules that only a page for rooms in TypeScript can use.
+const ROOM_MODULES: [(&str, &str); 3] = [
+    ("infer.d.ts", include_str!("../../../../clients/web/infer.d.ts")),
+    ("room.d.ts", include_str!("../../../../clients/web/room.d.ts")),
+    ("room.js", include_str!("../../../../clients/web/room.js")),
+];
+
 const GAME_SCRIPT: &str = include_str!("../../templates/game/page/game.js");
 
 /// What differs in this game's `game.js`.
-const REPLACEMENTS: [(&str, &str); 7] = [
-    ("import { sync }", "import { step } from \"./shared/step.ts\";\nimport { sync }"),
+const REPLACEMENTS: [(&str, &str); 11] = [
+    (
+        "`sync` keeps their state up to date, even across\n//",
+        "`joinRoom` keeps their state up to date, even\n// across",
+    ),
+    ("import { connect } from \"./dunlin.js\";\n", ""),
+    ("import { SIZE,", "import { joinRoom } from \"./room.js\";\nimport { SIZE,"),
+    ("import { sync } from \"./sync.js\"", "import { step } from \"./shared/step.ts\""),
     (
         "`npm run types` writes api.d.ts from the types in src/main.rs",
-        "api.d.ts takes its types from rooms.ts",
+        "The rooms' classes give the page its types. Browsers never receive rooms.ts",
     ),
+    ("{ Api, Duck } from \"./api.js\"", "{ Duck, Lobby, Pond } from \"../rooms.ts\""),
+    ("{ Client } from \"./dunlin.js\"", "{ JoinedRoom } from \"./room.js\""),
     ("The API version that this file uses. src/main.rs", "A hash of this directory's files. The server"),
     ("API_ID", "DUNLIN_PAGE_VERSION"),
-    ("{ pond: key, name }", "{ room: key, name }"),
-    ("Pond.steer", "Pond.inputs"),
-    ("Lobby.enter", "Lobby.join"),
+    ("client.notify(\"Pond.steer\"", "room.notify(\"inputs\""),
+    (
+        "const lobby = sync(client, \"Lobby.enter\", \"all\", { tied: true, startsOver: true });",
+        "/** @type {JoinedRoom<Lobby>} */\n\
+         const lobby = joinRoom(\"Lobby\", { ...OPTIONS, key: \"all\", create: true, startsOver: true });",
+    ),
 ];
 
-/// The passages that it omits: the text that starts each, and the text that follows it.
-const OMISSIONS: [(&str, &str); 3] = [
-    ("/** The distance that a duck swims", "/** The IDs of"),
-    ("/** One step towards a goal", "function enterAgain"),
-    ("// Reload when a single server", "// Reload when the server has"),
+const CONNECTING: &str = r#"// The rooms share one connection. It logs this tab in as a guest, so the player keeps their duck after a reload.
+// The page shows why it is waiting, so it needs no timeout.
+const OPTIONS = { url: "./", connection: { api: API, reconnect: { maxDelay: 2000 } }, timeout: Infinity };
+
+// The pond
+
+let { pond, others, own } = enter();
+const { client } = pond;
+client.on("error", (error) => error.code === "listener" && console.error(error.cause));
+
+"#;
+
+const JOINING: &str = r#"  /** @type {JoinedRoom<typeof Pond>} */
+  const room = joinRoom("Pond", { ...OPTIONS, key, create: true, startsOver: true, data: { name }, entered: (id) => (you = id) });
+"#;
+
+/// The passages that it replaces: the text that starts each, the text that follows it, and the new passage.
+const PASSAGES: [(&str, &str, &str); 5] = [
+    ("/** The distance that a duck swims", "/** The IDs of", ""),
+    ("// The secret logs this tab in", "/** Enters the pond", CONNECTING),
+    ("  const room = sync(", "  room.each(", JOINING),
+    ("/** One step towards a goal", "function enterAgain", ""),
+    ("// Reload when a single server", "// Reload when the server has", ""),
 ];
 
 /// What differs in the shared files when Vite builds the page.
 const VITE_REPLACEMENTS: [(&str, &str); 7] = [
     ("./dunlin.js", "@dunlin/client"),
-    ("./infer.js", "@dunlin/client/infer"),
     ("./predict.js", "@dunlin/client/predict"),
+    ("./room.js", "@dunlin/client/room"),
     ("./sync.js", "@dunlin/client/sync"),
     ("this directory's files", "the built page"),
     // Vite has its own WebSocket at the root.
-    ("connect(\"./\"", "connect(\"/ws\""),
+    ("url: \"./\"", "url: \"/ws\""),
     (
         "\nreloadWhenOutdated(",
         " In development, Vite reloads.\nif (import.meta.env.PROD) reloadWhenOutdated(",
@@ -133,9 +167,8 @@ pub(super) fn files(name: &str, engine: Engine) -> Vec<File> {
 
     match engine {
         Engine::QuickJs => {
-            let modules = WEB_MODULES.iter().chain(&GAME_MODULES);
+            let modules = WEB_MODULES.iter().chain(&GAME_MODULES).chain(&ROOM_MODULES);
             files.extend(modules.map(|(name, text)| (format!("page/{name}"), (*text).to_owned())));
-            files.push(to_file(("page/infer.d.ts", INFER_TYPES)));
             files.push(to_file(("dunlin.d.ts", dunlin_scripts::DECLARATIONS)));
             files.extend(QUICKJS_FILES.map(to_file));
         }
@@ -174,9 +207,9 @@ fn game_script() -> String {
         assert!(script.contains(old), "the game's template lacks `{old}`");
         script = script.replace(old, new);
     }
-    for (first, next) in OMISSIONS {
+    for (first, next, passage) in PASSAGES {
         let [start, end] = [first, next].map(|text| script.find(text).expect("the template has the passage"));
-        script.replace_range(start..end, "");
+        script.replace_range(start..end, passage);
     }
     script
 }

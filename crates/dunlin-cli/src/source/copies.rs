@@ -121,10 +121,14 @@ impl<'a> Copies<'a> {
         }
     }
 
-    /// Whether a file is another library that is named like our adapter for it, such as React's `react.js`.
+    /// Whether a file only has a module's name, such as React's `react.js` or the page's own `room.js`.
     fn is_namesake(&self, name: &str, path: &str) -> bool {
-        let is_adapter = name.starts_with("react.") || name.starts_with("pusher.");
-        is_adapter && fs::read_to_string(self.project.join(path)).is_ok_and(|text| !text.contains("dunlin"))
+        let mark = match name.split('.').next() {
+            Some("react" | "pusher") => "dunlin",
+            Some("room") => "gives a page its room in one call",
+            _ => return false,
+        };
+        fs::read_to_string(self.project.join(path)).is_ok_and(|text| !text.contains(mark))
     }
 
     fn add(&mut self, path: String, text: &'static str) {

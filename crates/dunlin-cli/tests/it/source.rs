@@ -356,6 +356,21 @@ fn an_update_leaves_other_libraries_links_and_other_projects_alone() {
 }
 
 #[test]
+fn an_update_replaces_the_room_module_but_not_a_page_script_with_its_name() {
+    let project = project_of(&["--typescript"]);
+    let script = project.0.path().join("page/room.js");
+    let module = fs::read_to_string(&script).unwrap();
+    fs::write(&script, format!("{module}// An edit.")).unwrap();
+    project.source(&["--force"]).unwrap();
+    assert_eq!(fs::read_to_string(&script).unwrap(), module);
+
+    let own = r#"import { connect } from "./dunlin.js";"#;
+    fs::write(&script, own).unwrap();
+    project.source(&["--force"]).unwrap();
+    assert_eq!(fs::read_to_string(&script).unwrap(), own);
+}
+
+#[test]
 fn a_stored_record_tells_an_edited_module_from_an_unchanged_one() {
     let project = Project(tempfile::tempdir().unwrap());
     let folder = project.0.path();
