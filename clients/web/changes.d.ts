@@ -25,5 +25,41 @@ export interface QueryClientLike<Filters> {
  *
  * Each query has its own pace and retries. But if you wrap the function and await its promise, the next
  * change waits for the slowest query.
+ *
+ * For several prefixes, use a `predicate` or one `useChanges` each. `useChanges` reads the filters in each render
+ * only if you pass the function directly. A wrapper and `watchChanges` reveal them only at a change, so give those a
+ * prefix that covers every key that the page can switch to.
+ *
+ * Your own refetches count too, but `fetchNextPage` and `fetchPreviousPage` don't. Neither does a streamed query, or
+ * a fetch that a `persister` may have served from its storage, so such a query is fetched twice at first. It skips
+ * disabled queries, and compares no timestamps. A stale query waits:
+ *
+ * - 250 to 500 ms after a refetch or a cancellation;
+ * - three times the duration of an infinite list's refetch, at most 3 s;
+ * - 250 to 500 ms after a failure, doubling up to 15 s. With several pages, each 4xx is a failure;
+ * - 10 s for a running fetch that can't bring the change, and then cancels it;
+ * - 40 s for a running refetch, and then cancels it. Each timeout doubles that;
+ * - for a mutation, if the query's data was set in its `onMutate` or within 1 s of its start, until 30 s after the
+ *   last such mutation started or settled. An `onMutate` that returns nothing counts as running until then;
+ * - 1 s for the change after a successful mutation or your `setQueryData`;
+ * - if your page overwrites each result with no change in between, 2 s from the third time, doubling up to 10
+ *   minutes.
+ *
+ * The limits of 10, 40 and 30 s don't apply while TanStack has paused the work, as when the page is offline.
+ *
+ * It wraps each query's `fetch`, so that a refetch isn't canceled forever. A further page waits until a running or
+ * due refetch has finished, failed once or timed out. `refetch` and `invalidateQueries` wait too, but only once a
+ * change is 5 s late. `cancelQueries` also cancels the waiting calls. The fetch behind the state `loading` finishes
+ * even if you unmount the query, so a page can show its list only while it's `live`.
+ *
+ * Like lists and the `user` function, it reads an HTTP status from an error, or from its `cause`:
+ *
+ * - `status`: a `Response`, oRPC and ofetch;
+ * - `response.status`: axios, ky and graphql-request;
+ * - `statusCode` or `networkError.statusCode`: Hono's `parseResponse` and Apollo;
+ * - `data.httpStatus` or `meta.response.status`: tRPC;
+ * - in the errors of a GraphQL response, `extensions.http.status`, `extensions.status`, or an `extensions.code` of
+ *   `UNAUTHENTICATED`, `UNAUTHORIZED`, `FORBIDDEN` or `NOT_FOUND`. Among several, a 401 or 403 counts, and another
+ *   status only if all have it.
  */
 export function refetchQueries<Filters>(queryClient: QueryClientLike<Filters>, filters: Filters & {}): Refetch;

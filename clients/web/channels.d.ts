@@ -72,6 +72,10 @@ export interface Presence<Info = any> {
  * A subscription. Between resets, it delivers each item once and in order. `Events` maps the application's
  * events to their bodies. Methods that take a callback return a function that removes it. If a callback
  * throws, the client reports a listener error.
+ *
+ * A long backlog arrives in pages, and the handle becomes `live` after the last one. When the user changes, it
+ * subscribes again without the presence info, and a `history` or `members` call that waits for the subscription reads
+ * as the new user. SQL and the server API can publish any event, so keep them to those in `Events`.
  */
 export interface Channel<Events = any, Info = any> {
   readonly name: string;
@@ -136,6 +140,8 @@ export interface Channel<Events = any, Info = any> {
    * Fetches the newest items before a position, or the first ones after it, oldest first and 100 by default.
    * `next` is the cursor for the next page, if there is one. `isCut` is set on the oldest page if the channel
    * has dropped older items. Like `members`, it waits up to 10 seconds for the subscription.
+   *
+   * Reading forward fails with 409 if the channel doesn't have the position in `after`.
    */
   history(page?: { before?: string; after?: string; limit?: number }): Promise<{ items: AnyItem<Events>[]; next?: string; isCut?: true }>;
 
@@ -248,6 +254,9 @@ export function watchChanges(client: Client<any>, channel: string, refetch: Refe
  * function that removes `fn`.
  *
  * With `skipGuests`, a guest who signs in doesn't count, so that the page can keep their draft.
+ *
+ * If a route logs the user in, `fn` isn't called for the client's first login, or if a repeated login fails. Use the
+ * callbacks of that route's `stay` for those.
  */
 export function onUserChange(client: Client<any>, fn: () => void, options?: { skipGuests?: boolean }): () => void;
 

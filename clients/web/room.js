@@ -46,7 +46,7 @@ export function joinRoom(service, options = {}) {
   return room;
 }
 
-/** Options that would be ignored could put a player in a room with strangers. @param {JoinOptions} options */
+/** An option that is ignored could put the player in the wrong room. @param {JoinOptions} options */
 function problemOf({ create, data, filter, key, party, queue, spectate }) {
   if (key !== undefined && (typeof key !== "string" || key === "")) return "`key` must be a nonempty string, or undefined";
   if (data !== undefined && (typeof data !== "object" || Array.isArray(data))) return "`data` must be an object";
@@ -258,7 +258,7 @@ class Entry {
     this.#seating.leaving = leaveRoom(this.#client, this.#service).catch(() => {});
   }
 
-  /** Resolves once the server knows of the last `leave`, or can't be told. */
+  /** Resolves once the server knows of the last `leave`, or can't be reached. */
   get left() {
     return this.#seating.leaving;
   }

@@ -64,6 +64,9 @@ export interface Rows<Row, Response = any> {
  * after a random delay of up to 250 ms, at most four times a second. A whole row needs no load, unless its
  * key cannot be compared exactly or its fields differ from those that `load` returns. The list loads even
  * without a node.
+ *
+ * It first loads within 300 ms, and again once subscribed, so it can't miss a change. If `load` throws an error whose
+ * status is 401 or 403, the list drops its rows.
  */
 export function watchRows<Row extends object = any, Response = any>(
   client: Client<any>,

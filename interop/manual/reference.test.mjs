@@ -37,7 +37,7 @@ for (const page of readdirSync(new URL("../../docs/reference", import.meta.url))
 }
 
 /** The topics whose guide is also their reference. */
-const GUIDES = ["files.md", "security.md", "rooms.md", "state.md", "users.md", "channels.md", "http-services.md", "coming-from-pusher.md"];
+const GUIDES = ["javascript.md", "react.md", "files.md", "security.md", "rooms.md", "state.md", "users.md", "channels.md", "http-services.md", "coming-from-pusher.md"];
 for (const page of GUIDES) {
   const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), "utf8");
   if (text.includes("```toml\n")) settings.push(...blocksOf(page, "toml"));
@@ -315,7 +315,7 @@ test("a chat has lines, pages, presence and erasure", async () => {
   for (let line = 20; line < 80; line++) await command("publish", { channel: "chat:pond", event: "onLine", body: line, id: `line-${line}` });
   assert.deepEqual((await Array.fromAsync(pages())).map((items) => items.length), [50, 11]);
 
-  const useLines = await run("javascript.md", "useLines", {}, "useLines");
+  const useLines = await run("react.md", "useLines", {}, "useLines");
   const Lines = () => void shown.push(useLines("pond").lines.at(-1));
   const root = require("react-test-renderer").create(require("react").createElement(Lines));
   await sees(79);

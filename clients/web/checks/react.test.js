@@ -4,6 +4,7 @@ import { afterEach, beforeEach, describe, test } from "node:test";
 import { connect } from "@dunlin/client";
 import { refetchQueries } from "@dunlin/client/changes";
 import { useChanges, useChannel, useOutdated, usePresence, useSync, useSyncStatus, useSynced } from "@dunlin/client/react";
+import { useRoom, useRooms } from "@dunlin/client/react-room";
 import { QueryClient, QueryObserver } from "@tanstack/query-core";
 import { parseHTML } from "linkedom";
 import { Fragment, StrictMode, act, createElement as h } from "react";
@@ -52,6 +53,38 @@ test("a component that selects a collection of `inPlace` renders its changes", a
   await act(async () => socket.push("$patch", room.patch({ units: { a: 2 } })));
   assert.equal(container.textContent, '[{"a":2},{"units":{"a":2}}]');
   assert.equal(handle.value.units, units);
+});
+
+test("`useRoom` joins once in strict mode, keeps its seat when `data` changes, and leaves on unmount", async () => {
+  function Game({ name }) {
+    const duel = useRoom("Duel", { client, data: { name } });
+    return `${useSyncStatus(duel).state} ${useSynced(duel, (s) => s.board.round)}`;
+  }
+  const render = (name) => act(async () => root.render(h(StrictMode, null, name && h(Game, { name }))));
+  const requests = () => socket.takeMessages().filter(({ id }) => id !== null);
+  assert.equal(renderToString(h(Game, { name: "ann" })), "joining undefined");
+
+  await render("ann");
+  const [find, ...others] = requests();
+  assert.deepEqual([find.route, find.json, others], ["Duel.find", { name: "ann" }, []]);
+  await act(async () => socket.answer(find.id, "pond"));
+  await act(async () => socket.answer(requests()[0].id, {}));
+  await act(async () => socket.push("$patch", new FakeRoom({ service: "Duel" }).snapshot(PARTS)));
+  requests();
+
+  await render("anne");
+  assert.deepEqual([container.textContent, requests()], ["live 1", []]);
+  await render(null);
+  assert.deepEqual(requests().map(({ route }) => route), ["$member.release"]);
+});
+
+test("`useRooms` waits for its client, and then follows the list", async () => {
+  const Hall = (options) => Object.keys(useSynced(useRooms("Duel", options))?.rooms ?? {}).join();
+  await act(async () => root.render(h(Hall, { client: null })));
+  await act(async () => root.render(h(Hall, { client })));
+  await act(async () => socket.answer(socket.takeMessages()[0].id, {}));
+  await act(async () => socket.push("$patch", new FakeRoom({ service: "Duel:lobby" }).snapshot({ rooms: { a: {}, b: {} } })));
+  assert.equal(container.textContent, "a,b");
 });
 
 test("a client from Valtio's snapshot enters once, and the snapshot follows the client", async () => {

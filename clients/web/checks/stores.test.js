@@ -14,6 +14,7 @@ import { interpolate, predict } from "../predict.js";
 import { readPusher } from "../pusher.js";
 import { watchRows } from "../rows.js";
 import { fetch as fetchEvents } from "../sse.js";
+import { joinRoom } from "../room.js";
 import { Replica, sync, whenLive } from "../sync.js";
 import { FakeGate } from "../testing/fake-gate.js";
 import { Dice, FakeRoom } from "../testing/fake-room.js";
@@ -148,6 +149,25 @@ for (const [name, hold] of Object.entries(STORES)) {
         await gate.settle();
         assert.deepEqual([leave.mock.callCount(), callsOf(gate, "$channel:chat.unsubscribe").length], [at, at]);
       }
+    });
+
+    test("a joined room has its key, state, calls and events", async (t) => {
+      const gate = await connected(t);
+      gate.responses["Table.find"] = "pond";
+      const table = hold(joinRoom("Table", hold({ client: gate.client, data: { name: "ann" } })));
+      const heard = [];
+      table.on("over", (data) => heard.push(data));
+      const played = table.request("play", hold({ card: 7 }));
+      await gate.settle();
+      await gate.push("$patch", new FakeRoom().snapshot(PARTS));
+      await gate.push("$room.event", { service: "Table", room: "pond", name: "over", data: 1 });
+
+      await played;
+      readAll(table);
+      assert.deepEqual([table.key, table.value.round, table.client.state, heard], ["pond", 1, "connected", [1]]);
+      assert.deepEqual(callsOf(gate, "Table.play"), [{ card: 7 }]);
+      await responded(gate, table.leave());
+      assert.equal(table.status.reason, "left");
     });
 
     test("a handle and its proxy send their waiting requests in order", async (t) => {

@@ -7,6 +7,7 @@ import { parseHTML } from "linkedom";
 import { subscribe, watchChanges } from "../channels.js";
 import { interpolate } from "../predict.js";
 import { readPusher } from "../pusher.js";
+import { joinRoom } from "../room.js";
 import { watchRows } from "../rows.js";
 import { sync } from "../sync.js";
 import { FakeGate } from "../testing/fake-gate.js";
@@ -82,6 +83,16 @@ test("the guide's table follows its room and its prop, and closes when it unmoun
   app.unmount();
   await gate.reconnect();
   assert.deepEqual(gate.calls.filter(({ route }) => route === "Table.join").map(({ json }) => json.table), ["pond", "pond", "lake"]);
+});
+
+test("a component follows a joined room's key and status", async () => {
+  gate.responses["Table.find"] = "pond";
+  const setup = () => ({ table: vue.ref(joinRoom("Table", { client: gate.client })) });
+  mount({ setup, template: "{{ table.status.state }} {{ table.key }} {{ table.value?.board.round }}" });
+  await shows("joining");
+  await gate.welcome();
+  await gate.push("$patch", new FakeRoom().snapshot(PARTS));
+  await shows("live pond 1");
 });
 
 test("the guide's table renders on a server without a client", async () => {

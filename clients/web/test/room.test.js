@@ -124,7 +124,7 @@ for (const [options, method, body] of /** @type {const} */ ([
   });
 }
 
-test("options that contradict each other throw, instead of matching the player with strangers", () => {
+test("options that contradict each other throw, instead of leading to a public room", () => {
   for (const options of [{ key: "" }, { key: null }, { spectate: true }, { party: "a" }, { key: "a", queue: "b" }, { data: "a" }]) {
     assert.throws(() => joinRoom("Duel", { client, ...Object(options) }), /cannot join a room of Duel/);
   }

@@ -1,4 +1,4 @@
-//! A script's events, in their two forms: under their own name, or inside `$room.event`, which names the room.
+//! The two forms of a script's event: under its own name, or inside `$room.event`, which names the room.
 //!
 //! A session asks for the second form, so a client that doesn't know it never receives it. The request is a
 //! shared value of the session, which therefore reaches each node that the room moves to.

@@ -102,7 +102,7 @@ export class Entry {
     this.#seating.leaving = leaveRoom(this.#client, this.#service).catch(() => {});
   }
 
-  /** Resolves once the server knows of the last `leave`, or can't be told. */
+  /** Resolves once the server knows of the last `leave`, or can't be reached. */
   get left() {
     return this.#seating.leaving;
   }

@@ -1,6 +1,7 @@
 //! The routes with which clients open, find, list and join rooms.
 //!
-//! Invariants: `onAuth` guards each that reaches a room; `onCreate` never takes a client's options for the server's.
+//! Invariants: `onAuth` guards each that reaches a room; `onCreate` never takes a client's options for
+//! the server's.
 
 use std::sync::Arc;
 
