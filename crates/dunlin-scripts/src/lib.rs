@@ -22,7 +22,6 @@ mod blocking;
 mod calls;
 mod class;
 mod embedder;
-mod events;
 mod fault;
 mod handler;
 mod joining;

@@ -1,4 +1,5 @@
-//! The two forms of a script's event: under its own name, or inside `$room.event`, which names the room.
+//! [`Push`]: an event whose name a script has chosen, and whose JSON it has written. A room sends it under
+//! that name, or inside `$room.event`, which names the room.
 //!
 //! A session asks for the second form, so a client that doesn't know it never receives it. The request is a
 //! shared value of the session, which therefore reaches each node that the room moves to.
@@ -7,24 +8,20 @@ use std::borrow::Cow;
 
 use dunlin::serializer::{SerializeError, SerializerKind};
 use dunlin::{BroadcastError, Error, Event, Result, Room, Session, SessionId};
-use dunlin_http::BoxError;
 use foldhash::HashSet;
 use serde_json::Value;
 
 /// The method with which a session asks for `$room.event`, and the name of its shared value.
 pub(crate) const EVENTS: &str = "$events";
 
-/// A script's event.
 pub(crate) struct Push {
     route: String,
     json: String,
 }
 
 impl Push {
-    pub(crate) fn new(route: String, json: String) -> Result<Self, BoxError> {
-        if route.is_empty() || route.starts_with('$') {
-            return Err("an event's name can't be empty or start with `$`".into());
-        }
+    pub(crate) fn new(route: String, json: String) -> Result<Self, &'static str> {
+        check_event(&route)?;
         Ok(Self { route, json })
     }
 
@@ -77,6 +74,14 @@ impl Push {
         let json = format!(r#"{{"service":{service},"room":{key},"name":{name},"data":{data}}}"#);
         Self { route: "$room.event".to_owned(), json }
     }
+}
+
+/// Rejects the names of dunlin's own events, which a client would act on.
+pub(crate) fn check_event(name: &str) -> Result<(), &'static str> {
+    if name.is_empty() || name.starts_with('$') {
+        return Err("an event's name can't be empty or start with `$`");
+    }
+    Ok(())
 }
 
 impl Event for Push {

@@ -15,10 +15,10 @@ use super::{Mount, Request, add_route, nothing};
 use crate::auth::Auth;
 use crate::class::LIST;
 use crate::embedder::is_server;
-use crate::events::{EVENTS, ask_for_room_events};
 use crate::limits::LIST_PAGE_LEN;
 use crate::outside;
 use crate::payload::{check, check_as_value, parse, payload};
+use crate::push::{EVENTS, ask_for_room_events};
 use crate::room::{ScriptRoom, Service};
 
 /// The route with which the matchmaker opens a room.
