@@ -234,7 +234,7 @@ class Entry {
       this.#client.on("state", ({ state, reason }) => {
         // A queue's match may send events before this handle enters it.
         if (this.search?.start) this.events.request();
-        if (this.#isJoining && state !== "connecting") hooks.failed(reason, true);
+        if (this.#isJoining && state !== "connecting") hooks.delayed(reason);
       }),
       () => this.#stop(),
     ];
@@ -289,7 +289,7 @@ class Entry {
         if (isQueued) this.#setDeadline();
         this.#enter("joinExisting");
       },
-      failed: (error, isRetried) => (isRetried ? this.#hooks.failed(error, true) : this.#hooks.ended("refused", error)),
+      failed: (error, isRetried) => (isRetried ? this.#hooks.delayed(error) : this.#hooks.ended("refused", error)),
       waiting: (queue) => {
         // A wait for other players has no limit, and the status shows it.
         clearTimeout(this.#deadline);
@@ -365,12 +365,11 @@ class Entry {
 // The two ways to get a room's key from the server: a free seat, and the queue.
 
 /** @typedef {import("./room.js").JoinOptions} JoinOptions */
-/** @typedef {import("./dunlin.js").DunlinError} DunlinError */
 /** @typedef {{ close(): void, start?(): void }} Search */
 /**
  * @typedef {object} SearchHooks
  * @property {(key: string) => void} found
- * @property {(error: DunlinError | null, isRetried: boolean) => void} failed
+ * @property {(error: import("./dunlin.js").DunlinError | null, isRetried: boolean) => void} failed
  * @property {(search: import("./room.js").QueueStatus) => void} waiting
  */
 

@@ -78,7 +78,7 @@ export class Entry {
       this.#client.on("state", ({ state, reason }) => {
         // A queue's match may send events before this handle enters it.
         if (this.search?.start) this.events.request();
-        if (this.#isJoining && state !== "connecting") hooks.failed(reason, true);
+        if (this.#isJoining && state !== "connecting") hooks.delayed(reason);
       }),
       () => this.#stop(),
     ];
@@ -133,7 +133,7 @@ export class Entry {
         if (isQueued) this.#setDeadline();
         this.#enter("joinExisting");
       },
-      failed: (error, isRetried) => (isRetried ? this.#hooks.failed(error, true) : this.#hooks.ended("refused", error)),
+      failed: (error, isRetried) => (isRetried ? this.#hooks.delayed(error) : this.#hooks.ended("refused", error)),
       waiting: (queue) => {
         // A wait for other players has no limit, and the status shows it.
         clearTimeout(this.#deadline);

@@ -4,12 +4,11 @@ import { matchmaking } from "../../matchmaking.js";
 /** @import { Client } from "./guest.js" */
 
 /** @typedef {import("../../room.js").JoinOptions} JoinOptions */
-/** @typedef {import("../../dunlin.js").DunlinError} DunlinError */
 /** @typedef {{ close(): void, start?(): void }} Search */
 /**
  * @typedef {object} SearchHooks
  * @property {(key: string) => void} found
- * @property {(error: DunlinError | null, isRetried: boolean) => void} failed
+ * @property {(error: import("../../dunlin.js").DunlinError | null, isRetried: boolean) => void} failed
  * @property {(search: import("../../room.js").QueueStatus) => void} waiting
  */
 

@@ -147,6 +147,7 @@ export class Synced {
         entered: (body, answer) => this.#handleEntered(body, answer),
         opened: (event) => this.#handleOpened(event),
         left: (event) => this.#handleLeft(event),
+        delayed: (error) => this.#update(error),
         describe: (fields) => this.#describe(fields),
         entering: (reportsLoss) => this.#handleEntering(reportsLoss !== true),
         failed: (error, isRetried) => (isRetried ? this.#update(error) : this.#handleRejection(error)),
