@@ -54,6 +54,6 @@ test("each member of dunlin.d.ts has an example in docs/typescript-rooms.md", ()
 });
 
 test("a missing example is noticed, even if another type has a member of that name", () => {
-  const unused = unusedBy(examples.filter((path) => path !== "league.ts"));
+  const unused = unusedBy(examples.filter((path) => !["league.ts", "postal.ts"].includes(path)));
   expect(unused).toEqual(expect.arrayContaining(["Room.onDispose", "Room.call", "RoomOptions.serverCreates", "ListedRoom.key"]));
 });

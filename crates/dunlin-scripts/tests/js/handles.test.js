@@ -106,6 +106,19 @@ for (const engine of /** @type {const} */ (["Node", "QuickJS"])) {
     afterEach(() => host.node.closeClients());
     after(() => host.node.remove());
     testHandles(host);
+
+    test("a guest's seat follows the account that a recheck logs in", async () => {
+      const { ann } = await host.openLeague();
+      let userId = "guest-7";
+      const { client } = await host.node.connect(() => userId);
+      await client.request("Solo.join", "solo");
+
+      userId = "gus";
+      await ann.request("register", ["guest-7", "gus"]);
+      await eventually(() => client.request("Solo.join", "solo"));
+      assert.deepEqual(await client.request("Solo.state"), { player: "gus", forfeits: 0 });
+      assert.deepEqual(await ann.request("online", "guest-7"), false);
+    });
   });
 }
 

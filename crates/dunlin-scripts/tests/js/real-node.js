@@ -88,10 +88,15 @@ export class RealNode {
     });
   }
 
-  /** Returns a logged-in client, and a switch for its network. @param {string} userId @param {object} [claims] */
+  /**
+   * Returns a logged-in client, and a switch for its network.
+   * @param {string | (() => string)} userId A function is asked for each connection.
+   * @param {object} [claims]
+   */
   async connect(userId, claims) {
     const relay = await startRelay(() => this.#port());
-    const user = { token: tokenFor({ ...claims, sub: userId }) };
+    const loginOf = (/** @type {string} */ sub) => ({ token: tokenFor({ ...claims, sub }) });
+    const user = typeof userId === "string" ? loginOf(userId) : () => loginOf(userId());
     const client = connect(relay.url, { user, reconnect: { maxDelay: 100 }, timeout: TIMEOUT_MS });
 
     this.#closers.push(() => client.close(), relay.close);

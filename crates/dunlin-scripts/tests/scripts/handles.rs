@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use dunlin::{App, LocalClient, LocalEnd, Received, SubscribeOptions, SubscriptionEvent, TestCluster};
 use dunlin_channels::{ChannelRules, WithChannels as _};
+use dunlin_scripts::Reload;
 use serde_json::{Value, json};
 
 use crate::lifecycle::cluster_with;
@@ -220,6 +221,20 @@ async fn a_channel_gets_its_items_in_order_and_once() {
         }
         let event = news.next_event().await.unwrap();
         assert!(matches!(&event, SubscriptionEvent::Passing(item) if item.event == "onTyping"), "{event:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reloaded_code_has_the_handles_too() {
+    let project = Project::new(ROOMS);
+    let scripts = project.load(true).unwrap();
+    let app = scripts.mount(gate());
+    let ann = join(&app, "ann", "a").await;
+
+    project.write("rooms.ts", &ROOMS.replace("topic = ''", "topic = 'edited'"));
+    assert_eq!(scripts.reload().unwrap(), Reload::Applied);
+    for place in places() {
+        assert_eq!(ask(&ann, place, "(await rooms.create(Desk)).call('topic')").await, "edited");
     }
 }
 

@@ -22,6 +22,10 @@ export class League extends Room {
     ban: (_: Client, userId: string) => users.kick(userId, "cheating"),
     recheck: (_: Client, userId: string) => users.recheck(userId),
     announce: (_: Client, [channel, text, id]: [string, string, string?]) => channels.publish(channel, "news", text, { id }),
+    register: async (_: Client, [guestId, userId]: [string, string]) => {
+      for (const { key } of await users.rooms(guestId, Solo)) await rooms.get(Solo, key).call("rename", userId);
+      await users.recheck(guestId);
+    },
     own: (): Promise<unknown> => rooms.get(League, this.key).call("results"),
   };
   serverMessages = {
@@ -57,5 +61,22 @@ export class Match extends Room<{ league: string }> {
   onCreate({ league, stake }: { league: string; stake: number }) {
     this.state = { league, stake };
     this.setInfo({ league });
+  }
+}
+
+/** Follows the reference's advice for a guest who registers. */
+export class Solo extends Room {
+  static options: RoomOptions = { maxClients: 1 };
+  state = { player: "", forfeits: 0 };
+  messages = { state: () => this.state };
+  serverMessages = { rename: (to: string) => (this.state.player = to) };
+
+  onJoin({ userId }: Client) {
+    this.state.player ||= userId!;
+    if (userId !== this.state.player) throw new ApiError(403, "this isn't your game");
+  }
+
+  onLeave({ userId }: Client) {
+    if (userId === this.state.player) this.state.forfeits++;
   }
 }
