@@ -162,7 +162,7 @@ test("a league opens and lists matches, and trusts only their reports", async ()
   const [bob] = await Promise.all(["bob", "cid"].map((name) => server.room("Match", full).join(name)));
 
   expect(await ann.request("vacancies")).toEqual([free]);
-  expect(await ann.request("rating")).toBe(1200);
+  expect([await ann.request("rating"), await ann.request("arenas")]).toEqual([1200, []]);
   await expect(ann.request("report" as never, "forged" as never)).rejects.toMatchObject({ code: 404 });
   await bob.request("resign");
   expect(ann.events).toEqual([{ name: "finished", data: full }]);
