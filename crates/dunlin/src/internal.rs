@@ -12,7 +12,7 @@ pub use crate::app::LinkState;
 pub use crate::app::{Extension, Shards};
 #[cfg(feature = "cluster")]
 pub use crate::cluster::{LoadShare, MovedRooms, Operator, RunningRoom};
-pub use crate::edge::ServerTls;
+pub use crate::edge::{LentConnection, LentRequest, LoanRecall, NextInput, ServerTls};
 pub use crate::login::LoginStats;
 
 /// Protocol adapters, which serve other protocols on the client port.

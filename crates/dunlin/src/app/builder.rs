@@ -16,7 +16,7 @@ use super::node::Node;
 use super::parts::Parts;
 use crate::adapter::{AdapterPath, ProtocolAdapter};
 use crate::context::{Admission, Cluster, GateConfig, Resumed};
-use crate::edge::{ContentEncoding, Listen};
+use crate::edge::{ContentEncoding, LentConnection, Listen};
 use crate::error::Error;
 use crate::group::LocalGroup;
 use crate::login::Logins;
@@ -628,6 +628,15 @@ impl App {
         self.with(|parts| {
             parts.adapters.push(AdapterPath { path: path.to_owned(), origin, open: Box::new(open) });
         })
+    }
+
+    /// Lends `serve` each connection with an HTTP request that is not an upgrade, and not for a page, a health
+    /// check or a protocol adapter. It runs on a shard, so it must only pass the connection on. Only for
+    /// `dunlin-scripts`.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-scripts`.
+    #[must_use]
+    pub fn web_app(self, serve: impl Fn(LentConnection) + Send + Sync + 'static) -> Self {
+        self.with(|parts| parts.web_app = Some(Box::new(serve)))
     }
 
     /// Makes `path` an alias for `meant`, which is `/readyz` or `/healthz`. Pages take precedence. Only for

@@ -12,7 +12,7 @@ use super::extension::Extensions;
 use super::node::Node;
 use crate::adapter::AdapterPath;
 use crate::context::{GateConfig, Hooks, Validate};
-use crate::edge::{ApiVersions, Listen, Pages};
+use crate::edge::{ApiVersions, Borrower, Listen, Pages};
 use crate::login::Logins;
 use crate::service::ServiceSet;
 use crate::session::revocations::{Listener, RevocationLog};
@@ -32,6 +32,7 @@ pub(crate) struct Parts {
     pub(super) defers_readiness: bool,
     pub(super) pages: Pages,
     pub(super) adapters: Vec<AdapterPath>,
+    pub(super) web_app: Option<Borrower>,
     pub(super) dictionary: Vec<(String, u16)>,
     /// These run before `validators`.
     pub(super) first_checks: Vec<Arc<dyn Validate>>,
@@ -60,6 +61,7 @@ impl Parts {
             defers_readiness: false,
             pages: Pages::default(),
             adapters: Vec::new(),
+            web_app: None,
             dictionary: Vec::new(),
             first_checks: Vec::new(),
             validators: Vec::new(),

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::agent::MoveEvent;
+use super::loan::Property;
 use super::{Pulse, SlotKey, Token};
 use crate::edge::{Arrival, GateClaim};
 
@@ -32,6 +33,8 @@ pub(crate) struct ShutdownRequest {
 pub(crate) enum ShardMessage {
     /// A connection that another shard hands off, because this shard owns the client's session.
     Connection(Box<dyn Any + Send>),
+    /// A mounted web app returns a connection, or has aborted it.
+    LoanEnded(Option<Box<Property>>),
     /// A client started a new session instead of this one, because the shard was blocked for too long.
     Abandoned(Token),
     /// Another gate claims a session.

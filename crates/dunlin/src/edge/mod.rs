@@ -12,6 +12,7 @@
 //!   and `pacing.rs` lets busy ones wake less often.
 //! - `pending.rs` polls handlers that aren't ready at once, `inbox.rs` receives messages from other threads,
 //!   and `output.rs` buffers what an agent sends. `cluster.rs` is the interface to other gates.
+//! - `loan.rs` lends a connection to a mounted web app, which serves it on another thread.
 //! - `context.rs` holds what all shards share: static files (`page.rs`), the handshake's response
 //!   (`welcome.rs`), and the counts of clients (`api_versions.rs` and `adapter_clients.rs`).
 //!
@@ -27,6 +28,7 @@ mod drain_pace;
 mod event_loop;
 mod inbox;
 mod key;
+mod loan;
 mod memory;
 mod net;
 mod output;
@@ -51,6 +53,8 @@ pub(crate) use context::EdgeContext;
 pub(crate) use event_loop::EVENTS_MAX;
 pub(crate) use inbox::{Inbox, ShardMessage};
 pub(crate) use key::SlotKey;
+pub(crate) use loan::Borrower;
+pub use loan::{LentConnection, LentRequest, LoanRecall, NextInput};
 #[cfg(test)]
 pub(crate) use memory::MemoryPipe;
 pub(crate) use memory::{MemoryConnector, MemoryNet};

@@ -2,14 +2,15 @@
 //!
 //! `socket/` implements it with real sockets, and `memory.rs` with in-process pipes.
 
+use std::any::Any;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use super::SlotKey;
 
-pub(crate) trait Conn: Send {
+pub(crate) trait Conn: Any + Send {
     /// Reads available bytes. Returns `Ok(0)` if the peer closed its side, or `WouldBlock` if there are none.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize>;
     /// Writes as many bytes as fit. Returns `WouldBlock` if none do.
@@ -46,6 +47,17 @@ pub(crate) trait Conn: Send {
     /// if that address has too many connections.
     fn admit_upgrade(&mut self, _head: &[u8]) -> bool {
         true
+    }
+    fn is_tls(&self) -> bool {
+        false
+    }
+    /// Whether the peer is a trusted proxy that describes each request's client in its headers.
+    fn is_from_http_proxy(&self) -> bool {
+        false
+    }
+    /// Returns a second descriptor of the socket, with which another runtime can wait for it.
+    fn duplicate_socket(&mut self) -> io::Result<TcpStream> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 

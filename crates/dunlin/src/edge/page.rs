@@ -22,6 +22,13 @@ use self::headers::{HeaderRules, Headers};
 pub(crate) use self::request::PageRequest;
 pub(crate) use self::response::{AfterResponse, HttpResponse};
 
+/// A body of this length counts as a download. A new socket accepts a shorter one at once.
+pub(super) const DOWNLOAD_LEN_MIN: usize = 16 * 1024;
+
+/// How much of a download may wait in the kernel, which would otherwise copy megabytes for each slow reader.
+/// Bytes in flight don't count, so this doesn't slow down a fast link.
+pub(super) const KERNEL_UNSENT_LEN_MAX: u32 = 128 * 1024;
+
 #[derive(Debug, Default)]
 pub(crate) struct Pages {
     /// By path, as the application spelled it.
@@ -73,6 +80,14 @@ impl Pages {
 
     pub(crate) fn contains(&self, path: &str) -> bool {
         self.find(path).is_some()
+    }
+
+    /// Whether a path is that of a health check, a page or a page's directory.
+    pub(super) fn owns(&self, path: &str) -> bool {
+        if matches!(path, "/healthz" | "/readyz") || self.health_aliases.contains_key(path) {
+            return true;
+        }
+        !self.pages.is_empty() && (self.contains(path) || self.contains(&format!("{path}/")))
     }
 
     /// Responds with the page at the request's path, a redirect to its directory, or the fallback.

@@ -16,7 +16,7 @@ use super::event_loop::{EventLoop, Turn};
 use super::net::Net;
 use super::resume::DetachedBytes;
 use super::wheel::TICK_MS;
-use super::{EdgeContext, Inbox, Pacer, Pulse};
+use super::{EdgeContext, Inbox, LoanRecall, Pacer, Pulse};
 use crate::context::{AppContext, ShardStats};
 use crate::service::{Router, RoutesByCode};
 
@@ -38,6 +38,7 @@ pub(crate) struct ShardHandle {
     pub(crate) pacer: Arc<Pacer>,
     /// Set when a draining shard redirects a new client, which may be sent back here. The loop clears it.
     pub(crate) has_sent_on: AtomicBool,
+    pub(crate) recall: Arc<LoanRecall>,
 }
 
 /// A shard that is ready to run.

@@ -49,6 +49,7 @@ pub(super) fn assemble(
         pages: parts.pages,
         page_limiter: PageLimiter::new(limiter.clone()),
         adapters: parts.adapters,
+        web_app: parts.web_app,
     });
 
     let started_at_ms = unix_ms();
@@ -122,6 +123,7 @@ pub(super) fn shard_handles(
             detached_bytes,
             pacer: Arc::default(),
             has_sent_on,
+            recall: Arc::default(),
         })
     };
 

@@ -89,7 +89,7 @@ impl Agent {
             return self.start_calls_within(patience_ms / 2, ctx);
         }
 
-        let serves_requests = !ctx.edge().adapters.is_empty() || ctx.app().stop_delay().is_some();
+        let serves_requests = ctx.edge().takes_posts() || ctx.app().stop_delay().is_some();
         if self.entered.is_some() || (self.awaits_request() && serves_requests) {
             return self.drain_adapter(patience_ms, ctx);
         }

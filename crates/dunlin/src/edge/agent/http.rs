@@ -18,18 +18,11 @@ use super::super::socket::Permit;
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
 use crate::context::AppContext;
-use crate::edge::page::{AfterResponse, HttpResponse, PageRequest, Pages};
+use crate::edge::page::{AfterResponse, DOWNLOAD_LEN_MIN, HttpResponse, KERNEL_UNSENT_LEN_MAX, PageRequest, Pages};
 use crate::session::CloseReason;
 
 /// The HTTP keep-alive timeout. It exceeds the 60 s that proxies and load balancers use.
 const IDLE_MS: u64 = 75_000;
-
-/// A body of this length counts as a download. A new socket accepts a shorter one at once.
-const DOWNLOAD_LEN_MIN: usize = 16 * 1024;
-
-/// How much of a download may wait in the kernel, which would otherwise copy megabytes for each slow reader.
-/// Bytes in flight don't count, so this doesn't slow down a fast link.
-const KERNEL_UNSENT_LEN_MAX: u32 = 128 * 1024;
 
 /// How many write timeouts a paced download may stall for. The kernel reports progress in steps of 64 KiB or
 /// more, which are far apart when hundreds of downloads share one link.
@@ -151,6 +144,27 @@ impl Agent {
         } else {
             self.wait_in(ConnState::HttpIdle, IDLE_MS, ctx);
         }
+    }
+
+    /// Whether the agent has read a request for the web app, so that the event loop must lend its connection.
+    pub(crate) const fn is_lending(&self) -> bool {
+        matches!(self.state, ConnState::Lending)
+    }
+
+    /// Returns that request's head, and the bytes after it.
+    pub(crate) fn into_lent_input(self) -> Vec<u8> {
+        self.backlog.map(|backlog| backlog.head).unwrap_or_default()
+    }
+
+    /// Takes over a connection after the web app's last response. It closes unless it has a permit to stay.
+    pub(crate) fn continue_after_loan(&mut self, keep_alive: Option<Permit>, ctx: &mut AgentContext<'_>) {
+        if keep_alive.is_none() {
+            return self.linger(ctx);
+        }
+
+        let page = PageState { keep_alive, ..PageState::default() };
+        self.backlog.get_or_insert_default().page = Some(Box::new(page));
+        self.wait_in(ConnState::HttpIdle, IDLE_MS, ctx);
     }
 
     fn page_state(&mut self) -> Option<&mut PageState> {

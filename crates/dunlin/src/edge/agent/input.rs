@@ -25,7 +25,7 @@ impl Agent {
                 let remainder = self.process_input(input, ctx);
                 self.keep_input(input, remainder);
             }
-            ConnState::Closing | ConnState::Closed | ConnState::Detached | ConnState::Leaving => {}
+            ConnState::Closing | ConnState::Closed | ConnState::Detached | ConnState::Leaving | ConnState::Lending => {}
         }
     }
 

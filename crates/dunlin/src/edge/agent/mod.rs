@@ -175,6 +175,8 @@ enum ConnState {
     Sending(AfterResponse),
     /// A response was written, and the connection waits for the next request.
     HttpIdle,
+    /// The input starts with a request for the web app, which borrows the connection.
+    Lending,
     /// An adapter streams its response for as long as the session lasts.
     Streaming,
     Tcp,

@@ -1,5 +1,5 @@
 //! Detects a connection's transport from its first byte, and reads HTTP request heads. It handles WebSocket
-//! upgrades, and routes other requests to `http.rs` or a protocol adapter.
+//! upgrades, and routes other requests to `http.rs`, a protocol adapter or a mounted web app.
 
 use dunlin_wire::gather::hint_in;
 use dunlin_wire::ws::{self, HEAD_LEN_MAX, RequestHead};
@@ -55,6 +55,11 @@ impl Agent {
 
         let mut head = std::mem::take(&mut backlog.head);
         let consumed = match ws::parse_request(&head) {
+            Ok(Some((request, _))) if ctx.edge().is_for_web_app(&request) => {
+                self.backlog.get_or_insert_default().head = head;
+                self.state = ConnState::Lending;
+                return;
+            }
             Ok(Some((request, consumed))) => {
                 self.handle_request(&request, head.get(..consumed).unwrap_or_default(), ctx);
                 consumed

@@ -11,8 +11,8 @@
 //!
 //! `table.rs` stores connections, `events.rs` polls them, `read.rs` and `write.rs` do their IO, `close.rs`
 //! closes them, and `timers.rs` enforces their deadlines. `resume.rs` reattaches sessions, `claims.rs` moves
-//! them between gates, `shed.rs` sheds load, and `shutdown.rs` drains the shard. The network is a type
-//! parameter, so the tests run all of this without sockets.
+//! them between gates, `loans.rs` lends connections to a web app, `shed.rs` sheds load, and `shutdown.rs`
+//! drains the shard. The network is a type parameter, so the tests run all of this without sockets.
 //!
 //! Invariants: the output of one agent run is sent in one write, unless it's long; unsent output stays in the
 //! slot and counts against the session's send queue; a connection with unsent output isn't read; a panic
@@ -23,6 +23,7 @@ mod churn;
 mod claims;
 mod close;
 mod events;
+mod loans;
 mod read;
 mod resume;
 mod shed;
@@ -120,6 +121,8 @@ pub(crate) struct EventLoop<N: Net> {
     write_queue: VecDeque<SlotKey>,
     /// Opening or closing connections that have input; see `churn.rs`.
     churn_queue: VecDeque<SlotKey>,
+    /// How many connections a mounted web app has borrowed.
+    loans: usize,
     /// Set while the shard is shutting down.
     drain: Option<Box<Drain>>,
     /// Set after a pause, while the node may still catch up on revocations.
@@ -158,6 +161,7 @@ impl<N: Net> EventLoop<N> {
             read_queue: VecDeque::new(),
             write_queue: VecDeque::new(),
             churn_queue: VecDeque::new(),
+            loans: 0,
             drain: None,
             held_until: None,
         }
@@ -414,6 +418,9 @@ impl<N: Net> EventLoop<N> {
         let Some(slot) = self.table.get_mut(key) else { return };
         if slot.agent.is_closed() {
             return self.drop_conn(key);
+        }
+        if slot.agent.is_lending() {
+            return self.lend(key);
         }
         if slot.agent.has_claim() {
             return self.route_claim(key, now);

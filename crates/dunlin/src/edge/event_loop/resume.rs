@@ -67,6 +67,7 @@ impl<N: Net> EventLoop<N> {
     pub(super) fn handle_message(&mut self, message: ShardMessage, now: Millis) {
         match message {
             ShardMessage::Connection(handoff) => self.accept_handoff(handoff, now),
+            ShardMessage::LoanEnded(property) => self.end_loan(property, now),
             ShardMessage::Abandoned(token) => {
                 self.run_agent(token.slot, now, |agent, ctx| agent.end_abandoned(&token.secret, ctx));
             }
@@ -221,7 +222,7 @@ impl<N: Net> EventLoop<N> {
 
     /// Registers the socket of a connection that is new in its slot, and restores its unsent output. Returns
     /// `false` if registration fails, in which case a slot without a session is freed.
-    fn register(&mut self, key: SlotKey, unsent: Option<Box<Unsent>>) -> bool {
+    pub(super) fn register(&mut self, key: SlotKey, unsent: Option<Box<Unsent>>) -> bool {
         let Some(slot) = self.table.get_mut(key) else { return false };
         let conn_key = slot.conn_key(key);
         let is_blocked = unsent.is_some();

@@ -81,6 +81,7 @@ impl<N: Net> EventLoop<N> {
             return;
         }
 
+        self.shard.recall.begin_drain();
         let gate = &self.shard.app.gate;
         let remaining: VecDeque<SlotKey> = self.table.keys().into();
         let time_ms = ms(deadline.saturating_duration_since(Instant::now()));
@@ -144,6 +145,7 @@ impl<N: Net> EventLoop<N> {
         }
 
         drain.responses_until = None;
+        self.shard.recall.end_drain();
         for key in self.table.keys() {
             if self.table.get_mut(key).is_some_and(|slot| slot.agent.is_sending_response()) {
                 self.run_agent(key, now, |agent, ctx| agent.abort(&CloseReason::TooSlow, ctx));
@@ -155,7 +157,7 @@ impl<N: Net> EventLoop<N> {
     /// POSTs, so those connections are accepted first.
     #[cold]
     pub(super) fn close_listeners(&mut self, now: Millis) {
-        if !self.shard.edge.adapters.is_empty() {
+        if self.shard.edge.takes_posts() {
             self.net.check_listeners();
             self.accept(now);
         }
@@ -212,7 +214,7 @@ impl<N: Net> EventLoop<N> {
 
         let calls = self.user.calls.count();
         if Instant::now() < deadline {
-            return self.table.is_empty() && calls == 0 && !is_accepting;
+            return self.table.is_empty() && self.loans == 0 && calls == 0 && !is_accepting;
         }
 
         for key in self.table.keys() {

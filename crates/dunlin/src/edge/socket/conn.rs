@@ -2,6 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -153,5 +154,22 @@ impl Conn for SocketConn {
             Self::Plain(_) | Self::Tls(_) => true,
             Self::Proxied(proxied) => proxied.admit_upgrade(head),
         }
+    }
+
+    fn is_tls(&self) -> bool {
+        match self {
+            Self::Plain(_) => false,
+            Self::Tls(_) => true,
+            Self::Proxied(proxied) => proxied.conn().is_some_and(Self::is_tls),
+        }
+    }
+
+    fn is_from_http_proxy(&self) -> bool {
+        matches!(self, Self::Proxied(proxied) if proxied.uses_http_header())
+    }
+
+    fn duplicate_socket(&mut self) -> io::Result<std::net::TcpStream> {
+        let stream = self.stream_mut().ok_or(io::ErrorKind::NotConnected)?;
+        Ok(stream.as_fd().try_clone_to_owned()?.into())
     }
 }

@@ -1,4 +1,4 @@
-//! Limits pages to a share of the connections, in total and per address.
+//! Limits pages and a mounted web app to a share of the connections, in total and per address.
 //!
 //! A slow download can last for hours and needs no login, so it must not take the connections that sessions
 //! need.
@@ -15,11 +15,14 @@ use super::limiter::{ConnectionLimiter, Permit};
 const DOWNLOAD_DIVISOR: u8 = 2;
 /// An eighth of the connections may be kept alive. Exceeding this only costs browsers new connections.
 const KEEP_ALIVE_DIVISOR: u8 = 8;
+/// A web app's running requests may take a quarter of the connections, because each needs three descriptors.
+const WEB_REQUEST_DIVISOR: u8 = 4;
 
 pub(crate) struct PageLimiter {
     all: Arc<ConnectionLimiter>,
     downloads: Arc<ConnectionLimiter>,
     kept_alive: Arc<ConnectionLimiter>,
+    web_requests: Arc<ConnectionLimiter>,
     log_limit: LogLimit<1>,
 }
 
@@ -28,6 +31,7 @@ impl PageLimiter {
         Self {
             downloads: all.share(DOWNLOAD_DIVISOR),
             kept_alive: all.share(KEEP_ALIVE_DIVISOR),
+            web_requests: all.share(WEB_REQUEST_DIVISOR),
             all,
             log_limit: LogLimit::default(),
         }
@@ -45,6 +49,12 @@ impl PageLimiter {
             let from = from.map(display);
             tracing::warn!(from, left_out, "cut off slow downloads beyond half of a connection limit");
         }
+    }
+
+    /// Lets a request to the web app run.
+    pub(crate) fn admit_web_request(&self, from: Option<IpAddr>) -> Option<Permit> {
+        // A share has no rate limit, so it needs no time.
+        self.web_requests.count_in(from, 0).ok()
     }
 
     /// Lets a connection wait for another request.

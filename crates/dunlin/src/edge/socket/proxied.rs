@@ -129,6 +129,10 @@ impl Proxied {
         Ok(())
     }
 
+    pub(super) fn uses_http_header(&self) -> bool {
+        !self.proxies.use_proxy_protocol()
+    }
+
     pub(super) fn sender_of(&self, head: &[u8]) -> Option<SocketAddr> {
         self.proxies.client_of(head).map(canonical).or_else(|| self.peer_addr())
     }
