@@ -173,6 +173,8 @@ const DESCRIPTIONS: &[(&str, &str)] = &[
     ("dunlin_unknown_routes_total", "Messages for routes that no node serves."),
     ("dunlin_visitors", "Other nodes' sessions that have called this node."),
     ("dunlin_waits_total", "Times that a call waited in a queue for 1 ms or more."),
+    ("dunlin_web_failures_total", "Requests to the mounted web app that the gate has ended, by reason."),
+    ("dunlin_web_responses_total", "Responses to requests for the mounted web app, by status class."),
     ("dunlin_webhook_events_total", "Webhook events, by outcome."),
     ("dunlin_webhook_oldest_seconds", "Age of the oldest queued webhook event."),
     ("dunlin_webhook_waiting", "Queued webhook events."),

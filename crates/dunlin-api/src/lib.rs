@@ -61,7 +61,7 @@ mod webhooks {
 pub use self::http_services::settings::{HttpService, Login};
 #[cfg(feature = "http-services")]
 pub use self::http_services::{
-    Exchange, HttpServices, SecretError, SetupError, new_secret, observe_exchanges,
+    Exchange, HttpServices, SecretError, SetupError, login_through, new_secret, observe_exchanges,
 };
 pub use self::pusher::settings::{Pusher, PusherLimits};
 pub use self::server::settings::{ApiConfig, ApiTls};

@@ -9,6 +9,7 @@ export { channels, rooms, users } from "./handles.js";
 export { onError, onShutdown } from "./hooks.js";
 export { ApiError, env } from "./embedder.js";
 export { synced } from "./synced.js";
+export { login } from "./web.js";
 
 const BROADCAST_OPTIONS = ["except", "afterSync"];
 const TIMER_ADVICE = "to repeat a timer, set it again in its handler";

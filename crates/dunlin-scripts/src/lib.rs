@@ -16,7 +16,7 @@
 
 // From the bottom up: `quickjs` and `node` run a script, `script` hides which one does, and `class` and
 // `program` check it. `embedder`, `calls` and `outside` serve its calls. `room` and `auth` own the
-// scripts, and `service` connects them to dunlin.
+// scripts, and `service` connects them to dunlin. `web` serves a project's web app.
 mod auth;
 mod blocking;
 mod calls;
@@ -38,6 +38,7 @@ mod script;
 mod service;
 mod text;
 mod warnings;
+mod web;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -59,6 +60,7 @@ pub use self::program::RoomCost;
 use self::quickjs::fetch::Http;
 pub use self::quickjs::strip::Stripper;
 use self::room::Service;
+pub use self::web::{WebApp, WebOptions};
 
 /// The TypeScript declarations of the module `dunlin` and of a script's globals.
 pub const DECLARATIONS: &str = include_str!("../js/dunlin.d.ts");
@@ -89,6 +91,8 @@ pub struct ScriptOptions {
     /// The bytes of memory that a Node process may use, if it can't see its container's limit. Its rooms
     /// leave it before a leak reaches that.
     pub memory: Option<u64>,
+    /// The limits of the web app that a project on Node exports as `app`.
+    pub web: WebOptions,
 }
 
 impl ScriptOptions {
@@ -115,6 +119,7 @@ impl fmt::Debug for ScriptOptions {
             trace_directory,
             shutdown_timeout,
             memory,
+            web,
         } = self;
         f.debug_struct("ScriptOptions")
             .field("env", &env.keys())
@@ -126,6 +131,7 @@ impl fmt::Debug for ScriptOptions {
             .field("trace_directory", trace_directory)
             .field("shutdown_timeout", shutdown_timeout)
             .field("memory", memory)
+            .field("web", web)
             .finish()
     }
 }
@@ -137,8 +143,8 @@ pub enum Reload {
     Unchanged,
     /// The rooms switch to the new code with their state. One that can't logs why, and keeps its old code.
     Applied,
-    /// The old code keeps running, because classes, routes, parts, timers or options differ, or because
-    /// [`ScriptOptions::is_dev`] is off.
+    /// The old code keeps running, because classes, routes, parts, timers or options differ, because a web
+    /// app or its login has come or gone, or because [`ScriptOptions::is_dev`] is off.
     NeedsRestart,
 }
 
@@ -190,7 +196,8 @@ impl Scripts {
         Ok(Self(Arc::new(Loaded { entry, options, http, program, files, supervisors, access })))
     }
 
-    /// Adds a room service for each class, and the [`Matchmaker`] that their `find` routes use.
+    /// Adds a room service for each class, and the [`Matchmaker`] that their `find` routes use. An
+    /// exported web app is served on the client port, with its login.
     ///
     /// On Node, the script's code outside all rooms uses the last node that has started with these scripts.
     #[must_use]
@@ -216,7 +223,17 @@ impl Scripts {
             };
             app = service::mount(app, service);
         }
-        app
+
+        match self.web_app() {
+            Some(web) => web::mount(app, web, self.0.program.subscribe(), self.0.options.web),
+            None => app,
+        }
+    }
+
+    /// Describes the web app that the script exports as `app`, if there is one.
+    #[must_use]
+    pub fn web_app(&self) -> Option<WebApp> {
+        self.0.program.borrow().web_app()
     }
 
     /// Returns the script's probable mistakes, for you to log. Each starts with its file and line.
@@ -261,7 +278,7 @@ impl Scripts {
         let mut files = files.lock();
         let running = program.borrow().clone();
         let Some(edited) = running.reload(entry, options, &mut files)? else { return Ok(Reload::Unchanged) };
-        if !options.is_dev || edited.classes != running.classes {
+        if !options.is_dev || edited.classes != running.classes || edited.web_app() != running.web_app() {
             return Ok(Reload::NeedsRestart);
         }
 

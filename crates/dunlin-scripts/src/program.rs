@@ -23,6 +23,7 @@ use crate::quickjs::unsupported;
 use crate::script::Script;
 use crate::text::{is_abstract, refers_to};
 use crate::warnings::Warnings;
+use crate::web::WebApp;
 
 pub(crate) struct Program {
     code: Code,
@@ -141,7 +142,7 @@ impl Program {
             self.add_class(class, &mut script)?;
         }
 
-        if self.classes.is_empty() {
+        if self.classes.is_empty() && self.web_app().is_none() {
             return Err(ScriptError::at(entry, "it exports no class that extends `Room`"));
         }
         Ok(self)
@@ -210,6 +211,13 @@ impl Program {
         match &self.code {
             Code::QuickJs(_) => Vec::new(),
             Code::Node(project) => project.dependencies(),
+        }
+    }
+
+    pub(crate) const fn web_app(&self) -> Option<WebApp> {
+        match &self.code {
+            Code::QuickJs(_) => None,
+            Code::Node(project) => project.web_app,
         }
     }
 

@@ -85,6 +85,7 @@ const ARROWS: &[Arrows] = &[
         "dunlin-scripts",
         &[
             "dunlin",
+            "dunlin-api",
             "dunlin-channels",
             "dunlin-files",
             "dunlin-http",

@@ -63,21 +63,25 @@ pub(crate) struct Request<'a> {
 
 impl Application {
     pub(crate) fn new(name: &str, settings: HttpService) -> Result<Self, SetupError> {
-        Ok(Self {
-            endpoint: Endpoint::new(name, &settings)?,
+        Ok(Self::with_endpoint(Endpoint::new(name, &settings)?, settings))
+    }
+
+    pub(crate) fn with_endpoint(endpoint: Endpoint, settings: HttpService) -> Self {
+        Self {
+            meter: Meter::new(&endpoint.name),
+            endpoint,
             places: Semaphore::new(settings.requests_max.clamp(1, Semaphore::MAX_PERMITS)),
             effects: Effects::default(),
             settings,
             waiting: AtomicUsize::new(0),
             circuits: Mutex::default(),
-            meter: Meter::new(name),
             log_limits: std::array::from_fn(|_| LogLimit::default()),
             rejection_log_limit: LogLimit::default(),
             wait_log_limit: LogLimit::default(),
             has_replied: AtomicBool::new(false),
             // Call IDs must stay unique across restarts.
             calls: AtomicU64::new(fastrand::u64(..1 << 48)),
-        })
+        }
     }
 
     pub(crate) const fn settings(&self) -> &HttpService {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_files::{LOOK_INTERVAL, Renewed, chain};
-use dunlin_http::Transport;
+use dunlin_http::{BoxRoundTripper, RoundTripper as _, Transport};
 use http::{HeaderMap, Response};
 use http_body_util::{BodyExt as _, Limited};
 use tokio::runtime::Handle;
@@ -26,11 +26,19 @@ pub(crate) struct Endpoint {
     pub(crate) name: String,
     pub(crate) url: Url,
     observer: Option<Observer>,
-    transport: Transport,
+    carrier: Carrier,
     signer: Signer,
     fixed_headers: Renewed<HeaderMap>,
     response_max: usize,
     began: Instant,
+}
+
+/// Sends an endpoint's requests.
+#[derive(Debug)]
+enum Carrier {
+    Pool(Transport),
+    /// Connections that only this node can make.
+    Private(BoxRoundTripper),
 }
 
 /// Signs an endpoint's requests.
@@ -38,6 +46,8 @@ pub(crate) struct Endpoint {
 enum Signer {
     Secrets(Renewed<Secrets>),
     Format(Arc<dyn EventFormat>),
+    /// The connection itself shows who has sent a request.
+    Unsigned,
 }
 
 /// A failure to get a response, with a reason for the log.
@@ -64,7 +74,7 @@ impl Endpoint {
         settings: &HttpService,
         format: Option<Arc<dyn EventFormat>>,
     ) -> Result<Self, SetupError> {
-        let url = settings.parse_url()?;
+        settings.parse_url()?;
         let runtime = Handle::try_current().map_err(|_| SetupError::NoRuntime)?;
 
         let signer = if let Some(format) = format {
@@ -75,15 +85,33 @@ impl Endpoint {
             Signer::Secrets(Renewed::read(subject, source.paths(), LOOK_INTERVAL, move || source.read())?)
         };
 
+        Self::assemble(name, settings, Carrier::Pool(transport(settings, runtime)?), signer)
+    }
+
+    /// Creates an endpoint that only this node can reach, and which therefore needs no secret.
+    pub(crate) fn private(
+        name: &str,
+        settings: &HttpService,
+        transport: BoxRoundTripper,
+    ) -> Result<Self, SetupError> {
+        Self::assemble(name, settings, Carrier::Private(transport), Signer::Unsigned)
+    }
+
+    fn assemble(
+        name: &str,
+        settings: &HttpService,
+        carrier: Carrier,
+        signer: Signer,
+    ) -> Result<Self, SetupError> {
         let subject = format!("fixed headers of {name}");
         let headers = FixedHeaders::of(settings);
         let fixed_headers = Renewed::read(subject, headers.paths(), LOOK_INTERVAL, move || headers.read())?;
 
         Ok(Self {
             name: name.to_owned(),
-            url,
+            url: settings.parse_url()?,
             observer: Observer::current(),
-            transport: transport(settings, runtime)?,
+            carrier,
             signer,
             fixed_headers,
             response_max: settings.response_max.len(),
@@ -112,10 +140,15 @@ impl Endpoint {
         let request = match &self.signer {
             Signer::Secrets(secrets) => attempt.request(&*secrets.get().await, &fixed_headers),
             Signer::Format(format) => attempt.request_in(&**format, &fixed_headers),
+            Signer::Unsigned => Ok(attempt.unsigned(&fixed_headers)),
         };
         let request = request.map_err(|error| Failure::Unreadable(chain(&error)))?;
 
-        let (head, body) = match self.transport.round_trip(request).await {
+        let sent = match &self.carrier {
+            Carrier::Pool(transport) => transport.round_trip(request).await,
+            Carrier::Private(transport) => transport.round_trip(request).await,
+        };
+        let (head, body) = match sent {
             Ok(response) => response.into_parts(),
             Err(error) if !error.has_sent_bytes() => return Err(Failure::Unreachable(chain(&error))),
             Err(error) if error.is_timeout() => return Err(Failure::TimedOut(chain(&error))),

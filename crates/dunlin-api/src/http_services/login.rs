@@ -3,15 +3,20 @@
 use std::sync::Arc;
 
 use dunlin::{Admission, Admitted, Error, HandshakeRequest, Refusal, Session};
+use dunlin_http::BoxRoundTripper;
 use serde_json::Value;
 use serde_json::value::to_raw_value;
 
 use crate::http_services::application::{Application, Request};
+use crate::http_services::endpoint::Endpoint;
 use crate::http_services::request::{Envelope, Kind, Payload, internal};
-use crate::http_services::{Login, SetupError};
+use crate::http_services::{HttpService, Login, SetupError};
 
 /// The route of login requests, which also labels them in logs and metrics.
 const ROUTE: &str = "$login";
+
+/// The URL of a mounted web app's login. Only the log shows it.
+const MOUNTED_URL: &str = "http://app/dunlin/login";
 
 /// Asks a web application whether a client may connect.
 #[derive(Debug, Clone)]
@@ -24,6 +29,16 @@ impl HttpLogin {
     pub(crate) fn new(settings: &Login) -> Result<Self, SetupError> {
         let application = Arc::new(Application::new(ROUTE, settings.endpoint())?);
         Ok(Self { application, forwards_headers: !settings.headers.is_empty() })
+    }
+
+    /// Asks an application that only this node can reach, through `transport`.
+    pub(crate) fn private(transport: BoxRoundTripper) -> Result<Self, SetupError> {
+        let settings = HttpService::new(MOUNTED_URL);
+        let endpoint = Endpoint::private(ROUTE, &settings, transport)?;
+        Ok(Self {
+            application: Arc::new(Application::with_endpoint(endpoint, settings)),
+            forwards_headers: true,
+        })
     }
 
     pub(crate) async fn admit(self, session: Session, handshake: HandshakeRequest) -> Admission {

@@ -43,6 +43,7 @@ pub(crate) mod transport;
 mod url;
 
 use dunlin::App;
+use dunlin_http::BoxRoundTripper;
 
 pub use error::SetupError;
 pub use exchanges::{Exchange, observe_exchanges};
@@ -95,4 +96,16 @@ impl HttpServices for App {
         let app = self.configure(|gate| gate.upgrade_headers.extend(settings.headers));
         Ok(app.validate_first(move |session, handshake| login.clone().admit(session, handshake)))
     }
+}
+
+/// Like [`HttpServices::http_login`], for a web app that only this node can reach, through `transport`. Its
+/// requests are not signed, and carry the gate's `upgrade_headers`. Only for `dunlin-scripts`.
+///
+/// # Errors
+///
+/// Same as [`HttpServices::http_login`].
+#[doc(hidden)] // Hidden because it changes together with `dunlin-scripts`.
+pub fn login_through(app: App, transport: BoxRoundTripper) -> Result<App, SetupError> {
+    let login = HttpLogin::private(transport)?;
+    Ok(app.validate_first(move |session, handshake| login.clone().admit(session, handshake)))
 }

@@ -177,7 +177,7 @@ impl Attempt<'_> {
         Ok(request)
     }
 
-    fn unsigned(&self, fixed: &HeaderMap) -> Request<RequestBody> {
+    pub(crate) fn unsigned(&self, fixed: &HeaderMap) -> Request<RequestBody> {
         let mut headers = HeaderMap::with_capacity(HEADERS + fixed.len());
         headers.insert(ACCEPT, JSON);
         headers.insert(CONTENT_TYPE, JSON);

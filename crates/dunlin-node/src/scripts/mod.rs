@@ -7,6 +7,7 @@ mod headers;
 mod public;
 #[cfg(feature = "dev")]
 mod watch;
+mod web_app;
 
 use dunlin::App;
 use dunlin_files::chain;
@@ -54,6 +55,9 @@ impl Scripted {
         let room_files = scripted.rooms.as_ref().map(Scripts::files).unwrap_or_default();
         scripted.public = Public::load(config, &room_files, problems);
         problems.extend(headers::problems(section));
+        if let Some(app) = scripted.rooms.as_ref().and_then(Scripts::web_app) {
+            problems.extend(web_app::problems(config, app));
+        }
         scripted
     }
 
@@ -115,6 +119,7 @@ fn options(section: &ScriptsSection) -> ScriptOptions {
     options.node.clone_from(&section.node);
     options.authority.clone_from(&section.authority);
     options.shutdown_timeout = section.shutdown_timeout.map(|time| time.0);
+    options.web = web_app::options(section);
     #[cfg(feature = "dev")]
     if let Some(child) = crate::playground::Child::of_this_process() {
         options.is_dev = true;

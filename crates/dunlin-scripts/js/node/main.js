@@ -15,6 +15,7 @@ import { pulse } from "./pulse.js";
 import { counterWarnings } from "./state/warnings.js";
 import { followTimers } from "./timers.js";
 import { Jobs } from "./jobs.js";
+import { serveApp } from "./web/app.js";
 import { connect, flush, Kind } from "./wire.js";
 
 /** @param {import("./boot.cjs").Setup} setup */
@@ -38,7 +39,7 @@ export async function main(setup) {
   setEnv(setup.env);
   suspendHandles();
 
-  const classes = await load(setup.entry, jobs);
+  const { classes, web } = await load(setup.entry, jobs);
   connectHandles(jobs);
   closeIntrinsics();
   const files = projectFiles();
@@ -47,15 +48,22 @@ export async function main(setup) {
   // The node must know the limits before it admits the first rooms.
   jobs.garbage.handleLoaded();
   flush();
-  watchdog.postMessage({ type: "greeting", text: toJson({ Loaded: { files, warnings, classes } }) });
+  watchdog.postMessage({ type: "greeting", text: toJson({ Loaded: { files, warnings, classes, web } }) });
 }
 
-/** Returns the description of the project's classes, or its error. @param {string} entry @param {Jobs} jobs */
+/**
+ * Returns the description of the project's classes, or its error, and the address of its web app.
+ * @param {string} entry
+ * @param {Jobs} jobs
+ */
 async function load(entry, jobs) {
+  let web;
   try {
-    jobs.classes = classesOf(await importProject(entry));
+    const exports = await importProject(entry);
+    jobs.classes = classesOf(exports);
+    web = await serveApp(exports.app, entry);
   } catch (error) {
-    return { Ok: undefined, Err: explain(places, error) };
+    return { classes: { Ok: undefined, Err: explain(places, error) } };
   }
-  return jobs.describe();
+  return { classes: jobs.describe(), web };
 }

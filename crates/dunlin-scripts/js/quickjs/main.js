@@ -6,6 +6,7 @@ import { setEngine, suspendHandles } from "../handles.js";
 import { cureForInstance, encodeShown, hasJsonForm } from "../payloads.js";
 import { classesOf, Runner, servicesOf } from "../runner.js";
 import { kindOf, pack, unpack } from "../state.js";
+import { rejectApp } from "../web.js";
 import { embedder } from "./natives.js";
 
 /** @type {import("../embedder.js").StateCodec} */
@@ -77,6 +78,7 @@ export const abandon = () => runner.link.waiting.clear();
 
 /** @param {Record<string, any>} exports */
 export function register(exports) {
+  rejectApp(exports);
   runner.classes = classesOf(exports);
   setEngine({ link: () => runner.link, servicesOf: (Class) => servicesOf(runner.classes, Class) });
 }

@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 const served = Reflect.get(globalThis, Symbol.for("dunlin"));
 
 // Vitest would evaluate an imported file again for each move, and create another `Room` class.
-export const { ApiError, channels, onError, onShutdown, Room, rooms, synced, users } = served ?? createRequire(import.meta.url)("../api.js");
+export const { ApiError, channels, login, onError, onShutdown, Room, rooms, synced, users } = served ?? createRequire(import.meta.url)("../api.js");
 
 const PREFIX = "SCRIPT_";
 const variables = Object.entries(process.env).filter(([name]) => name.startsWith(PREFIX));

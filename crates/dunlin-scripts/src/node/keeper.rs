@@ -47,6 +47,7 @@ impl Started {
 
         let mut started = Self { child, process };
         let imported = started.child.greet(options)?;
+        started.process.reports.lock().web = imported.web.clone().map(Arc::new);
         Ok((started, imported))
     }
 

@@ -20,6 +20,7 @@ use super::command::{command, program};
 use super::limits::{CHECK_TIME, EXIT_TIME, START_CHECKS};
 use super::mark::Mark;
 use super::relay::Relays;
+use super::upstream::WebAddress;
 use crate::ScriptOptions;
 use crate::fault::{ScriptError, Thrown};
 
@@ -30,7 +31,7 @@ const FORM: &str =
 #[derive(Deserialize)]
 enum Greeting {
     TooOld(String),
-    Loaded(Imported),
+    Loaded(Box<Imported>),
 }
 
 /// What the process has found in the project.
@@ -41,6 +42,7 @@ pub(super) struct Imported {
     pub(super) warnings: Vec<String>,
     /// The result of the runner's `describe`.
     pub(super) classes: Result<String, Thrown>,
+    pub(super) web: Option<WebAddress>,
 }
 
 pub(super) struct Sockets {
@@ -122,7 +124,7 @@ impl Child {
                 }
             };
             return match parse_json(&line).map_err(|error| unusable(options, error))? {
-                Greeting::Loaded(imported) => Ok(imported),
+                Greeting::Loaded(imported) => Ok(*imported),
                 Greeting::TooOld(version) => {
                     Err(unusable(options, format_args!("it is {version}; {INSTALL}")))
                 }

@@ -6,7 +6,8 @@
 //! `blame` which room has ended it. `arrivals` reserves space in the next process.
 //! `outside` runs the requests of code outside all rooms.
 //! `tenant` performs a room's commands, `remote` sends its jobs, and `script` keeps its parts and
-//! its packed state. `script/transfer.rs` takes a room to the next process.
+//! its packed state. `script/transfer.rs` takes a room to the next process. `upstream` connects to its web
+//! app.
 //!
 //! Invariants: a room's jobs run in the order in which they were sent; its commands are performed before
 //! their job's reply is delivered; the threads here never wait for a room.
@@ -32,9 +33,11 @@ mod script;
 mod supervisor;
 mod tenant;
 mod trace;
+mod upstream;
 mod wire;
 
 pub(crate) use self::outside::NodeAccess;
 pub(crate) use self::project::Project;
 pub(crate) use self::script::NodeScript;
 pub(crate) use self::supervisor::Supervisor;
+pub(crate) use self::upstream::{Health, Upstream};

@@ -20,6 +20,7 @@ use super::leak::LeakRule;
 use super::limits::RELAY_TIME;
 use super::outbox::{Due, Outbox};
 use super::outside::NodeAccess;
+use super::upstream::WebAddress;
 use super::wire::{Frame, Job, Kind, response};
 
 /// A batch of the process's frames.
@@ -28,6 +29,11 @@ const READ_LEN: usize = 256 << 10;
 /// Handles one room's frames. As a trait, it keeps `Room` out of `Scripts`, which would be nested too deeply
 /// for the compiler to prove `Send` in its users' crates.
 pub(super) trait Recipient: Send + Sync {
+    /// Whether it moves to the next process, and needs space there.
+    fn is_room(&self) -> bool {
+        true
+    }
+
     /// Returns the response if the frame is a request.
     fn handle_frame(self: Arc<Self>, process: &Arc<Process>, frame: Frame) -> Option<String>;
 
@@ -81,6 +87,7 @@ pub(super) struct Reports {
     /// The running subprocesses that have left its process group.
     pub(super) detached: BTreeSet<u32>,
     pub(super) cleanup_failure: Option<&'static str>,
+    pub(super) web: Option<Arc<WebAddress>>,
 }
 
 impl Reports {
@@ -206,7 +213,8 @@ impl Process {
             return;
         }
         if state.standing < Standing::Retired && matches!(next, Standing::Retired | Standing::Tainted) {
-            state.departures = Arrivals::new(state.tenants.len() as u64, room_bytes, heap_bytes);
+            let room_count = state.tenants.values().filter(|tenant| tenant.is_room()).count();
+            state.departures = Arrivals::new(room_count as u64, room_bytes, heap_bytes);
         }
         state.standing = next;
         let tenants: Vec<_> = state.tenants.values().cloned().collect();

@@ -13,12 +13,14 @@ use super::supervisor::Supervisor;
 use super::trace::Trace;
 use crate::ScriptOptions;
 use crate::fault::ScriptError;
+use crate::web::WebApp;
 
 pub(crate) struct Project {
     pub(crate) supervisor: Arc<Supervisor>,
     /// The result of the runner's `describe`.
     pub(crate) described: String,
     pub(crate) warnings: Vec<String>,
+    pub(crate) web_app: Option<WebApp>,
     /// `None` for a file that is missing or binary.
     texts: BTreeMap<PathBuf, Option<String>>,
     /// Whether a file was written while Node started, so that `texts` may be newer than the running code.
@@ -62,13 +64,22 @@ impl Project {
         let (started, imported) = Started::new(&entry, options, NodeAccess::Starting)?;
         files.extend(imported.files.iter().cloned());
         let described = imported.classes?;
+        let web_app = imported.web.map(|web| WebApp { has_login: web.has_login });
 
         let texts = imported.files.iter().map(|path| (path.clone(), read(path))).collect();
         let mut written = imported.files.iter().filter_map(|path| path.metadata().ok()?.modified().ok());
         let may_be_outdated = written.any(|time| time >= began);
 
         let supervisor = Arc::new(Supervisor::new(started, described.clone(), entry, options)?);
-        Ok(Self { supervisor, described, warnings: imported.warnings, texts, may_be_outdated, trace: None })
+        Ok(Self {
+            supervisor,
+            described,
+            warnings: imported.warnings,
+            web_app,
+            texts,
+            may_be_outdated,
+            trace: None,
+        })
     }
 
     pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {

@@ -20,7 +20,7 @@ pub(crate) const NATIVES: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 17] = [
+const BUILT_IN: [(&str, &str); 18] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
     (API, include_str!("../../js/api.js")),
@@ -38,6 +38,7 @@ const BUILT_IN: [(&str, &str); 17] = [
     ("dunlin:runner.js", include_str!("../../js/runner.js")),
     ("dunlin:state.js", include_str!("../../js/state.js")),
     ("dunlin:synced.js", include_str!("../../js/synced.js")),
+    ("dunlin:web.js", include_str!("../../js/web.js")),
 ];
 
 /// A script's modules, named by their paths within the project.

@@ -170,7 +170,8 @@ impl LentConnection {
         };
 
         let is_from_proxy = conn.is_from_http_proxy();
-        let client = if is_from_proxy { conn.sender_of(input).map(|sender| sender.ip()) } else { self.client };
+        let client =
+            if is_from_proxy { conn.sender_of(input).map(|sender| sender.ip()) } else { self.client };
         let permit = edge.page_limiter.admit_web_request(client);
         NextInput::Request(LentRequest { head_len, client, is_tls: conn.is_tls(), is_from_proxy, permit })
     }

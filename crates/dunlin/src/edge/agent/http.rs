@@ -18,7 +18,9 @@ use super::super::socket::Permit;
 use super::drain::DrainPhase;
 use super::{Agent, AgentContext, ConnState};
 use crate::context::AppContext;
-use crate::edge::page::{AfterResponse, DOWNLOAD_LEN_MIN, HttpResponse, KERNEL_UNSENT_LEN_MAX, PageRequest, Pages};
+use crate::edge::page::{
+    AfterResponse, DOWNLOAD_LEN_MIN, HttpResponse, KERNEL_UNSENT_LEN_MAX, PageRequest, Pages,
+};
 use crate::session::CloseReason;
 
 /// The HTTP keep-alive timeout. It exceeds the 60 s that proxies and load balancers use.

@@ -25,7 +25,11 @@ impl Agent {
                 let remainder = self.process_input(input, ctx);
                 self.keep_input(input, remainder);
             }
-            ConnState::Closing | ConnState::Closed | ConnState::Detached | ConnState::Leaving | ConnState::Lending => {}
+            ConnState::Closing
+            | ConnState::Closed
+            | ConnState::Detached
+            | ConnState::Leaving
+            | ConnState::Lending => {}
         }
     }
 
