@@ -7,7 +7,7 @@
  */
 
 /** The key under which a login's socket has its `Attempt`. No client's request arrives on such a socket. */
-export const ATTEMPT = Symbol("dunlin.login");
+export const ATTEMPT = Symbol.for("dunlin.login");
 
 export const logins = {
   isUsed: false,

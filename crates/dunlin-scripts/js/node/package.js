@@ -3,6 +3,7 @@
 
 import Module from "node:module";
 import * as api from "../api.js";
+import { logins } from "../web.js";
 
 const IMPORTED = new URL("../api.js", import.meta.url).href;
 /**
@@ -24,6 +25,7 @@ export function shareApi(cache) {
 
     adoptClasses(loaded.exports);
     if (loaded.exports.onError) adoptHooks(Module.createRequire(file)("./hooks.js"));
+    if (loaded.exports.login) adoptLogins(Module.createRequire(file)("./web.js").logins);
   }
 
   // A bundle contains ../testing/dunlin.js, which looks here first.
@@ -61,4 +63,17 @@ function adoptHooks({ errorHooks, shutdownHooks }) {
 
   Object.assign(errorHooks, { add: api.onError });
   Object.assign(shutdownHooks, { add: api.onShutdown });
+}
+
+/** Otherwise, a `login` from a preload's copy would leave the server open. @param {typeof logins} copy */
+function adoptLogins(copy) {
+  logins.isUsed ||= copy.isUsed;
+  Object.defineProperties(copy, {
+    isUsed: {
+      set(isUsed) {
+        logins.isUsed = isUsed;
+      },
+    },
+    isSealed: { get: () => logins.isSealed },
+  });
 }

@@ -16,7 +16,7 @@ import { login, Room } from "dunlin";
 import express from "express";
 
 export class Game extends Room {
-  messages = { me: (client) => client.userId, run: (_, code) => void eval(code) };
+  messages = { me: (client) => client.userId, loop: () => { for (;;); }, freeze: () => void execFileSync("sleep", ["600"]) };
 }
 
 async function pause(name) {
@@ -138,7 +138,7 @@ test("a killed process: requests fail at once, and new ones wait for the next pr
 
 test("a room that loops: requests finish once it is interrupted", async (t) => {
   const grid = await begin(t);
-  const looping = assert.rejects(grid.player.request("Game.run", "for (;;);"));
+  const looping = assert.rejects(grid.player.request("Game.loop"));
   await sleep(200);
 
   assert.deepEqual(await grid.finish(), ALL_WHOLE);
@@ -148,7 +148,7 @@ test("a room that loops: requests finish once it is interrupted", async (t) => {
 
 test("a room that freezes the process: requests fail when it is killed", async (t) => {
   const grid = await begin(t);
-  const freezing = assert.rejects(grid.player.request("Game.run", "execFileSync('sleep', ['600'])"));
+  const freezing = assert.rejects(grid.player.request("Game.freeze"));
   await sleep(500);
 
   assertLost(await grid.finish());

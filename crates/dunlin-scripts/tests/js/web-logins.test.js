@@ -16,6 +16,9 @@ export class Game extends Room { messages = { me: ({ userId, claims }) => ({ use
 
 const ONCE = { reconnect: false };
 
+/** @param {number} code */
+const rejectedWith = (code) => (error) => (assert.equal(error.details?.code, code, error.message), true);
+
 test("the guide's code passes the type check", (t) => {
   const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: "nodenext", target: "es2023", types: ["node"] };
   const project = createProject(t, { "rooms.ts": GUIDE, "hono.ts": HONO, "tsconfig.json": JSON.stringify({ compilerOptions }) });
@@ -33,11 +36,11 @@ test("the guide's Express app logs clients in and out with express-session", asy
   const key = headers.location.split("/").at(-1);
   assert.deepEqual([await userOf(annsClient, key), await userOf(bobsClient, key)], [ann.userId, bob.userId]);
 
-  await assert.rejects(server.connect({}).ready(), { code: 401 });
+  await assert.rejects(server.connect({}).ready(), rejectedWith(401));
   await assert.rejects(server.connect({ cookie: ann.cookie, origin: "https://other.example" }, ONCE).ready());
 
   await server.send("POST /sign-out", { headers: { cookie: ann.cookie } });
-  await eventually(() => assert.deepEqual([annsClient.state, annsClient.reason?.code], ["closed", 401]));
+  await eventually(() => assert.deepEqual([annsClient.state, annsClient.reason?.details.code], ["closed", 401]));
   assert.equal(await bobsClient.request("Game.me"), bob.userId);
 });
 
@@ -64,7 +67,7 @@ test("the guide's Hono app logs clients in with claims, on each node of a cluste
     const { userId, cookie } = await signsIn.signIn();
     assert.deepEqual(await userOf(plays.connect({ cookie })), { userId, role: "player" });
   }
-  await assert.rejects(first.connect({ cookie: "user=ann" }).ready(), { code: 401 });
+  await assert.rejects(first.connect({ cookie: "user=ann" }).ready(), rejectedWith(401));
 });
 
 /** Each app responds with its client's address, and logs when it has finished a request. */
@@ -99,13 +102,14 @@ for (const [name, code] of Object.entries(FRAMEWORKS)) {
     assert.equal((await server.send("GET /ip")).text, "127.0.0.1");
     assert.deepEqual(await userOf(server.connect({ cookie: "ann" })), { userId: "ann" });
     await server.run.printed(/finished \/dunlin\/login 204/);
-    await assert.rejects(server.connect({}).ready(), { code: 401 });
+    await assert.rejects(server.connect({}).ready(), rejectedWith(401));
     assert.doesNotMatch(server.run.output, /"level":"(WARN|ERROR)"/i);
   });
 }
 
 test("only a user ID from the project's function admits a client", async (t) => {
   const code = `import express from "express";
+    globalThis.ApiError = ApiError;
     export const app = express();
     app.use((request, response, next) => {
       if (request.headers.cookie === "guard") response.redirect("/sign-in");
@@ -126,13 +130,31 @@ test("only a user ID from the project's function admits a client", async (t) => 
     ["({ id: 'ann' })", 500],
     ["request.session.userId", 500],
   ]) {
-    await assert.rejects(connect(code).ready(), { code: status }, code);
+    await assert.rejects(connect(code).ready(), rejectedWith(status), code);
   }
   await server.run.printed(/`login` failed: .*must return a user ID/);
-  await assert.rejects(connect("7", { cookie: "guard" }).ready(), { code: 401 });
-  await assert.rejects(connect("7", { cookie: "catch-all" }).ready(), { code: 500 });
+  await assert.rejects(connect("7", { cookie: "guard" }).ready(), rejectedWith(401));
+  await assert.rejects(connect("7", { cookie: "catch-all" }).ready(), rejectedWith(500));
 
   const brief = connect("({ userId: 'ann', expiresIn: 500 })");
   await brief.ready();
   await eventually(() => assert.equal(brief.state, "closed"));
+});
+
+test("a `login` that a preload has imported protects the server too", async (t) => {
+  const preload = `import { login } from "dunlin";
+    const check = login((request) => request.headers.cookie);
+    export const app = (request, response) => check(request, response, () => response.end());`;
+  const project = createProject(t, { "rooms.ts": `${GAME}\nexport { app } from "./app.js";`, "app.js": preload });
+  project.install("dunlin");
+  const server = await serve(t, project, { flags: ["--import", "./app.js"] });
+
+  assert.deepEqual(await userOf(server.connect({ cookie: "ann" })), { userId: "ann" });
+  await assert.rejects(server.connect({}).ready(), rejectedWith(401));
+});
+
+test("the guide's app logs clients in under `dunlin dev`", async (t) => {
+  const server = await serve(t, createProject(t, { "rooms.ts": GUIDE }), { command: "dev --port=0" });
+  const { userId, cookie } = await eventually(() => server.signIn());
+  assert.equal(await userOf(server.connect({ cookie, origin: `http://127.0.0.1:${server.port}` })), userId);
 });

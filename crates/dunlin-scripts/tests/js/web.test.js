@@ -43,6 +43,8 @@ app.get("/large", async (_, response) => {
 });
 app.get("/written", (_, response) => response.json(written));
 app.get("/events", (_, response) => response.type("text/event-stream").on("close", () => console.log("listener left")).write("data: 1\\n\\n"));
+const sockets = new Set();
+app.all("/sockets", (request, response) => response.json(sockets.add(request.resume().socket).size));
 app.get("/never", () => {});
 app.get("/throw", () => { throw new Error("in a route"); });
 app.get("/throw-later", (_, response) => { setTimeout(() => { throw new Error("in a timer"); }); response.end(); });
@@ -82,6 +84,11 @@ test("an Express app", async (t) => {
     assert.deepEqual([head.status, head.headers["content-length"], head.text], [200, "5", ""]);
     const { status, headers } = await server.send("GET /cookies");
     assert.deepEqual([status, headers.location, headers["set-cookie"]], [302, "/who", ["a=1; Path=/", "b=2; Path=/"]]);
+  });
+
+  await t.test("gets successive requests on one pooled connection", async () => {
+    for (const method of ["GET", "POST", "HEAD", "GET", "POST"]) await server.send(`${method} /sockets`, { body: method === "POST" ? "a" : "" });
+    assert.equal(await server.json("GET /sockets"), 1);
   });
 
   await t.test("sees the client, whatever that claims", async () => {
