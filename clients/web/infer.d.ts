@@ -94,6 +94,7 @@ type NullIfMissing<Value> = Value extends void ? null : Value;
 // The state.
 
 type StateOf<Room> = Parts<Table<Room, "sync"> & Table<Room, "syncPrivate">> &
+  (Room extends { onMatchStart: unknown } ? { readonly hasStarted: boolean } : {}) &
   (Room extends { onInput: unknown } ? { readonly inputs: { readonly applied: number; readonly period_ms: number } } : {});
 
 type Parts<Entries> = { readonly [Name in keyof Entries]: Received<Returned<Entries[Name]>> };
@@ -110,6 +111,7 @@ type Named<Service extends string, All> = {
 type Methods<Service, Class, Room = Instance<Class>> = Entrances<Service, Class, Room> &
   Messages<Service, Table<Room, "messages">> &
   ("list" extends keyof Table<Room, "messages"> ? {} : List<Class>) &
+  ("watch" extends keyof Table<Room, "messages"> ? {} : Watch<Service, Class>) &
   (Room extends { onInput: infer Handler } ? { inputs: RoomRoute<Service, Inputs<Parameter<Handler, "1">>, null> } : {});
 
 type MessagesOf<Room> = Messages<string, Table<Room, "messages">> &
@@ -157,6 +159,10 @@ type Entrances<
 /** With `options: RoomOptions`, any class may have a public list. `satisfies RoomOptions` tells exactly. */
 type List<Class> = "publicList" extends keyof Table<Class, "options">
   ? { list: Route<WithAuth<Class, { after?: string }>, readonly ListedRoom[]> }
+  : {};
+
+type Watch<Service, Class> = "maxSpectators" extends keyof Table<Class, "options">
+  ? { watch: RoomRoute<Service, WithKey<AuthOptions<Class>>, null, true> }
   : {};
 
 export type ListedRoom<Info = any> = Readonly<{ key: string; clients: number; maxClients: number; info: Info }>;
