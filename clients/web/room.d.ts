@@ -138,5 +138,8 @@ export interface WatchRoomsOptions extends ConnectionOptions {
 /** Up to 100 rooms, by key. */
 export type RoomList<Info = any> = Synced<{ readonly rooms: { readonly [key: string]: ListedRoom<Info> } }>;
 
-/** Follows the listed rooms of a class with the option `publicList`. A client has one list for each class. */
+/**
+ * Follows the listed rooms of a class with the option `publicList`. A client has one list for each class. The handle
+ * never gives up, and `status.error` says what delays it.
+ */
 export function watchRooms<Info = any>(service: string, options?: WatchRoomsOptions): RoomList<Info>;

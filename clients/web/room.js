@@ -9,7 +9,7 @@
 //
 // @generated from src/room by src/build.js. Edit the modules there, not this file.
 import { DunlinError, VERSION, connect, leaveRoom } from "./dunlin.js";
-import { Synced, moduleEnter, moduleOriginalOf, sync, whenLive } from "./sync.js";
+import { Synced, moduleEnter, moduleOriginalOf, whenLive } from "./sync.js";
 import { matchmaking } from "./matchmaking.js";
 
 // Copied files only work with the dunlin.js of their release. src/build.js writes this check.
@@ -512,7 +512,11 @@ class RoomEvents {
 export function watchRooms(service, options = {}) {
   const { client, isOwn } = clientFor(options);
   const { data, filter, vacant } = options;
-  const lobby = sync(client, `${service}:lobby.watch`, { ...data, filter, vacant }, { tied: true, startsOver: true });
+  const lobby = new Synced(client, `${service}:lobby`, { tied: true }, (hooks) => [
+    ...moduleEnter(client, `${service}:lobby.watch`, { ...data, filter, vacant }, { startsOver: true }, hooks),
+    // A list has no deadline, so its status says why it waits.
+    client.on("state", ({ state, reason }) => state !== "connecting" && hooks.delayed(reason)),
+  ]);
 
   if (isOwn) lobby.watchStatus(({ state }) => state === "ended" && client.close());
   return lobby;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, test } from "node:test";
 import { connect } from "../dunlin.js";
-import { joinRoom } from "../room.js";
+import { joinRoom, watchRooms } from "../room.js";
 import { FakeClock } from "../testing/fake-clock.js";
 import { FakeRoom } from "../testing/fake-room.js";
 import { fakeWebSocket } from "../testing/fake-socket.js";
@@ -294,6 +294,17 @@ test("a handle that is closed while it searches enters nothing", async () => {
   duel.close();
   await respond("Duel.find", "k1");
   assert.deepEqual(await pending(), []);
+});
+
+test("a list of rooms says why it can't connect, until it can", async () => {
+  const hall = watchRooms("Duel", { client, vacant: true });
+  WebSocket.last.lose();
+  assert.deepEqual([hall.status.state, hall.status.error?.code], ["joining", "unreachable"]);
+
+  await wait(600);
+  await welcome();
+  assert.deepEqual(await admit({ service: "Duel:lobby", method: "watch", parts: { rooms: {} } }), { vacant: true });
+  assert.deepEqual([hall.value, hall.status.error], [{ rooms: {} }, null]);
 });
 
 test("a queue shows its wait, outlasts the deadline and a canceled match, and is live only in a started one", async () => {

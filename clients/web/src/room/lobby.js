@@ -1,5 +1,5 @@
 // The live list of a class's rooms.
-import { sync } from "../../sync.js";
+import { Synced, moduleEnter } from "../../sync.js";
 import { clientFor } from "./guest.js";
 
 /**
@@ -9,7 +9,11 @@ import { clientFor } from "./guest.js";
 export function watchRooms(service, options = {}) {
   const { client, isOwn } = clientFor(options);
   const { data, filter, vacant } = options;
-  const lobby = sync(client, `${service}:lobby.watch`, { ...data, filter, vacant }, { tied: true, startsOver: true });
+  const lobby = new Synced(client, `${service}:lobby`, { tied: true }, (hooks) => [
+    ...moduleEnter(client, `${service}:lobby.watch`, { ...data, filter, vacant }, { startsOver: true }, hooks),
+    // A list has no deadline, so its status says why it waits.
+    client.on("state", ({ state, reason }) => state !== "connecting" && hooks.delayed(reason)),
+  ]);
 
   if (isOwn) lobby.watchStatus(({ state }) => state === "ended" && client.close());
   return lobby;
