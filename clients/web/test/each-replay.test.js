@@ -189,13 +189,13 @@ test("a page that replays the callbacks arrives at the collection, whichever it 
 });
 
 /** Follows a list, and returns a function that drops its first item and appends another, as a server would. */
-async function cappedLog(t, lines, callbacks, options) {
+async function cappedLog(t, lines, callbacks, options, select = (state) => state.lines) {
   const gate = new FakeGate(t);
   const table = sync(gate.client, "Table.join", "pond", options);
   const room = new FakeRoom();
   await gate.welcome();
   await gate.push("$patch", room.snapshot({ lines }));
-  table.each((state) => state.lines, callbacks);
+  table.each(select, callbacks);
 
   const operations = [2, ...uint((lines.length - 1) * 16 + 8 + 3)];
   return { table, append: (line) => gate.push("$patch", room.push(50, [...text("lines"), 9, ...operations, ...value(line)])) };
@@ -223,6 +223,22 @@ for (const inPlace of [[], ["lines"]]) {
       assert.deepEqual(calls, ["removed 0", "added 2000", "removed 1", "added 2001"]);
     });
   }
+}
+
+for (const key of [undefined, (line) => line.id]) {
+  test(`a selector's copy of a capped log isn't read either, ${key ? "with" : "without"} \`key\``, async (t) => {
+    const calls = [];
+    const note = (name) => (line) => calls.push(`${name} ${line.id}`);
+    const lines = Array.from({ length: 2000 }, (_, id) => ({ id }));
+    const callbacks = { key, added: note("added"), changed: note("changed"), removed: note("removed") };
+    const { table, append } = await cappedLog(t, lines, callbacks, {}, (state) => state.lines.toReversed());
+
+    for (const line of table.value.lines.slice(2)) Object.defineProperty(line, "id", { get: () => calls.push("read") });
+    calls.length = 0;
+    await append({ id: 2000 });
+    await append({ id: 2001 });
+    assert.deepEqual(calls, ["removed 0", "added 2000", "removed 1", "added 2001"]);
+  });
 }
 
 test("a selection that changes between a list and an object removes what the page has", async (t) => {

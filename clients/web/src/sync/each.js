@@ -1,7 +1,7 @@
 // Turns the changes of a collection into the calls of `each`.
 //
 // Invariant: while the replica knows the operations since the last update, only their items are visited.
-import { editsByPosition, editsOf, isShifting, withEdits } from "./edits.js";
+import { changeByIdentity, editsByPosition, editsOf, isShifting, withEdits } from "./edits.js";
 import { NEEDS_KEY, cellReports, itemReports, wantsCells, withoutShifted } from "./items.js";
 import { originalCollection } from "./replica.js";
 import { hasEntry, isEqual, isPlain, keysOf } from "./values.js";
@@ -28,6 +28,8 @@ export class Each {
   #entries;
   /** @type {Selected | null} */
   #seen = null;
+  /** The last items of a list whose operations the replica didn't know. @type {unknown[] | null} */
+  #derived = null;
 
   /** @param {Callbacks & { key?: unknown }} callbacks */
   constructor(callbacks) {
@@ -53,6 +55,10 @@ export class Each {
       itemAt: (key) => (isInPlace ? collection[key] : replica.immutable(collection[key])),
     };
 
+    const before = this.#seen && this.#derived;
+    this.#derived = !source.change && Array.isArray(collection) ? itemsOf(source) : null;
+    if (before && this.#derived) source.change = changeByIdentity(before, this.#derived);
+
     // A selection can change from a list to an object or back. What it no longer is becomes empty.
     const isList = Array.isArray(collection) && !this.#isKeyed;
     const [idle, active] = isList ? [this.#entries, this.#list] : [this.#list, this.#entries];
@@ -62,6 +68,13 @@ export class Each {
     this.#seen = { value: replica.value, collection };
     return idle.isEmpty ? reports : idle.update(NO_SOURCE).concat(reports);
   }
+}
+
+/** @param {Source} source A list. */
+function itemsOf({ collection: { length }, itemAt }) {
+  const items = new Array(length);
+  for (let index = 0; index < length; index += 1) items[index] = itemAt(index);
+  return items;
 }
 
 /** The items of a list without `key`. */
@@ -158,10 +171,14 @@ class KeyedItems {
    */
   #editList(keys, change, { itemAt }) {
     const edits = editsOf(keys, change, itemAt);
-    if (this.#takesIndex && isShifting(edits, keys.length)) return null;
+    const mayChangeKeys = this.#takesIndex && isShifting(edits, keys.length);
 
     const entries = edits.come.map(([index, item]) => this.#entryOf(item, index));
-    this.#keys = withEdits(keys, { gone: edits.gone, come: edits.come.map(([index], at) => [index, entries[at][0]]) });
+    const newKeys = withEdits(keys, { gone: edits.gone, come: edits.come.map(([index], at) => [index, entries[at][0]]) });
+    this.#keys = newKeys;
+    const keyOf = this.#keyOf;
+    if (mayChangeKeys && newKeys.some((key, index) => key !== keyOf(itemAt(index), index))) return null;
+
     return this.#edit(edits.gone.map(([, key]) => key), entries);
   }
 

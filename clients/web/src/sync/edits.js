@@ -1,5 +1,5 @@
 // The positions at which a push has changed a list.
-import { isEqual } from "./values.js";
+import { isEqual, isObject } from "./values.js";
 
 /** @import { Change } from "./replica.js" */
 
@@ -14,6 +14,8 @@ import { isEqual } from "./values.js";
 
 /** Each splice moves the rest of the list, so with more edits than this a single copy is faster. */
 const SPLICES_MAX = 32;
+/** Each search may scan both lists, so with more than this a comparison by position is faster. */
+const SEARCHES_MAX = 64;
 
 /**
  * Reads the edits from a patch's operations, without visiting other items.
@@ -41,6 +43,43 @@ export function editsOf(before, { keys, shifts }, itemAt) {
     if (inserts) come.push([newIndex, itemAt(newIndex)]);
   }
   return { gone, come };
+}
+
+/**
+ * Recovers the operations for a list that a selector has derived, such as a filtered one. A patch keeps the objects
+ * of the items that it doesn't change, so none has to be read. Returns `null` if the lists have too little in common.
+ * @param {unknown[]} before
+ * @param {unknown[]} now
+ * @returns {Change | null}
+ */
+export function changeByIdentity(before, now) {
+  /** @type {Change} */
+  const { keys, shifts } = { keys: [], shifts: [] };
+  let [from, to, searchCount] = [0, 0, 0];
+  const remove = (/** @type {number} */ end) => {
+    for (; from < end; from += 1) shifts.push({ index: from, key: "", value: undefined, branch: null });
+  };
+  const insert = (/** @type {number} */ end) => {
+    for (; to < end; to += 1) shifts.push({ index: from, key: "", value: now[to] ?? null, branch: null });
+  };
+
+  while (from < before.length && to < now.length) {
+    if (before[from] !== now[to]) {
+      // Equal strings and numbers needn't be the same item.
+      if (!isObject(before[from]) || !isObject(now[to]) || ++searchCount > SEARCHES_MAX) return null;
+
+      const [oldIndex, newIndex] = [before.indexOf(now[to], from), now.indexOf(before[from], to)];
+      if (oldIndex >= 0 && (newIndex < 0 || oldIndex - from <= newIndex - to)) remove(oldIndex);
+      else if (newIndex >= 0) insert(newIndex);
+      else keys.push(from);
+    }
+    from += 1;
+    to += 1;
+  }
+
+  remove(before.length);
+  insert(now.length);
+  return { keys, shifts };
 }
 
 /**
@@ -95,9 +134,11 @@ export function withEdits(items, edits) {
     return items;
   }
 
-  const removed = new Set(gone.map(([index]) => index));
-  const kept = items.filter((_, index) => !removed.has(index));
-  let inserted = 0;
-  return Array.from({ length: kept.length + come.length }, (_, index) =>
-    come[inserted]?.[0] === index ? come[inserted++][1] : kept[index - inserted]);
+  const edited = new Array(items.length + come.length - gone.length);
+  let [from, removed, inserted] = [0, 0, 0];
+  for (let to = 0; to < edited.length; to += 1) {
+    for (; removed < gone.length && gone[removed][0] === from; removed += 1) from += 1;
+    edited[to] = inserted < come.length && come[inserted][0] === to ? come[inserted++][1] : items[from++];
+  }
+  return edited;
 }

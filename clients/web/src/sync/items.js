@@ -2,7 +2,7 @@
 //
 // Invariant: with `added` and `removed`, the reports turn the old list into the new one, whether a page applies them
 // by index or by content. So removals come first, from the end, and an item that moves is never reported as changed.
-import { isEqual } from "./values.js";
+import { isEqual, isObject } from "./values.js";
 
 /** @import { Report } from "./each.js" */
 /** @import { Edits, Placed } from "./edits.js" */
@@ -13,7 +13,6 @@ import { isEqual } from "./values.js";
 export const NEEDS_KEY =
   "dunlin: `each` can't tell which items of a list are new and which have changed; pass a `key`, such as `(item) => item.id`";
 
-const isObject = (/** @type {unknown} */ item) => typeof item === "object" && item !== null;
 const holdsObject = (/** @type {Placed} */ [, item]) => isObject(item);
 
 /**

@@ -55,6 +55,11 @@ export function build(keys, values) {
   return Object.setPrototypeOf(table, Object.prototype);
 }
 
+/** @param {unknown} value */
+export function isObject(value) {
+  return typeof value === "object" && value !== null;
+}
+
 /** Whether a value is a list or a plain object. @param {unknown} value */
 export function isPlain(value) {
   if (typeof value !== "object" || value === null) return false;
