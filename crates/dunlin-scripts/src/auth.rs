@@ -56,7 +56,7 @@ impl Auth {
         let session = request.call().session().clone();
         let route = request.call().route().to_owned();
         let payload = payload(request.call());
-        let runtime = request.room_runtime().cloned();
+        let runtime = request.call().room_runtime().cloned();
 
         async move {
             if !self.service.class.has_auth || is_server(&session) {

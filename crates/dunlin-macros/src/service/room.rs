@@ -42,6 +42,8 @@ pub(super) struct RoomOptions {
     saved: Option<Duration>,
     /// The same for the framework's own rooms, whose application may have no store.
     stored_if_possible: Option<Duration>,
+    /// For the framework's own rooms, another room service that comes with them.
+    needs_rooms: Option<Type>,
     /// How long a member keeps its seat after a crash.
     rejoin: Option<Duration>,
     /// How long a room's key stays finished after the room ends.
@@ -78,6 +80,7 @@ impl RoomOptions {
             "stored_if_possible" => {
                 self.stored_if_possible = Some(period::parse(&value::<LitStr>(input, option)?)?);
             }
+            "needs_rooms" => self.needs_rooms = Some(value(input, option)?),
             "rejoin" => self.rejoin = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "lingers" => self.lingers = Some(period::parse(&value::<LitStr>(input, option)?)?),
             "version" => self.version = Some(version(value(input, option)?)?),
@@ -188,6 +191,7 @@ impl RoomOptions {
         let serialized = (!self.is_ephemeral).then(|| quote_spanned!(at(type_span)=> .serialized()));
         let many = self.has_many.then(|| quote!(.many()));
         let strict = self.is_strict.then(|| quote!(.strict()));
+        let needs_rooms = self.needs_rooms.as_ref().map(|service| quote!(.needs_rooms::<#service>()));
         let in_memory = self.is_in_memory.then(|| quote!(.in_memory()));
         let gathers = self.gathers.then(|| quote!(.gathers()));
 
@@ -199,6 +203,7 @@ impl RoomOptions {
         quote! {
             mount.mailbox(#mailbox) #members_max #spectators_max #idle #many #strict #serialized #in_memory
                 #saved #stored_if_possible #gathers #rejoin #lingers #version #writes #sync_every
+                #needs_rooms
         }
     }
 }

@@ -102,6 +102,10 @@ pub(super) const INFO_LEN_MAX: usize = 1_024;
 pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum duration of a seat reservation.
 pub(super) const SEAT_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long all of a room's players are offline before a matchmaker avoids it. A reload takes less.
+pub(super) const DESERTED_TIME: Duration = Duration::from_secs(3);
+/// Former players that a room remembers for a matchmaker. They search again within seconds, or not at all.
+pub(super) const FORMER_PLAYERS_MAX: usize = 64;
 /// How long calls wait for a paused strict room before they are rejected. A moved room is confirmed within
 /// milliseconds, and a lost registry leader is replaced within seconds.
 pub(super) const CUT_OFF_WAIT: Duration = Duration::from_secs(1);

@@ -77,7 +77,7 @@ pub(crate) use limits::ROOMS_MAX_DEFAULT;
 pub use mount::{LeftHook, MemberHook, RoomHook, RoomMount, RoomService, SerializableRoom};
 pub use rooms::lobby::{ListedRoom, RoomList};
 pub use rooms::of_user::UserRoom;
-pub use rooms::seats::NewRoom;
+pub use rooms::seats::{NewRoom, UserSeat};
 pub use rooms::{RoomRef, Rooms};
 pub use state::Left;
 pub use state::codec::{EarlierRoom, ReadPurpose};

@@ -340,6 +340,14 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self.saved(time)
     }
 
+    /// Adds another room service with this one. The application may still add it too.
+    #[doc(hidden)] // Hidden because only the services of `dunlin-matchmaking` depend on each other.
+    #[must_use]
+    pub fn needs_rooms<T: RoomService + Default>(mut self) -> Self {
+        self.mount.needs_rooms::<T>();
+        self
+    }
+
     /// Lets a type that serde can't handle survive as a `T`. This replaces [`version`](Self::version).
     ///
     /// `read` also receives the version that wrote the value, which is at most `version`. It runs when a room

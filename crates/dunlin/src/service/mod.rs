@@ -128,7 +128,7 @@ pub use crate::room::{
     FromLeaver, FromMember, FromRoom, Leaver, Left, LeftHook, ListedRoom, MemberHook, NewRoom, Opener,
     OpeningCharge, ReadPurpose, Room, RoomArgument, RoomEnded, RoomHook, RoomLeft, RoomList, RoomLost,
     RoomMount, RoomOpened, RoomRef, RoomRequest, RoomRoute, RoomService, RoomStore, RoomStoreError,
-    RoomTarget, Rooms, SaveId, SerializableRoom, Strike,
+    RoomTarget, Rooms, SaveId, SerializableRoom, Strike, UserSeat,
 };
 
 /// A boxed future.

@@ -10,7 +10,7 @@ use super::serial::{self, SerialMount};
 use super::shared::SharedMount;
 use super::start::RouteFn;
 use super::wait::MailboxWait;
-use super::{AnyValue, BoxFuture, Call, ServiceSet};
+use super::{AnyValue, BoxFuture, Call, RoomService, ServiceSet};
 use crate::error::{Error, Result};
 use crate::serializer::SerializerKind;
 
@@ -161,6 +161,10 @@ impl<'a> Mount<'a> {
 
     pub(crate) fn name(&self) -> &Arc<str> {
         &self.name
+    }
+
+    pub(crate) fn needs_rooms<S: RoomService + Default>(&mut self) {
+        self.set.needs_rooms::<S>();
     }
 
     pub(crate) fn add_route(&mut self, spec: &RouteSpec, owner: RouteOwner) {

@@ -99,6 +99,8 @@ type AddLayer = Box<dyn FnOnce(CallService) -> CallService + Send>;
 pub struct ServiceSet {
     pub(super) routes: Vec<PendingRoute>,
     pub(super) components: Vec<PendingComponent>,
+    /// The room services that others have added.
+    needed_rooms: Vec<&'static str>,
     states: States,
     layers: Vec<AddLayer>,
     filters: PushFilters,
@@ -133,6 +135,7 @@ impl ServiceSet {
         Self {
             routes: Vec::new(),
             components: Vec::new(),
+            needed_rooms: Vec::new(),
             states: States::default(),
             layers: Vec::new(),
             filters: PushFilters::default(),
@@ -171,7 +174,17 @@ impl ServiceSet {
         make: impl Fn() -> S + Send + Sync + 'static,
         options: impl FnOnce(RoomMount<'_, S>) -> RoomMount<'_, S> + 'static,
     ) {
-        S::mount(RoomMount::new(Mount::new(self, name.into()), make, options));
+        if !self.needed_rooms.contains(&name) {
+            S::mount(RoomMount::new(Mount::new(self, name.into()), make, options));
+        }
+    }
+
+    /// Adds a room service on behalf of another one, unless the set has it. Adding it again has no effect.
+    pub(super) fn needs_rooms<S: RoomService + Default>(&mut self) {
+        if !self.components.iter().any(|pending| **pending.component.name() == *S::NAME) {
+            self.rooms(S::default);
+            self.needed_rooms.push(S::NAME);
+        }
     }
 
     /// Sets the store for the rooms.

@@ -70,13 +70,6 @@ impl<S: Send + 'static> RoomRequest<S> {
         &self.call
     }
 
-    /// Returns the room threads' runtime, for CPU-heavy work outside a room that must not stall a shard.
-    /// An in-process application has none.
-    #[must_use]
-    pub fn room_runtime(&self) -> Option<&Handle> {
-        self.call.entry().parts().tasks.room_runtime()
-    }
-
     /// Runs `handler` in the room, after all previous calls. Return the result unchanged: if another node
     /// hosts the room, it redirects the call there.
     pub fn run<F>(self, target: RoomTarget, handler: F) -> CallFuture
@@ -120,6 +113,15 @@ impl<S: Send + 'static> RoomRequest<S> {
     /// Responds with the output of `handler`, which runs outside any room.
     pub fn respond(self, handler: impl Future<Output = Result<Reply>> + Send + 'static) -> CallFuture {
         Box::pin(async move { handler.await.map_err(|error| handler_error(&self.call, error)) })
+    }
+}
+
+impl Call {
+    /// Returns the room threads' runtime, for CPU-heavy work outside a room that must not stall a shard.
+    /// An in-process application has none.
+    #[must_use]
+    pub fn room_runtime(&self) -> Option<&Handle> {
+        self.entry().parts().tasks.room_runtime()
     }
 }
 

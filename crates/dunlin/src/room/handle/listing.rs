@@ -15,6 +15,7 @@ use crate::context::ms;
 use crate::error::{Error, Result};
 use crate::room::limits::INFO_LEN_MAX;
 use crate::room::state::packed::{PackedEntry, Visibility};
+use crate::room::state::players::Players;
 use crate::serializer::exact;
 
 /// Shared by all rooms that haven't called `set_info`.
@@ -29,17 +30,20 @@ pub(super) struct Listing {
     began: (Instant, Duration),
     /// Members plus reserved seats, or `None` while the room has no list entry.
     members: Option<usize>,
+    /// Set once a matchmaker has offered the room.
+    pub(super) players: Option<Box<Players>>,
 }
 
 impl Listing {
     pub(super) fn new() -> Self {
         let began = (Instant::now(), Duration::ZERO);
-        Self { info: NO_INFO.clone(), visibility: Visibility::Undecided, began, members: None }
+        Self { info: NO_INFO.clone(), visibility: Visibility::Undecided, began, members: None, players: None }
     }
 
     pub(super) fn unpack(entry: &PackedEntry, now: Instant) -> Self {
         let info = entry.info.as_str().into();
-        Self { info, visibility: entry.visibility(), began: (now, entry.age), members: None }
+        let players = if entry.is_offered { Some(Box::default()) } else { None };
+        Self { info, visibility: entry.visibility(), began: (now, entry.age), members: None, players }
     }
 
     pub(super) fn age_at(&self, time: Instant) -> Duration {
@@ -47,7 +51,9 @@ impl Listing {
     }
 
     pub(super) fn pack(&self) -> PackedEntry {
-        PackedEntry::new(self.info.to_string(), self.visibility, self.age_at(Instant::now()))
+        let mut entry = PackedEntry::new(self.info.to_string(), self.visibility, self.age_at(Instant::now()));
+        entry.is_offered = self.players.is_some();
+        entry
     }
 
     fn list_unless_hidden(&mut self) {

@@ -13,6 +13,7 @@ mod listing;
 pub(super) mod membership;
 mod moving;
 pub(super) mod node;
+mod offers;
 pub(super) mod places;
 mod presence;
 mod rejoin;
@@ -290,6 +291,14 @@ impl Room {
     #[must_use]
     pub fn spectators(&self) -> Vec<Session> {
         self.lock().state.spectators()
+    }
+
+    /// Returns whether the session is one of the [spectators](Self::spectators).
+    #[must_use]
+    pub fn is_spectator(&self, session: &Session) -> bool {
+        let id = session.id().get();
+        let locked = self.lock();
+        locked.state.includes(id) && !locked.state.contains(id)
     }
 
     /// Queues an event for every member and spectator. This method never waits.

@@ -92,7 +92,8 @@ impl Room {
         let members = session.app().sessions.of_uid(&user).into_iter().filter(|other| self.contains(other));
         let members = members.map(predecessor).collect();
         let is_full = !self.lock().state.has_place(session, Instant::now());
-        let replaced = replaced(session.login().as_ref(), members, is_full);
+        let is_offered = self.lock().listing.players.is_some();
+        let replaced = replaced(session.login().as_ref(), members, is_full || is_offered);
         for member in replaced.map_err(|Outdated| rejection::later_login())? {
             if self.leave(&member, Left::Replaced) {
                 self.lock().state.promise_place(session.id().get());

@@ -17,6 +17,9 @@ pub(in crate::room) type PresenceHook = (Session, PresenceChange);
 impl Room {
     /// Has the parts and the hooks follow a change of a member's connection.
     pub(super) fn handle_connection_change(&self) {
+        if let Some(players) = &mut self.lock().listing.players {
+            players.handle_connection_change(Instant::now());
+        }
         self.with_presence(Presence::handle_connection_change);
         self.request_round();
     }

@@ -314,6 +314,12 @@ impl Room {
             }
         }
 
+        if let Some(players) = &mut locked.listing.players
+            && let Some(user) = member.uid()
+        {
+            players.handle_left(user, why);
+        }
+
         locked.watched_seats.remove(&member.id());
         locked.life.handle(Instant::now(), life::Event::Left);
         Some((member, why))

@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::room::actor::job::Work;
 use crate::room::call::{RoomTarget, call_room, room_key};
 use crate::room::handle::{Room, own_room};
+use crate::room::state::players::Departure;
 use crate::room::state::rejection;
 use crate::serializer::exact;
 use crate::service::{BoxFuture, Call, Reply, RouteKind, RouteSpec, route_fn};
@@ -29,6 +30,33 @@ struct Reservation {
     needs_listing: bool,
     /// Whether the room was opened for these users.
     is_first: bool,
+    #[serde(default)]
+    purpose: Purpose,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+enum Purpose {
+    #[default]
+    Plain,
+    /// A matchmaker sends the users to the room.
+    Offer { needs_company: bool },
+    /// The response is this user's [`UserSeat`].
+    Return { user: String },
+}
+
+/// The result of [`Rooms::return_to`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum UserSeat {
+    /// The user is a member, is expected back, or has a reservation.
+    Kept {
+        /// The room's [information](Room::set_info).
+        info: Value,
+    },
+    /// The user has left on purpose, or was removed.
+    Quit,
+    /// The user has no seat, or the room is gone.
+    Missing,
 }
 
 /// A room after its [first reservation](Rooms::reserve_first).
@@ -57,11 +85,22 @@ impl NewRoom {
 impl Reservation {
     fn new<U: AsRef<str>>(key: &str, users: &[U], time: Duration) -> Self {
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
-        Self { key: key.to_owned(), users, time, needs_listing: false, is_first: false }
+        Self {
+            key: key.to_owned(),
+            users,
+            time,
+            needs_listing: false,
+            is_first: false,
+            purpose: Purpose::Plain,
+        }
     }
 
     /// Reserves the seats, and returns the response body.
     fn apply(&self, room: &Room) -> Result<Bytes> {
+        if let Purpose::Return { user } = &self.purpose {
+            return encode(&seat_of(room, user, self.time)).map(Bytes::from);
+        }
+
         if self.is_first {
             room.list_unless_hidden();
         }
@@ -72,12 +111,44 @@ impl Reservation {
             return Err(rejection::no_room());
         }
 
+        if matches!(self.purpose, Purpose::Offer { needs_company: true }) && room.is_deserted_for(&self.users)
+        {
+            return Err(rejection::deserted());
+        }
+
         room.reserve(&self.users, self.time)?;
+        if matches!(self.purpose, Purpose::Offer { .. }) {
+            room.handle_offered(&self.users);
+        }
         if self.is_first {
             return Ok(NewRoom::encode(room));
         }
         Ok(if self.needs_listing { Bytes::copy_from_slice(room.info().as_bytes()) } else { Bytes::new() })
     }
+}
+
+fn seat_of(room: &Room, user: &str, time: Duration) -> UserSeat {
+    let users = [user.to_owned()];
+    let is_member = !room.members_of_uid(user).is_empty();
+    let departure = room.departure_of(user);
+    if !is_member && departure == Some(Departure::Quit) {
+        return UserSeat::Quit;
+    }
+
+    // A member needs a reservation too, because its old session may close before the new one enters.
+    let may_reserve = !time.is_zero() && (is_member || (departure.is_some() && room.is_listed()));
+    let is_reserved =
+        room.extend_reservation(user, time) || (may_reserve && room.reserve(&users, time).is_ok());
+    if !is_member && !is_reserved {
+        return UserSeat::Missing;
+    }
+
+    room.handle_offered(&users);
+    UserSeat::Kept { info: exact::read(room.info().as_bytes()).unwrap_or_default() }
+}
+
+fn encode(value: &impl Serialize) -> Result<Vec<u8>> {
+    serde_json::to_vec(value).map_err(|error| Error::internal("internal error").with_cause(error))
 }
 
 impl Rooms {
@@ -130,8 +201,70 @@ impl Rooms {
         Ok(exact::read(&self.reserve_boxed(service, reservation).await?).ok())
     }
 
-    /// Like [`reserve_listed`](Self::reserve_listed), but for a room that you have just opened for `users`,
-    /// which this call lists. If it has hidden itself and is empty, no player could find it, so it ends.
+    /// Like [`reserve_listed`](Self::reserve_listed), but for a matchmaker. From then on, each user has one
+    /// seat in the room, so a newer session replaces an older one.
+    ///
+    /// # Errors
+    ///
+    /// Same as `reserve_listed`. Also code 409 with the reason `deserted` if all of the room's members have
+    /// been offline for a few seconds.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as `reserve`.
+    pub async fn offer(&self, service: &str, key: &str, users: &[String], time: Duration) -> Result<()> {
+        let purpose = Purpose::Offer { needs_company: true };
+        let reservation = Reservation { needs_listing: true, purpose, ..Reservation::new(key, users, time) };
+        self.reserve_boxed(service, reservation).await.map(drop)
+    }
+
+    /// Same as [`offer`](Self::offer), even if the room is deserted.
+    ///
+    /// # Errors
+    ///
+    /// Same as `reserve_listed`.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as `reserve`.
+    pub async fn offer_deserted(
+        &self,
+        service: &str,
+        key: &str,
+        users: &[String],
+        time: Duration,
+    ) -> Result<()> {
+        let purpose = Purpose::Offer { needs_company: false };
+        let reservation = Reservation { needs_listing: true, purpose, ..Reservation::new(key, users, time) };
+        self.reserve_boxed(service, reservation).await.map(drop)
+    }
+
+    /// Asks whether a user still has a seat in a room, even a hidden or locked one. If so, the room counts as
+    /// [offered](Self::offer), and the seat is reserved for at least `time`. Unless that is zero, a user whose
+    /// session has closed gets a seat back too, if the room is listed and has space.
+    ///
+    /// This loads a saved room, but never opens a new one.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`Cluster::call`](crate::Cluster::call), except for code 404.
+    ///
+    /// # Cancel safety
+    ///
+    /// Same as `reserve`.
+    pub async fn return_to(&self, service: &str, key: &str, user: &str, time: Duration) -> Result<UserSeat> {
+        let purpose = Purpose::Return { user: user.to_owned() };
+        let reservation =
+            Reservation { needs_listing: true, purpose, ..Reservation::new::<&str>(key, &[], time) };
+        match self.reserve_boxed(service, reservation).await {
+            Ok(body) => Ok(serde_json::from_slice(&body).unwrap_or(UserSeat::Missing)),
+            Err(error) if error.code() == Error::NOT_FOUND => Ok(UserSeat::Missing),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Like [`offer`](Self::offer), but for a room that you have just opened for `users`, which this call
+    /// lists. If it has hidden itself and is empty, no player could find it, so it ends.
     ///
     /// # Errors
     ///
@@ -147,8 +280,13 @@ impl Rooms {
         users: &[U],
         time: Duration,
     ) -> Result<NewRoom> {
-        let reservation =
-            Reservation { needs_listing: true, is_first: true, ..Reservation::new(key, users, time) };
+        let purpose = Purpose::Offer { needs_company: false };
+        let reservation = Reservation {
+            needs_listing: true,
+            is_first: true,
+            purpose,
+            ..Reservation::new(key, users, time)
+        };
         Ok(NewRoom::decode(&self.reserve_boxed(service, reservation).await?))
     }
 
@@ -167,8 +305,7 @@ impl Rooms {
                 return reservation.apply(&room);
             }
 
-            let body = serde_json::to_vec(&reservation);
-            let body = body.map_err(|error| Error::internal("internal error").with_cause(error))?;
+            let body = encode(&reservation)?;
             let route = format!("{service}.{METHOD}");
             self.cluster().call_raw(&route, body, &CallOptions::default()).await
         })

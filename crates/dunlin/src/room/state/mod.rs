@@ -20,6 +20,7 @@ pub(super) mod followers;
 pub(super) mod life;
 pub(super) mod openings;
 pub(super) mod packed;
+pub(super) mod players;
 pub(super) mod presence;
 pub(super) mod rank;
 pub(super) mod receipts;
@@ -447,6 +448,12 @@ impl<M: Member> RoomState<M> {
         for (user, until) in seats {
             self.seats.insert(user, until, None);
         }
+    }
+
+    /// Returns whether a seat is reserved for the user, and then keeps it at least until `until`.
+    pub(super) fn extend_reservation(&mut self, user: &str, until: Instant, now: Instant) -> bool {
+        self.was_vacated |= self.seats.expire(now);
+        self.seats.extend(user, until)
     }
 
     /// The reservations, each with its user and expiry time.

@@ -90,6 +90,9 @@ pub(in crate::room) struct PackedEntry {
     is_listed: bool,
     #[serde(default)]
     visibility: Option<Visibility>,
+    /// Whether a matchmaker has offered the room.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(in crate::room) is_offered: bool,
     pub(in crate::room) age: Duration,
 }
 
@@ -106,7 +109,8 @@ pub(in crate::room) enum Visibility {
 
 impl PackedEntry {
     pub(in crate::room) fn new(info: String, visibility: Visibility, age: Duration) -> Self {
-        Self { info, is_listed: visibility == Visibility::Listed, visibility: Some(visibility), age }
+        let is_listed = visibility == Visibility::Listed;
+        Self { info, is_listed, visibility: Some(visibility), is_offered: false, age }
     }
 
     pub(in crate::room) fn visibility(&self) -> Visibility {
@@ -359,6 +363,15 @@ mod tests {
             let stored = format!(r#"{{{fields},"age":{{"secs":4,"nanos":0}}}}"#);
             let entry: PackedEntry = serde_json::from_str(&stored).unwrap();
             assert_eq!(entry.visibility(), expected, "{stored}");
+        }
+    }
+
+    #[test]
+    fn a_stored_room_was_offered_by_a_matchmaker_only_if_it_says_so() {
+        for (field, expected) in [("", false), (r#""is_offered":true,"#, true)] {
+            let stored = format!(r#"{{{field}"info":"{{}}","is_listed":true,"age":{{"secs":4,"nanos":0}}}}"#);
+            let entry: PackedEntry = serde_json::from_str(&stored).unwrap();
+            assert_eq!(entry.is_offered, expected, "{stored}");
         }
     }
 

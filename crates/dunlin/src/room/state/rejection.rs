@@ -27,6 +27,10 @@ pub(in crate::room) fn full() -> Error {
     rejected(Error::CONFLICT, "the room is full", "full")
 }
 
+pub(in crate::room) fn deserted() -> Error {
+    rejected(Error::CONFLICT, "all of the room's players are offline", "deserted")
+}
+
 pub(in crate::room) fn too_many_opened(opens_max: usize) -> Error {
     let message = format!("a session may open at most {opens_max} rooms a minute");
     rejected(Error::RATE_LIMITED, message, "rooms")

@@ -43,6 +43,13 @@ impl Reservations {
         self.0.insert(user, Seat { until, member, is_claimed: false });
     }
 
+    /// Returns whether the user has a reservation, which then lasts at least until `until`.
+    pub(super) fn extend(&mut self, user: &str, until: Instant) -> bool {
+        let Some(seat) = self.0.get_mut(user) else { return false };
+        seat.until = seat.until.max(until);
+        true
+    }
+
     /// Removes expired reservations. Returns whether there were any.
     pub(super) fn expire(&mut self, now: Instant) -> bool {
         let count = self.0.len();

@@ -9,7 +9,7 @@
 //! | no login to compare | if its client is absent, or the room is full |
 //!
 //! A full room even replaces a member that seems present, because a dead connection looks alive until it
-//! misses its heartbeats.
+//! misses its heartbeats. A room that a matchmaker has offered counts as full, so that a user takes one seat.
 
 use tokio::time::Instant;
 
