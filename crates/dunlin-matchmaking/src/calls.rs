@@ -28,6 +28,14 @@ pub(crate) fn reason(error: &Error) -> Option<&str> {
     error.details()?.get("reason")?.as_str()
 }
 
+/// Whether a retry may succeed once the cluster has replaced a node.
+pub(crate) fn is_transient(error: &Error) -> bool {
+    // A room that is still opening would run twice.
+    matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT)
+        && !error.is_from_application()
+        && reason(error) != Some("opening")
+}
+
 /// Whether no node has space for a room. A check on a match that is gone fails this way too, because its
 /// route would open an empty room.
 pub(crate) fn is_node_full(error: &Error) -> bool {

@@ -2,24 +2,37 @@
 //!
 //! Invariants: the pointer changes only after the match is gone or reports that the user has left it. A match
 //! therefore never has to release its users, and a lost match locks no user out. With a store, a claim is
-//! saved before it is confirmed.
+//! saved before it is confirmed. The same room remembers the user's seats (`current/seats.rs`).
 
+mod seats;
+
+use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, service};
+use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, Users, service};
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 
+use self::seats::{Seat, Seats};
 use crate::calls::{in_time, is_unknown_route, mistake, reason, service_of};
 use crate::limits::{CLAIM_CHECK_TIME, ROOM_KEY_LEN_MAX};
 use crate::lineup::{LineupCall, LineupState, Progress, Step};
+use crate::request::Request;
 
 /// Tracks each user's match across all queues and nodes. Register it with `App::rooms::<CurrentMatch>()`, and
-/// call [`Queue::tick_exclusive`](crate::Queue::tick_exclusive) in your queues.
+/// call [`Queue::tick_exclusive`](crate::Queue::tick_exclusive) in your queues. The
+/// [`Matchmaker`](crate::Matchmaker) registers it too, to remember where its users have seats.
 ///
 /// Its records survive a graceful shutdown, and also a crash if the application has a store.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct CurrentMatch {
     claim: Option<Claim>,
+    #[serde(default, skip_serializing_if = "Seats::is_empty")]
+    seats: Seats,
+    /// Makes the user's searches run one at a time, so that two tabs get one room.
+    #[serde(skip)]
+    searching: Arc<Mutex<()>>,
 }
 
 /// The match that a user is in.
@@ -71,6 +84,23 @@ impl CurrentMatch {
         in_time(record.call("$current_match.take", &claim)).await.map_err(explain)
     }
 
+    /// Returns the room in which a single user has a seat. Otherwise finds seats, and records them.
+    pub(crate) async fn find_seats(rooms: &Rooms, request: &Request) -> Result<String> {
+        if let [user] = &*request.users {
+            match rooms.room(key_of(user)).call("$current_match.find_seat", request).await {
+                // Rooms that aren't saved don't depend on the store.
+                Err(error) if reason(&error) == Some("not_loaded") => return request.search(rooms).await,
+                result => return result,
+            }
+        }
+
+        let key = request.search(rooms).await?;
+        let records =
+            request.users.iter().map(|user| Seat::new(request, user, &key).record(rooms, key_of(user)));
+        join_all(records).await;
+        Ok(key)
+    }
+
     /// Asks the claimed match whether the user is still in it.
     async fn verify(&mut self, rooms: &Rooms) -> Result<Option<MatchInfo>> {
         let Some(Claim { user, route, key }) = &self.claim else { return Ok(None) };
@@ -118,11 +148,43 @@ impl CurrentMatch {
         }))
     }
 
-    /// Deletes the record once its match is gone. Backs off exponentially, because each check resets an
+    /// The search is deferred, so that it delays no queue, and stops with its caller.
+    #[request(internal, open, deferred)]
+    async fn find_seat(
+        &mut self,
+        room: Room,
+        rooms: Rooms,
+        users: Users,
+        Msg(request): Msg<Request>,
+    ) -> Result<Deferred<String>> {
+        check_eventually(&room)?;
+        let searching = self.searching.clone();
+        Ok(Deferred::new(async move {
+            let _guard = searching.lock().await;
+            seats::find(&rooms, &users, room.key(), request).await
+        }))
+    }
+
+    #[request(internal, open)]
+    async fn list_seats(&mut self) -> Result<Seats> {
+        Ok(self.seats.clone())
+    }
+
+    #[request(internal, open)]
+    async fn add_seat(&mut self, room: Room, Msg(seat): Msg<Seat>) -> Result<()> {
+        check_eventually(&room)?;
+        self.seats.add(seat);
+        // The game's room is saved later than this, so the search needn't wait.
+        drop(room.save());
+        Ok(())
+    }
+
+    /// Deletes the record once its match and seats are gone. Backs off exponentially, because each check resets an
     /// abandoned match's idle timeout, and loads a stored match.
     #[request(internal)]
     async fn expire(&mut self, room: Room, rooms: Rooms, Msg(delay): Msg<Duration>) -> Result<()> {
-        if self.verify(&rooms).await?.is_some() {
+        self.seats.verify(&rooms).await?;
+        if self.verify(&rooms).await?.is_some() || !self.seats.is_empty() {
             return check_after(&room, delay.saturating_mul(2));
         }
         room.end();
@@ -133,6 +195,10 @@ impl CurrentMatch {
 /// The deadline also keeps the room open on a node without a store.
 fn check_after(room: &Room, delay: Duration) -> Result<()> {
     room.set_deadline("expire", delay, "$current_match.expire", &delay).map(drop)
+}
+
+fn check_eventually(room: &Room) -> Result<()> {
+    if room.due_time("expire").is_some() { Ok(()) } else { check_after(room, CLAIM_CHECK_TIME) }
 }
 
 /// The key of a user's room. A user ID that isn't a valid key is replaced by its FNV-1a hash, which is stable

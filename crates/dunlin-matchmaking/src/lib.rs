@@ -8,7 +8,8 @@
 //! - [`Queue`] (`queue.rs`) stores the waiting players. Your rule turns their [`Ticket`]s into teams.
 //! - [`fill_by_rating`] and [`fill_around`] (`rules.rs`) are building blocks for that rule.
 //! - [`Lineup`] (`lineup.rs`) starts a match once all its players have entered, or cancels it.
-//! - [`CurrentMatch`] (`current.rs`) tracks each user's match. [`PartyRoom`] (`party.rs`) groups friends.
+//! - [`CurrentMatch`] (`current.rs`) tracks each user's match and seats.
+//! - [`PartyRoom`] (`party.rs`) groups friends.
 //! - `matchmaker/{vacancies,openings}.rs` and `queue/entries.rs` are state machines without I/O or a clock.
 //! - `calls.rs` wraps calls to the game's rooms, and `limits.rs` defines all limits.
 
@@ -27,6 +28,7 @@ mod matchmaker;
 mod party;
 mod queue;
 mod queue_room;
+mod request;
 mod rules;
 mod ticket;
 

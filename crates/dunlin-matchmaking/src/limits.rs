@@ -6,6 +6,14 @@ use std::time::Duration;
 pub(crate) const SEAT_TIME: Duration = Duration::from_secs(15);
 /// Timeout for a call to a game's room. It's short because a queue or other players wait meanwhile.
 pub(crate) const CALL_TIME: Duration = Duration::from_secs(2);
+/// Timeout for opening a room for `find`. It outlasts the watchdog of a script, and a silent node's lease.
+pub(crate) const OPEN_TIME: Duration = Duration::from_secs(5);
+/// How long a search waits for all nodes to name the user's rooms. Each one waits this long for a dead node.
+pub(crate) const MEMBERSHIPS_TIME: Duration = Duration::from_millis(250);
+/// How many deserted rooms a search tries before it opens a new one. Their players may be back.
+pub(crate) const DESERTED_TRIES_MAX: usize = 4;
+/// Rooms that a user's record remembers, each for another service or filter. Clients choose filters.
+pub(crate) const SEATS_PER_USER_MAX: usize = 8;
 /// How often the room list is reread. It doesn't change any faster.
 pub(crate) const LIST_INTERVAL: Duration = Duration::from_millis(250);
 /// How long after its last reservation a new or moving room may be missing from the room list.

@@ -10,15 +10,16 @@ mod vacancies;
 
 use std::sync::Arc;
 
-use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, service};
+use dunlin::{Deferred, Msg, Result, Room, Rooms, service};
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use self::search::{Payment, Request, Search, Seating};
-use crate::calls::{is_unknown_route, mistake, new_key, service_of};
+use self::search::{Search, Seating};
+use crate::calls::{is_transient, is_unknown_route, mistake, new_key};
+use crate::current::CurrentMatch;
 use crate::limits::{RETRY_PAUSE, RETRY_TIME};
+use crate::request::{Payment, Request};
 
 /// Finds seats in a room that matches a filter, or opens a new room. Register it with
 /// `App::rooms::<Matchmaker>()`, and call [`find`](Self::find).
@@ -31,6 +32,10 @@ pub struct Matchmaker {
 impl Matchmaker {
     /// Reserves seats for all `users` in one room for 15 seconds, and returns the room's key.
     ///
+    /// A single user who still has a seat in a matching room gets that room, even if it is locked or hidden.
+    /// One who has left a room on purpose gets another. A room whose players are all offline is offered only
+    /// if no new one can open.
+    ///
     /// `wish` is a filter: a listed room matches if each of its fields equals that field of the room's
     /// [info](Room::set_info). `None` and `()` match anything. The matching room with the fewest free seats
     /// wins. If none has enough, this calls `open_route` with the filter. That route must be a
@@ -39,8 +44,8 @@ impl Matchmaker {
     ///
     /// A retry within the 15 seconds returns the same room. After code 503 or 504, such as when a node has
     /// crashed, this function retries for up to 6 seconds. An error that
-    /// [your code returned](Error::is_from_application) is final. `open_route` must respond within 2 seconds,
-    /// or it is retried as if its node had crashed.
+    /// [your code returned](dunlin::Error::is_from_application) is final. So is code 504 with the reason
+    /// `opening`, if `open_route` doesn't respond within 5 seconds.
     ///
     /// A new room is charged to the [client](Rooms::opener) whose handler took `rooms` as an argument.
     ///
@@ -61,12 +66,16 @@ impl Matchmaker {
     ) -> Result<String> {
         let users = users.iter().map(|user| user.as_ref().to_owned()).collect();
         let payment = rooms.opener().map(|opener| Payment { opener, id: new_key() });
-        let request = Request { open_route: open_route.to_owned(), wish, users, payment };
+        // As in a room's info, an `f32` must keep its short form, which `to_value` would lose.
+        let wish = serde_json::to_vec(wish)
+            .and_then(|json| serde_json::from_slice(&json))
+            .map_err(|error| mistake(format!("the wish (filter) for `{open_route}` is not JSON: {error}")))?;
+        let request =
+            Request { open_route: open_route.to_owned(), wish, users, payment, avoided: Vec::new() };
 
-        let matchmaker = rooms.room(service_of(open_route));
         let began = Instant::now();
         loop {
-            let error = match matchmaker.call("$matchmaker.seat", &request).await {
+            let error = match CurrentMatch::find_seats(rooms, &request).await {
                 Ok(key) => return Ok(key),
                 Err(error) => error,
             };
@@ -74,8 +83,7 @@ impl Matchmaker {
                 let remedy = "add `.rooms::<Matchmaker>()` to the `App`";
                 return Err(mistake(format!("no node has the matchmaker for `{open_route}`: {remedy}")));
             }
-            let is_transient = matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT);
-            if !is_transient || error.is_from_application() || began.elapsed() >= RETRY_TIME {
+            if !is_transient(&error) || began.elapsed() >= RETRY_TIME {
                 return Err(error);
             }
             sleep(RETRY_PAUSE).await;
@@ -83,7 +91,7 @@ impl Matchmaker {
     }
 }
 
-#[service(room, in_memory, name = "$matchmaker", mailbox = 8192)]
+#[service(room, in_memory, name = "$matchmaker", mailbox = 8192, needs_rooms = CurrentMatch)]
 impl Matchmaker {
     /// This room's key is the name of the game's service.
     #[request(internal, open, deferred)]
@@ -91,7 +99,7 @@ impl Matchmaker {
         &mut self,
         room: Room,
         rooms: Rooms,
-        Msg(request): Msg<Request<Value>>,
+        Msg(request): Msg<Request>,
     ) -> Result<Deferred<String>> {
         let search = Search { seating: Arc::downgrade(&self.seating), room, rooms, request };
         // Only a node's first read of a list waits. Doing it here keeps a crowd from reading it all at once.

@@ -51,7 +51,7 @@ const CRATES: [(&str, &[&str]); 5] = [
             "shared.rs",
         ],
     ),
-    ("dunlin-matchmaking", &[]),
+    ("dunlin-matchmaking", &["matchmaker.rs"]),
     ("dunlin-scripts", &["node/cells.rs"]),
 ];
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::vacancies::fits;
 use crate::limits::SIZE_TIME;
+use crate::request::fits;
 
 /// `S` is the signal on which searches wait for a room.
 #[derive(Debug)]

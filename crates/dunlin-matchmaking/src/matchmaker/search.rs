@@ -5,33 +5,19 @@
 
 use std::sync::{Arc, Weak};
 
-use dunlin::service::{NewRoom, Opener, OpeningCharge};
+use dunlin::service::{NewRoom, OpeningCharge};
 use dunlin::{Error, Result, Room, Rooms};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
+use tokio::time::timeout;
 
 use super::openings::Openings;
-use super::vacancies::{Vacancies, fits};
-use crate::calls::{explain_opening, in_time, mistake, new_key, reason};
-use crate::limits::SEAT_TIME;
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Request<W> {
-    pub(super) open_route: String,
-    pub(super) wish: W,
-    pub(super) users: Vec<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) payment: Option<Payment>,
-}
-
-#[derive(Serialize, Deserialize)]
-pub(super) struct Payment {
-    pub(super) opener: Opener,
-    /// Stands in for the new room's key, so that all retries of one `find` count once.
-    pub(super) id: String,
-}
+use super::vacancies::{Preferences, Vacancies};
+use crate::calls::{explain_opening, in_time, is_transient, mistake, new_key, reason};
+use crate::limits::{OPEN_TIME, SEAT_TIME};
+use crate::request::{Payment, Request, fits};
 
 /// What the matchmaker knows of its service's rooms.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -97,25 +83,37 @@ pub(super) struct Search {
     /// The matchmaker's room, whose key is the game's service.
     pub(super) room: Room,
     pub(super) rooms: Rooms,
-    pub(super) request: Request<Value>,
+    pub(super) request: Request,
 }
 
 impl Search {
     /// Returns the key of the room that has reserved the seats.
     pub(super) async fn run(self) -> Result<String> {
-        let mut awaited = None;
+        let mut preferences = Preferences { avoided: self.request.avoided.clone(), ..Preferences::default() };
+        match self.find_or_open(&mut preferences).await {
+            // Offline players are better than none.
+            Err(error) if !is_transient(&error) => {
+                self.reserve_deserted(preferences.deserted).await.ok_or(error)
+            }
+            result => result,
+        }
+    }
+
+    async fn find_or_open(&self, preferences: &mut Preferences) -> Result<String> {
         let mut waiter = None;
         loop {
-            let step = self.with_seating(|seating| self.choose(seating, awaited.as_deref()));
+            let step = self.with_seating(|seating| self.choose(seating, preferences));
             drop(waiter.take());
 
             match step.ok_or_else(moved)?? {
                 Step::Reserve { key } => {
-                    if self.reserve(&key).await {
+                    if self.reserve(&key, preferences).await {
                         return Ok(key);
                     }
                 }
-                Step::Await(own) => awaited = self.wait_for(&mut waiter.insert(own).progress).await?,
+                Step::Await(own) => {
+                    preferences.awaited = self.wait_for(&mut waiter.insert(own).progress).await?;
+                }
                 Step::Open(opening) => return self.open(opening).await,
             }
 
@@ -141,9 +139,9 @@ impl Search {
         Ok(())
     }
 
-    fn choose(&self, seating: &mut Seating, awaited: Option<&str>) -> Result<Step> {
+    fn choose(&self, seating: &mut Seating, preferences: &Preferences) -> Result<Step> {
         let Request { wish, users, payment, .. } = &self.request;
-        if let Some(key) = seating.vacancies.claim(self.room.age(), wish, users, awaited) {
+        if let Some(key) = seating.vacancies.claim(self.room.age(), wish, users, preferences) {
             return Ok(Step::Reserve { key });
         }
         if let Some(waiter) = seating.openings.join(wish, users) {
@@ -169,16 +167,32 @@ impl Search {
     }
 
     /// Returns whether the room has reserved the seats.
-    async fn reserve(&self, key: &str) -> bool {
+    async fn reserve(&self, key: &str, preferences: &mut Preferences) -> bool {
         let users = &self.request.users;
-        let reserved = in_time(self.rooms.reserve_listed(self.room.key(), key, users, SEAT_TIME)).await;
+        let reserved = in_time(self.rooms.offer(self.room.key(), key, users, SEAT_TIME)).await;
 
-        if let Err(error) = &reserved {
-            self.with_seating(|seating| {
-                seating.vacancies.handle_rejected(self.room.age(), key, users, error.code());
-            });
-        }
+        let now = self.room.age();
+        self.with_seating(|Seating { vacancies, .. }| match &reserved {
+            Ok(()) => vacancies.handle_reserved(key),
+            Err(error) if reason(error) == Some("deserted") => {
+                vacancies.handle_deserted(now, key, users);
+                preferences.deserted.push(key.to_owned());
+            }
+            Err(error) => vacancies.handle_rejected(now, key, users, error.code()),
+        });
         reserved.is_ok()
+    }
+
+    /// Returns the first of these rooms that reserves the seats.
+    async fn reserve_deserted(&self, keys: Vec<String>) -> Option<String> {
+        let Request { wish, users, .. } = &self.request;
+        for key in keys {
+            if in_time(self.rooms.offer_deserted(self.room.key(), &key, users, SEAT_TIME)).await.is_ok() {
+                self.with_seating(|seating| seating.vacancies.grant(self.room.age(), &key, wish, users));
+                return Some(key);
+            }
+        }
+        None
     }
 
     /// Returns the key of another search's room, if it has opened. That search's timeouts bound the wait.
@@ -229,7 +243,9 @@ impl Search {
 
     async fn open_and_reserve(&self, key: &str, charge: Option<OpeningCharge>) -> Result<NewRoom> {
         let Request { open_route, wish, users, .. } = &self.request;
-        if let Err(error) = in_time(self.rooms.room(key).call::<()>(open_route, wish)).await {
+        let room = self.rooms.room(key);
+        let opened = timeout(OPEN_TIME, room.call::<()>(open_route, wish)).await;
+        if let Err(error) = opened.unwrap_or_else(|_| Err(still_opening())) {
             if let Some(charge) = charge {
                 charge.handle_failure(&error);
             }
@@ -265,4 +281,9 @@ impl Search {
 /// `find` retries after this error, and so reaches the matchmaker's next host.
 fn moved() -> Error {
     Error::unavailable("the matchmaker has moved").with_details(json!({ "reason": "moved" }))
+}
+
+/// `find` doesn't retry after this error: the room's code may be looping, and would loop again in the next one.
+fn still_opening() -> Error {
+    Error::timeout("the new room has not opened in time").with_details(json!({ "reason": "opening" }))
 }

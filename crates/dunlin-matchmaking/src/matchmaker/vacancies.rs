@@ -13,7 +13,8 @@ use dunlin::{Error, ListedRoom};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value;
 
-use crate::limits::{FAILURE_PAUSE, LIST_INTERVAL, LIST_LAG, SEAT_TIME};
+use crate::limits::{DESERTED_TRIES_MAX, FAILURE_PAUSE, LIST_INTERVAL, LIST_LAG, SEAT_TIME};
+use crate::request::fits;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Vacancies {
@@ -23,6 +24,26 @@ pub(super) struct Vacancies {
     grants: BTreeMap<String, Grant>,
     #[serde(skip)]
     listed_at: Option<Duration>,
+    /// The rooms whose players were all offline, each with the time of that rejection.
+    #[serde(skip)]
+    deserted: BTreeMap<String, Duration>,
+}
+
+/// What a search has learned so far.
+#[derive(Debug, Default)]
+pub(super) struct Preferences {
+    /// A room whose opening the users have waited for.
+    pub(super) awaited: Option<String>,
+    /// The rooms that the user has left.
+    pub(super) avoided: Vec<String>,
+    /// The rooms that have rejected this search, because all their players are offline.
+    pub(super) deserted: Vec<String>,
+}
+
+impl Preferences {
+    fn skips(&self, key: &str) -> bool {
+        self.avoided.iter().chain(&self.deserted).any(|other| other == key)
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -54,26 +75,36 @@ struct Grant {
 }
 
 impl Vacancies {
-    /// Chooses the room that should reserve seats for `users`, and counts those seats as taken. `awaited` is
-    /// a room whose opening the users have waited for.
+    /// Chooses the room that should reserve seats for `users`, and counts those seats as taken.
     pub(super) fn claim(
         &mut self,
         now: Duration,
         wish: &Value,
         users: &[String],
-        awaited: Option<&str>,
+        preferences: &Preferences,
     ) -> Option<String> {
         // Try the previous room first, so that a retry doesn't reserve a second set of seats elsewhere.
-        if let Some(key) = self.earlier_room(now, users, wish) {
+        if let Some(key) = self.earlier_room(now, users, wish)
+            && !preferences.skips(&key)
+        {
             self.grant(now, &key, wish, users);
             return Some(key);
         }
 
         let seats = count(users.len());
-        let rooms = self.rooms.iter_mut();
+        let awaited = preferences.awaited.as_deref();
+        let deserted = &self.deserted;
+        let tries_deserted = preferences.deserted.len() < DESERTED_TRIES_MAX;
+        let is_eligible =
+            |key: &str| !preferences.skips(key) && (tries_deserted || !deserted.contains_key(key));
+
+        let rooms = self.rooms.iter_mut().filter(|(key, _)| is_eligible(key));
         let vacant = rooms.filter(|(key, room)| room.free_for(Some(key.as_str()) == awaited) >= seats.max(1));
         let matching = vacant.filter(|(_, room)| fits(&room.info, wish));
-        let (key, room) = matching.min_by_key(|(key, room)| (Some(key.as_str()) != awaited, room.free))?;
+        // Deserted rooms come last, and searches take turns with them.
+        let (key, room) = matching.min_by_key(|(key, room)| {
+            (Some(key.as_str()) != awaited, deserted.get(*key).copied(), room.free)
+        })?;
         room.free -= seats;
         room.kept_until = now + LIST_LAG;
 
@@ -111,6 +142,7 @@ impl Vacancies {
                 room.free = count(members_max.saturating_sub(members));
             }
         }
+        self.deserted.retain(|key, _| self.rooms.contains_key(key));
     }
 
     pub(super) fn handle_opened(&mut self, now: Duration, key: &str, wish: &Value, room: NewRoom) {
@@ -131,13 +163,30 @@ impl Vacancies {
         }
     }
 
-    /// Records that a room rejected a claim with this error code, so that the next claim chooses another.
-    pub(super) fn handle_rejected(&mut self, now: Duration, key: &str, users: &[String], code: u32) {
+    pub(super) fn handle_reserved(&mut self, key: &str) {
+        self.deserted.remove(key);
+    }
+
+    /// Records that a room rejected a claim because all its players are offline.
+    pub(super) fn handle_deserted(&mut self, now: Duration, key: &str, users: &[String]) {
+        self.revoke(key, users);
+        self.deserted.insert(key.to_owned(), now);
+        if let Some(room) = self.rooms.get_mut(key) {
+            room.free = room.free.saturating_add(count(users.len()));
+        }
+    }
+
+    fn revoke(&mut self, key: &str, users: &[String]) {
         if let Some(user) = users.first()
             && self.grants.get(user).is_some_and(|grant| grant.key == key)
         {
             self.grants.remove(user);
         }
+    }
+
+    /// Records that a room rejected a claim with this error code, so that the next claim chooses another.
+    pub(super) fn handle_rejected(&mut self, now: Duration, key: &str, users: &[String], code: u32) {
+        self.revoke(key, users);
 
         let Some(room) = self.rooms.get_mut(key) else { return };
         if room.has_failed {
@@ -152,13 +201,6 @@ impl Vacancies {
                 room.kept_until = now + FAILURE_PAUSE;
             }
         }
-    }
-}
-
-pub(super) fn fits(info: &Value, wish: &Value) -> bool {
-    match wish.as_object() {
-        Some(fields) => fields.iter().all(|(name, value)| value.is_null() || info.get(name) == Some(value)),
-        None => wish.is_null() || info == wish,
     }
 }
 
@@ -185,8 +227,9 @@ mod tests {
         let ann = Arc::new(());
         let bob = ann.clone();
         vacancies.keep_for("new", Arc::downgrade(&ann));
-        let mut is_seated = |user: &str, awaited| {
-            vacancies.claim(Duration::ZERO, &Value::Null, &[user.to_owned()], awaited).is_some()
+        let mut is_seated = |user: &str, awaited: Option<&str>| {
+            let preferences = Preferences { awaited: awaited.map(str::to_owned), ..Preferences::default() };
+            vacancies.claim(Duration::ZERO, &Value::Null, &[user.to_owned()], &preferences).is_some()
         };
 
         assert!(is_seated("cy", None));

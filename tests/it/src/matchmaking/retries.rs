@@ -33,7 +33,7 @@ impl Arena {
     #[request(internal, open)]
     async fn freeze(&mut self, State(attempts): State<Attempts>) -> Result<()> {
         attempts.0.fetch_add(1, Ordering::Relaxed);
-        pause(3.0).await;
+        pause(7.0).await;
         Ok(())
     }
 
@@ -77,10 +77,11 @@ async fn check_retries(rooms: &Rooms, attempts: &Attempts) {
         let count = attempts.0.swap(0, Ordering::Relaxed);
         assert_eq!((error.code(), error.is_from_application(), count), (code, true, 1), "{route}: {error:?}");
     }
-    // To the matchmaker, this looks like a lost machine. The filter keeps it from reusing the late room.
+    // The handler may be looping, and would do so in every further room.
     let error = Matchmaker::find(rooms, "Arena.freeze", &json!({ "mode": 1 }), &["ann"]).await.unwrap_err();
     assert_eq!((error.code(), error.is_from_application()), (504, false));
-    assert!(attempts.0.load(Ordering::Relaxed) > 1);
+    assert_eq!(error.details().unwrap()["reason"], "opening");
+    assert_eq!(attempts.0.load(Ordering::Relaxed), 1);
 }
 
 #[tokio::test(start_paused = true)]

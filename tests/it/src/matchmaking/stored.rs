@@ -39,6 +39,14 @@ fn a_stored_lineup_keeps_its_teams() {
     assert_eq!(["ann", "bob", "eve"].map(|user| lineup.team_of(user)), [Some(0), Some(1), None]);
 }
 
+/// This was first written by 0.2.0.
+#[test]
+fn a_stored_current_match_keeps_its_seats() {
+    read::<CurrentMatch>(
+        r#"{"claim":null,"seats":[{"user":"ann","service":"Table","key":"573a","wish":{"mode":1}}]}"#,
+    );
+}
+
 /// These were first written by the release after 0.1.2.
 #[test]
 fn stored_current_matches_and_parties_are_read() {

@@ -13,6 +13,12 @@ use crate::room::state::players::Departure;
 use crate::session::Session;
 
 impl Room {
+    /// Gives each user one seat from now on: a newer session replaces the user's older one, even if the room
+    /// has space for both. A matchmaker does this to the rooms that it [offers](crate::Rooms::offer).
+    pub fn seat_users_once(&self) {
+        self.handle_offered(&[]);
+    }
+
     /// Records that a matchmaker sends these users here.
     pub(in crate::room) fn handle_offered(&self, users: &[String]) {
         let mut locked = self.lock();

@@ -143,7 +143,9 @@ fn seat_of(room: &Room, user: &str, time: Duration) -> UserSeat {
         return UserSeat::Missing;
     }
 
-    room.handle_offered(&users);
+    if !time.is_zero() {
+        room.handle_offered(&users);
+    }
     UserSeat::Kept { info: exact::read(room.info().as_bytes()).unwrap_or_default() }
 }
 
@@ -240,8 +242,8 @@ impl Rooms {
     }
 
     /// Asks whether a user still has a seat in a room, even a hidden or locked one. If so, the room counts as
-    /// [offered](Self::offer), and the seat is reserved for at least `time`. Unless that is zero, a user whose
-    /// session has closed gets a seat back too, if the room is listed and has space.
+    /// [offered](Self::offer), and the seat is reserved for at least `time`. A user whose session has closed
+    /// gets a seat back too, if the room is listed and has space. With a `time` of zero, nothing changes.
     ///
     /// This loads a saved room, but never opens a new one.
     ///
