@@ -179,8 +179,8 @@ impl CurrentMatch {
         Ok(())
     }
 
-    /// Deletes the record once its match and seats are gone. Backs off exponentially, because each check resets an
-    /// abandoned match's idle timeout, and loads a stored match.
+    /// Deletes the record once its match and seats are gone. Backs off exponentially, because each check
+    /// resets an abandoned match's idle timeout, and loads a stored match.
     #[request(internal)]
     async fn expire(&mut self, room: Room, rooms: Rooms, Msg(delay): Msg<Duration>) -> Result<()> {
         self.seats.verify(&rooms).await?;

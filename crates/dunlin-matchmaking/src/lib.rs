@@ -38,6 +38,7 @@ pub use self::lineup::{Lineup, LineupCall, LineupStart, LineupState};
 pub use self::matchmaker::Matchmaker;
 pub use self::party::{PartyRoom, PartySearch, PartyStatus};
 pub use self::queue::{Delay, Queue, Stage, Status};
-pub use self::queue_room::{QueueRules, add_queue};
+pub use self::queue_room::{QueueModes, QueueRules, add_queue};
+pub use self::request::fits;
 pub use self::rules::{as_rule, fill_around, fill_by_rating};
 pub use self::ticket::{Party, Player, Teams, Ticket, fill_teams};

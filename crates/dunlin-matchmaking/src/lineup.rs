@@ -15,7 +15,7 @@ use crate::ticket::Player;
 const TIMER: &str = "$lineup";
 
 /// The teams that a [`Queue`](crate::Queue) formed for a match. Store it in the match's room.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Lineup<T> {
     queue: String,
     teams: Vec<Vec<Player<T>>>,

@@ -1,6 +1,7 @@
 //! [`add_queue`]: a ready-made room around an exclusive [`Queue`], with the routes that `matchmaking.js`
 //! calls. The game supplies only its [`QueueRules`].
 
+use dunlin::service::Extract;
 use dunlin::{App, Error, Left, Msg, Result, Room, Rooms, RouteOptions, Session, State, Uid, service};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -34,7 +35,55 @@ pub trait QueueRules: Send + Sync + 'static {
     fn teams<'a>(&self, mode: &str, tickets: &'a [Ticket<Self::Data>]) -> Option<Teams<'a, Self::Data>>;
 }
 
-/// Adds a queue that gives each user one match at a time. Your handlers can take `rules` as a [`State`].
+/// The general form of [`QueueRules`], for modes that are known only at run time, or that have different
+/// kinds of matches.
+pub trait QueueModes: Send + Sync + 'static {
+    /// Your data about a player, such as a rating.
+    type Data: Clone + Serialize + DeserializeOwned + Send + Sync + 'static;
+
+    /// What [`admit`](Self::admit) needs from a player's call. It must leave the payload in place.
+    type Caller: Extract + 'static;
+
+    /// Returns a mode's largest party, or `None` if there is no such mode.
+    fn party_size_max(&self, mode: &str) -> Option<u16>;
+
+    /// Returns the route of a mode's matches that calls [`Lineup::handle`](crate::Lineup::handle).
+    fn line_up(&self, mode: &str) -> String;
+
+    /// Same as [`QueueRules::load`].
+    ///
+    /// # Errors
+    ///
+    /// An error rejects the search. Clients retry after code 503.
+    fn admit(&self, mode: &str, caller: Self::Caller) -> impl Future<Output = Result<Self::Data>> + Send;
+
+    /// Same as [`QueueRules::teams`].
+    fn pick<'a>(&self, mode: &str, tickets: &'a [Ticket<Self::Data>]) -> Option<Teams<'a, Self::Data>>;
+}
+
+impl<R: QueueRules> QueueModes for R {
+    type Data = R::Data;
+    type Caller = Uid;
+
+    fn party_size_max(&self, mode: &str) -> Option<u16> {
+        R::MODES.iter().find(|(name, _)| *name == mode).map(|(_, size_max)| *size_max)
+    }
+
+    fn line_up(&self, _: &str) -> String {
+        R::LINE_UP.to_owned()
+    }
+
+    async fn admit(&self, mode: &str, Uid(user): Uid) -> Result<R::Data> {
+        self.load(mode, &user).await
+    }
+
+    fn pick<'a>(&self, mode: &str, tickets: &'a [Ticket<R::Data>]) -> Option<Teams<'a, R::Data>> {
+        self.teams(mode, tickets)
+    }
+}
+
+/// Adds a queue that gives each user one match at a time. `rules` is usually a [`QueueRules`], and your
+/// handlers can take it as a [`State`].
 ///
 /// | route | purpose |
 /// |---|---|
@@ -42,7 +91,7 @@ pub trait QueueRules: Send + Sync + 'static {
 /// | `Queue.started` | pass it to [`Lineup::enter`](crate::Lineup::enter) |
 /// | `CurrentMatch.find` | returns the caller's [`MatchInfo`](crate::MatchInfo), or `null` |
 #[must_use]
-pub fn add_queue<R: QueueRules>(app: App, rules: R) -> App {
+pub fn add_queue<R: QueueModes>(app: App, rules: R) -> App {
     let find = |rooms: Rooms, Uid(user): Uid| async move { CurrentMatch::find(&rooms, &user).await };
     let app = app.state(rules).rooms_with(|| QueueRoom::<R>(Queue::default()));
     app.rooms::<CurrentMatch>().route_with("CurrentMatch.find", RouteOptions::default().json_fallback(), find)
@@ -58,7 +107,7 @@ struct QueueSearch {
 
 #[derive(Serialize, Deserialize)]
 #[serde(bound = "")]
-struct QueueRoom<R: QueueRules>(Queue<R::Data>);
+struct QueueRoom<R: QueueModes>(Queue<R::Data>);
 
 struct Admission<T> {
     player: Player<T>,
@@ -66,17 +115,18 @@ struct Admission<T> {
 }
 
 #[service(room, in_memory, name = "Queue", members_max = 10_000, json_fallback)]
-impl<R: QueueRules> QueueRoom<R> {
+impl<R: QueueModes> QueueRoom<R> {
     async fn admit(
         rooms: Rooms,
         Uid(user): Uid,
         State(rules): State<R>,
+        caller: R::Caller,
         Msg(search): Msg<QueueSearch>,
     ) -> Result<Admission<R::Data>> {
-        check_search(R::MODES, &search)?;
-        let data = rules.load(&search.mode, &user).await?;
+        check_search(rules.party_size_max(&search.mode), &search)?;
+        let data = rules.admit(&search.mode, caller).await?;
         // After a crash, the player's first status must already show a found match. Ticks retry a failure.
-        let lookup = in_time(look_up(&rooms, R::LINE_UP, &search.mode, &user)).await.ok();
+        let lookup = in_time(look_up(&rooms, &rules.line_up(&search.mode), &search.mode, &user)).await.ok();
         Ok(Admission { player: Player::new(&*user, data), lookup })
     }
 
@@ -99,8 +149,15 @@ impl<R: QueueRules> QueueRoom<R> {
     #[every("1s")]
     async fn tick(&mut self, room: Room, rooms: Rooms, State(rules): State<R>) -> Result<()> {
         let mode = room.key().to_owned();
-        let rule = as_rule(move |tickets: &[Ticket<R::Data>]| rules.teams(&mode, tickets));
-        match self.0.tick_exclusive(&room, &rooms, R::LINE_UP, rule).await {
+        // The queue has come from a release that had this mode.
+        if rules.party_size_max(&mode).is_none() {
+            room.end();
+            return Ok(());
+        }
+
+        let route = rules.line_up(&mode);
+        let rule = as_rule(move |tickets: &[Ticket<R::Data>]| rules.pick(&mode, tickets));
+        match self.0.tick_exclusive(&room, &rooms, &route, rule).await {
             // One unreachable match doesn't stall the queue, but a failing tick shows all players an error.
             Err(error) if matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT) => {
                 tracing::warn!(mode = room.key(), %error, "a queue cannot reach a match; retrying");
@@ -122,12 +179,10 @@ impl<R: QueueRules> QueueRoom<R> {
     }
 }
 
-fn check_search(modes: &[(&str, u16)], search: &QueueSearch) -> Result<()> {
-    let Some((_, size_max)) = modes.iter().find(|(mode, _)| *mode == search.mode) else {
-        return Err(Error::bad_request("unknown mode"));
-    };
+fn check_search(party_size_max: Option<u16>, search: &QueueSearch) -> Result<()> {
+    let size_max = party_size_max.ok_or_else(|| Error::bad_request("unknown mode"))?;
     // A party that doesn't fit on a team would wait forever.
-    if search.party.as_ref().is_some_and(|party| party.size > *size_max) {
+    if search.party.as_ref().is_some_and(|party| party.size > size_max) {
         return Err(Error::bad_request("the party is too large for this mode"));
     }
     Ok(())

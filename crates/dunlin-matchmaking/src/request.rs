@@ -37,8 +37,9 @@ impl Request {
     }
 }
 
-/// Whether a room's info matches a filter.
-pub(crate) fn fits(info: &Value, wish: &Value) -> bool {
+/// Whether a room's info matches a filter, as in [`Matchmaker::find`](crate::Matchmaker::find).
+#[must_use]
+pub fn fits(info: &Value, wish: &Value) -> bool {
     match wish.as_object() {
         Some(fields) => fields.iter().all(|(name, value)| value.is_null() || info.get(name) == Some(value)),
         None => wish.is_null() || info == wish,

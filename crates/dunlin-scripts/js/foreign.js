@@ -105,7 +105,7 @@ export const CLIENT_MEMBERS = {
 
 export const TABLES = ["sync", "syncPrivate", "messages", "serverMessages", "timers"];
 const STATIC_HOOKS = ["onAuth", "migrate"];
-const HOOKS = ["onCreate", "onJoin", "onLeave", "onDrop", "onReconnect", "onInput", "onTick"];
+const HOOKS = ["onCreate", "onJoin", "onLeave", "onDrop", "onReconnect", "onMatchStart", "onInput", "onTick"];
 const ALL_HOOKS = [...STATIC_HOOKS, ...HOOKS, "onDispose"];
 
 /** @param {Record<string, string>} table @param {string} name */

@@ -9,6 +9,7 @@ import { closures, privateData } from "./hidden.js";
 import { announce } from "./hooks.js";
 import { Joins } from "./joins.js";
 import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./embedder.js";
+import { checkedRating, queueHooksOf } from "./queues.js";
 import { optionsOf, versionText } from "./synced.js";
 
 /** The variants of `Handler` in src/handler.rs. */
@@ -24,6 +25,7 @@ export const Handler = Object.freeze({
   FAILED_JOIN: 8,
   DROPPED: 9,
   RECONNECTED: 10,
+  MATCH_START: 11,
 });
 
 const HANDLER_NAMES = [
@@ -38,6 +40,7 @@ const HANDLER_NAMES = [
   "onLeave",
   "onDrop",
   "onReconnect",
+  "onMatchStart",
 ];
 
 /** Returns a module's room classes, by service. @param {Record<string, any>} exports @returns {Map<string, any>} */
@@ -117,7 +120,7 @@ export class Runner {
     const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
     const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
     const hasPresenceHooks = Boolean(room.onDrop || room.onReconnect);
-    const description = { name: service, options, ...tables, ...hooks, hasPresenceHooks, hasDispose: !!room.onDispose };
+    const description = { name: service, options, ...tables, ...hooks, ...queueHooksOf(room), hasPresenceHooks, hasDispose: !!room.onDispose };
     const known = this.codec.knownNames?.() ?? [];
     return { service, className: String(name), description, known, warnings: this.#warnings(), ...unusedMembers(room, Room) };
   }
@@ -304,6 +307,8 @@ export class Runner {
         return this.#invoke(room.onDrop, link.clientAt(slot));
       case Handler.RECONNECTED:
         return this.#invoke(room.onReconnect, link.clientAt(slot));
+      case Handler.MATCH_START:
+        return this.#invoke(room.onMatchStart, data);
       case Handler.TIMER:
         return this.#invoke(room.timers[detail], data);
       case Handler.DISPOSE:
@@ -344,21 +349,25 @@ export class Runner {
   }
 
   /**
-   * Runs `onAuth`, and returns a `Verdict` of src/auth.rs.
+   * Runs `onAuth`, and for a queue also `ratingOf`. Returns a `Verdict` of src/auth.rs.
    * @param {unknown} options
    * @param {number} slot
    * @param {string} route
    */
   async #authorize(options, slot, route) {
-    const [service, method] = route.split(".");
+    const [service, method, mode] = route.split(".");
     const Class = this.classes.get(service);
     this.#service = service;
     this.#current = Class.onAuth;
-    const auth = await Class.onAuth(this.link.clientAt(slot), options, method);
+    const client = this.link.clientAt(slot);
+    const auth = Class.onAuth ? await Class.onAuth(client, options, method) : true;
     if (auth === false) throw new ApiError(403, "not allowed to join");
 
     const falsy = emptyResultText(auth);
-    return { auth: this.#embedder.codec.pack({ auth }, Class), falsy };
+    if (mode === undefined || falsy || !Class.ratingOf) return { auth: this.#embedder.codec.pack({ auth }, Class), falsy };
+
+    this.#current = Class.ratingOf;
+    return { auth: "", falsy, rating: checkedRating(await Class.ratingOf(client, mode)) };
   }
 
   /**

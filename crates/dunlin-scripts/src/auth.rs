@@ -1,9 +1,10 @@
-//! Runs `static onAuth` outside the room, on the room threads. Each concurrent call has its own `Script`.
+//! Runs `static onAuth` and `static ratingOf` outside the room, on the room threads. Each concurrent call has
+//! its own `Script`.
 
 use std::sync::Arc;
 
 use dunlin::bytes::Bytes;
-use dunlin::service::RoomRequest;
+use dunlin::service::{Call, Extract, RoomRequest};
 use dunlin::{Error, Result, Session};
 use dunlin_net::LogLimit;
 use dunlin_wire::parse_json;
@@ -17,9 +18,9 @@ use crate::calls::Calls;
 use crate::embedder::is_server;
 use crate::handler::Handler;
 use crate::limits::{AUTH_CALLS_MAX, AUTH_IDLE_MAX};
-use crate::payload::payload;
+use crate::payload::{check, payload};
 use crate::program::Program;
-use crate::room::{ScriptRoom, Service};
+use crate::room::Service;
 use crate::script::Script;
 
 pub(crate) struct Auth {
@@ -36,6 +37,33 @@ struct Verdict {
     auth: String,
     /// The result as source text, if it is falsy or an empty array.
     falsy: Option<String>,
+    /// The result of `ratingOf`, for a queue.
+    #[serde(default)]
+    rating: f64,
+}
+
+/// What the hooks need from a client's call.
+pub(crate) struct Caller {
+    session: Session,
+    payload: Bytes,
+    runtime: Option<Handle>,
+}
+
+impl Caller {
+    fn of(call: &Call) -> Self {
+        Self {
+            session: call.session().clone(),
+            payload: payload(call),
+            runtime: call.room_runtime().cloned(),
+        }
+    }
+}
+
+impl Extract for Caller {
+    fn extract(call: &mut Call) -> Result<Self> {
+        check(call)?;
+        Ok(Self::of(call))
+    }
 }
 
 impl Auth {
@@ -49,30 +77,49 @@ impl Auth {
     }
 
     /// Resolves to the `auth` of [`Handler::Join`]. The call's own timeout bounds the wait.
-    pub(crate) fn admit(
+    pub(crate) fn admit<S: Send + 'static>(
         self: Arc<Self>,
-        request: &RoomRequest<ScriptRoom>,
-    ) -> impl Future<Output = Result<String>> + use<> {
-        let session = request.call().session().clone();
+        request: &RoomRequest<S>,
+    ) -> impl Future<Output = Result<String>> + use<S> {
         let route = request.call().route().to_owned();
-        let payload = payload(request.call());
-        let runtime = request.call().room_runtime().cloned();
+        self.admit_as(request.call(), route)
+    }
 
+    /// Same as [`admit`](Self::admit), as if the call had gone to this route of the class.
+    pub(crate) fn admit_as(
+        self: Arc<Self>,
+        call: &Call,
+        route: String,
+    ) -> impl Future<Output = Result<String>> + use<> {
+        let caller = Caller::of(call);
         async move {
-            if !self.service.class.has_auth || is_server(&session) {
+            if !self.service.class.has_auth || is_server(&caller.session) {
                 return Ok(String::new());
             }
-
-            // Dropping the set cancels the task.
-            let mut task = JoinSet::new();
-            task.spawn_on(
-                self.clone().run(session, route, payload),
-                &runtime.unwrap_or_else(Handle::current),
-            );
-            let joined = task.join_next().await.expect("the set has a task");
-            let verdict = joined.map_err(|_| Error::unavailable("the node is stopping"))??;
-            self.judge(verdict)
+            Ok(self.decide(caller, route).await?.auth)
         }
+    }
+
+    /// Admits a player to one of the class's queues, and returns the player's rating.
+    pub(crate) async fn rate(self: Arc<Self>, caller: Caller, mode: &str) -> Result<f64> {
+        let class = &self.service.class;
+        if !class.has_auth && !class.has_rating {
+            return Ok(0.0);
+        }
+
+        let route = format!("{}.queue.{mode}", class.name);
+        Ok(self.decide(caller, route).await?.rating)
+    }
+
+    async fn decide(self: Arc<Self>, caller: Caller, route: String) -> Result<Verdict> {
+        let Caller { session, payload, runtime } = caller;
+
+        // Dropping the set cancels the task.
+        let mut task = JoinSet::new();
+        task.spawn_on(self.clone().run(session, route, payload), &runtime.unwrap_or_else(Handle::current));
+        let joined = task.join_next().await.expect("the set has a task");
+        let verdict = joined.map_err(|_| Error::unavailable("the node is stopping"))??;
+        self.judge(verdict)
     }
 
     async fn run(self: Arc<Self>, session: Session, route: String, payload: Bytes) -> Result<Verdict> {
@@ -102,8 +149,8 @@ impl Auth {
         Ok(script)
     }
 
-    fn judge(&self, verdict: Verdict) -> Result<String> {
-        let Some(result) = verdict.falsy else { return Ok(verdict.auth) };
+    fn judge(&self, verdict: Verdict) -> Result<Verdict> {
+        let Some(result) = &verdict.falsy else { return Ok(verdict) };
         let service = &*self.service.class.name;
 
         if let Some(left_out) = self.rejection_hints.admit() {

@@ -1,15 +1,25 @@
 //! [`Class`]: all that a node must know about a room class before it starts. A reload can't change it.
 
+mod queues;
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
+pub(crate) use self::queues::QueueOptions;
 use crate::limits::NAME_LEN_MAX;
 
 /// The route that receives inputs, and the part that confirms them.
 pub(crate) const INPUTS: &str = "inputs";
 /// The route that lists rooms. Without `publicList`, a message can have this name.
 pub(crate) const LIST: &str = "list";
+/// The route for spectators. Without `maxSpectators`, a message can have this name.
+pub(crate) const WATCH: &str = "watch";
+/// The part of a class with `queues` that tells whether `onMatchStart` has run.
+pub(crate) const HAS_STARTED: &str = "hasStarted";
+/// The services that `queues` adds.
+const QUEUE_SERVICES: [&str; 3] = ["Queue", "PartyRoom", "CurrentMatch"];
 const BUILT_IN_ROUTES: [&str; 5] = ["join", "joinExisting", "create", "find", INPUTS];
 const DEFAULT_TICK_RATE: f64 = 20.0;
 
@@ -28,6 +38,9 @@ pub(crate) struct Class {
     pub(crate) has_dispose: bool,
     /// Whether it has `onDrop` or `onReconnect`.
     pub(crate) has_presence_hooks: bool,
+    /// Whether it has `static ratingOf`.
+    pub(crate) has_rating: bool,
+    has_match_start: bool,
     has_migrate: bool,
     has_tick: bool,
 }
@@ -48,6 +61,9 @@ pub(crate) struct Options {
     pub(crate) gathers: bool,
     pub(crate) server_creates: bool,
     pub(crate) public_list: bool,
+    pub(crate) max_spectators: usize,
+    /// By mode.
+    pub(crate) queues: BTreeMap<String, QueueOptions>,
     version: Option<u16>,
 }
 
@@ -92,15 +108,21 @@ impl Class {
                 && name.chars().all(|c| c.is_alphanumeric() || "_-".contains(c))
         };
 
-        let mut names =
-            [sync, sync_private, messages, server_messages, timers].into_iter().flatten().chain([name]);
+        let mut names = [sync, sync_private, messages, server_messages, timers]
+            .into_iter()
+            .flatten()
+            .chain([name])
+            .chain(options.queues.keys());
         if let Some(name) = names.find(|name| !is_valid(name)) {
             return Some(format!(
                 "the name `{name}` must be 1 to {NAME_LEN_MAX} letters, digits, `_` or `-`"
             ));
         }
-        let is_built_in =
-            |name: &str| BUILT_IN_ROUTES.contains(&name) || (options.public_list && name == LIST);
+        let is_built_in = |name: &str| {
+            BUILT_IN_ROUTES.contains(&name)
+                || (options.public_list && name == LIST)
+                || (options.max_spectators > 0 && name == WATCH)
+        };
         if let Some(name) = messages.iter().chain(server_messages).find(|name| is_built_in(name)) {
             return Some(format!("the message `{name}` has the name of a built-in route"));
         }
@@ -124,5 +146,30 @@ impl Class {
             (self.version() > 1 && !self.has_migrate, "`version` needs `static migrate(state, from)`"),
         ];
         mistakes.into_iter().find(|(applies, _)| *applies).map(|(_, text)| text.to_owned())
+    }
+
+    /// Returns the first mistake in the class's `queues`, or in its name beside the classes before it.
+    pub(crate) fn queue_mistake(&self, others: &[Self]) -> Option<String> {
+        let classes = || others.iter().chain([self]);
+        if classes().any(|class| !class.options.queues.is_empty())
+            && let Some(Self { name, .. }) = classes().find(|class| QUEUE_SERVICES.contains(&&*class.name))
+        {
+            return Some(format!("`queues` adds a service named `{name}`: rename the class `{name}`"));
+        }
+
+        for (mode, queue) in &self.options.queues {
+            if let Some(mistake) = queue.mistake(self.options.max_clients, self.has_rating) {
+                return Some(format!("`queues.{mode}`: {mistake}"));
+            }
+            if !self.has_match_start {
+                return Some(
+                    "`queues` needs `onMatchStart({ mode, teams })`, which begins the game".to_owned(),
+                );
+            }
+            if self.sync.iter().chain(&self.sync_private).any(|name| name == HAS_STARTED) {
+                return Some("a room with `queues` already has a part named `hasStarted`".to_owned());
+            }
+        }
+        None
     }
 }

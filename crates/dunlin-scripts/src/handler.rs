@@ -43,6 +43,7 @@ pub(crate) enum Handler<'a> {
     Reconnected {
         session: &'a Session,
     },
+    MatchStart,
 }
 
 impl Handler<'_> {

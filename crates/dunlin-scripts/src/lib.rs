@@ -196,8 +196,8 @@ impl Scripts {
         Ok(Self(Arc::new(Loaded { entry, options, http, program, files, supervisors, access })))
     }
 
-    /// Adds a room service for each class, and the [`Matchmaker`] that their `find` routes use. An
-    /// exported web app is served on the client port, with its login.
+    /// Adds a room service for each class, the [`Matchmaker`] that their `find` routes use, and the queue if
+    /// a class has `queues`. An exported web app is served on the client port, with its login.
     ///
     /// On Node, the script's code outside all rooms uses the last node that has started with these scripts.
     #[must_use]
@@ -211,8 +211,9 @@ impl Scripts {
             app = app.on_started(move |node| loaded.attach(node));
         }
 
+        let mut services = Vec::new();
         for class in classes {
-            let service = Service {
+            let service = Arc::new(Service {
                 class,
                 programs: self.0.program.subscribe(),
                 http: self.0.http.clone(),
@@ -220,9 +221,11 @@ impl Scripts {
                 checker: Mutex::default(),
                 calls: Unfinished::default(),
                 log: Arc::default(),
-            };
+            });
+            services.push(service.clone());
             app = service::mount(app, service);
         }
+        app = service::add_queues(app, &services);
 
         match self.web_app() {
             Some(web) => web::mount(app, web, self.0.program.subscribe(), self.0.options.web),

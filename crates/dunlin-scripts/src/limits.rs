@@ -54,3 +54,13 @@ pub(crate) const NAME_LEN_MAX: usize = 64;
 pub(crate) const INPUT_LEN_MAX: usize = 1024;
 /// How long a thread waits for Node. It outlasts the detection and the replacement of a frozen process.
 pub(crate) const BLOCKING_TIME: Duration = Duration::from_secs(60);
+/// The players of a queue's match. This is the default `maxClients`.
+pub(crate) const PLAYERS_MAX: usize = 1000;
+/// How often a lobby reads the room list, which lags by about as much.
+pub(crate) const LOBBY_PERIOD: Duration = Duration::from_millis(500);
+/// How long a lobby stays open without watchers: enough for a reload.
+pub(crate) const LOBBY_IDLE_TIME: Duration = Duration::from_secs(2);
+/// The watchers of a lobby with one filter. They share one value, so each costs only its patches.
+pub(crate) const LOBBY_WATCHERS_MAX: usize = 100_000;
+/// The JSON of a lobby's filter, which must fit in a room's key.
+pub(crate) const LOBBY_FILTER_LEN_MAX: usize = 120;

@@ -4,7 +4,7 @@
 use dunlin::bytes::Bytes;
 use dunlin::serializer::{DeserializeError, FromPayload, SerializeError, SerializerKind, ToPayload};
 use dunlin::service::{AppParts, FromApp};
-use dunlin::{Cluster, Error, Rooms, Users};
+use dunlin::{Cluster, Error, ListedRoom, Rooms, Users};
 use dunlin_channels::{Body, Channels, Item};
 use dunlin_wire::{parse_json, repair_json};
 use serde::Deserialize;
@@ -245,8 +245,10 @@ pub(crate) async fn list(
     after: Option<&str>,
     len: usize,
 ) -> Result<Value, Error> {
-    let listed = rooms.list::<Value>(service).page(after, len).await?.into_iter().map(|room| {
-        json!({ "key": room.key, "clients": room.members, "maxClients": room.members_max, "info": room.info })
-    });
-    Ok(listed.collect())
+    Ok(rooms.list::<Value>(service).page(after, len).await?.iter().map(listed_json).collect())
+}
+
+/// Returns a `ListedRoom` of `js/dunlin.d.ts`.
+pub(crate) fn listed_json(room: &ListedRoom<Value>) -> Value {
+    json!({ "key": room.key, "clients": room.members, "maxClients": room.members_max, "info": room.info })
 }

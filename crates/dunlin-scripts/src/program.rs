@@ -187,7 +187,9 @@ impl Program {
 
         let class =
             serde_json::from_value::<Class>(description).map_err(|error| format!("invalid options: {error}"));
-        match class.and_then(|class| class.mistake().map_or(Ok(class), Err)) {
+        match class.and_then(|class| {
+            class.mistake().or_else(|| class.queue_mistake(&self.classes)).map_or(Ok(class), Err)
+        }) {
             Ok(class) => self.classes.push(class),
             Err(mistake) => return Err(ScriptError::at(&place_of(&mistake)?, mistake)),
         }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use dunlin::service::{BoxFuture, Drain, without_stalling};
 use dunlin::{Error, Inputs, Left, Result, Room, Session};
+use dunlin_matchmaking::Lineup;
 use dunlin_wire::parse_json;
 use dunlin_wire::sync::{Encoded, SerializeError};
 use parking_lot::Mutex;
@@ -55,6 +56,8 @@ pub(crate) struct Stored {
     #[serde(deserialize_with = "Option::deserialize")]
     script_state: Option<String>,
     inputs: Inputs<Input>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lineup: Option<Box<Lineup<f64>>>,
 }
 
 /// A client's input as JSON. The script can't validate it while it is queued, so its size is limited here.
@@ -89,6 +92,8 @@ pub(crate) struct ScriptRoom {
     program: Arc<Program>,
     handles: Option<Handles>,
     pub(crate) inputs: Inputs<Input>,
+    /// The players with their ratings, if a queue has opened the room.
+    pub(crate) lineup: Option<Box<Lineup<f64>>>,
     /// A session whose join has begun, and has neither succeeded nor been cleaned up.
     joiner: Option<Session>,
     /// In development, the task that waits for reloads.
@@ -155,6 +160,7 @@ impl ScriptRoom {
             state_len: Cell::new(0),
             handles: None,
             inputs: Inputs::default(),
+            lineup: None,
             joiner: None,
             watcher: JoinSet::new(),
             unsavable: None,
@@ -167,7 +173,7 @@ impl ScriptRoom {
         let script_state = without_stalling(self.state_len.get(), save).transpose()?;
 
         self.state_len.set(script_state.as_ref().map_or(0, String::len));
-        Ok(Stored { script_state, inputs: self.inputs.clone() })
+        Ok(Stored { script_state, inputs: self.inputs.clone(), lineup: self.lineup.clone() })
     }
 
     /// Returns why this code couldn't restore the state that was written last.
@@ -184,7 +190,12 @@ impl ScriptRoom {
         let script = stored
             .script_state
             .map(|state| block_on(room.service.start(&room.program, Some((state, version)))));
-        Ok(Self { script: RefCell::new(script.transpose()?), inputs: stored.inputs, ..room })
+        Ok(Self {
+            script: RefCell::new(script.transpose()?),
+            inputs: stored.inputs,
+            lineup: stored.lineup,
+            ..room
+        })
     }
 
     /// Connects the value to its room, whether that is new, loaded or moved.
@@ -356,8 +367,11 @@ impl ScriptRoom {
     }
 
     pub(crate) async fn leave(&mut self, session: &Session, why: Left) -> Result<()> {
+        let has_quit =
+            matches!(why, Left::Released | Left::Changed | Left::Removed) && self.free_player(session);
         let why = match why {
             Left::Removed => "removed",
+            _ if has_quit => "left",
             Left::Replaced => "replaced",
             Left::Ended => "ended",
             Left::LoggedOut => "logged_out",
@@ -366,6 +380,19 @@ impl ScriptRoom {
         let result = self.run(Handler::Leave { session, why }, b"null").await;
         self.forget(session);
         result.map(drop)
+    }
+
+    /// Frees a user for another match. Returns `false` unless this is the user's match, and has started.
+    fn free_player(&mut self, session: &Session) -> bool {
+        let (Some(lineup), Some(handles), Some(user)) = (&mut self.lineup, &self.handles, session.uid())
+        else {
+            return false;
+        };
+        lineup.remove(&handles.room, &user).is_ok()
+    }
+
+    pub(crate) fn room(&self) -> Option<&Room> {
+        self.handles.as_ref().map(|handles| &handles.room)
     }
 
     /// Runs `onDispose`, if `onCreate` has succeeded.
@@ -398,6 +425,11 @@ impl ScriptRoom {
         }
         batch.push(']');
         Ok(script.tick(batch.as_bytes(), precedes_round).await?)
+    }
+
+    /// Fails unless `onCreate` has succeeded.
+    pub(crate) async fn check_created(&mut self) -> Result<()> {
+        self.script().await.map(drop)
     }
 
     /// Returns a shared part, or a member's private one.

@@ -1,6 +1,9 @@
 //! Mounts a class as a room service: its options, hooks, parts and routes.
 
 mod entry_points;
+mod lobby;
+mod matches;
+mod queues;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -10,10 +13,11 @@ use dunlin::service::{
     BoxFuture, CallFuture, Drain, ExternalRooms, ExternalUsage, FromApp as _, FromLeaver as _, ReadPurpose,
     Reply, RoomMount, RoomRequest, RoomRoute, RoomService, RoomTarget, Stage,
 };
-use dunlin::{App, Json, Left, Result, Room, Session};
+use dunlin::{App, Json, Left, Result, Room, Session, SessionId};
 use dunlin_wire::sync::Encoded;
 
 use self::entry_points::add_adapters;
+pub(crate) use self::queues::add_queues;
 use crate::class::{Class, INPUTS, timer_method};
 use crate::handler::Handler;
 use crate::joining::CLEAN_UP;
@@ -94,9 +98,9 @@ impl ExternalRooms<ScriptRoom> for OnNode {
     }
 }
 
-pub(crate) fn mount(app: App, service: Service) -> App {
+pub(crate) fn mount(app: App, service: Arc<Service>) -> App {
+    let app = if service.class.options.public_list { lobby::mount(app, &service) } else { app };
     let name = service.class.name.clone();
-    let service = Arc::new(service);
     let shared = service.clone();
     let make = move || ScriptRoom::new(shared.clone());
     app.rooms_as(&name, make, move |mut mount| {
@@ -104,6 +108,9 @@ pub(crate) fn mount(app: App, service: Service) -> App {
         add_adapters(&mut mount, &service);
         add_messages(&mut mount, &service);
         add_handlers(&mut mount, &service);
+        if !service.class.options.queues.is_empty() {
+            matches::add_to(&mut mount);
+        }
         if service.is_dev {
             add_development(&mut mount);
         }
@@ -147,7 +154,7 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
     }
     mount = if options.ephemeral { mount.ephemeral() } else { mount };
     mount = if options.gathers { mount.gathers() } else { mount };
-    mount.tags_bytes().sync_every(class.sync_every())
+    mount.spectators_max(options.max_spectators).tags_bytes().sync_every(class.sync_every())
 }
 
 fn add_parts(mount: &mut Mount<'_>, class: &Class) {
@@ -156,13 +163,22 @@ fn add_parts(mount: &mut Mount<'_>, class: &Class) {
         mount.synced_with(name, |_, _| (), move |value, _, (), _| value.part(index, None));
     }
     for (index, name) in (class.sync.len()..).zip(&class.sync_private) {
-        mount.synced_with(name, by_member, move |value, member, _, _| value.part(index, Some(member)));
+        mount.synced_with(name, by_player, move |value, member, player, previous| match player {
+            Some(_) => value.part(index, Some(member)),
+            None => Encoded::new(&(), previous),
+        });
     }
     if class.has_input {
         mount.synced_with(INPUTS, by_member, |value, member, _, previous| {
             Encoded::new(&value.inputs.confirmation(member), previous)
         });
     }
+}
+
+/// Spectators share one key, because they have no private parts.
+fn by_player(value: &ScriptRoom, session: &Session) -> Option<SessionId> {
+    let is_spectator = value.room().is_some_and(|room| room.is_spectator(session));
+    if is_spectator { None } else { Some(session.id()) }
 }
 
 /// Adds a route whose handler can reject a call before it reaches its room.

@@ -26,7 +26,7 @@ pub(super) struct Seat {
     user: String,
     service: String,
     key: String,
-    /// The filter that found the room, whose own info may change as its game goes on.
+    /// The filter that found the room, whose own info may change during the game.
     wish: Value,
 }
 

@@ -283,7 +283,7 @@ fn moved() -> Error {
     Error::unavailable("the matchmaker has moved").with_details(json!({ "reason": "moved" }))
 }
 
-/// `find` doesn't retry after this error: the room's code may be looping, and would loop again in the next one.
+/// `find` doesn't retry after this error: the room's code may be looping, and would in the next one too.
 fn still_opening() -> Error {
     Error::timeout("the new room has not opened in time").with_details(json!({ "reason": "opening" }))
 }

@@ -137,11 +137,19 @@ export class TestEmbedder {
 
   /** @param {number} slot */
   viewOf(slot) {
-    const { sync, syncPrivate } = this.description;
+    const { sync, syncPrivate, options } = this.description;
+    const { match, sessions, spectators } = this.#context.server;
+    const isSpectator = spectators.has(/** @type {import("./server.js").Session} */ (sessions.get(slot)));
     const names = [...sync, ...syncPrivate];
     /** @param {string} name @param {number} index */
-    const viewAt = (name, index) => this.#viewOfPart(name, index, index < sync.length ? undefined : slot);
-    return this.#inJob(() => Object.fromEntries(names.map((name, index) => [name, viewAt(name, index)])));
+    const viewAt = (name, index) => {
+      if (index < sync.length) return this.#viewOfPart(name, index);
+      return isSpectator ? null : this.#viewOfPart(name, index, slot);
+    };
+
+    const view = this.#inJob(() => Object.fromEntries(names.map((name, index) => [name, viewAt(name, index)])));
+    if (Object.keys(options.queues ?? {}).length > 0) view.hasStarted = match?.hasStarted ?? true;
+    return view;
   }
 
   /** As on a server, an edit without a new version stays hidden. @param {string} name @param {number} index @param {number} [slot] */

@@ -65,6 +65,11 @@ export interface Settings<Class extends RoomClass = typeof Room> {
   options?: Parameter<Hook<InstanceType<Class>, "onCreate">, "0">;
   /** The user who calls `onCreate`, and has yet to `join`. By default, the server calls it. */
   creator?: string;
+  /**
+   * Opens the room as one of its `queues` does, for these players. A user ID stands for a player with the rating 0.
+   * `onMatchStart` runs once all have joined. After 15 s without that, the room ends.
+   */
+  match?: { mode: string; teams: (string | { userId: string; rating: number })[][] };
   /** The default is `"test"`. */
   key?: string;
   /** With `false`, the room shares the test's modules, and stays in them. Its state is still checked. */
@@ -94,7 +99,12 @@ export interface TestRoom<Class extends RoomClass = typeof Room, Service extends
 
   /** Runs `onAuth` and `onJoin` for a new session. They receive `options` with the key as `room`. */
   join(userId: string | undefined, ...rest: JoinArguments<JoinOptions<Class>>): Promise<TestClient<Class>>;
-  /** Reserves a seat for 15 s, as `find` does. Returns `false` if the room is full, locked or not listed. */
+  /** Runs `onAuth` for a new spectator. */
+  watch(userId: string | undefined, options?: object, login?: Login): Promise<TestSpectator<Class>>;
+  /**
+   * Reserves a seat for 15 s, as `find` does. Returns `false` if the user has none yet, and the room is full, locked or
+   * not listed.
+   */
   reserve(userId: string): Promise<boolean>;
   /** Calls an entry of `serverMessages` or `messages` as the server. */
   call: Request<WithCaller<InstanceType<Class>["serverMessages"]>> & Request<InstanceType<Class>["messages"]>;
@@ -126,7 +136,7 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
    * The parts of `sync` and `syncPrivate`. As on a server, time alone doesn't update them. A client that is away or
    * has left keeps its last view. If the room ends while it is away, `reconnect` brings the final one.
    */
-  readonly view: Parts<InstanceType<Class>["sync"]> & Parts<InstanceType<Class>["syncPrivate"]>;
+  readonly view: Parts<InstanceType<Class>["sync"]> & Parts<InstanceType<Class>["syncPrivate"]> & QueueParts<Class>;
   /** The received events, oldest first. */
   readonly events: { name: string; data: any }[];
   readonly isMember: boolean;
@@ -146,7 +156,16 @@ export interface TestClient<Class extends RoomClass = typeof Room> {
   reconnect(): Promise<void>;
   /** Closes the session, which runs `onLeave`. */
   leave(): Promise<void>;
+  /** Leaves the room on purpose. In a queue's started match, `onLeave` receives `"left"`, and the user can't return. */
+  quit(): Promise<void>;
 }
+
+export interface TestSpectator<Class extends RoomClass = typeof Room> extends Pick<TestClient<Class>, "events" | "leave"> {
+  readonly view: Parts<InstanceType<Class>["sync"]> & Record<keyof Parts<InstanceType<Class>["syncPrivate"]>, null> & QueueParts<Class>;
+}
+
+/** A class that declares its options as `RoomOptions` may have `queues` or not. */
+type QueueParts<Class> = Class extends { options: { queues: object } } ? { readonly hasStarted: boolean } : unknown;
 
 export type { Delivered, Received };
 

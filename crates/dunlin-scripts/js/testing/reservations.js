@@ -23,6 +23,11 @@ export class Reservations {
     return true;
   }
 
+  /** Whether the user is a member, or has a reservation. @param {string} userId @param {Session[]} members */
+  isKeptFor(userId, members) {
+    return hasUser(members, userId) || this.#vacant(members).includes(userId);
+  }
+
   /** @param {string | undefined} userId @param {Session[]} members @param {number} size */
   hasSeatFor(userId, members, size) {
     const vacant = this.#vacant(members);

@@ -9,6 +9,7 @@ import { ApiError } from "../embedder.js";
 import { decodePayload, encodeExact } from "../payloads.js";
 import { Handler } from "../runner.js";
 import { TestEmbedder } from "./embedder.js";
+import { Match } from "./match.js";
 import { FakeServer } from "./server.js";
 
 /** @typedef {import("./modules.js").Load} Load */
@@ -18,6 +19,7 @@ import { FakeServer } from "./server.js";
  * @typedef {object} Settings
  * @property {unknown} [options]
  * @property {string} [creator]
+ * @property {import("./match.js").MatchSettings} [match]
  * @property {string} [key]
  * @property {boolean} [moves]
  * @property {(...values: any[]) => unknown} [call]
@@ -37,7 +39,7 @@ import { FakeServer } from "./server.js";
  * @property {(session: Session) => Promise<void>} close
  */
 
-const SETTINGS = ["options", "creator", "key", "moves", "call", "listRooms", "setTime", "resumeGrace"];
+const SETTINGS = ["options", "creator", "match", "key", "moves", "call", "listRooms", "setTime", "resumeGrace"];
 const DEFAULT_MAX_CLIENTS = 1000;
 const DEFAULT_TICK_RATE = 20;
 const DEFAULT_RESUME_GRACE_MS = 60_000;
@@ -150,11 +152,37 @@ export class TestRoom {
     });
   }
 
+  /** @param {string | undefined} userId @param {object} [options] @param {{ claims?: object }} [login] */
+  async watch(userId, options, login = {}) {
+    const problem = unknownOption("watch", login, ["claims"]);
+    if (problem) throw new TypeError(problem);
+
+    const payload = this.#payloadOf({ room: this.key, ...this.#payloadOf(options) });
+    return this.#step(async () => {
+      const server = this.#server;
+      const { maxSpectators = 0 } = this.#embedder.description.options;
+      if (maxSpectators === 0) throw new ApiError(404, "the room has no `maxSpectators`");
+      if (this.hasEnded) throw noRoom();
+
+      const session = server.addSession(userId);
+      session.claims = JSON.parse(JSON.stringify(login.claims ?? {}));
+      await this.#authorize(session, payload, "watch");
+      if (server.spectators.size >= maxSpectators) throw new ApiError(409, "the room is full", "full");
+
+      server.spectators.add(session);
+      server.needsRound = true;
+      return this.#clientOf(session);
+    });
+  }
+
   /** @param {string} userId */
   reserve(userId) {
     return this.#enqueue(async () => {
       const { members, reservations } = this.#server;
-      return this.isListed && !this.hasEnded && reservations.add(userId, [...members], this.maxClients);
+      const isOpen = this.isListed || reservations.isKeptFor(userId, [...members]);
+      const isReserved = isOpen && !this.hasEnded && reservations.add(userId, [...members], this.maxClients);
+      this.#server.isOffered ||= isReserved;
+      return isReserved;
     });
   }
 
@@ -214,6 +242,7 @@ export class TestRoom {
     return this.#enqueue(async () => {
       this.#server.hasEnded = true;
       this.#server.members.clear();
+      this.#server.spectators.clear();
       this.#embedder.dispose();
     });
   }
@@ -227,7 +256,7 @@ export class TestRoom {
       return session;
     };
     const currentView = () => {
-      if (server.members.has(current())) this.#runRound();
+      if (server.members.has(current()) || server.spectators.has(current())) this.#runRound();
       return current().view;
     };
     return {
@@ -259,6 +288,7 @@ export class TestRoom {
       disconnect: () => this.#disconnect(current()),
       reconnect: () => this.#reconnect(current()),
       leave: () => this.#close(current),
+      quit: () => this.#step(async () => server.remove(current(), server.match ? "left" : "closed")),
     };
   }
 
@@ -345,6 +375,7 @@ export class TestRoom {
 
   async #finishStep() {
     await this.#finishJob();
+    await this.#startMatch();
     await this.#runUntil(this.#server.clock.now);
     if (this.#embedder.isGone) return;
 
@@ -360,20 +391,33 @@ export class TestRoom {
     this.#runRound();
   }
 
+  async #startMatch() {
+    const { match, members } = this.#server;
+    if (this.hasEnded || !match?.pollStart(members)) return;
+
+    await this.#attempt(() => this.#embedder.run({ kind: Handler.MATCH_START, data: structuredClone(match.lineup) }));
+    await this.#finishJob();
+  }
+
   /** Updates the views if a server would. A callback or the test itself may have changed the state. */
   #runRound() {
     const server = this.#server;
     const state = this.#embedder.fingerprint();
     if (!server.needsRound && state !== undefined && state === this.#syncedState) return;
 
-    for (const member of server.members) this.#sync(member);
+    for (const session of [...server.members, ...server.spectators]) this.#sync(session);
     server.needsRound = false;
     this.#syncedState = state;
   }
 
-  /** Ends the sessions that have been away for too long, and runs `onDrop` and `onReconnect`. */
+  /** Ends the sessions that have been away for too long, or a match that lacks a player. Runs `onDrop` and `onReconnect`. */
   async #followConnections() {
     const server = this.#server;
+    if (server.match && server.match.dueAt <= server.clock.now) {
+      server.hasEnded = true;
+      return this.#finishJob();
+    }
+
     const expired = [...server.members].filter((member) => member.expiresAt <= server.clock.now);
     for (const member of expired) {
       server.remove(member, "closed");
@@ -398,6 +442,8 @@ export class TestRoom {
     if (!server.hasEnded) return;
 
     for (const member of server.members) await this.#attempt(() => this.#syncFinalState(member));
+    for (const spectator of server.spectators) await this.#attempt(() => this.#sync(spectator));
+    server.spectators.clear();
     const members = [...server.members];
     server.members.clear();
     for (const [index, member] of members.entries()) await this.#runOnLeave(member, "ended", members.slice(index + 1));
@@ -427,7 +473,7 @@ export class TestRoom {
   #runOnLeave(session, why, others, kind = Handler.LEAVE) {
     const { slot, userId } = session;
     const hasOtherSeat = Boolean(userId) && others.some((other) => other.userId === userId);
-    const detail = hasOtherSeat ? "replaced" : why;
+    const detail = hasOtherSeat ? "replaced" : (this.#server.match?.handleLeft(session, why) ?? why);
     if (detail !== "replaced" && kind === Handler.LEAVE) this.#server.presence.handleGone(session);
     return this.#attempt(() => this.#embedder.run({ kind, slot, detail }));
   }
@@ -467,7 +513,8 @@ export class TestRoom {
   }
 
   async #create() {
-    const { creator, options, setTime } = this.#context.settings;
+    const { creator, match, setTime } = this.#context.settings;
+    const options = match ? this.#lineUp(match) : this.#context.settings.options;
     const { serverCreates } = this.#embedder.description.options;
     if (creator !== undefined) this.#creator = this.#server.addSession(creator);
     setTime?.(this.#openedAt);
@@ -484,6 +531,19 @@ export class TestRoom {
     }
   }
 
+  /** Opens the room as a queue does, and returns the options of `onCreate`. @param {import("./match.js").MatchSettings} settings */
+  #lineUp(settings) {
+    const { creator, options } = this.#context.settings;
+    if (creator !== undefined || options !== undefined) throw new TypeError("a queue opens a `match`, so it has no `creator` or `options`");
+
+    const server = this.#server;
+    server.match = new Match(settings, this.#embedder.description.options.queues);
+    server.maxClients = server.match.players.size;
+    server.isOffered = true;
+    for (const { userId } of server.match.lineup.teams.flat()) server.reservations.add(userId, [], server.maxClients);
+    return { mode: settings.mode };
+  }
+
   /** @param {string | undefined} userId */
   #sessionFor(userId) {
     const creator = this.#creator;
@@ -497,25 +557,26 @@ export class TestRoom {
   async #admit(session) {
     const auth = await this.#authorize(session, this.#payloadOf(session.payload));
     await this.#freeSeat(session);
+    this.#server.match?.checkPlayer(session);
     session.joined = await this.#enter(session, this.#payloadOf(session.payload), auth);
   }
 
   /** Returns the packed result of `onAuth`. @param {Session} session @param {unknown} data */
-  async #authorize({ slot }, data) {
+  async #authorize({ slot }, data, method = "join") {
     if (!this.#embedder.description.hasAuth) return "";
 
-    const detail = `${this.#context.service}.join`;
+    const detail = `${this.#context.service}.${method}`;
     const { auth, falsy } = await this.#embedder.run({ kind: Handler.AUTH, data, slot, detail, hasResponse: true });
     if (falsy) throw new ApiError(403, "not allowed to join");
     return auth;
   }
 
-  /** Replaces the user's older session if that is away, or if the room is full. @param {Session} session */
+  /** Replaces the user's older session if that is away, or if the room is full or was offered. @param {Session} session */
   async #freeSeat({ userId }) {
     const server = this.#server;
     const isFull = !server.reservations.hasSeatFor(userId, [...server.members], this.maxClients);
     const own = [...server.members].filter((member) => userId !== undefined && member.userId === userId);
-    const replaced = own.find((member) => !member.isConnected) ?? (isFull ? own[0] : undefined);
+    const replaced = own.find((member) => !member.isConnected) ?? (isFull || server.isOffered ? own[0] : undefined);
 
     if (replaced) {
       server.remove(replaced, "replaced");

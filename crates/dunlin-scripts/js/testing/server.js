@@ -68,6 +68,12 @@ export class FakeServer {
   ownSession = this.addSession(undefined);
   /** @type {Set<Session>} */
   members = new Set();
+  /** @type {Set<Session>} */
+  spectators = new Set();
+  /** Set if a queue has opened the room. @type {import("./match.js").Match | undefined} */
+  match;
+  /** Whether `find` or a queue has sent players here, so that each user has one seat. */
+  isOffered = false;
   /** The session whose `onJoin` is running. @type {Session | undefined} */
   joiner;
   /** The former members whose `onLeave` has yet to run, with the reason. @type {Map<Session, string>} */
@@ -105,6 +111,7 @@ export class FakeServer {
 
   /** @param {Session} session @param {string} why */
   remove(session, why) {
+    this.spectators.delete(session);
     if (!this.members.has(session) && session !== this.joiner) return;
 
     if (session === this.joiner) this.joiner = undefined;
@@ -112,9 +119,9 @@ export class FakeServer {
     this.leavers.set(session, why);
   }
 
-  /** When the next `onDrop` is due, or the next session expires. */
+  /** When the next `onDrop` is due, the next session expires, or a queue cancels the match. */
   connectionsDue() {
-    return Math.min(this.presence.due(), ...Array.from(this.members, (member) => member.expiresAt));
+    return Math.min(this.presence.due(), this.match?.dueAt ?? Infinity, ...Array.from(this.members, (member) => member.expiresAt));
   }
 
   /** Delivers the events that have waited for the state. */
@@ -133,7 +140,7 @@ export class FakeServer {
       case "Send":
         return this.#push([session], fields, body);
       case "Broadcast": {
-        const everyone = this.joiner ? [...this.members, this.joiner] : [...this.members];
+        const everyone = [...this.members, ...this.spectators, ...(this.joiner ? [this.joiner] : [])];
         return this.#push(everyone.filter(({ slot }) => !fields.except?.includes(slot)), fields, body);
       }
       case "Remove":

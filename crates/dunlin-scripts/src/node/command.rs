@@ -44,6 +44,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/hooks.js",
     "js/joins.js",
     "js/payloads.js",
+    "js/queues.js",
     "js/runner.js",
     "js/synced.js",
     "js/web.js",

@@ -282,6 +282,7 @@ impl NodeScript {
             Handler::FailedJoin { session, why } => (Kind::FailedJoin, Some(session), why),
             Handler::Dropped { session } => (Kind::Dropped, Some(session), ""),
             Handler::Reconnected { session } => (Kind::Reconnected, Some(session), ""),
+            Handler::MatchStart => (Kind::MatchStart, None, ""),
         };
         let number = if let Handler::Message { index, .. } = handler { index as u32 } else { 0 };
         let slot = session.map_or(0, |session| self.remote.introduce(session));

@@ -26,6 +26,7 @@ pub(super) enum Kind {
     FailedJoin,
     Dropped,
     Reconnected,
+    MatchStart,
     Construct = 16,
     Restore,
     Save,

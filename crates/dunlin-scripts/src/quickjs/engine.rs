@@ -53,6 +53,7 @@ impl Handler<'_> {
             Self::FailedJoin { session, why } => begin.call((8, data, embedder.slot_of(session), why)),
             Self::Dropped { session } => begin.call((9, data, embedder.slot_of(session))),
             Self::Reconnected { session } => begin.call((10, data, embedder.slot_of(session))),
+            Self::MatchStart => begin.call((11, data)),
         }
     }
 }

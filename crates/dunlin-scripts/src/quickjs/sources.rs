@@ -35,6 +35,7 @@ const BUILT_IN: [(&str, &str); 18] = [
     ("dunlin:joins.js", include_str!("../../js/joins.js")),
     ("dunlin:embedder.js", include_str!("../../js/embedder.js")),
     ("dunlin:payloads.js", include_str!("../../js/payloads.js")),
+    ("dunlin:queues.js", include_str!("../../js/queues.js")),
     ("dunlin:runner.js", include_str!("../../js/runner.js")),
     ("dunlin:state.js", include_str!("../../js/state.js")),
     ("dunlin:synced.js", include_str!("../../js/synced.js")),

@@ -1,4 +1,4 @@
-//! The routes with which clients open, find, list and join rooms.
+//! The routes with which clients open, find, list, join and watch rooms.
 //!
 //! Invariants: `onAuth` guards each that reaches a room; `onCreate` never takes a client's options for
 //! the server's.
@@ -11,9 +11,9 @@ use dunlin_matchmaking::Matchmaker;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::{Mount, Request, add_route, nothing};
+use super::{Mount, Request, add_route, matches, nothing};
 use crate::auth::Auth;
-use crate::class::LIST;
+use crate::class::{LIST, WATCH};
 use crate::embedder::is_server;
 use crate::limits::LIST_PAGE_LEN;
 use crate::outside;
@@ -50,7 +50,9 @@ impl Joining {
             if self.may_create {
                 value.create(Some(call.session()), &payload).await?;
             }
+            matches::check_player(value, call.session())?;
             let result = value.join(room, call.session(), &payload, &auth).await?;
+            matches::enter(value, room, call.session())?;
             Ok(Reply::text(if self.returns_key { Value::from(room.key()).to_string() } else { result }))
         })
     }
@@ -84,6 +86,9 @@ pub(super) fn add_adapters(mount: &mut Mount<'_>, service: &Arc<Service>) {
     add(OPEN, route.internal(), EntryPoints::open);
     if service.class.options.public_list {
         add(LIST, route, EntryPoints::list);
+    }
+    if service.class.options.max_spectators > 0 {
+        add(WATCH, route, EntryPoints::watch);
     }
 }
 
@@ -129,10 +134,24 @@ impl EntryPoints {
         request.run_after(target, admit, move |value, room, call, auth| joining.run(value, room, call, auth))
     }
 
+    fn watch(&self, request: Request) -> Result<CallFuture> {
+        let key = key_in(&parse(request.call())?)?;
+        let admit = self.auth.clone().admit(&request);
+        Ok(request.run_after(RoomTarget::Watch(key), admit, |value, _, _, _| {
+            Box::pin(async { value.check_created().await.map(|()| nothing()) })
+        }))
+    }
+
     fn find(&self, request: Request) -> Result<CallFuture> {
+        // It would offer the seats of players who are away, which no one else can take.
+        if !self.service.class.options.queues.is_empty() {
+            let message = "this room has `queues`: wait in one of them instead of calling `find`";
+            return Err(Error::bad_request(message).with_details(json!({ "reason": "queue" })));
+        }
+
         check_as_value(request.call())?;
         let session = request.call().session();
-        let filter = self.filter_in(&parse(request.call())?)?;
+        let filter = filter_in(&parse(request.call())?)?;
         let user = session.uid().ok_or_else(|| Error::unauthenticated("log in to find a room"))?;
         let rooms = session.extract::<Rooms>()?.for_client(session);
         let open = format!("{}.{OPEN}", self.service.class.name);
@@ -143,21 +162,6 @@ impl EntryPoints {
             let key = Matchmaker::find(&rooms, &open, &filter, &[user]).await?;
             Ok(Reply::text(Value::from(key).to_string()))
         }))
-    }
-
-    /// The filter becomes a new room's public info, so a name or token for `onAuth` goes next to it.
-    fn filter_in(&self, options: &Value) -> Result<Map<String, Value>> {
-        let filter = match options.get("filter") {
-            Some(filter) => filter,
-            None if options.is_object() => &Value::Null,
-            None => options,
-        };
-
-        match filter {
-            Value::Null => Ok(Map::new()),
-            Value::Object(filter) => Ok(filter.clone()),
-            _ => Err(Error::bad_request("the filter must be an object")),
-        }
     }
 
     /// The matchmaker makes this call, but a client has caused it and chosen its payload.
@@ -192,6 +196,21 @@ impl EntryPoints {
             let page = outside::list(&rooms, &service.class.name, after.as_deref(), LIST_PAGE_LEN).await?;
             Ok(Reply::text(page.to_string()))
         }))
+    }
+}
+
+/// The filter becomes a new room's public info, so a name or token for `onAuth` goes next to it.
+pub(super) fn filter_in(options: &Value) -> Result<Map<String, Value>> {
+    let filter = match options.get("filter") {
+        Some(filter) => filter,
+        None if options.is_object() => &Value::Null,
+        None => options,
+    };
+
+    match filter {
+        Value::Null => Ok(Map::new()),
+        Value::Object(filter) => Ok(filter.clone()),
+        _ => Err(Error::bad_request("the filter must be an object")),
     }
 }
 

@@ -1,5 +1,5 @@
 // One suite for `dunlin/testing` and for a real node, so that the two can't drift. It uses each hook and method,
-// together with presence.test.js.
+// together with presence.test.js and matchmaking.test.js.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -27,7 +27,7 @@ test("the rooms of this suite use each member of `Room` and `Client`", () => {
   const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8");
   const declarations = read("../../js/dunlin.d.ts").match(/export (class Room<.*>|interface Client) \{[^]*?\n {2}\}/g).join();
   const members = Array.from(declarations.matchAll(/^ {4}(?:static |readonly )?(\w+)/gm), (match) => match[1]);
-  const words = new Set(["first", "handles", "migrated", "presence"].map((name) => read(`rooms/${name}.ts`)).join(" ").match(/\w+/g));
+  const words = new Set(["first", "handles", "matchmaking", "migrated", "presence"].map((name) => read(`rooms/${name}.ts`)).join(" ").match(/\w+/g));
 
   assert.ok(members.length > 30);
   assert.deepEqual(members.filter((member) => !words.has(member)), []);

@@ -3,6 +3,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { leaveRoom } from "../../../../clients/web/dunlin.js";
 import { sync } from "../../../../clients/web/sync.js";
 import { eventually, RealNode } from "./real-node.js";
 
@@ -34,13 +35,16 @@ export class RealHost {
     return sleep(ms);
   }
 
-  /** @param {string} service @param {{ options?: object, creator?: string }} [settings] */
-  async open(service, { options = {}, creator } = {}) {
-    const key = await (creator ? this.#createAs(creator, service, options) : this.#createAsServer(service, options));
+  /** @param {string} service @param {{ options?: object, creator?: string, match?: any }} [settings] */
+  async open(service, { options = {}, creator, match } = {}) {
+    const create = () => (creator ? this.#createAs(creator, service, options) : this.#createAsServer(service, options));
+    const key = await (match ? this.#queue(service, match) : create());
     return {
       key,
       /** @param {string} userId @param {object} [payload] @param {{ claims?: object }} [login] */
-      join: (userId, payload, login) => this.#join(service, userId, { room: key, ...payload }, login?.claims),
+      join: (userId, payload, login) => this.#enter(`${service}.joinExisting`, userId, { room: key, ...payload }, login?.claims),
+      /** @param {string} userId */
+      watch: (userId) => this.#enter(`${service}.watch`, userId, { room: key }),
       /** The room must have `serverCreates`, and its key in its info. @param {string} userId */
       reserve: (userId) => this.#find(service, userId, key),
       // Real time passes while `eventually` waits.
@@ -86,6 +90,23 @@ export class RealHost {
     return client.request("Office.open", [service, options]).catch(throwWithReason);
   }
 
+  /**
+   * Lets the players wait until the queue has found their match. The class must take their ratings from their claims.
+   * @param {string} service
+   * @param {{ mode: string, teams: { userId: string, rating: number }[][] }} match
+   */
+  async #queue(service, { mode, teams }) {
+    const keys = teams.flat().map(async ({ userId, rating }) => {
+      const { client } = await this.node.connect(userId, { rating });
+      const search = sync(client, "Queue.wait", { mode: `${service}.${mode}` });
+      await eventually(() => {
+        if (search.value?.status.stage !== "found") throw new Error(`no match for ${userId}`, { cause: search.status.error });
+      });
+      return search.value.status.room;
+    });
+    return (await Promise.all(keys))[0];
+  }
+
   /** @param {string} service @param {string} userId @param {string} key */
   async #find(service, userId, key) {
     const { client } = await this.node.connect(userId);
@@ -97,8 +118,9 @@ export class RealHost {
     }
   }
 
-  /** @param {string} service @param {string} userId @param {object} payload @param {object} [claims] */
-  async #join(service, userId, payload, claims) {
+  /** @param {string} route @param {string} userId @param {object} payload @param {object} [claims] */
+  async #enter(route, userId, payload, claims) {
+    const [service] = route.split(".");
     const { client, setOnline } = await this.node.connect(userId, claims);
     /** @param {string} name @param {unknown} [data] */
     const request = (name, data) => client.request(`${service}.${name}`, data).catch(throwWithReason);
@@ -120,13 +142,14 @@ export class RealHost {
       disconnect: () => setOnline(false),
       reconnect: () => setOnline(true),
       leave: async () => client.close(),
+      quit: () => leaveRoom(client, service),
     };
 
     for (const name of EVENTS) client.on(name, (data) => member.events.push({ name, data }));
     for (const name of ["$room.left", "$room.ended"]) client.on(name, () => (member.isMember = false));
 
     const joined = new Promise((entered, reject) => {
-      state = sync(client, `${service}.joinExisting`, payload, { entered });
+      state = sync(client, route, payload, { entered });
       state.watchStatus(({ error, reason }) => {
         if (error) reject(error);
         // A handle reports a finished room without the call's error.
