@@ -1,4 +1,4 @@
-// duel.mjs: runs examples/duel with PostgreSQL as docs/matchmaking.md says, and plays a match in two browser tabs.
+// duel.mjs: runs examples/duel with PostgreSQL as its main.rs says, and plays a match in two browser tabs.
 //
 // Usage: node duel.mjs FOLDER PROGRAM, with the example's executable. Logs and a screenshot go to FOLDER.
 import assert from "node:assert/strict";

@@ -16,7 +16,6 @@
 /// Compiles the guide's examples as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/matchmaking.md")]
-#[doc = include_str!("../../../docs/reference/matchmaking.md")]
 mod guide {}
 
 mod calls;

@@ -1,4 +1,12 @@
-//! A ranked duel, from the login to the result in PostgreSQL. `docs/matchmaking.md` explains each file.
+//! A ranked duel, from the login to the result in PostgreSQL. `docs/matchmaking.md` explains its queue.
+//!
+//! Run it from its folder, and open `http://127.0.0.1:3250/` in two tabs:
+//!
+//! ```sh
+//! export DUNLIN_STORE__POSTGRES_URL=postgres://duel:PASSWORD@localhost/duel
+//! psql "$DUNLIN_STORE__POSTGRES_URL" -f schema.sql
+//! cargo run -- serve -c dunlin.toml
+//! ```
 
 mod database;
 mod game;

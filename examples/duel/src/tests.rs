@@ -145,12 +145,10 @@ fn from<'a>(file: &'a str, first: &str) -> &'a str {
 }
 
 #[test]
-fn the_guide_shows_the_whole_game() {
+fn the_guide_shows_the_games_rules() {
     let guide = include_str!("../../../docs/matchmaking.md");
-    let files = [(MAIN, "impl "), (DATABASE, "pub("), (GAME, "const "), (PAGE, "<p "), (SCHEMA, "CREATE ")];
-    for code in files.map(|(file, first)| from(file, first)) {
-        assert!(guide.contains(code), "copy this into docs/matchmaking.md:\n{code}");
-    }
+    let code = from(MAIN, "impl ").split_once("\nfn app").unwrap().0;
+    assert!(guide.contains(code), "copy this into docs/matchmaking.md:\n{code}");
 }
 
 /// Counts the login, pages, queue, database connection, a match's entry and end, and the client's setup.
