@@ -20,7 +20,7 @@ pub(crate) const NATIVES: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 18] = [
+const BUILT_IN: [(&str, &str); 19] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
     (API, include_str!("../../js/api.js")),
