@@ -5,14 +5,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { eventually, hasEnded } from "./real-node.js";
-import { createProject, read, serve, userOf } from "./web-server.js";
+import { createProject, read, serve, serveCluster, userOf } from "./web-server.js";
 
 /** Each request stops halfway until the file `go` exists. */
 const ROOMS = `import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { login, Room } from "dunlin";
+import { login, Room, rooms } from "dunlin";
 import express from "express";
 
 export class Game extends Room {
@@ -29,6 +29,7 @@ export const app = express();
 app.use(login(async ({ headers: { cookie } }) => (cookie === "ann" && (await pause("login")), cookie)));
 app.get("/pid", (_, response) => response.json(process.pid));
 app.post("/leak", (_, response) => response.json(leaked.push(Array.from({ length: 1 << 18 }, Math.random))));
+app.post("/games", async (_, response) => (await pause("games"), response.json((await rooms.create(Game)).key)));
 app.get("/loop", () => { for (;;); });
 app.get("/short", async (_, response) => response.send((await pause("short")) ?? "whole"));
 app.post("/upload", async (request, response) => (console.log("paused upload"), response.send(await text(request))));
@@ -96,6 +97,21 @@ test("a deployment: requests finish, the stream ends, and the login continues on
   grid.player.close();
   assert.deepEqual(await server.run.closed, [0, null], server.run.output);
   await assertRecovered({ ...grid, server: await serve(t, project, { port: server.port }) });
+});
+
+test("a deployment in a cluster: a running route still opens a room, on the node that stays", async (t) => {
+  const project = createProject(t, { "rooms.ts": ROOMS });
+  const [staying, leaving] = await serveCluster(t, project);
+  const creating = leaving.json("POST /games");
+  const events = leaving.send("GET /events");
+  await leaving.run.printed(/paused games/);
+  await eventually(async () => assert.match(await leaving.metrics(), /dunlin_web_responses_total\{status="2xx"\} 1/));
+
+  leaving.run.child.kill("SIGTERM");
+  await events;
+  project.write("go", "");
+  assert.equal(await userOf(staying.connect({ cookie: "bob" }), await creating), "bob");
+  assert.deepEqual(await leaving.run.closed, [0, null], leaving.run.output);
 });
 
 test("a deployment: a request that never finishes gets 503, and doesn't keep the node", async (t) => {

@@ -2,13 +2,11 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { once } from "node:events";
-import { createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { blocksOf } from "../../../../interop/manual/blocks.mjs";
 import { eventually } from "./real-node.js";
-import { createProject, serve, userOf } from "./web-server.js";
+import { createProject, serve, serveCluster, userOf } from "./web-server.js";
 
 const [GUIDE, HONO] = blocksOf("web-app.md", "ts");
 const GAME = `import { ApiError, login, Room } from "dunlin";
@@ -52,16 +50,8 @@ test("a client's own request to the login's path is an ordinary one", async (t) 
 });
 
 test("the guide's Hono app logs clients in with claims, on each node of a cluster", async (t) => {
-  // Other tests use 127.0.0.1, so none of them takes this port before the voter does.
-  const reserved = createServer().listen(0, "127.0.0.98");
-  await once(reserved, "listening");
-  const address = `127.0.0.98:${reserved.address().port}`;
-  await once(reserved.close(), "close");
-
   const project = createProject(t, { "rooms.ts": `${GAME}\nexport { app } from "./hono.ts";`, "hono.ts": HONO });
-  const cluster = (name, own) => ({ settings: `node.name = "${name}"\n[cluster]\nvoters = { 1 = "http://${address}" }\n${own}` });
-  const first = await serve(t, project, cluster("first", `listen = "${address}"\nvoter = { id = 1, dir = "voter" }`));
-  const second = await serve(t, project, cluster("second", `listen = "127.0.0.1:0"`));
+  const [first, second] = await serveCluster(t, project);
 
   for (const [signsIn, plays] of [[first, second], [second, first]]) {
     const { userId, cookie } = await signsIn.signIn();
@@ -136,7 +126,8 @@ test("only a user ID from the project's function admits a client", async (t) => 
   await assert.rejects(connect("7", { cookie: "guard" }).ready(), rejectedWith(401));
   await assert.rejects(connect("7", { cookie: "catch-all" }).ready(), rejectedWith(500));
 
-  const brief = connect("({ userId: 'ann', expiresIn: 500 })");
+  // The renewal asks the function again.
+  const brief = connect("(globalThis.asked = (globalThis.asked ?? 0) + 1) === 1 && { userId: 'ann', expiresIn: 1000 }");
   await brief.ready();
   await eventually(() => assert.equal(brief.state, "closed"));
 });

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
+import net from "node:net";
 import { text } from "node:stream/consumers";
 import { connect } from "../../../../clients/web/dunlin.js";
 import { Project } from "./project.js";
@@ -45,6 +46,19 @@ export async function serve(t, project, options) {
   await eventually(() => assert(run.child.exitCode !== null || address.test(run.output), run.output));
   const [, served, played] = run.output.match(address) ?? assert.fail(run.output);
   return new WebServer(t, run, Number(served ?? played));
+}
+
+/** Starts a voter and one more node. @param {import("node:test").TestContext} t @param {Project} project */
+export async function serveCluster(t, project) {
+  // Other tests use 127.0.0.1, so none of them takes this port before the voter does.
+  const reserved = net.createServer().listen(0, "127.0.0.98");
+  await once(reserved, "listening");
+  const address = `127.0.0.98:${/** @type {net.AddressInfo} */ (reserved.address()).port}`;
+  await once(reserved.close(), "close");
+
+  /** @param {string} name @param {string} own */
+  const start = (name, own) => serve(t, project, { settings: `node.name = "${name}"\n[cluster]\nvoters = { 1 = "http://${address}" }\n${own}` });
+  return [await start("first", `listen = "${address}"\nvoter = { id = 1, dir = "voter" }`), await start("second", `listen = "127.0.0.1:0"`)];
 }
 
 export class WebServer {

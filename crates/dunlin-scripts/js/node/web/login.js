@@ -24,31 +24,51 @@ const NOT_LOGGED_IN = [401, { message: "log in first" }];
  * @param {(socket: import("node:stream").Duplex) => void} serveRequests
  */
 export async function serveLogin(request, response, serveRequests) {
-  const [near, far] = duplexPair();
-  // Middleware may call these methods of a socket.
-  Object.assign(far, { setTimeout: () => far, setNoDelay: () => far, setKeepAlive: () => far });
-  const close = () => [near, far].forEach((end) => end.destroy());
-  // If the node gives up, so does the app's request.
-  response.on("close", () => response.writableEnded || close());
+  const abandoned = new AbortController();
+  response.on("close", () => response.writableEnded || abandoned.abort());
 
-  let status, text;
   try {
     const envelope = /** @type {Envelope} */ (await json(request));
-    const [code, reply] = await new Promise((resolve, reject) => {
-      /** @type {import("../../web.js").Attempt} */
-      const attempt = (identify) => Promise.try(identify, envelope.body).then(outcomeOf).then(resolve, reject);
-      serveRequests(Object.assign(far, { [ATTEMPT]: attempt }));
-
-      const asking = http.get({ path: PATH, headers: headersOf(envelope), createConnection: () => near });
-      asking.on("response", (unused) => resolve(outcomeOfStray(unused.resume().statusCode ?? 500)));
-      asking.on("error", () => resolve([502, {}])).on("close", close);
-    });
-    [status, text] = [code, JSON.stringify(reply)];
+    reply(response, await askApp(envelope, serveRequests, abandoned.signal));
   } catch (error) {
-    const [code, reply] = outcomeOfError(error);
-    [status, text] = [code, JSON.stringify(reply)];
+    if (!abandoned.signal.aborted) reply(response, outcomeOfError(error));
   }
+}
+
+/** @param {http.ServerResponse} response @param {Outcome} outcome */
+function reply(response, [status, body]) {
+  const text = JSON.stringify(body);
   response.writeHead(status, { "content-type": "application/json", "content-length": Buffer.byteLength(text) }).end(text);
+}
+
+/**
+ * Whichever comes first decides: the project's function, or the app's response.
+ * @param {Envelope} envelope
+ * @param {(socket: import("node:stream").Duplex) => void} serveRequests
+ * @param {AbortSignal} signal Ends the app's request when the node has given up.
+ * @returns {Promise<Outcome>}
+ */
+function askApp(envelope, serveRequests, signal) {
+  return new Promise((resolve, reject) => {
+    /** @type {import("../../web.js").Attempt} */
+    async function attempt(identify) {
+      try {
+        resolve(outcomeOf(await identify(envelope.body)));
+      } catch (error) {
+        reject(error);
+      }
+    }
+
+    const [near, far] = duplexPair();
+    // Middleware may call these methods of a socket.
+    const socketMethods = { setTimeout: () => far, setNoDelay: () => far, setKeepAlive: () => far };
+    serveRequests(Object.assign(far, socketMethods, { [ATTEMPT]: attempt }));
+
+    const asking = http.get({ path: PATH, headers: headersOf(envelope), createConnection: () => near, signal });
+    asking.on("response", (unused) => resolve(outcomeOfStray(unused.resume().statusCode ?? 500)));
+    asking.on("error", () => resolve([502, {}]));
+    asking.on("close", () => far.destroy());
+  });
 }
 
 /** @param {Envelope} envelope */
