@@ -1,11 +1,12 @@
 //! `cargo xtask bench AREA`: measures dunlin and its peers in turn, as separate processes, and writes a table
 //! and JSON lines with the medians.
 //!
-//! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs`, `replicated.rs`
-//! and `state.rs` define what an area measures and how a run works. `programs.rs` builds and starts the
-//! processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs` compares
-//! sizes instead of programs. A missed goal is printed and is no failure: figures depend on the machine. The
-//! command fails if a run of dunlin fails, loses a message or a connection, or gets a wrong response.
+//! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs`, `replicated.rs`,
+//! `state.rs` and `web.rs` define what an area measures and how a run works. `programs.rs` builds and starts
+//! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs`
+//! compares sizes instead of programs. A missed goal is printed and is no failure: figures depend on the
+//! machine. The command fails if a run of dunlin fails, loses a message or a connection, or gets a wrong
+//! response.
 
 mod bars;
 mod bun;
@@ -29,6 +30,7 @@ mod scale;
 mod sides;
 mod state;
 mod trials;
+mod web;
 
 use std::io::Write;
 use std::num::NonZeroUsize;
@@ -75,6 +77,8 @@ enum AreaName {
     /// Channels compared with Centrifugo and Sockudo: publishes, recovery, memory, PostgreSQL, three nodes,
     /// Server-Sent Events, Pusher's protocol.
     Channels(AreaArguments),
+    /// A web app on the client port, beside the same app behind nginx: CPU time, and the delay of ticks.
+    Web(AreaArguments),
     /// Costs at 1, 10 and 100 times a common size.
     Scale(scale::ScaleArguments),
 }
@@ -151,6 +155,7 @@ pub(crate) fn run(arguments: &BenchArguments) -> Result<()> {
         AreaName::Replicated(arguments) => run_area::<replicated::Replicated>(arguments),
         AreaName::State(arguments) => run_area::<state::State>(arguments),
         AreaName::Channels(arguments) => run_area::<channels::Channels>(arguments),
+        AreaName::Web(arguments) => run_area::<web::Web>(arguments),
         AreaName::Scale(arguments) => scale::run(arguments),
     }
 }

@@ -74,6 +74,20 @@ pub(crate) fn start_proxy(programs: &Programs, server: SocketAddr) -> Result<Ser
     launch(programs, addr, &servers)
 }
 
+/// Starts nginx in front of a web app on a Unix socket, with the headers that dunlin adds for a mounted app.
+pub(crate) fn start_web_proxy(programs: &Programs, socket: &Path) -> Result<Server> {
+    let [addr] = free_addrs()?;
+    let location = "proxy_pass http://application; proxy_http_version 1.1; proxy_max_temp_file_size 0; \
+                    proxy_set_header connection \"\"; proxy_set_header host $host; \
+                    proxy_set_header x-forwarded-for $remote_addr; proxy_set_header x-forwarded-proto $scheme;";
+    let servers = format!(
+        "upstream application {{ server \"unix:{}\"; keepalive 64; keepalive_requests 1000000000; }}\n  \
+         server {{ listen {addr}; location / {{ {location} }} }}",
+        socket.display()
+    );
+    launch(programs, addr, &servers)
+}
+
 /// Starts nginx with one process, and any number of requests on a connection.
 fn launch(programs: &Programs, addr: SocketAddr, servers: &str) -> Result<Server> {
     let folder = programs.file("nginx");

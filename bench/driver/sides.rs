@@ -13,12 +13,13 @@ pub(crate) enum Side {
     NodeWs,
     /// `edge`: raw bytes or frames on dunlin's own poll layout; `game`: only the system calls.
     Bare,
-    /// `edge`: nginx as a reverse proxy of the web application that a gate calls.
+    /// `edge`: nginx as a reverse proxy of the web application that a gate calls; `web`: of the same app.
     Nginx,
     /// `edge`: the same server without calls that hang.
     Calm,
     /// `edge`: the same server with clients that do not use resume or TLS, or with a serial service
-    /// instead of a room; `game`: the same cluster with rooms that are not saved, or not scripted.
+    /// instead of a room; `game`: the same cluster with rooms that are not saved, or not scripted;
+    /// `web`: the same rooms, with an app that listens behind nginx instead of being mounted.
     Plain,
     /// `game`: as many nodes without a cluster; players connect to the node of their room.
     Unconnected,

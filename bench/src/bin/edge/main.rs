@@ -37,6 +37,9 @@ enum Part {
         /// Run the rooms on this Node program instead of QuickJS.
         #[arg(long, global = true)]
         rooms_on: Option<String>,
+        /// Run this script instead.
+        #[arg(long, global = true)]
+        entry: Option<String>,
         #[command(subcommand)]
         command: dunlin_node::cli::Command,
     },
@@ -69,8 +72,8 @@ fn main() -> Result<ExitCode> {
         Part::Server(arguments) => server::run(&arguments),
         Part::ChannelServer(arguments) => channels::run(&arguments),
         Part::GameServer(command) => return Ok(command.run(game::services::app())),
-        Part::ScriptServer { rooms_on, command } => {
-            return Ok(command.run(load_scripts(rooms_on)?.mount(dunlin::App::new())));
+        Part::ScriptServer { rooms_on, entry, command } => {
+            return Ok(command.run(load_scripts(rooms_on, entry.as_deref())?.mount(dunlin::App::new())));
         }
         Part::Certificate(files) => files.make(),
         Part::Bare(arguments) => bare::run(&arguments),
@@ -87,9 +90,9 @@ fn main() -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn load_scripts(node: Option<String>) -> Result<Scripts> {
-    let entry = if node.is_some() { "bench/arena/rooms-on-node.ts" } else { "bench/arena/rooms.ts" };
+fn load_scripts(node: Option<String>, entry: Option<&str>) -> Result<Scripts> {
+    let arena = if node.is_some() { "bench/arena/rooms-on-node.ts" } else { "bench/arena/rooms.ts" };
     let mut options = ScriptOptions::default();
     options.node.extend(node);
-    Ok(Scripts::load(entry, options)?)
+    Ok(Scripts::load(entry.unwrap_or(arena), options)?)
 }
