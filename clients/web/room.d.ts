@@ -23,7 +23,7 @@ export interface JoinOptions<Data = Record<string, any>, Reply = any>
   key?: string;
   /** Opens a private room with a random key. With `key`, opens that room unless it exists. */
   create?: boolean;
-  /** Watches the room with this `key`, without a seat. Its class needs the option `maxSpectators`. */
+  /** Watches the room with this `key`, without a seat. Requests fail with 403. The class needs `maxSpectators`. */
   spectate?: boolean;
   /** Considers only rooms whose info has these fields. A new room's `onCreate` receives it. */
   filter?: Record<string, unknown>;

@@ -62,6 +62,7 @@ class JoinedRoom extends Synced {
   #client;
   #service;
   #entry;
+  #isSpectator;
 
   /**
    * @param {Client} client
@@ -69,12 +70,13 @@ class JoinedRoom extends Synced {
    * @param {JoinOptions} options
    * @param {Entry} entry
    */
-  constructor(client, service, { entered, inPlace }, entry) {
+  constructor(client, service, { entered, inPlace, spectate }, entry) {
     // The tie begins before `find`, or a reloaded page would give up its seat meanwhile.
     super(client, service, { entered, inPlace, tied: true }, (hooks) => entry.begin(hooks));
     this.#client = client;
     this.#service = service;
     this.#entry = entry;
+    this.#isSpectator = Boolean(spectate);
     this.watchStatus((status) => entry.handleStatus(status));
   }
 
@@ -119,6 +121,9 @@ class JoinedRoom extends Synced {
    * @param {{ timeout?: number, signal?: AbortSignal }} [options]
    */
   request(name, payload, { timeout, signal } = {}) {
+    // The server's `not_in_room` would be retried until the deadline.
+    if (this.#isSpectator) return Promise.reject(new DunlinError(403, `cannot send ${name}: a spectator has no seat`));
+
     const start = runtime.performance.now();
     const send = () => {
       const rest = timeout === undefined ? undefined : start + timeout - runtime.performance.now();

@@ -2,7 +2,7 @@
 import { type Client, type LeaveReason, Room } from "dunlin";
 
 export class Duel extends Room {
-  static options = { maxClients: 2, publicList: true };
+  static options = { maxClients: 2, maxSpectators: 10, publicList: true };
   state = { moves: [] as string[], leaves: [] as string[], winner: "" };
   sync = {
     moves: () => this.state.moves,
@@ -32,3 +32,27 @@ export class Duel extends Room {
 }
 
 export class Table extends Duel {}
+
+export class Arena extends Room {
+  static options = { maxClients: 4, queues: { solo: { teams: 2, teamSize: 1 }, pairs: { teams: 2, teamSize: 2 } } };
+  state = { moves: [] as string[], leaves: [] as string[], teams: [] as string[][] };
+  sync = {
+    moves: () => this.state.moves,
+    leaves: () => this.state.leaves,
+    teams: () => this.state.teams,
+    users: () => this.clients.map((client) => client.userId),
+  };
+  messages = { move: (_client: Client, move: string) => this.state.moves.push(move) };
+
+  onJoin(client: Client) {
+    return client.userId;
+  }
+
+  onMatchStart({ teams }: { teams: { userId: string }[][] }) {
+    this.state.teams = teams.map((team) => team.map(({ userId }) => userId));
+  }
+
+  onLeave(_client: Client, why: LeaveReason) {
+    this.state.leaves.push(why);
+  }
+}

@@ -116,7 +116,8 @@ test("a reloaded page returns to its full room, with no stored key", OPTIONS, as
   const bob = await joinRoom("Duel", guest("bob")).ready();
   const first = load();
   await first.duel.request("move", "e4");
-  first.page.unload();
+  // Unlike `unload`, this also stops the fake page's client.
+  first.page.cache();
 
   const { duel } = load();
   await duel.request("move", "d4");
@@ -278,5 +279,5 @@ test("a visitor finds a match in the live list, and watches it", OPTIONS, async 
   await ann.request("move", "e4");
   await until(watcher, ({ moves }) => moves.length === 1);
   assert.deepEqual(heard, ["check"]);
-  await assert.rejects(watcher.request("move", "e5", { timeout: 2_000 }), (error) => typeof Object(error).code === "number");
+  await assert.rejects(watcher.request("move", "e5"), { code: 403 });
 });
