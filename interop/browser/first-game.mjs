@@ -129,12 +129,15 @@ await claim("the score survives a reload", async () => {
   await shows(ann, "paper wins, your score: 1");
 });
 await claim("each pair has its own room, which a reload returns to", async () => {
-  await follow("Find a rival");
+  // Only a handler changes, so the node doesn't restart.
+  writeFileSync(join(project, "duel.ts"), gameAfter("Find a rival")["duel.ts"]);
   await playRound(2);
 
   const third = await openDuel();
-  await press(third, "rock");
-  await shows(third, "wait for a rival");
+  await eventually(async () => {
+    await press(third, "rock");
+    await third.locator("output", { hasText: "wait for a rival" }).waitFor({ timeout: 2000 });
+  });
   await third.close();
 
   for (const page of [ann, bob]) await page.reload();
