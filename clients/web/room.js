@@ -72,7 +72,7 @@ class JoinedRoom extends Synced {
    */
   constructor(client, service, { entered, inPlace, spectate }, entry) {
     // The tie begins before `find`, or a reloaded page would give up its seat meanwhile.
-    super(client, service, { entered, inPlace, tied: true }, (hooks) => entry.begin(hooks));
+    super(client, service, { entered, inPlace, tied: true, moduleAllowsNoParts: true }, (hooks) => entry.begin(hooks));
     this.#client = client;
     this.#service = service;
     this.#entry = entry;
@@ -374,7 +374,7 @@ class Entry {
 /**
  * @typedef {object} SearchHooks
  * @property {(key: string) => void} found
- * @property {(error: import("./dunlin.js").DunlinError | null, isRetried: boolean) => void} failed
+ * @property {(error: DunlinError | null, isRetried: boolean) => void} failed
  * @property {(search: import("./room.js").QueueStatus) => void} waiting
  */
 
@@ -420,6 +420,9 @@ function waitInQueue(client, service, { data, party, queue }, hooks) {
     if (key !== undefined && (stage === "playing" || stage === "ended")) {
       isOver = true;
       hooks.found(key);
+    } else if (stage === "waiting" && search?.stage === "started" && error?.details?.reason === "no_room") {
+      // A user has one match at a time, and the queue has named one that this class doesn't have.
+      hooks.failed(new DunlinError(409, `cannot search in ${mode}: the user is in another match`, { cause: error }), false);
     } else if (stage === "found") {
       player.accept();
     } else if (stage === "idle" && !hasBegun) {

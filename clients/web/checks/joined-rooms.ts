@@ -56,3 +56,13 @@ export class Arena extends Room {
     this.state.leaves.push(why);
   }
 }
+
+export class Court extends Arena {}
+
+/** It syncs nothing. */
+export class Radio extends Room {
+  messages = {
+    shout: (_client: Client, text: string) => this.broadcast("heard", text),
+    stop: () => this.end(),
+  };
+}

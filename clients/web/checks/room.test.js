@@ -159,6 +159,18 @@ test("two rooms with one key and one event name don't hear each other", OPTIONS,
   assert.deepEqual(heard, [["welcome", "duel"], ["welcome", "table"]]);
 });
 
+test("a room without state is live, returns after a restart, and ends", OPTIONS, async (t) => {
+  const { guest, restart } = await serve(t);
+  const radio = await joinRoom("Radio", guest("ann")).ready();
+  const heard = heardIn(radio);
+  await restart("SIGTERM", () => until(radio, (_, { state }) => state === "returning"));
+
+  await radio.request("shout", "hello", { timeout: 60_000 });
+  assert.deepEqual([radio.value, heard], [{}, ["hello"]]);
+  await radio.request("stop");
+  assert.equal(await reasonOf(radio), "closed");
+});
+
 test("the manual's invitation leads a friend to the host's room, and a wrong one ends", OPTIONS, async (t) => {
   const { guest } = await serve(t);
   const location = { hash: "" };
@@ -235,6 +247,9 @@ test("a queue pairs two players, and a new page returns to their match", OPTIONS
 
   const again = await joinRoom("Arena", { ...guest("ann"), queue: "solo" }).ready();
   assert.deepEqual([again.key, again.value.moves, await reasonOf(ann)], [bob.key, ["e4"], "disconnected"]);
+
+  await assert.rejects(joinRoom("Court", { client: again.client, queue: "solo" }).ready(), /in another match/);
+  assert.equal(again.isLive, true);
 
   await again.leave();
   const next = joinRoom("Arena", { client: again.client, queue: "solo" });

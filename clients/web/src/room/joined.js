@@ -54,7 +54,7 @@ class JoinedRoom extends Synced {
    */
   constructor(client, service, { entered, inPlace, spectate }, entry) {
     // The tie begins before `find`, or a reloaded page would give up its seat meanwhile.
-    super(client, service, { entered, inPlace, tied: true }, (hooks) => entry.begin(hooks));
+    super(client, service, { entered, inPlace, tied: true, moduleAllowsNoParts: true }, (hooks) => entry.begin(hooks));
     this.#client = client;
     this.#service = service;
     this.#entry = entry;

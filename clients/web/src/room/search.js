@@ -1,4 +1,5 @@
 // The two ways to get a room's key from the server: a free seat, and the queue.
+import { DunlinError } from "../../dunlin.js";
 import { matchmaking } from "../../matchmaking.js";
 
 /** @import { Client } from "./guest.js" */
@@ -8,7 +9,7 @@ import { matchmaking } from "../../matchmaking.js";
 /**
  * @typedef {object} SearchHooks
  * @property {(key: string) => void} found
- * @property {(error: import("../../dunlin.js").DunlinError | null, isRetried: boolean) => void} failed
+ * @property {(error: DunlinError | null, isRetried: boolean) => void} failed
  * @property {(search: import("../../room.js").QueueStatus) => void} waiting
  */
 
@@ -54,6 +55,9 @@ export function waitInQueue(client, service, { data, party, queue }, hooks) {
     if (key !== undefined && (stage === "playing" || stage === "ended")) {
       isOver = true;
       hooks.found(key);
+    } else if (stage === "waiting" && search?.stage === "started" && error?.details?.reason === "no_room") {
+      // A user has one match at a time, and the queue has named one that this class doesn't have.
+      hooks.failed(new DunlinError(409, `cannot search in ${mode}: the user is in another match`, { cause: error }), false);
     } else if (stage === "found") {
       player.accept();
     } else if (stage === "idle" && !hasBegun) {

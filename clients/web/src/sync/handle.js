@@ -102,6 +102,8 @@ export class Synced {
    * @type {Partial<SyncStatus> | null}
    */
   #setback = null;
+  /** The value of a room that has turned out to have no parts. @type {{} | undefined} */
+  #emptyValue;
   /** The fields that the entrance adds to the status until the first value. */
   #joiningFields = {};
   /** The time of the last push, or 0 if it came from a previous room with this key. */
@@ -158,7 +160,7 @@ export class Synced {
   }
 
   get value() {
-    return this.#replica.value;
+    return this.#replica.value ?? this.#emptyValue;
   }
 
   get time() {
@@ -576,12 +578,25 @@ export class Synced {
     if (this.#request !== request) return;
     this.#request = null;
     if (this.#isCurrent && !this.#isInDoubt) return;
+    if (this.#hasNoParts(error)) return this.#followWithoutState();
     if (error !== null && !this.#countRefusal(error)) return this.#end("refused", error);
     this.#retry.set(Math.min(SNAPSHOT_WAIT_MS * 2 ** this.#attempts.all, SNAPSHOT_WAIT_MAX_MS));
     this.#attempts.all += 1;
     // The first failure isn't reported, because the retry usually succeeds.
     if (this.#attempts.all === 1) return;
     this.#update(error ?? this.status.error ?? new DunlinError("timeout", `no snapshot from ${this.#service}`));
+  }
+
+  /** A service without parts has no route `$sync`. @param {DunlinError | null} error */
+  #hasNoParts(error) {
+    const isUnknownRoute = error?.code === 404 && error.details?.reason === undefined;
+    return isUnknownRoute && this.#options.moduleAllowsNoParts && this.#replica.value === undefined;
+  }
+
+  #followWithoutState() {
+    this.#emptyValue ??= {};
+    [this.#isCurrent, this.#isInDoubt] = [true, false];
+    this.#update(null);
   }
 
   /**
