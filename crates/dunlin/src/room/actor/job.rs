@@ -61,6 +61,15 @@ pub(in crate::room) enum Borrowing {
     Always,
 }
 
+/// When the room only holds a seat for an entering call, and then returns it.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::room) enum SeatHold {
+    Never,
+    /// A user who returns to their seat enters at once, right after the hook of their previous session.
+    UnlessReturning,
+    Always,
+}
+
 pub(in crate::room) struct RoomCall {
     pub(in crate::room) call: Call,
     pub(in crate::room) access: Access,
@@ -68,8 +77,7 @@ pub(in crate::room) struct RoomCall {
     pub(in crate::room) needs_room: bool,
     /// Whether the call's route is a `create` route. With a ticket, it returns to the room that it created.
     pub(in crate::room) is_creator: bool,
-    /// Whether the room only holds a seat for the call, and then returns it.
-    pub(in crate::room) needs_held_seat: bool,
+    pub(in crate::room) seat_hold: SeatHold,
     /// `None` once the handler has started.
     work: Option<Work>,
     /// Whether the call has passed its access check, and so has reached its handler.
@@ -123,7 +131,7 @@ impl RoomCall {
             access,
             needs_room: true,
             is_creator: false,
-            needs_held_seat: false,
+            seat_hold: SeatHold::Never,
             work: Some(work),
             was_admitted: false,
             borrowing,
@@ -142,6 +150,14 @@ impl RoomCall {
     /// The role in which the call seats its session, if it does. The server's calls have no one to seat.
     pub(in crate::room) fn entering_role(&self) -> Option<Role> {
         if self.call.origin() == CallOrigin::Server { None } else { self.access.role() }
+    }
+
+    fn needs_held_seat(&self, room: &Room) -> bool {
+        match self.seat_hold {
+            SeatHold::Never => false,
+            SeatHold::UnlessReturning => !room.is_returning(self.call.session()),
+            SeatHold::Always => true,
+        }
     }
 
     /// Runs a quick call on this thread if the room is idle, and otherwise queues it.
@@ -377,7 +393,7 @@ impl Job<Instance> for QueuedRoomCall {
         }
 
         match self.room_call.entering_role() {
-            Some(role) if self.room_call.needs_held_seat => {
+            Some(role) if self.room_call.needs_held_seat(room) => {
                 self.hold_seat(role, room);
                 Box::pin(std::future::ready(()))
             }

@@ -2,12 +2,11 @@
 //!
 //! A player whose gate has stopped, or who logs in on another device, enters a zone with a new session. The
 //! previous zone may still keep the old session's seat, or be running its `#[left]` hook. So before a session
-//! enters its first room of a service, the user's *abandoned* seats in the service's other rooms leave, and
-//! their hooks finish.
+//! becomes a member, the user's *abandoned* seats in the service's other rooms leave, and their hooks finish.
 //!
-//! A session that returns to its user's seat takes nothing from other rooms, so each of a user's tabs gets
-//! its own match back. The hosts announce their seats (`cluster/reach/seats.rs`), so an entry asks another
-//! node only if the user has a seat there.
+//! A session that returns to its user's seat, or has a ticket, takes nothing from other rooms. So each of a
+//! user's tabs gets its own match back. The hosts announce their seats (`cluster/reach/seats.rs`), so an
+//! entry asks another node only if the user has a seat there.
 
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use crate::context::AppContext;
 use crate::error::{Error, Result};
 use crate::reach::{Request, Scope, ask_all};
 use crate::room::handle::Room;
+use crate::room::handle::tickets::ticket_of;
 use crate::room::handle::users::SeatStatus;
 use crate::service::Call;
 use crate::session::SessionId;
@@ -28,13 +28,15 @@ use crate::session::SessionId;
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Makes a user's abandoned seats leave. The response counts the seats whose hooks haven't finished.
+/// Makes a user's abandoned seats leave. The response counts the seats that the entry must still wait for.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GiveUpSeats {
     service: String,
     user: String,
     /// The keys of the room that the user is entering, and of the one that waits for that call.
     spared: Vec<String>,
+    /// Whether the call only waits for the seats that are already leaving.
+    has_ticket: bool,
 }
 
 impl GiveUpSeats {
@@ -56,7 +58,7 @@ impl GiveUpSeats {
         {
             spared.push(caller.key.clone());
         }
-        Some(Self { service, user: user.to_string(), spared })
+        Some(Self { service, user: user.to_string(), spared, has_ticket: ticket_of(call).is_some() })
     }
 
     /// Repeats the request until all hooks have finished. A host that has crashed no longer counts.
@@ -95,9 +97,10 @@ impl Request for GiveUpSeats {
         let mut running = 0;
         for (room, session) in self.seats(app) {
             match room.seat_status(session) {
-                SeatStatus::Connected | SeatStatus::Detached => continue,
+                SeatStatus::Connected => continue,
+                SeatStatus::Abandoned if self.has_ticket => continue,
                 SeatStatus::Abandoned => room.give_up_seat(session),
-                SeatStatus::Leaving => {}
+                SeatStatus::Following | SeatStatus::Leaving => {}
             }
             running += 1;
         }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::abandoned::GiveUpSeats;
 use super::client_handles::built_in_route;
 use crate::error::{Error, Result};
-use crate::room::actor::job::{CallOutcome, RoomCall};
+use crate::room::actor::job::{CallOutcome, RoomCall, SeatHold};
 use crate::room::handle::Room;
 use crate::room::handle::membership::{Membership, with_session_rooms};
 use crate::room::handle::places::HeldSeat;
@@ -100,34 +100,38 @@ impl Session {
 }
 
 /// What must leave the service's other rooms before a call enters one.
-pub(super) enum Departure {
-    /// The call's session.
-    Session,
-    /// The seats of its user's previous sessions.
-    Abandoned(Box<GiveUpSeats>),
+pub(super) struct Departure {
+    /// Whether the call's session must.
+    is_switch: bool,
+    /// The seats of its user's other sessions.
+    abandoned: Option<Box<GiveUpSeats>>,
 }
 
 impl Departure {
     pub(super) fn before(room_call: &RoomCall, next: &Room) -> Option<Self> {
         let call = &room_call.call;
         let role = room_call.entering_role()?;
-        if !next.orders_switches() || next.is_in_audience(call.session()) {
+        if !next.orders_switches() {
             return None;
         }
 
-        if is_switch(call, next) {
-            Some(Self::Session)
-        } else if role == Role::Member {
-            Some(Self::Abandoned(Box::new(GiveUpSeats::before(call, next)?)))
-        } else {
-            None
-        }
+        let is_switch = is_switch(call, next);
+        let is_new_member = role == Role::Member && !next.contains(call.session());
+        let abandoned = if is_new_member { GiveUpSeats::before(call, next).map(Box::new) } else { None };
+        if is_switch || abandoned.is_some() { Some(Self { is_switch, abandoned }) } else { None }
+    }
+
+    pub(super) const fn seat_hold(&self) -> SeatHold {
+        if self.is_switch { SeatHold::Always } else { SeatHold::UnlessReturning }
     }
 }
 
 /// Whether the session may have another room of the service, which it must leave before `call` enters `next`.
 fn is_switch(call: &Call, next: &Room) -> bool {
     let session = call.session();
+    if next.is_in_audience(session) {
+        return false;
+    }
 
     // While a session arrives, its previous gate still has its rooms.
     let knows_rooms =
@@ -156,13 +160,16 @@ pub(super) async fn switch(
     next: &Room,
     seat: HeldSeat,
 ) -> Result<CallOutcome> {
-    match departure {
-        Departure::Session => leave_for(&room_call.call, next).await?,
-        Departure::Abandoned(_) if seat.is_return => {}
-        Departure::Abandoned(seats) => seats.complete(room_call.call.session().app()).await?,
+    if departure.is_switch {
+        leave_for(&room_call.call, next).await?;
+    }
+    if let Some(seats) = departure.abandoned
+        && !seat.is_return
+    {
+        seats.complete(room_call.call.session().app()).await?;
     }
 
-    room_call.needs_held_seat = false;
+    room_call.seat_hold = SeatHold::Never;
     let outcome = room_call.send(next).outcome(next).await;
     drop(seat);
     Ok(outcome)

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use self::leaving::Departure;
 use self::locate::Located;
 use self::reply::RoomReply;
-use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, Sent, Work};
+use super::actor::job::{Access, Borrowing, CallOutcome, RoomCall, SeatHold, Sent, Work};
 use super::actor::mounted::MountedService;
 use super::handle::tickets::{may_start_over, ticket_of};
 use super::handle::{DueCall, Room, due_call};
@@ -170,7 +170,7 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
             }
 
             let departure = if has_left { None } else { Departure::before(&room_call, &room) };
-            room_call.needs_held_seat = departure.is_some();
+            room_call.seat_hold = departure.as_ref().map_or(SeatHold::Never, Departure::seat_hold);
             let mut outcome = room_call.send(&room).outcome(&room).await;
             if let Some(departure) = departure
                 && let CallOutcome::Held(held_call, seat) = outcome

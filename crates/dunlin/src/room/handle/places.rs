@@ -60,10 +60,15 @@ impl Room {
         locked.state.members_max.saturating_sub(locked.state.taken())
     }
 
+    /// Whether a session that is about to enter takes a seat that its user already had.
+    pub(in crate::room) fn is_returning(&self, session: &Session) -> bool {
+        self.lock().state.is_returning(session.id().get())
+    }
+
     /// Keeps a place free for a session. Only the room's task may call this, so that no entry is under way.
     pub(in crate::room) fn hold_seat(&self, session: &Session, role: Role) -> Result<HeldSeat> {
         let spectators_max = self.table().options.spectators_max;
-        let is_return = self.lock().state.is_returning(session.id().get());
+        let is_return = self.is_returning(session);
         let held = match role {
             Role::Member => self.lock().state.hold(session, Instant::now()),
             Role::Spectator => self.lock().state.hold_for_spectator(session.id().get(), spectators_max),
@@ -109,7 +114,12 @@ pub(super) fn is_unreachable(member: &Session) -> bool {
     remote.is_some_and(|(cluster, gate)| !cluster.has_link_from(gate))
 }
 
+/// Whether the room can't reach the member's client.
+pub(super) fn is_absent(member: &Session) -> bool {
+    is_unreachable(member) || member.is_closed() || member.is_detached()
+}
+
 fn predecessor(member: Session) -> Predecessor<Session> {
-    let is_absent = is_unreachable(&member) || member.is_closed() || member.is_detached();
+    let is_absent = is_absent(&member);
     Predecessor { login: member.login(), is_absent, connected_at: member.connected_at(), member }
 }

@@ -10,7 +10,7 @@ use hashbrown::HashMap;
 
 use super::membership::Membership;
 use super::node::seats::SeatEntry;
-use super::places::is_unreachable;
+use super::places::is_absent;
 use super::{Locked, Room};
 use crate::capacity::shrink_if_sparse;
 use crate::context::SeatAnnouncement;
@@ -30,9 +30,9 @@ pub(super) struct SeatRecord {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::room) enum SeatStatus {
     Connected,
-    /// Its client has lost the connection, and can resume the session.
-    Detached,
-    /// Its session has ended, or an outage has cut it off from the room.
+    /// The room has just moved here, and doesn't know yet whether the member will follow.
+    Following,
+    /// Its client has lost the connection, or an outage has cut it off from the room.
     Abandoned,
     /// Its member has left, and the hook hasn't finished.
     Leaving,
@@ -96,24 +96,20 @@ impl Room {
     pub(in crate::room) fn seat_status(&self, session: SessionId) -> SeatStatus {
         let locked = self.lock();
         let Some(member) = locked.state.member(session.get()).cloned() else {
-            return if locked.awaits_member(session) { SeatStatus::Connected } else { SeatStatus::Leaving };
+            return if locked.awaits_member(session) { SeatStatus::Following } else { SeatStatus::Leaving };
         };
         let is_expected = locked.state.is_expected(session.get());
         drop(locked);
 
-        if is_expected || member.is_closed() || is_unreachable(&member) {
-            SeatStatus::Abandoned
-        } else if member.is_detached() {
-            SeatStatus::Detached
-        } else {
-            SeatStatus::Connected
-        }
+        if is_expected || is_absent(&member) { SeatStatus::Abandoned } else { SeatStatus::Connected }
     }
 
     /// Stops keeping an abandoned seat, because its user has gone to another room.
     pub(in crate::room) fn give_up_seat(&self, session: SessionId) {
-        if let Some(member) = self.member(session) {
-            self.leave_with(&member, Left::Changed, Parting::AtOnce);
+        let Some(member) = self.member(session) else { return };
+        if self.leave_with(&member, Left::Changed, Parting::AtOnce) {
+            // This is for a client that resumes its session. A closed one needs no notice.
+            member.push(&Membership::Here(self.clone()).left_notice()).ok();
         }
     }
 }

@@ -64,8 +64,8 @@ impl Request for RoomsOfUser {
         let mut rooms = Vec::new();
         for (room, session) in routes.parts().rooms.seats_of(&self.0) {
             let is_connected = match room.seat_status(session) {
-                SeatStatus::Connected => true,
-                SeatStatus::Detached | SeatStatus::Abandoned => false,
+                SeatStatus::Connected | SeatStatus::Following => true,
+                SeatStatus::Abandoned => false,
                 SeatStatus::Leaving => continue,
             };
             rooms.push(UserRoom {

@@ -70,6 +70,11 @@ impl Zone {
         Ok(self.gold)
     }
 
+    #[request(watch = zone)]
+    async fn watch(&mut self, Msg(_to): Msg<Destination>) -> Result<()> {
+        Ok(())
+    }
+
     #[request]
     async fn loot(&mut self) -> Result<()> {
         sleep(Duration::from_millis(5)).await;

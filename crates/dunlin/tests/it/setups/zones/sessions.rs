@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use dunlin::{App, LocalClient, Node, TestCluster, UserRoom};
 use prost::Message as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Bank, SAVE_TIME, ZONES, start, with_world, zone};
-use crate::setups::Setup;
 use crate::setups::game::{self, Note};
 use crate::setups::world::connect_plain;
+use crate::setups::{Player, Setup};
 
 async fn log_in(gate: &Node, name: &str) -> LocalClient {
     let client = connect_plain(gate).await;
@@ -85,6 +85,49 @@ async fn a_seat_that_a_gates_end_has_abandoned_is_saved_before_the_next_zone_loa
             sleep(Duration::from_secs(60)).await;
             assert_eq!(bank.gold(), 2, "crash: {is_crash}, {absence:?}, zone {next}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_without_a_connection_loses_its_seat_to_the_next_zone_and_learns_that_on_its_return() {
+    for setup in Setup::all() {
+        let (site, _, _bank) = start(setup).await;
+        let mut phone = Player::connect(&site).await;
+        phone.request("Login.as", "bob").await.unwrap();
+        phone.client.request_raw("Zone.enter", zone(0).to_string()).await.unwrap();
+        phone.client.request_raw("Zone.loot", "null").await.unwrap();
+
+        // A stopped server accepts no connection.
+        let nowhere = App::for_tests().local().await.unwrap();
+        nowhere.stop().await;
+        phone.move_to(&nowhere).await;
+        sleep(SAVE_TIME).await;
+
+        let laptop = log_in(&site.gate, "bob").await;
+        assert_eq!(enter(&laptop, 1).await, 1);
+
+        phone.uplink.lock().unwrap().gate = site.gate.clone();
+        let notice = async { while phone.pushes.recv().await.unwrap().route.as_ref() != "$room.left" {} };
+        timeout(Duration::from_secs(5), notice).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spectator_ends_no_seat_until_it_becomes_a_member() {
+    for next in [1, 2] {
+        let bank = Bank::default();
+        let mut cluster = start_behind_gates(&bank).await;
+        let before = log_in(cluster.node("a"), "bob").await;
+        enter(&before, 0).await;
+        before.request::<()>("Zone.loot", ()).await.unwrap();
+        cluster.stop("a").await;
+
+        let ann = log_in(cluster.node("b"), "ann").await;
+        enter(&ann, 1).await;
+        let after = log_in(cluster.node("b"), "bob").await;
+        after.request::<()>("Zone.watch", zone(1)).await.unwrap();
+        assert_eq!(rooms_of(cluster.node("b"), "bob").await, [("Zone/0".to_owned(), false)]);
+        assert_eq!(enter(&after, next).await, 1);
     }
 }
 
