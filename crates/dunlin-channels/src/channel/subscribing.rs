@@ -23,6 +23,7 @@ use crate::removal::Removal;
 use crate::rules::{Basis, Entrant};
 use crate::shared::Namespace;
 
+/// A passed permission check, which the room turns into a subscription.
 pub(super) struct Permit {
     subscription: Subscription,
     info: Option<Info>,
@@ -31,6 +32,7 @@ pub(super) struct Permit {
     claims: Option<Claims>,
     /// The result of reading older items, if the channel was known to lack some.
     window: Option<Option<Window>>,
+    /// Set if the client subscribes through a protocol adapter.
     entrant: Option<Box<Entrant>>,
 }
 
@@ -71,14 +73,14 @@ impl Permit {
         // Read older items now, so that the room's turn need not wait for the store.
         let mut window = None;
         let history = if namespace.store.is_some() { namespace.shared.open.history(&name) } else { None };
-        if let Some(older) = history.and_then(|history| older(namespace, &history.lock(), &mut ask)) {
+        if let Some(older) = history.and_then(|history| missing_items(namespace, &history.lock(), &mut ask)) {
             window = Some(namespace.read_older(&ask, older).await?);
         }
         Ok(Self { subscription, info, began, claims, window, entrant: grant.entrant })
     }
 
     /// Fails if the permission may have been revoked since the check started.
-    fn check(&self, place: &Place, session: &Session) -> Result<()> {
+    fn check_not_revoked(&self, place: &Place, session: &Session) -> Result<()> {
         if let Some(patterns) = &place.namespace.rules.patterns {
             patterns.check(session, &place.name)?;
         }
@@ -122,13 +124,14 @@ fn data_to_keep(data: &serde_json::Value) -> Option<Box<str>> {
 }
 
 /// Determines which items the response needs from the store. Also sets `ask.is_since_start`.
-fn older(namespace: &Namespace, history: &History, ask: &mut Subscribe) -> Option<Older> {
+fn missing_items(namespace: &Namespace, history: &History, ask: &mut Subscribe) -> Option<Older> {
     namespace.store.as_ref()?;
     ask.is_since_start = ask.since.is_some_and(|since| namespace.is_start(since));
     Older::of(history, ask, namespace.expiry_us())
 }
 
 impl Channel {
+    /// Runs in the room's turn: builds the response, and records the subscription unless it is rejected.
     pub(super) async fn add_subscriber(
         &mut self,
         room: &Room,
@@ -148,16 +151,16 @@ impl Channel {
         }
 
         let namespace = self.place()?.namespace.clone();
-        let window =
-            match (self.current(|history| older(&namespace, history, &mut ask))?, permit.window.take()) {
-                (None, _) => None,
-                (Some(_), Some(window)) => window,
-                // No usable page was read ahead, for example because the channel was only just loaded.
-                (Some(older), None) => Box::pin(namespace.read_older(&ask, older)).await?,
-            };
+        let missing = self.current(|history| missing_items(&namespace, history, &mut ask))?;
+        let window = match (missing, permit.window.take()) {
+            (None, _) => None,
+            (Some(_), Some(window)) => window,
+            // No usable page was read ahead, for example because the channel was only just loaded.
+            (Some(older), None) => Box::pin(namespace.read_older(&ask, older)).await?,
+        };
 
         // Keep this after the last await, so that it sees a logout or removal during the reads.
-        permit.check(self.place()?, session)?;
+        permit.check_not_revoked(self.place()?, session)?;
 
         // No item can be added before the session joins, so each is either in this response or pushed.
         let hidden_us = self.place()?.hidden_us();
