@@ -34,7 +34,7 @@ const DEFERRED_CHECK: Duration = Duration::from_millis(250);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
 
 /// Why a request was not accepted.
-struct Rejection {
+struct FailedAttempt {
     /// `None` if the application wants no more events.
     cause: Option<Cause>,
     /// The cause for the log.
@@ -120,7 +120,7 @@ impl Delivery {
         }
     }
 
-    /// Sends events until the application asks for no more. `start` in `mod.rs` spawns this task.
+    /// Sends events until the application asks for no more. Each delivery has one such task.
     pub(super) async fn run(self: Arc<Self>) {
         let mut waiting = self.waiting.subscribe();
         // The sender lives as long as `self`.
@@ -191,23 +191,22 @@ impl Delivery {
             Outcome::Replaced => {}
         }
 
-        // This queues the loss report and publishes the queue's length.
-        self.remove(0);
+        self.settle_queue();
         true
     }
 
     /// Sends a batch until it is accepted, rejected or replaced.
     async fn deliver(&self, batch: &[Arc<str>]) -> Outcome {
-        let (id, body) = self.request(batch);
+        let (id, body) = self.encode_request(batch);
         let mut failures = Failures::default();
         let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         // Whether the application has just accepted a request without events.
         let mut is_working = false;
 
-        while let Err(Rejection { cause, reason, pause }) = self.send(&id, &body).await {
+        while let Err(FailedAttempt { cause, reason, pause }) = self.send(&id, &body).await {
             *self.last_failure.lock() = Some(reason.clone());
             let Some(cause) = cause else {
-                self.give_up();
+                self.disable();
                 return Outcome::Replaced;
             };
 
@@ -228,10 +227,10 @@ impl Delivery {
                 Step::Suspect if is_working => return Outcome::Rejected(reason),
                 Step::Suspect => {
                     // A request without events shows whether the event or the application is at fault.
-                    let (id, body) = self.request(&[]);
+                    let (id, body) = self.encode_request(&[]);
                     is_working = self.send(&id, &body).await.is_ok();
                 }
-                Step::Repeat => is_working = false,
+                Step::Retry => is_working = false,
             }
 
             if !is_working {
@@ -249,7 +248,7 @@ impl Delivery {
         Outcome::Accepted
     }
 
-    async fn send(&self, id: &str, body: &Bytes) -> Result<(), Rejection> {
+    async fn send(&self, id: &str, body: &Bytes) -> Result<(), FailedAttempt> {
         let url = &self.endpoint.url;
         // Receivers deduplicate events by ID.
         let attempt = Attempt { url, id, body, is_idempotent: true };
@@ -263,14 +262,14 @@ impl Delivery {
                 let cause =
                     if status == StatusCode::GONE { None } else { Some(Cause::of(status, pause.is_some())) };
                 let pause = pause.unwrap_or_default().min(RETRY_AFTER_MAX);
-                return Err(Rejection { cause, reason: explain(url, &response), pause });
+                return Err(FailedAttempt { cause, reason: explain(url, &response), pause });
             }
             Err(Failure::Unreachable(reason)) => (Cause::Unavailable, reason),
             Err(Failure::Lost(reason) | Failure::TimedOut(reason) | Failure::Unreadable(reason)) => {
                 (Cause::Failed, reason)
             }
         };
-        Err(Rejection { cause: Some(cause), reason, pause: Duration::ZERO })
+        Err(FailedAttempt { cause: Some(cause), reason, pause: Duration::ZERO })
     }
 
     /// Waits before the next attempt, for at least as long as the application requested. Shutdown cuts the
@@ -284,6 +283,12 @@ impl Delivery {
         }
     }
 
+    /// Queues the loss report that is due, if any, and publishes the queue's length.
+    fn settle_queue(&self) {
+        self.remove(0);
+    }
+
+    /// Removes the first `count` events, and then does the same as [`settle_queue`](Self::settle_queue).
     fn remove(&self, count: usize) {
         let mut queue = self.queue.lock();
         queue.remove(self.endpoint.now_ms(), count, lost);
@@ -309,7 +314,7 @@ impl Delivery {
         self.count("lost", 1);
     }
 
-    fn give_up(&self) {
+    fn disable(&self) {
         tracing::warn!(
             webhook = self.endpoint.name,
             "webhook disabled until the node restarts: the web application returned status 410"
@@ -381,7 +386,7 @@ impl Delivery {
     }
 
     /// The request ID and body for these events.
-    fn request(&self, batch: &[Arc<str>]) -> (String, Bytes) {
+    fn encode_request(&self, batch: &[Arc<str>]) -> (String, Bytes) {
         let body = match &self.format {
             None => format!("{{\"events\":[{}]}}", batch.join(",")),
             Some(format) => {

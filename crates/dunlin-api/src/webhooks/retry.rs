@@ -52,7 +52,7 @@ impl Cause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// Retry the request after a delay.
-    Repeat,
+    Retry,
     /// Send smaller requests from now on.
     Shorten,
     /// Send the request's events one by one.
@@ -66,7 +66,7 @@ impl Step {
     /// The step for deferrable events. No grace period is needed, because a suspect event isn't dropped yet.
     pub(super) const fn without_patience(cause: Cause, events: usize) -> Self {
         match (cause, events) {
-            (Cause::Unavailable, _) => Self::Repeat,
+            (Cause::Unavailable, _) => Self::Retry,
             (_, 0 | 1) => Self::Suspect,
             (Cause::TooLong, _) => Self::Shorten,
             (Cause::Invalid | Cause::Failed, _) => Self::Split,
@@ -87,7 +87,7 @@ impl Failures {
         let patience = match cause {
             Cause::Unavailable => {
                 *self = Self::default();
-                return Step::Repeat;
+                return Step::Retry;
             }
             Cause::TooLong => Duration::ZERO,
             Cause::Invalid => INVALID_PATIENCE,
@@ -99,7 +99,7 @@ impl Failures {
             1 if now >= since + patience => Step::Suspect,
             2.. if cause == Cause::TooLong => Step::Shorten,
             2.. if self.count >= FAILURES_MAX => Step::Split,
-            _ => Step::Repeat,
+            _ => Step::Retry,
         }
     }
 }
@@ -119,18 +119,18 @@ mod tests {
 
     #[test]
     fn request_with_several_events_becomes_smaller_unless_the_application_is_unavailable() {
-        use Step::{Repeat, Shorten, Split};
+        use Step::{Retry, Shorten, Split};
         assert_eq!(steps(9, [(0, 413)]), [Shorten]);
-        assert_eq!(steps(9, [(0, 500), (1, 500), (3, 500)]), [Repeat, Repeat, Split]);
-        assert_eq!(steps(9, [(0, 503), (1, 429), (3, 503), (9_999, 503)]), [Repeat; 4]);
+        assert_eq!(steps(9, [(0, 500), (1, 500), (3, 500)]), [Retry, Retry, Split]);
+        assert_eq!(steps(9, [(0, 503), (1, 429), (3, 503), (9_999, 503)]), [Retry; 4]);
     }
 
     #[test]
     fn single_event_is_suspected_after_a_time_that_depends_on_the_status() {
-        use Step::{Repeat, Suspect};
+        use Step::{Retry, Suspect};
         assert_eq!(steps(1, [(0, 413)]), [Suspect]);
-        assert_eq!(steps(1, [(5, 422), (14, 422), (15, 422)]), [Repeat, Repeat, Suspect]);
-        assert_eq!(steps(1, [(0, 500), (299, 502), (300, 500)]), [Repeat, Repeat, Suspect]);
-        assert_eq!(steps(1, [(0, 500), (299, 503), (300, 500), (9_999, 503)]), [Repeat; 4]);
+        assert_eq!(steps(1, [(5, 422), (14, 422), (15, 422)]), [Retry, Retry, Suspect]);
+        assert_eq!(steps(1, [(0, 500), (299, 502), (300, 500)]), [Retry, Retry, Suspect]);
+        assert_eq!(steps(1, [(0, 500), (299, 503), (300, 500), (9_999, 503)]), [Retry; 4]);
     }
 }
