@@ -65,6 +65,7 @@ impl LocalRegistry {
         self.handle.with_deadline(self.propose(client, sequence, operation)).await
     }
 
+    /// Submits a numbered command to Raft, and waits until this member has applied it.
     async fn propose(
         &self,
         client: u64,
@@ -82,6 +83,7 @@ impl LocalRegistry {
 
         let data = command.encode_to_vec().into();
         let installed = self.handle.installed_count();
+        // A retry of the first command could register the client twice (`numbers.rs` in `dunlin-rafthost`).
         let is_repeatable = client != 0 && !is_first;
         let proposing = self.handle.propose(request, data, is_repeatable);
         let outcome = if is_first { self.handle.unless_lost(proposing).await? } else { proposing.await? };

@@ -26,26 +26,28 @@ impl Numbered for RemoteRegistry {
     async fn begin(&self) -> Result<u64, RegistryError> {
         // Keep each attempt running while trying the next member. If commits take longer than one member's
         // share of the timeout, a previous attempt can still succeed in time.
-        let begun = watch::Sender::new(0);
+        // The ID from the first attempt that succeeds, or 0 until then.
+        let registered = watch::Sender::new(0);
         let begin = |mut member: Client| {
-            let tell = begun.clone();
-            let mut any = begun.subscribe();
+            let report = registered.clone();
+            let mut any_attempt = registered.subscribe();
             let limit = self.timeout();
             let client = fastrand::u64(1..);
             let operation = Some(begin_client());
             let request = ExecuteRequest { client, sequence: 1, operation, timeout_ms: self.timeout_ms() };
 
             let sending = tokio::spawn(async move {
-                let late = |_| Status::deadline_exceeded("client registration timed out");
-                timeout(limit, member.execute(request)).await.map_err(late)??;
-                tell.send_replace(client);
+                let timed_out = |_| Status::deadline_exceeded("client registration timed out");
+                timeout(limit, member.execute(request)).await.map_err(timed_out)??;
+                report.send_replace(client);
                 Ok::<_, Status>(client)
             });
 
             async move {
+                let first = async { any_attempt.wait_for(|client| *client != 0).await.map(|client| *client) };
                 let client = tokio::select! {
                     sent = sending => sent.map_err(|_| Status::unavailable("client registration failed"))??,
-                    Ok(client) = async { any.wait_for(|client| *client != 0).await.map(|client| *client) } => client,
+                    Ok(client) = first => client,
                 };
                 Ok(Response::new(client))
             }
@@ -96,16 +98,12 @@ impl Numbered for RemoteRegistry {
 
 /// Whether this status guarantees that the member did not propose the command.
 fn was_not_proposed(status: &Status) -> bool {
-    let mut source = status.source();
-    let mut is_unreached = std::iter::from_fn(|| {
-        let error = source?;
-        source = error.source();
-        Some(error.is::<ConnectError>())
-    });
+    let mut causes = std::iter::successors(status.source(), |&error| error.source());
+    let is_unreached = causes.any(|error| error.is::<ConnectError>());
     let is_rejected = match status.code() {
         // A connection that was closed for too many requests has the same code, but also a source.
         Code::ResourceExhausted => status.source().is_none(),
         _ => group_in(status.metadata()).is_some(),
     };
-    is_rejected || is_unreached.any(|is| is)
+    is_rejected || is_unreached
 }
