@@ -33,6 +33,8 @@ endpoint_section! {
         /// File of request-signing secrets, one per line. Reloaded when it changes.
         #[serde(default)]
         pub secret_file: PathBuf,
+        ..requests,
+        ..tls,
         /// Response timeout, including the wait for a connection. Must be shorter than
         /// `clients.request_timeout`.
         #[serde(default = "timeout")]
@@ -106,6 +108,8 @@ endpoint_section! {
         /// File of request-signing secrets, one per line. Reloaded when it changes.
         #[serde(default)]
         pub secret_file: PathBuf,
+        ..requests,
+        ..tls,
         /// Response timeout.
         #[serde(default = "timeout")]
         pub timeout: Time,

@@ -3,17 +3,27 @@
 //! They are a macro because `#[serde(flatten)]` buffers the values of a nested struct. An error then names
 //! neither the setting nor its line.
 
-/// Declares a section's struct with its own fields, followed by the shared ones. Each section declares `url`,
-/// `secret_file` and `timeout` itself, because their types, defaults or descriptions differ.
+/// Declares a section's struct with the shared fields in place of `..requests` and `..tls`. That is where
+/// `check-config --show` lists them. Each section declares `url`, `secret_file` and `timeout` itself, because
+/// their types, defaults or descriptions differ.
 ///
 /// The caller must import [`unless_empty`](crate::values::unless_empty), which serde finds by its name.
 #[doc(hidden)] // Hidden because only `dunlin-node` declares a further section.
 #[macro_export]
 macro_rules! endpoint_section {
-    ($(#[$attribute:meta])* pub struct $name:ident { $($fields:tt)* }) => {
+    (
+        $(#[$attribute:meta])*
+        pub struct $name:ident {
+            $($(#[$first_meta:meta])* $first_vis:vis $first:ident: $first_type:ty,)*
+            ..requests,
+            $($(#[$middle_meta:meta])* $middle_vis:vis $middle:ident: $middle_type:ty,)*
+            ..tls,
+            $($(#[$last_meta:meta])* $last_vis:vis $last:ident: $last_type:ty,)*
+        }
+    ) => {
         $(#[$attribute])*
         pub struct $name {
-            $($fields)*
+            $($(#[$first_meta])* $first_vis $first: $first_type,)*
             /// Inline signing secrets, separated by commas. Overrides `secret_file`. One of the two is
             /// required.
             #[serde(default, deserialize_with = "unless_empty")]
@@ -28,12 +38,14 @@ macro_rules! endpoint_section {
             /// Like `fixed_headers`, but each value is read from a file. Reloaded when the files change.
             #[serde(default)]
             pub fixed_header_files: ::std::collections::BTreeMap<String, ::std::path::PathBuf>,
+            $($(#[$middle_meta])* $middle_vis $middle: $middle_type,)*
             /// CA certificate for verifying your web app. Not needed for a public CA.
             #[serde(default)]
             pub authority: Option<::std::path::PathBuf>,
             /// Client certificate and key that the node presents to your web app, as PEM files.
             #[serde(default)]
             pub tls: Option<$crate::values::Certificate>,
+            $($(#[$last_meta])* $last_vis $last: $last_type,)*
         }
 
         impl $name {

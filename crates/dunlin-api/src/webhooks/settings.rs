@@ -33,9 +33,11 @@ endpoint_section! {
         /// File of request-signing secrets, one per line. Reloaded when it changes.
         #[serde(default)]
         pub secret_file: PathBuf,
+        ..requests,
         /// Events to send, such as `session.closed`. Default: all.
         #[serde(default, deserialize_with = "list")]
         pub events: Vec<String>,
+        ..tls,
         /// Timeout for each delivery attempt.
         #[serde(default = "timeout")]
         pub timeout: Time,

@@ -91,6 +91,8 @@ endpoint_section! {
         /// Same as in `http_services`. If you set `url`, this or `secret` is required.
         #[serde(default)]
         pub(crate) secret_file: Option<PathBuf>,
+        ..requests,
+        ..tls,
         /// Same as in `http_services`.
         #[serde(default = "http_timeout")]
         pub(crate) timeout: Time,
