@@ -197,8 +197,8 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Ok(()))
     }
 
-    /// Returns the keys of a service's stored rooms, in any order. You only need this to erase a user's items
-    /// from channels that are kept in this store.
+    /// Returns the keys of a service's stored rooms, in any order. You only need this to list saved rooms
+    /// from TypeScript, or to erase a user's items from channels that are kept in this store.
     ///
     /// # Errors
     ///
