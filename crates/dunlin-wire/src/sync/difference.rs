@@ -7,7 +7,7 @@ use super::encoded::Encoded;
 use super::format::{append_text, append_uint, is_small, op, tag, zigzag};
 use super::in_place;
 use super::layout::{self, HEADER_LEN, Key, RECORD, SHORT_INT, after, common_len, first, value_end};
-use super::lists::{self, Step};
+use super::lists::{Alignment, Glance, Step};
 use super::output::{Ops, Output};
 
 /// Appends a part to a push: its name, and the op that turns `base` into `current`. Without a base the op
@@ -22,7 +22,7 @@ pub fn encode_part(name: &str, base: Option<&Encoded>, current: &Encoded, out: &
     append_text(name.as_bytes(), out);
     let old = base.map_or(&[][..], Encoded::bytes);
     let new = current.bytes();
-    let mut walk = Walk { old, new, output: Output::new(out) };
+    let mut walk = Walk { old, new, output: Output::new(out), spare_alignments: Vec::new() };
     let mut ops = Ops::default();
     if base.is_some() {
         walk.change(&mut ops, Position { old: 0, new: 0, equal_end: 0 });
@@ -37,6 +37,7 @@ struct Walk<'a> {
     old: &'a [u8],
     new: &'a [u8],
     output: Output<'a>,
+    spare_alignments: Vec<Alignment>,
 }
 
 /// Offsets in both values.
@@ -205,44 +206,58 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Writes the ops for the elements from `at` to their ends.
+    /// Writes the ops for the elements from `at` to their ends. Most changes in place and those at the end
+    /// need no alignment.
     #[inline(never)]
     fn edit_list(&mut self, mut at: Position, (old_end, new_end): (usize, usize)) -> Position {
         let mut ops = Ops::default();
-        // The rest of the step that `align` has chosen.
-        let mut step = Step::Change;
-        let mut count = 0_usize;
+        let mut glance = Glance::default();
         while let Some(equal_end) = equal_end_within(at, old_end, new_end) {
-            let end = value_end(self.new, at.new);
-            if end <= equal_end && (count == 0 || step == Step::Change) {
-                at = at.pass(end);
+            let mut start = at.new;
+            let mut end = value_end(self.new, start);
+            while end <= equal_end {
+                (start, end) = (end, value_end(self.new, end));
                 ops.skip += 1;
-                count = count.saturating_sub(1);
-                continue;
             }
+            at = at.pass(start);
 
             let (old, new) = self.children(at, (old_end, new_end));
-            if count == 0 {
-                (step, count) = lists::align(old, new);
+            if old.is_empty() || new.is_empty() {
+                layout::values(old).for_each(|_| self.output.op(&mut ops, op::REMOVE));
+                layout::values(new).for_each(|child| self.insert(&mut ops, child));
+            } else if glance.is_in_place(old, new) {
+                let output_len = self.output.bytes.len();
+                at = self.change(&mut ops, at);
+                glance.note(self.output.bytes.len() - output_len);
+                continue;
+            } else {
+                self.edit_aligned(&mut ops, at, (old, new));
             }
-            count -= 1;
-
-            at = match step {
-                Step::Change => self.change(&mut ops, at),
-                Step::Remove => {
-                    self.output.op(&mut ops, op::REMOVE);
-                    self.position(value_end(self.old, at.old), at.new)
-                }
-                Step::Insert => {
-                    self.output.op(&mut ops, op::INSERT);
-                    self.output.value(first(new));
-                    self.position(at.old, end)
-                }
-            };
+            self.output.end(&ops);
+            return self.position(old_end, new_end);
         }
 
         self.output.end(&ops);
         at.pass(new_end)
+    }
+
+    /// Writes the ops for the remaining elements of two lists, which start at `at`.
+    #[inline(never)]
+    fn edit_aligned(&mut self, ops: &mut Ops, at: Position, (old, new): (&'a [u8], &'a [u8])) {
+        let mut alignment = self.spare_alignments.pop().unwrap_or_default();
+        alignment.align(old, new);
+        alignment.for_each_step(|step| match step {
+            Step::Keep => ops.skip += 1,
+            Step::Change { old, new } => _ = self.change(ops, self.position(at.old + old, at.new + new)),
+            Step::Remove => self.output.op(ops, op::REMOVE),
+            Step::Insert { new: offset } => self.insert(ops, first(after(new, offset))),
+        });
+        self.spare_alignments.push(alignment);
+    }
+
+    fn insert(&mut self, ops: &mut Ops, element: &'a [u8]) {
+        self.output.op(ops, op::INSERT);
+        self.output.value(element);
     }
 
     /// The remaining children of both containers.

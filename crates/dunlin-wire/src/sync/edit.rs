@@ -4,9 +4,16 @@
 //! An edit is serialized like any value, so its keys are canonical and sorted. Applying it is then a merge,
 //! which copies each run of unchanged children at once.
 
+use std::collections::BTreeMap;
+use std::iter::Peekable;
+use std::ops::Range;
+
 use super::encoded::SerializeError;
 use super::format::tag;
 use super::layout::{self, HEADER_LEN, Key, after};
+
+/// The encoded key of a list's runs.
+const RUNS_KEY: &[u8] = &[tag::TEXT, 4, b'r', b'u', b'n', b's'];
 
 /// What an entry of an edit does to its target.
 enum Change<'a> {
@@ -76,9 +83,36 @@ impl Merge<'_> {
         self.append(old)
     }
 
-    fn elements(&mut self, mut old: &[u8], edits: &[u8]) -> Result<(), SerializeError> {
-        let mut next_index = 0;
-        for (key, change) in changes(edits) {
+    fn elements(&mut self, old: &[u8], edits: &[u8]) -> Result<(), SerializeError> {
+        // Names sort after indexes.
+        let (index_len, runs) = find_entry(edits, RUNS_KEY);
+        let Some(runs) = runs else { return self.run(old, 0..u64::MAX, &mut changes(edits).peekable()) };
+        let mut changes = changes(edits.get(..index_len).unwrap_or_default()).peekable();
+
+        let runs = parse_runs(runs).ok_or_else(mismatch)?;
+        let bounds = runs.iter().filter_map(|(start, count)| start.map(|start| [start, start + count]));
+        let offsets = offsets_of(old, bounds.flatten()).ok_or_else(mismatch)?;
+
+        let mut index = 0;
+        for (start, count) in runs {
+            let kept =
+                start.and_then(|start| old.get(*offsets.get(&start)?..*offsets.get(&(start + count))?));
+            self.run(kept.unwrap_or_default(), index..index + count, &mut changes)?;
+            index += count;
+        }
+        if changes.next().is_none() { Ok(()) } else { Err(mismatch()) }
+    }
+
+    /// Writes the elements in `old`, which get these `indexes`, with the changes for them.
+    fn run<'a>(
+        &mut self,
+        mut old: &[u8],
+        indexes: Range<u64>,
+        changes: &mut Peekable<impl Iterator<Item = (&'a [u8], Change<'a>)>>,
+    ) -> Result<(), SerializeError> {
+        let mut next_index = indexes.start;
+        let is_later = |key| matches!(Key::of(key), Key::Integer(index) if index >= indexes.end);
+        while let Some((key, change)) = changes.next_if(|(key, _)| !is_later(key)) {
             let Key::Integer(index) = Key::of(key) else { return Err(mismatch()) };
             let mut kept_len = 0;
             for _ in next_index..index {
@@ -126,6 +160,36 @@ fn changes(edits: &[u8]) -> impl Iterator<Item = (&[u8], Change<'_>)> {
     })
 }
 
+/// The start and the count of each run. A run of new elements has no start.
+fn parse_runs(list: &[u8]) -> Option<Vec<(Option<u64>, u64)>> {
+    let [tag::LIST, ..] = list else { return None };
+    let index = |value| u32::try_from(layout::int(value)?).ok().map(u64::from);
+
+    let mut runs = Vec::new();
+    let mut values = layout::values(after(list, HEADER_LEN));
+    while let Some(start) = values.next() {
+        let start = if start == [tag::NULL] { None } else { Some(index(start)?) };
+        runs.push((start, index(values.next()?)?));
+    }
+    Some(runs)
+}
+
+/// The offset of the element at each of these indexes, in one pass. The list's end counts as an element.
+fn offsets_of(content: &[u8], indexes: impl Iterator<Item = u64>) -> Option<BTreeMap<u64, usize>> {
+    let mut offsets: BTreeMap<_, _> = indexes.map(|index| (index, 0)).collect();
+    let (mut next_index, mut next_offset) = (0, 0);
+    for (index, offset) in &mut offsets {
+        for _ in next_index..*index {
+            if next_offset >= content.len() {
+                return None;
+            }
+            next_offset = layout::value_end(content, next_offset);
+        }
+        (next_index, *offset) = (*index, next_offset);
+    }
+    Some(offsets)
+}
+
 /// Returns the length of the entries that come before a key, and that key's value if it has one.
 fn find_entry<'a>(content: &'a [u8], key: &[u8]) -> (usize, Option<&'a [u8]>) {
     let wanted = Key::of(key);
@@ -170,6 +234,8 @@ mod tests {
             (json!({ "a": { "2": { "b": 4 }, "3": [[]] } }), "/a", json!([1, [2], { "b": 4 }, []])),
             (json!({ "a": { "0": "first", "2": [] } }), "/a", json!(["first", [2]])),
             (json!({ "a": { "0": [] } }), "/a", json!([])),
+            (json!({ "a": { "runs": [2, 1, 0, 2], "0": { "b": 4 } } }), "/a", json!([{ "b": 4 }, 1, [2]])),
+            (json!({ "a": { "runs": [null, 2, 1, 1], "0": 7, "1": 8 } }), "/a", json!([7, 8, [2]])),
         ];
 
         for (edit, path, value) in cases {
@@ -191,6 +257,9 @@ mod tests {
             json!({ "c": {} }),
             json!({ "a": { "2": 1 } }),
             json!({ "a": { "x": 1 } }),
+            json!({ "a": { "runs": [1, 1] } }),
+            json!({ "a": { "runs": [0] } }),
+            json!({ "a": { "runs": [0, 1], "1": 1 } }),
         ];
 
         for edit in misses {

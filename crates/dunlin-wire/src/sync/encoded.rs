@@ -67,6 +67,10 @@ impl Encoded {
     /// - an empty list, which removes the entry, or the element and all after it;
     /// - another edit, for the map or list that is there.
     ///
+    /// A list's edit may also have the key `runs`, which first rearranges the list. It lists a start and a
+    /// count for each run of old elements to keep, in their new order. A start of `null` makes room for new
+    /// elements, which the edit must set. The edit's indexes then refer to the new list.
+    ///
     /// # Errors
     /// The edit doesn't apply to this value, or it can't be serialized, or the result is too long.
     pub fn edited<T: Serialize + ?Sized>(&self, edit: &T) -> Result<Self, SerializeError> {

@@ -3,6 +3,7 @@
 mod calls;
 mod entities;
 mod limits;
+mod lists;
 mod patches;
 mod random;
 mod shapes;

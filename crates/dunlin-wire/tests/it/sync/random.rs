@@ -4,11 +4,19 @@ use dunlin_wire::sync::{Encoded, encode_part};
 use serde_json::{Value, json};
 
 use super::world::{Dice, World};
-use super::{Pair, head, json_of};
+use super::{Pair, head, json_of, lists};
 
 const STEP_COUNT: u64 = 100;
 
-/// With `DUNLIN_STATE_STEPS=file`, this runs 20,000 steps and writes them as test vectors for other clients.
+/// One step of a test vector.
+fn step(number: u64, op: Vec<u8>, value: &Value) -> Value {
+    let part = if op.is_empty() { op } else { [b"\x01v", &op[..]].concat() };
+    let push: String = head(number).iter().chain(&part).map(|byte| format!("{byte:02x}")).collect();
+    json!({"push": push, "outcome": "applied", "value": {"v": value}})
+}
+
+/// With `DUNLIN_STATE_STEPS=file`, this runs 20,000 steps and writes them as test vectors for other clients,
+/// followed by edits of long lists.
 #[test]
 fn random_steps_keep_the_client_equal_to_the_json_of_the_room() {
     let file = std::env::var_os("DUNLIN_STATE_STEPS");
@@ -23,15 +31,18 @@ fn random_steps_keep_the_client_equal_to_the_json_of_the_room() {
             assert_eq!(pair.read::<Value>(), value, "seed {seed}, step {number}");
             assert_eq!(pair.read::<World>(), world, "seed {seed}, step {number}");
             if file.is_some() {
-                let part = if op.is_empty() { op } else { [b"\x01v", &op[..]].concat() };
-                let push: String =
-                    head(number).iter().chain(&part).map(|byte| format!("{byte:02x}")).collect();
-                steps.push(json!({"push": push, "outcome": "applied", "value": {"v": value}}));
+                steps.push(step(number, op, &value));
             }
         }
         cases.push(json!({"name": format!("seed {seed}"), "steps": steps}));
     }
+
     if let Some(file) = file {
+        for (name, values) in lists::runs() {
+            let mut pair = Pair::new();
+            let steps = (0..).zip(&values).map(|(number, value)| step(number, pair.check(value), value));
+            cases.push(json!({"name": name, "steps": steps.collect::<Vec<_>>()}));
+        }
         std::fs::write(file, json!({"service": "Table", "key": "pond", "cases": cases}).to_string()).unwrap();
     }
 }
