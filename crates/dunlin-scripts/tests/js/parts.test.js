@@ -6,12 +6,12 @@ import { Parts, shadowMemory } from "../../js/node/sync/parts.js";
 
 const world = (count) => new Map(Array.from({ length: count }, (_, id) => [`e${id}`, { x: id + 0.5, y: 0, tags: ["a"] }]));
 
-function partsOf(t, value) {
+function partsOf(t, value, show = (same) => same) {
   const errors = [];
   const parts = new Parts({
     sharedCount: 0,
     partCount: 1,
-    part: () => value,
+    part: () => show(value),
     versionOf: () => undefined,
     optionsOf: () => ({}),
     announce: (error) => errors.push(error.message),
@@ -44,6 +44,43 @@ test("a reply's length follows the changes, and not the size of the world", (t) 
   });
   assert.deepEqual(lens[0], lens[1]);
 });
+
+const line = (id) => ({ id, text: `line ${id}` });
+const LISTS = {
+  objects: [line],
+  "objects that are new in each round": [line, (lines) => lines.map((item) => ({ ...item }))],
+  "new objects without `id`": [line, (lines) => lines.map(({ id, text }) => ({ kind: id % 2, text }))],
+  "a set": [line, (lines) => new Set(lines)],
+  texts: [(id) => `line ${id}`],
+  numbers: [(id) => id / 2],
+  "a typed array": [(id) => Math.imul(id * id, 2_654_435_761) >>> 30, (tiles) => Uint8Array.from(tiles)],
+};
+/** Each returns how many items it may send. */
+const REARRANGEMENTS = {
+  "a capped log": (items, make) => items.push(make(9000)) && items.splice(0, 1).length,
+  "a long removal": (items) => items.splice(100, 1500) && 0,
+  "a long insertion": (items, make) => items.splice(100, 0, ...Array.from({ length: 200 }, (_, id) => make(10_000 + id))) && 200,
+  "a move": (items) => items.splice(1500, 0, ...items.splice(200, 1)) && 1,
+  "a rotation": (items) => items.push(...items.splice(0, 900)) && 0,
+  "scattered removals": (items) => [2000, 1500, 700, 300, 0].map((at) => items.splice(at, 2)) && 0,
+};
+
+for (const [kind, [make, show]] of Object.entries(LISTS)) {
+  test(`a reply's length follows the rearrangements of a list: ${kind}`, (t) => {
+    const items = Array.from({ length: 4000 }, (_, id) => make(id));
+    const { replyLen, errors } = partsOf(t, items, show);
+    replyLen();
+    const same = replyLen();
+
+    for (const [name, rearrange] of Object.entries(REARRANGEMENTS)) {
+      const sentCount = rearrange(items, make);
+      const len = replyLen();
+      assert.ok(len > same && len < 500 + 100 * sentCount, `${name}: ${len}`);
+      assert.equal(replyLen(), same, name);
+    }
+    assert.deepEqual(errors, []);
+  });
+}
 
 test("each kind of change is found in entities that have a compiled walker", (t) => {
   const changes = {
@@ -105,6 +142,19 @@ test("a getter runs once in a round, however many entities share its shape", (t)
   for (let round = 1; round <= 3; round++) {
     replyLen();
     assert.equal(reads, round * 3000);
+  }
+});
+
+test("the search for an ID runs no getter", (t) => {
+  let reads = 0;
+  const view = (id) => Object.defineProperty({}, "id", { enumerable: true, get: () => ++reads && id });
+  const ids = Array.from({ length: 100 }, (_, id) => id);
+  const { replyLen } = partsOf(t, ids, () => ids.map(view));
+
+  for (let round = 1; round <= 3; round++) {
+    ids.push(ids.shift());
+    replyLen();
+    assert.equal(reads, round * 100);
   }
 });
 

@@ -179,9 +179,9 @@ fn wrong_options_are_rejected_at_startup() {
     }
 }
 
-/// Plays `random-world.test.js`, whose handler returns what each member has to see.
-async fn assert_members_follow_random_changes(seed: u32, has_tick: bool) {
-    let project = Project::new(include_str!("random-world.test.js"));
+/// Plays a room whose handler returns what each member has to see.
+async fn assert_members_follow_random_changes(source: &str, seed: u32, has_tick: bool) {
+    let project = Project::new(source);
     let scripts = project.load_with(|options| {
         options.env.insert("SEED".into(), seed.to_string());
         options.env.insert("HAS_TICK".into(), has_tick.to_string());
@@ -214,7 +214,15 @@ async fn assert_members_follow_random_changes(seed: u32, has_tick: bool) {
 #[ignore = "needs Node: runs in CI"]
 async fn members_see_what_a_full_encoding_would_give_after_random_changes() {
     for seed in 1..=4 {
-        assert_members_follow_random_changes(seed, seed % 2 == 0).await;
+        assert_members_follow_random_changes(include_str!("random-world.test.js"), seed, seed % 2 == 0).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn members_see_what_a_full_encoding_would_give_after_long_lists_are_rearranged() {
+    for seed in 1..=2 {
+        assert_members_follow_random_changes(include_str!("random-lists.test.js"), seed, seed % 2 == 0).await;
     }
 }
 

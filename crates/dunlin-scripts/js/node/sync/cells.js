@@ -115,7 +115,7 @@ function put(at, value) {
   value.edit = undefined;
 }
 
-/** A call of `put` would allocate each number. @param {number} first @param {Float64Array} numbers */
+/** A call of `put` would allocate each number. @param {number} first @param {import("./numbers.js").Numbers} numbers */
 function putNumbers(first, numbers) {
   for (let index = 0; index < numbers.length; index++) {
     if (precision === undefined) putNumber(first + index * CELL_LEN, numbers[index]);
@@ -197,8 +197,8 @@ function putEdit(at, container, edit) {
 }
 
 /** @param {number} at @param {Container} container @param {Edit} edit */
-function putEditWithKeys(at, { kind, shape, values }, { changed, removed = [] }) {
-  const count = removed.length + changed.length;
+function putEditWithKeys(at, { kind, shape, values }, { changed, removed = [], runs }) {
+  const count = removed.length + changed.length + (runs ? 1 : 0);
   const keysAt = reserveKeys(count);
   const first = reserve(count * CELL_LEN);
   set(at, OBJECT, keysAt, first);
@@ -212,6 +212,26 @@ function putEditWithKeys(at, { kind, shape, values }, { changed, removed = [] })
     putKey(keysAt, position, kind === LIST_KIND ? index : shape.keys[index]);
     putChange(first + position++ * CELL_LEN, values[index]);
   }
+  if (runs) {
+    putKey(keysAt, position, "runs");
+    putRuns(first + position * CELL_LEN, runs, values.length);
+  }
+}
+
+/** Writes a list's `runs` for `Encoded::edited`. @param {number} at @param {import("./runs.js").Run[]} runs @param {number} itemCount */
+function putRuns(at, runs, itemCount) {
+  /** @type {(number | null)[]} */
+  const flat = [];
+  let index = 0;
+  for (const { from, to, count } of runs) {
+    if (index < to) flat.push(null, to - index);
+    flat.push(from, count);
+    index = to + count;
+  }
+  if (index < itemCount) flat.push(null, itemCount - index);
+
+  const first = openList(at, flat.length);
+  flat.forEach((value, position) => put(first + position * CELL_LEN, value));
 }
 
 /** Writes one entry of an edit, in the form that `Encoded::edited` defines. @param {number} at @param {unknown} value */

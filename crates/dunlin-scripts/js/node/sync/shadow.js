@@ -3,12 +3,20 @@
 // the marked values.
 //
 // Invariant: a shadow holds JSON primitives and `Container`s, and no object of the room. `undefined` means "absent".
+// Only `Origins` refers to the room's objects, until the next round.
 
 import { isObject } from "../state/classes.js";
 import { shown } from "../state/shown.js";
-import { countUse, ownShape, shapeOf } from "./shapes.js";
+import { asNumbers, byMemory, copyOf, isLongTypedArray, isSameKind } from "./numbers.js";
+import { Origins } from "./origins.js";
+import { byIdentity, findRuns, forEachGap, hasShift } from "./runs.js";
+import { countUse, ownShape, shapeOf, SHARED_KEYS_MAX } from "./shapes.js";
 
-/** @typedef {import("./shapes.js").Shape} Shape */
+/**
+ * @typedef {import("./numbers.js").Numbers} Numbers
+ * @typedef {import("./runs.js").Run} Run
+ * @typedef {import("./shapes.js").Shape} Shape
+ */
 
 /** These two limits are those of the node's encoder. */
 const DEPTH_MAX = 64;
@@ -18,8 +26,11 @@ const CONTAINER_LEN = 4;
 /** About the memory of a container without its values, and that of a value with its box. */
 const CONTAINER_BYTES = 136;
 const VALUE_BYTES = 32;
-/** A shorter list of numbers isn't worth a typed array. */
-const NUMBERS_MIN = 32;
+/** About the memory of an `Origins` without its items, and that of an item there. */
+const ORIGINS_BYTES = 88;
+const ORIGIN_BYTES = 8;
+/** Resending a list that takes less memory costs little more than tracing its items. */
+const TRACED_BYTES_MIN = 2048;
 
 export const LIST = Symbol("list");
 const MAP = Symbol("map");
@@ -34,6 +45,8 @@ export class Edit {
   changed = [];
   /** The keys that are gone. A list only has its first missing index. @type {unknown[] | undefined} */
   removed;
+  /** What a list has kept, if any of it has moved. All other items are in `changed`. @type {Run[] | undefined} */
+  runs;
 }
 
 /** The edit of a container that the node doesn't have, or can't edit. */
@@ -42,10 +55,12 @@ export const WHOLE = new Edit();
 /** The shadow of a list, map or object. */
 export class Container {
   shape = NO_KEYS;
-  /** In the order of the shape's keys. A long list of numbers has a `Float64Array`. @type {any} */
+  /** In the order of the shape's keys. A long list of numbers has a typed array. @type {any} */
   values = [];
   /** That of the object that it last followed. @type {unknown} */
   prototype = null;
+  /** Only a list has them. @type {Origins | undefined} */
+  origins;
   /** cells.js clears it. @type {Edit | undefined} */
   edit = WHOLE;
 
@@ -62,6 +77,11 @@ export class Container {
   /** @param {unknown[]} keys */
   markRemoved(keys) {
     if (this.edit !== WHOLE && keys.length > 0) (this.edit ??= new Edit()).removed = keys;
+  }
+
+  /** @param {Run[]} runs */
+  markMoved(runs) {
+    if (this.edit !== WHOLE) (this.edit ??= new Edit()).runs = runs;
   }
 }
 
@@ -84,8 +104,10 @@ export function refresh(shadow, value) {
   tally.bytes = 0;
 
   const root = follow(shadow, value, 0) ?? null;
-  return { root, bytes: tally.bytes + tally.containers * CONTAINER_BYTES + tally.values * VALUE_BYTES };
+  return { root, bytes: tallyBytes() };
 }
+
+const tallyBytes = () => tally.bytes + tally.containers * CONTAINER_BYTES + tally.values * VALUE_BYTES;
 
 /** Returns a value's shadow, which is `old` if that can be reused. @param {unknown} old @param {any} value @param {number} depth @returns {unknown} */
 function follow(old, value, depth) {
@@ -102,6 +124,10 @@ function follow(old, value, depth) {
   if (prototype === Map.prototype) return followMap(reuse(old, MAP), value, depth + 1);
   const hasOnlyFields = (prototype === Object.prototype || prototype === null) && typeof value.toJSON !== "function";
   if (hasOnlyFields) return followObject(reuse(old, OBJECT), value, depth + 1);
+  if (isLongTypedArray(value, prototype)) {
+    countContainer(value.length);
+    return followNumbers(reuse(old, LIST), value);
+  }
 
   const form = shown(value);
   if (!isObject(form) || Array.isArray(form) || form instanceof Map) return follow(old, form, depth);
@@ -152,47 +178,68 @@ export function hasChanged(old, next) {
 function followList(container, items, depth) {
   const count = items.length;
   countContainer(count);
-  if (container.values.length > count) container.markRemoved([count]);
-  if (count >= NUMBERS_MIN && areNumbers(items)) return followNumbers(container, items);
+  const numbers = asNumbers(items);
+  if (numbers !== undefined) return followNumbers(container, numbers);
 
   if (!Array.isArray(container.values)) container.values = Array.from(container.values);
+  if (container.origins !== undefined) moveShadows(container, container.origins.trace(items, container.values), count);
+
   const { values } = container;
-  if (values.length > count) values.length = count;
+  if (values.length > count) {
+    container.markRemoved([count]);
+    values.length = count;
+  }
   while (values.length < count) values.push(undefined);
 
+  const bytesBefore = tallyBytes() - count * VALUE_BYTES;
   for (let index = 0; index < count; index++) {
     const item = items[index];
     if (!isSameNumber(item, values[index])) followChild(container, index, item, depth);
   }
+
+  if (count > 1 && tallyBytes() - bytesBefore >= TRACED_BYTES_MIN) {
+    container.origins ??= new Origins(items);
+    tally.bytes += ORIGINS_BYTES + count * ORIGIN_BYTES;
+  } else {
+    container.origins = undefined;
+  }
   return container;
 }
 
-/** @param {unknown[]} items @returns {items is number[]} */
-function areNumbers(items) {
-  for (let index = 0; index < items.length; index++) {
-    if (typeof items[index] !== "number") return false;
+/** Moves each shadow to where its item is now. @param {Container} container @param {Run[] | undefined} runs @param {number} itemCount */
+function moveShadows(container, runs, itemCount) {
+  if (runs === undefined || !hasShift(runs)) return;
+
+  const old = container.values;
+  const values = new Array(itemCount).fill(undefined);
+  for (const { from, to, count } of runs) {
+    for (let index = 0; index < count; index++) {
+      values[to + index] = old[from + index];
+      // If runs overlap, the later item gets a new shadow.
+      old[from + index] = undefined;
+    }
   }
-  return true;
+  container.values = values;
+  container.markMoved(runs);
 }
 
-/** In a typed array, a changed number allocates nothing. @param {Container} container @param {number[]} items */
-function followNumbers(container, items) {
-  const count = items.length;
-  const old = container.values instanceof Float64Array ? container.values : undefined;
-  const numbers = old?.length === count ? old : new Float64Array(count);
-  container.values = numbers;
-  tally.bytes -= count * (VALUE_BYTES - numbers.BYTES_PER_ELEMENT);
-
-  let changedCount = 0;
-  for (let index = 0; old !== undefined && index < count && container.edit !== WHOLE; index++) {
-    if (index < old.length && Object.is(old[index], items[index])) continue;
-    container.markChanged(index);
-    // An edit has two cells for each number, and the node has to merge it.
-    if (++changedCount > count / 4) container.edit = WHOLE;
+/** In a typed array, a changed number allocates nothing. @param {Container} container @param {Numbers} numbers */
+function followNumbers(container, numbers) {
+  const old = container.values;
+  const count = numbers.length;
+  // An edit has two cells for each number, and the node has to merge it.
+  const runs = isSameKind(old, numbers) ? findRuns(byMemory(old, numbers), count / 4) : undefined;
+  if (runs === undefined) {
+    container.edit = WHOLE;
+  } else {
+    if (hasShift(runs)) container.markMoved(runs);
+    else if (old.length > count) container.markRemoved([count]);
+    forEachGap(runs, "to", count, (index) => container.markChanged(index));
   }
-  if (old === undefined) container.edit = WHOLE;
 
-  numbers.set(items);
+  if (container.edit !== undefined) container.values = copyOf(numbers, old);
+  container.origins = undefined;
+  tally.bytes += container.values.buffer.byteLength - count * VALUE_BYTES;
   return container;
 }
 
@@ -232,10 +279,12 @@ function hasKeys(map, keys) {
 /** @param {Container} container @param {Record<string, unknown>} object @param {number} depth */
 function followObject(container, object, depth) {
   // Checking the keys in advance would take a second loop over each entity.
-  const matched = followFields(container, object, 0, depth);
+  const isTable = container.shape.keys.length > SHARED_KEYS_MAX;
+  if (isTable) followTable(container, object, depth);
+  const matched = isTable ? -1 : followFields(container, object, 0, depth);
   if (matched >= 0) {
     const oldKeys = container.shape.keys;
-    const shape = shapeOf(object);
+    const shape = shapeOf(Object.keys(object));
     for (let index = 0; index < matched; index++) {
       if (shape.keys[index] !== oldKeys[index]) throw changedError();
     }
@@ -251,6 +300,27 @@ function followObject(container, object, depth) {
   if (!shape.isCached && shape !== NO_KEYS) tally.bytes += shape.bytes;
   if (!shape.isEditable) container.edit = WHOLE;
   return container;
+}
+
+/**
+ * Follows an object that serves as a map. V8 sorts its keys for each loop over them, so this lists them only once.
+ * @param {Container} container
+ * @param {Record<string, unknown>} object
+ * @param {number} depth
+ */
+function followTable(container, object, depth) {
+  const keys = Object.keys(object);
+  const oldKeys = container.shape.keys;
+  if (keys.length !== oldKeys.length || keys.some((key, index) => key !== oldKeys[index])) reshape(container, shapeOf(keys));
+
+  const { values } = container;
+  for (let index = 0; index < keys.length; index++) {
+    const key = keys[index];
+    if (!Object.hasOwn(object, key)) throw changedError();
+
+    const value = object[key];
+    if (!isSameNumber(value, values[index])) followChild(container, index, value, depth);
+  }
 }
 
 /**
@@ -287,20 +357,23 @@ function reshape(container, shape) {
   const hasOtherKeyType = keys.length > 0 && shape.keys.length > 0 && typeof keys[0] !== typeof shape.keys[0];
   if (!isEditable || hasOtherKeyType) container.edit = WHOLE;
 
-  // Keys are mostly appended or deleted, so the others keep their order.
-  let kept = 0;
-  while (kept < keys.length && keys[kept] === shape.keys[kept]) kept++;
-  /** @type {Map<unknown, unknown> | undefined} */
-  const others = kept < keys.length ? new Map() : undefined;
-  for (let index = kept; index < keys.length; index++) others?.set(keys[index], values[index]);
+  container.values = shape.keys.map(() => undefined);
+  if (keys.length === 0) return;
 
-  container.values = shape.keys.map((key, index) => {
-    if (index < kept) return values[index];
-    const value = others?.get(key);
-    others?.delete(key);
-    return value;
+  // Most keys keep their neighbors, so only the others need a lookup.
+  const runs = findRuns(byIdentity(keys, shape.keys, 1)) ?? [];
+  const moved = container.values;
+  for (const { from, to, count } of runs) {
+    for (let index = 0; index < count; index++) moved[to + index] = values[from + index];
+  }
+
+  const others = new Map();
+  forEachGap(runs.toSorted((one, other) => one.from - other.from), "from", keys.length, (index) => others.set(keys[index], values[index]));
+  forEachGap(runs, "to", moved.length, (index) => {
+    moved[index] = others.get(shape.keys[index]);
+    others.delete(shape.keys[index]);
   });
-  if (others) container.markRemoved([...others.keys()]);
+  container.markRemoved([...others.keys()]);
 }
 
 /** Stops at a part that the node would reject, before its shadow fills the heap. @param {number} count Its values. */

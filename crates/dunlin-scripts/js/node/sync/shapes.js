@@ -21,7 +21,7 @@ import { compileWalker } from "./walkers.js";
 /** The shape that ends with a key, and the keys that can follow. @typedef {{ shape?: Shape, next?: Map<string, Branch> }} Branch */
 
 /** A larger object serves as a map, and has other keys after most changes. */
-const SHARED_KEYS_MAX = 128;
+export const SHARED_KEYS_MAX = 128;
 const CACHED_BYTES_MAX = 8 << 20;
 /** About the memory of a shape without its keys, of a key besides its text, and of a branch. */
 const SHAPE_BYTES = 200;
@@ -47,9 +47,8 @@ export function ownShape(keys) {
   return { keys, ranks: undefined, isEditable, isCached: false, bytes, lastWalk: 0, repeats: 0, walker: undefined, at: 0, generation: 0 };
 }
 
-/** @param {object} object @returns {Shape} */
-export function shapeOf(object) {
-  const keys = Object.keys(object);
+/** @param {string[]} keys An object's. @returns {Shape} */
+export function shapeOf(keys) {
   if (keys.length > SHARED_KEYS_MAX) return ownShape(keys);
   if (cache.bytes > CACHED_BYTES_MAX) clearCache();
 
