@@ -37,6 +37,7 @@ pub(super) struct WebAddress {
 /// A process's web app. The process isn't dismissed for a successor until this is dropped.
 pub(crate) struct Upstream {
     pub(crate) requests: Transport,
+    #[cfg_attr(not(feature = "login"), expect(dead_code, reason = "only the login uses it"))]
     pub(crate) logins: Transport,
     process: Arc<Process>,
     guest: Arc<Guest>,

@@ -1,12 +1,16 @@
 // Serves the project's exported `app` to the node, which forwards clients' requests (src/web). Read next: listener.js.
 
-import http from "node:http";
 import { createRequire } from "node:module";
 import { pathToFileURL } from "node:url";
 import { logins } from "../../web.js";
 import { announceStray, logMistake } from "../output.js";
 import { listen } from "./listener.js";
 import { serveLogin } from "./login.js";
+
+/** @import { IncomingMessage, ServerResponse } from "node:http" */
+
+// An `import` would also load its `WebSocket`, which costs every process 50 ms and 4 MB.
+const http = process.getBuiltinModule("node:http");
 
 /** The node has the timeouts, and closes idle connections. Its limit for a head is half of this one. */
 const SERVER_OPTIONS = { keepAliveTimeout: 0, headersTimeout: 0, requestTimeout: 0, maxHeaderSize: 64 << 10 };
@@ -70,7 +74,7 @@ function importFetchAdapter(entry) {
   return import(pathToFileURL(file).href);
 }
 
-/** @param {Function} listener @param {http.IncomingMessage} request @param {http.ServerResponse} response */
+/** @param {Function} listener @param {IncomingMessage} request @param {ServerResponse} response */
 function handle(listener, request, response) {
   // Every framework then sees the client, whether or not it trusts proxies. The node has written both headers.
   const socket = /** @type {any} */ (request.socket);
@@ -85,7 +89,7 @@ function handle(listener, request, response) {
   }
 }
 
-/** Handles an exception that no framework has caught. @param {http.ServerResponse} response @param {unknown} error */
+/** Handles an exception that no framework has caught. @param {ServerResponse} response @param {unknown} error */
 function fail(response, error) {
   announceStray(error, "app");
   logMistake(0, "the web app failed", error);

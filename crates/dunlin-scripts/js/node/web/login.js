@@ -3,12 +3,16 @@
 //
 // Invariant: only that function can admit a client. No response of the app does.
 
-import http from "node:http";
 import { duplexPair } from "node:stream";
 import { json } from "node:stream/consumers";
 import { ApiError } from "../../embedder.js";
 import { ATTEMPT } from "../../web.js";
 import { announceStray, logMistake } from "../output.js";
+
+/** @import { IncomingMessage, ServerResponse } from "node:http" */
+
+// app.js says why this is no `import`.
+const http = process.getBuiltinModule("node:http");
 
 /** @typedef {{ address: string | null, headers?: Record<string, string>, body: unknown }} Envelope */
 /** @typedef {[status: number, reply: object]} Outcome */
@@ -19,8 +23,8 @@ const FIELDS = ["userId", "claims", "expiresIn"];
 const NOT_LOGGED_IN = [401, { message: "log in first" }];
 
 /**
- * @param {http.IncomingMessage} request
- * @param {http.ServerResponse} response
+ * @param {IncomingMessage} request
+ * @param {ServerResponse} response
  * @param {(socket: import("node:stream").Duplex) => void} serveRequests
  */
 export async function serveLogin(request, response, serveRequests) {
@@ -35,7 +39,7 @@ export async function serveLogin(request, response, serveRequests) {
   }
 }
 
-/** @param {http.ServerResponse} response @param {Outcome} outcome */
+/** @param {ServerResponse} response @param {Outcome} outcome */
 function reply(response, [status, body]) {
   const text = JSON.stringify(body);
   response.writeHead(status, { "content-type": "application/json", "content-length": Buffer.byteLength(text) }).end(text);
