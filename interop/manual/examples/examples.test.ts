@@ -3,6 +3,7 @@ import { ApiError, rooms } from "dunlin";
 import { open, serve } from "dunlin/testing";
 import { expect, test, vi } from "vitest";
 import { archive, ban, challenge, profile, replay } from "../accounts.ts";
+import { sessionLogin, userOf } from "../sessions.ts";
 
 test("a chat greets, relays, lists and kicks", async () => {
   const chat = await open(() => import("../chat.ts"), "Chat", { key: "pond" });
@@ -19,6 +20,15 @@ test("a chat greets, relays, lists and kicks", async () => {
   expect(await ann.request("who")).toMatchObject([{ isConnected: true }, { userId: "bob", isConnected: false }]);
   await ann.request("kick", bob.sessionId);
   expect(ann.events.slice(1)).toEqual([{ name: "left", data: { user: "bob", why: "removed" } }]);
+});
+
+test("the login reads a session, and passes ordinary requests on", () => {
+  const request = { session: { userId: "ann", role: "moderator" } };
+  expect(userOf(request)).toEqual({ userId: "ann", claims: { role: "moderator" } });
+
+  const next = vi.fn();
+  sessionLogin()(request, {}, next);
+  expect(next).toHaveBeenCalledOnce();
 });
 
 test("a radio relays bytes, and nothing else", async () => {
