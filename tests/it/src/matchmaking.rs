@@ -11,3 +11,4 @@ mod seats;
 mod serializers;
 mod stored;
 mod support;
+mod users;

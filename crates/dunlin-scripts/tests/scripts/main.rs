@@ -9,6 +9,7 @@ mod external;
 mod failed_joins;
 mod handles;
 mod lifecycle;
+mod matchmaking;
 mod mistakes;
 mod node;
 mod parts;
