@@ -35,7 +35,7 @@ export class Match {
   /** Returns `true` once, when all players are members. @param {Set<Session>} members */
   pollStart(members) {
     const users = new Set(Array.from(members, (member) => member.userId));
-    if (this.hasStarted || !users.isSupersetOf(this.players)) return false;
+    if (this.hasStarted || ![...this.players].every((userId) => users.has(userId))) return false;
 
     this.hasStarted = true;
     this.dueAt = Infinity;
