@@ -274,3 +274,14 @@ test("a shutdown waits for the report of an exception", async () => {
   expect(fetch).toHaveBeenCalledWith("http://reports.test/", { method: "POST", body: '{"error":"Error: oops","handler":"onJoin"}' });
   vi.unstubAllGlobals();
 });
+
+test("a ladder rates its players, and shows its teams to a spectator", async () => {
+  const { Ladder } = await import("../ladder.ts");
+  expect([{ rating: 7 }, {}].map((claims) => Ladder.ratingOf({ claims } as never))).toEqual([7, 1500]);
+
+  const teams = [[{ userId: "ann", rating: 7 }, "bob"], ["cat", "dan"]];
+  const ladder = await open(() => import("../ladder.ts"), "Ladder", { match: { mode: "doubles", teams } });
+  const zoe = await ladder.watch("zoe");
+  for (const user of ["ann", "bob", "cat", "dan"]) await ladder.join(user);
+  expect(zoe.view.title).toBe("doubles: ann (7) and bob (0) against cat (0) and dan (0)");
+});
