@@ -279,6 +279,15 @@ test("an exception that no framework catches gives 500, and is logged with its l
   await server.run.printed(/the web app failed: rooms.ts:2: Error: uncaught/);
 });
 
+test("a route's own timeout doesn't apply to the next client's request", async (t) => {
+  const app = `export const app = (request, response) => {
+    if (request.url === "/hasty") request.setTimeout(500);
+    setTimeout(() => response.end("whole"), request.url === "/hasty" ? 0 : 1000);
+  };`;
+  const server = await serve(t, createProject(t, { "rooms.ts": app }));
+  for (const route of ["POST /hasty", "POST /slow"]) assert.equal((await server.send(route)).text, "whole");
+});
+
 test("`dunlin dev` reloads the app, and ends its event streams", async (t) => {
   const project = createProject(t, { "rooms.ts": EXPRESS });
   const server = await serve(t, project, { command: "dev --port=0" });

@@ -80,6 +80,8 @@ function handle(listener, request, response) {
   const socket = /** @type {any} */ (request.socket);
   socket.remoteAddress = request.headers["x-forwarded-for"];
   socket.encrypted = request.headers["x-forwarded-proto"] === "https";
+  // A route's `setTimeout` stays on the socket, where it would end other clients' requests.
+  response.on("finish", () => socket.timeout && socket.setTimeout(0));
 
   try {
     const result = listener(request, response);
