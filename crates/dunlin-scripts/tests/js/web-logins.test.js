@@ -118,6 +118,8 @@ test("only a user ID from the project's function admits a client", async (t) => 
     ["throw new ApiError(403, 'banned')", 403],
     ["true", 500],
     ["({ id: 'ann' })", 500],
+    ["({ userId: 'ann', expiresIn: NaN })", 500],
+    ["({ userId: 'ann', expiresIn: '60000' })", 500],
     ["request.session.userId", 500],
   ]) {
     await assert.rejects(connect(code).ready(), rejectedWith(status), code);

@@ -96,6 +96,8 @@ function outcomeOf(result) {
   // Otherwise, all users could share an ID such as "true".
   if (!["string", "number", "bigint"].includes(typeof userId)) throw new TypeError("a user ID must be a string or a number");
 
+  // JSON turns NaN into `null`, with which the login would never expire.
+  if (Number.isNaN(expiresIn) || typeof (expiresIn ?? 0) !== "number") throw new TypeError("`expiresIn` must be a number of milliseconds");
   // The reply's unit is seconds, and its 0 means never.
   const seconds = typeof expiresIn === "number" ? Math.max(expiresIn, 1) / 1000 : expiresIn;
   return [200, { uid: String(userId), claims, expires_in: seconds }];
