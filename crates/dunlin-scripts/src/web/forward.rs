@@ -118,6 +118,7 @@ pub(super) fn forward(
     state.is_last = request.version() != Version::HTTP_11 || headers::asks_to_close(request.headers());
     state.exchange.uri = Some(request.uri().clone());
     drop(state);
+    let is_get = request.method() == Method::GET;
 
     async move {
         let result = {
@@ -128,12 +129,13 @@ pub(super) fn forward(
             })
             .await
         };
-        Ok(respond(result, link, proxy))
+        Ok(respond(result, is_get, link, proxy))
     }
 }
 
 fn respond(
     result: Result<Response<ResponseBody>, Failed>,
+    is_get: bool,
     link: Arc<Link>,
     proxy: Arc<Proxy>,
 ) -> Response<Download> {
@@ -150,7 +152,8 @@ fn respond(
     if state.is_last {
         head.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    state.progress.enter(if headers::is_event_stream(&head.headers) {
+    // Browsers reconnect only to a GET. Any other stream that ended early would pass for a complete one.
+    state.progress.enter(if is_get && headers::is_event_stream(&head.headers) {
         Stage::Streaming
     } else {
         Stage::Responding

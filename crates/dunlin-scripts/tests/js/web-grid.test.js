@@ -34,6 +34,7 @@ app.get("/loop", () => { for (;;); });
 app.get("/short", async (_, response) => response.send((await pause("short")) ?? "whole"));
 app.post("/upload", async (request, response) => (console.log("paused upload"), response.send(await text(request))));
 app.get("/download", async (_, response) => (response.write("who"), await pause("download"), response.end("le")));
+app.post("/answer", async (_, response) => (response.type("text/event-stream").write("who"), await pause("answer"), response.end("le")));
 app.get("/events", (_, response) => response.type("text/event-stream").write("whole"));`;
 
 const WHOLE = [200, "whole"];
@@ -112,6 +113,19 @@ test("a deployment in a cluster: a running route still opens a room, on the node
   project.write("go", "");
   assert.equal(await userOf(staying.connect({ cookie: "bob" }), await creating), "bob");
   assert.deepEqual(await leaving.run.closed, [0, null], leaving.run.output);
+});
+
+test("a deployment: an event stream that responds to a POST finishes, because no browser repeats it", async (t) => {
+  const project = createProject(t, { "rooms.ts": ROOMS });
+  const server = await serve(t, project);
+  const { request, response } = server.begin("POST /answer");
+  request.end();
+  const answer = read(await response);
+
+  server.run.child.kill("SIGTERM");
+  await sleep(2500);
+  project.write("go", "");
+  assert.equal((await answer).text, "whole");
 });
 
 test("a deployment: a request that never finishes gets 503, and doesn't keep the node", async (t) => {
