@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(super) const BODY_LEN_MAX: u64 = 100 << 20;
 /// The default time without progress, as in nginx.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an event stream may be silent. Only a write shows that its client has vanished.
+pub(super) const SILENT_STREAM_TIME: Duration = Duration::from_mins(15);
 /// How often a connection checks its deadlines. One timer per connection costs less than several per request.
 pub(super) const TICK: Duration = Duration::from_secs(1);
 /// How long a request waits for the next process. Most projects load within a second or two.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::failure::Failure;
-use super::limits::{REPLACED_TIME, RESTART_TIME, TAINTED_TIME, TICK};
+use super::limits::{REPLACED_TIME, RESTART_TIME, SILENT_STREAM_TIME, TAINTED_TIME, TICK};
 use crate::node::Health;
 
 #[derive(Debug, Default)]
@@ -77,7 +77,9 @@ impl Progress {
             Some(Health::Serving) | None => (None, false),
         };
         if self.stage == Stage::Streaming && !self.is_write_blocked {
-            return if is_draining || retired_time.is_some() { Verdict::EndStream } else { Verdict::Wait };
+            let is_silent = self.quiet >= timeout.max(SILENT_STREAM_TIME);
+            let is_over = is_draining || retired_time.is_some() || is_silent;
+            return if is_over { Verdict::EndStream } else { Verdict::Wait };
         }
         if is_overdue {
             return Verdict::Fail(Failure::Shutdown);
@@ -128,12 +130,18 @@ mod tests {
     }
 
     #[test]
-    fn only_an_event_stream_may_be_silent_forever() {
+    fn only_an_event_stream_may_be_silent_for_long() {
         assert_eq!(outcome(at(Stage::Idle), |_| SERVING), Some((1, Verdict::GiveBack)));
         for stage in [Stage::Requesting, Stage::Responding] {
             assert_eq!(outcome(at(stage), |_| SERVING), Some((60, Verdict::Fail(Failure::Timeout))));
         }
         assert_eq!(outcome(at(Stage::Streaming), |_| SERVING), None);
+    }
+
+    #[test]
+    fn a_silent_event_stream_ends_in_case_its_client_has_vanished() {
+        let silent = Progress { quiet: Duration::from_mins(14), ..at(Stage::Streaming) };
+        assert_eq!(outcome(silent, |_| SERVING), Some((60, Verdict::EndStream)));
     }
 
     #[test]
