@@ -12,7 +12,7 @@ import { buffer, text } from "node:stream/consumers";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "./real-node.js";
-import { createProject, launch, read, serve, userOf } from "./web-server.js";
+import { createProject, launch, read, serve, userOf, WebServer } from "./web-server.js";
 
 const GAME = `import { Room } from "dunlin";
 export class Game extends Room { state = { count: 0 }; messages = { me: () => ++this.state.count } }`;
@@ -222,6 +222,25 @@ test("requests leave most connections to the players", async (t) => {
 
   assert.equal((await server.send("GET /text")).status, 503);
   assert.equal(await userOf(server.connect({})), 1);
+});
+
+test("requests and connections together leave the node its reserve of file descriptors", async (t) => {
+  const launcher = ["sh", "-c", 'ulimit -n 512 && exec "$@"', "sh"];
+  const run = createProject(t, { "package.json": '{ "type": "module" }', "rooms.ts": EXPRESS })
+    .dunlin("serve", { main: "rooms.ts", node: [process.execPath], launcher });
+  const [, port] = await run.printed(/"clients":"[^"]*:(\d+)".*"message":"serving"/);
+  const server = new WebServer(t, run, Number(port));
+
+  const sockets = [];
+  for (let status = 200; status === 200; ) {
+    const { request, response } = server.begin("GET /events");
+    sockets.push(request.end());
+    status = (await response).on("error", () => {}).statusCode;
+  }
+  for (let count = 0; count < 300; count++) sockets.push(net.connect(server.port, "127.0.0.1").on("error", () => {}));
+  await sleep(1000);
+  for (const socket of sockets) socket.destroy();
+  assert.doesNotMatch(run.output, /Too many open files/);
 });
 
 test("behind an HTTP proxy, each request on a connection has its own client and protocol", async (t) => {

@@ -117,7 +117,9 @@ fn run_started_hooks(hooks: &[OnStarted], node: &Node) {
 /// Limits connections to what the process's file descriptors allow, after raising their limit.
 fn connection_limiter(parts: &Parts, with_sockets: bool) -> Arc<ConnectionLimiter> {
     let descriptors_max = if with_sockets { descriptors::raise_limit() } else { None };
-    let limits = parts.config.accept_limits(descriptors_max);
+    // A lent connection needs up to two more. `PageLimiter`'s shares keep those below two fifths of all.
+    let for_connections = descriptors_max.map(|max| if parts.web_app.is_some() { max / 5 * 3 } else { max });
+    let limits = parts.config.accept_limits(for_connections);
     if with_sockets {
         descriptors::reserve_table(limits.connections_max, descriptors_max);
     }
