@@ -20,12 +20,14 @@ pub(crate) struct ScriptsSection {
     /// How long the Node process has for `onShutdown` and its other cleanup, after its rooms have left.
     /// Default: 5s.
     pub(crate) shutdown_timeout: Option<Time>,
-    /// Maximum size of a request body for the web app that `scripts.main` exports as `app`. Default: `100MiB`.
+    /// Maximum size of a request body for the web app that `scripts.main` exports as `app`. Default:
+    /// `100MiB`.
     pub(crate) app_body_max: Option<Size>,
-    /// How long a request to the exported `app` may wait for it, or for its client, without any progress. Default: 60s.
+    /// How long a request to the exported `app` may wait for it, or for its client, without any progress.
+    /// Default: 60s.
     pub(crate) app_timeout: Option<Time>,
-    /// Tells the exported `app` that all clients use HTTPS. Set it behind a load balancer that terminates TLS without
-    /// adding `X-Forwarded-Proto`.
+    /// Tells the exported `app` that all clients use HTTPS. Set it behind a load balancer that terminates TLS
+    /// without adding `X-Forwarded-Proto`.
     pub(crate) app_https: bool,
     /// Directory to serve on the client port, with `.ts` files stripped of their types. Anyone can read it.
     pub(crate) public: Option<PathBuf>,

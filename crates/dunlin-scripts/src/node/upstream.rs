@@ -147,7 +147,8 @@ async fn dial(address: Arc<WebAddress>, key: Arc<str>) -> io::Result<UnixStream>
 
     let mut proof = vec![0; address.proof.len()];
     stream.read_exact(&mut proof).await?;
-    // An impostor has only the moments until the process's end is noticed, too few to measure this comparison.
+    // An impostor has only the moments until the process's end is noticed, too few to measure this
+    // comparison.
     if proof != address.proof.as_bytes() {
         return Err(io::Error::other("another program has taken the socket of the Node process"));
     }

@@ -9,7 +9,7 @@ import net from "node:net";
 import os from "node:os";
 import path from "node:path";
 
-/** A stranger's connection is closed after this time. It outlasts a block that the watchdog tolerates. */
+/** An unauthenticated connection is closed after this time. It outlasts a block that the watchdog tolerates. */
 const KEY_MS = 30_000;
 /** While the thread is blocked, each new request waits here. */
 const BACKLOG = 4096;

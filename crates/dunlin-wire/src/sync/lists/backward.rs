@@ -44,7 +44,8 @@ fn best_extension(children: &Children<'_>, pairs: &[Pair], target: Cursor) -> (u
         };
 
         saving += old_cost.cast_signed() - cost.cast_signed();
-        // Past an earlier shift, the line may still be a little better than the old one, but another is right.
+        // Past an earlier shift, the line may still be a little better than the old one, but another is
+        // right.
         let is_unrelated = cost > cost_max && cost > old_cost - old_cost / 4;
         setbacks += usize::from(cost > old_cost || is_unrelated);
         if saving > best_saving && !is_unrelated {

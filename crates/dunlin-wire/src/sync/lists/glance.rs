@@ -11,8 +11,8 @@ use crate::sync::layout::{self, HEADER_LEN, SHORT_INT, after, common_len, first,
 /// of small numbers.
 const RUN_LEN: usize = 32;
 
-/// The changes that are accepted for that reason alone. Where most children are equal, a shift looks like many
-/// such changes.
+/// The changes that are accepted for that reason alone. Where most children are equal, a shift looks like
+/// many such changes.
 const ISOLATED_MAX: usize = 16;
 
 /// The changes that are accepted unseen after a successful check.

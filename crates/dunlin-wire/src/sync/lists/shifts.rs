@@ -115,7 +115,8 @@ impl Search<'_> {
     fn trial(&self, target: Cursor) -> Option<Trial> {
         let Self { children, at, cost, .. } = *self;
         let limit = if children.has_pair(at) { cost } else { children.insertion_cost(target.new) };
-        // Among unrelated children, some are a little closer by chance. The line of the ends needs no such margin.
+        // Among unrelated children, some are a little closer by chance. The line of the ends needs no such
+        // margin.
         let bound = match target.line().abs_diff(at.line()) {
             _ if target.line() == children.end().line() => limit,
             NEAR_LEN.. if children.insertion_cost(target.new) <= NUMBER_COST_MAX => 1,
@@ -172,8 +173,8 @@ impl Search<'_> {
         Some(Trial { target, cost: first_cost, saving: saving * HORIZON / count.max(HORIZON), is_exact })
     }
 
-    /// The number of pairs that are equal on both lines, at least 1. Doubling keeps it from reading far on one
-    /// line when the other differs soon.
+    /// The number of pairs that are equal on both lines, at least 1. Doubling keeps it from reading far on
+    /// one line when the other differs soon.
     fn equal_count_on_both(&self, one: Cursor, other: Cursor) -> usize {
         let mut count = 1;
         loop {
