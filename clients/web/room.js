@@ -8,7 +8,7 @@
 // As in dunlin.js, spread only arrays.
 //
 // @generated from src/room by src/build.js. Edit the modules there, not this file.
-import { DunlinError, VERSION, connect, leaveRoom } from "./dunlin.js";
+import { DunlinError, VERSION, connect, isTemporary, leaveRoom } from "./dunlin.js";
 import { Synced, moduleEnter, moduleOriginalOf, whenLive } from "./sync.js";
 import { matchmaking } from "./matchmaking.js";
 
@@ -413,6 +413,8 @@ function waitInQueue(client, service, { data, party, queue }, hooks) {
   const player = matchmaking(client, { join: `${service}.joinExisting`, data, hasStarted: (value) => value.hasStarted });
   let hasBegun = false;
   let isOver = false;
+  /** The queue keeps naming a match that has rejected the player, or was just canceled. @type {unknown} */
+  let accepted;
 
   player.subscribe(({ stage, search, key, friends, error }) => {
     if (isOver || stage === "loading") return;
@@ -423,8 +425,11 @@ function waitInQueue(client, service, { data, party, queue }, hooks) {
     } else if (stage === "waiting" && search?.stage === "started" && error?.details?.reason === "no_room") {
       // A user has one match at a time, and the queue has named one that this class doesn't have.
       hooks.failed(new DunlinError(409, `cannot search in ${mode}: the user is in another match`, { cause: error }), false);
-    } else if (stage === "found") {
+    } else if (stage === "found" && search?.room !== accepted) {
+      accepted = search?.room;
       player.accept();
+    } else if (key === undefined && search?.room && isRejection(error)) {
+      hooks.failed(error, false);
     } else if (stage === "idle" && !hasBegun) {
       hasBegun = true;
       if (party === undefined) player.search(mode);
@@ -440,6 +445,12 @@ function waitInQueue(client, service, { data, party, queue }, hooks) {
     }
   });
   return { close: () => player.close(), start: () => party !== undefined && !isOver && player.search(mode) };
+}
+
+/** Whether a match that exists won't admit the player. @param {DunlinError | null} error */
+function isRejection(error) {
+  if (typeof error?.code !== "number" || ["no_room", "tick_failed"].includes(error.details?.reason)) return false;
+  return error.code === 500 || !isTemporary(error.code);
 }
 
 // ---- events.js ----

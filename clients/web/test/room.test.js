@@ -330,3 +330,21 @@ test("a queue shows its wait, outlasts the deadline and a canceled match, and is
   await admit({ key: "k2", parts: { hasStarted: true } });
   assert.deepEqual([duel.key, duel.status], ["k2", { state: "live", reason: null, error: null }]);
 });
+
+test("a found match is entered once, and its rejection ends the search", async () => {
+  const duel = joinRoom("Duel", { client, queue: "ranked" });
+  const queue = new FakeRoom({ service: "Queue", key: "all", stream: 9 });
+  await welcome();
+  await respond("CurrentMatch.find");
+  await respond("Queue.wait");
+  await respond("Queue.$sync");
+
+  await push("$patch", queue.snapshot({ status: { stage: "found", room: "k1", waited_secs: 1 } }));
+  await respond("Duel.joinExisting", { code: 404, details: { reason: "no_room" } });
+  assert.deepEqual([await pending(), duel.status.state], [[], "joining"]);
+
+  await push("$patch", queue.patch({ status: { stage: "found", room: "k2", waited_secs: 2 } }));
+  await respond("Duel.joinExisting", { code: 403 });
+  assert.deepEqual([duel.status.reason, duel.status.error?.code], ["refused", 403]);
+  assert.equal(sent.filter((route) => route === "Duel.joinExisting").length, 2);
+});

@@ -1,5 +1,5 @@
 // The two ways to get a room's key from the server: a free seat, and the queue.
-import { DunlinError } from "../../dunlin.js";
+import { DunlinError, isTemporary } from "../../dunlin.js";
 import { matchmaking } from "../../matchmaking.js";
 
 /** @import { Client } from "./guest.js" */
@@ -48,6 +48,8 @@ export function waitInQueue(client, service, { data, party, queue }, hooks) {
   const player = matchmaking(client, { join: `${service}.joinExisting`, data, hasStarted: (value) => value.hasStarted });
   let hasBegun = false;
   let isOver = false;
+  /** The queue keeps naming a match that has rejected the player, or was just canceled. @type {unknown} */
+  let accepted;
 
   player.subscribe(({ stage, search, key, friends, error }) => {
     if (isOver || stage === "loading") return;
@@ -58,8 +60,11 @@ export function waitInQueue(client, service, { data, party, queue }, hooks) {
     } else if (stage === "waiting" && search?.stage === "started" && error?.details?.reason === "no_room") {
       // A user has one match at a time, and the queue has named one that this class doesn't have.
       hooks.failed(new DunlinError(409, `cannot search in ${mode}: the user is in another match`, { cause: error }), false);
-    } else if (stage === "found") {
+    } else if (stage === "found" && search?.room !== accepted) {
+      accepted = search?.room;
       player.accept();
+    } else if (key === undefined && search?.room && isRejection(error)) {
+      hooks.failed(error, false);
     } else if (stage === "idle" && !hasBegun) {
       hasBegun = true;
       if (party === undefined) player.search(mode);
@@ -75,4 +80,10 @@ export function waitInQueue(client, service, { data, party, queue }, hooks) {
     }
   });
   return { close: () => player.close(), start: () => party !== undefined && !isOver && player.search(mode) };
+}
+
+/** Whether a match that exists won't admit the player. @param {DunlinError | null} error */
+function isRejection(error) {
+  if (typeof error?.code !== "number" || ["no_room", "tick_failed"].includes(error.details?.reason)) return false;
+  return error.code === 500 || !isTemporary(error.code);
 }
