@@ -289,10 +289,10 @@ class Entry {
 
     this.#findCount += 1;
     this.search = (isQueued ? waitInQueue : findSeat)(this.#client, this.#service, this.#options, {
-      found: (key) => {
+      found: (key, seat) => {
         this.key = key;
         if (isQueued) this.#setDeadline();
-        this.#enter("joinExisting");
+        this.#enter("joinExisting", seat);
       },
       failed: (error, isRetried) => (isRetried ? this.#hooks.delayed(error) : this.#hooks.ended("refused", error)),
       waiting: (queue) => {
@@ -303,8 +303,11 @@ class Entry {
     });
   }
 
-  /** @param {string} method */
-  #enter(method) {
+  /**
+   * @param {string} method
+   * @param {import("./seat.js").MatchSeat} [seat] The search's call, if that has entered the room.
+   */
+  #enter(method, seat) {
     // A session is in one room of a class, so the other handles' calls would reach this one.
     for (const other of this.#others()) {
       if (other.#stops.length > 0 && (other.key !== this.key || this.key === undefined)) other.#hooks.ended("switched");
@@ -313,8 +316,8 @@ class Entry {
     if (!this.#seating.open.has(this)) return;
 
     const hooks = this.#hooks;
-    const body = { ...this.#options.data, room: this.key };
-    this.#stops = moduleEnter(this.#client, `${this.#service}.${method}`, body, this.#options, {
+    /** @type {EntranceHooks} */
+    const ownHooks = {
       ...hooks,
       entering: (reportsLoss) => {
         this.events.request();
@@ -329,7 +332,11 @@ class Entry {
         this.events.follow(key);
       },
       failed: (error, isRetried) => this.#handleFailure(error, isRetried),
-    });
+    };
+    if (seat) return seat.handOver(ownHooks, this.#stops);
+
+    const body = { ...this.#options.data, room: this.key };
+    this.#stops = moduleEnter(this.#client, `${this.#service}.${method}`, body, this.#options, ownHooks);
   }
 
   /**
@@ -366,6 +373,57 @@ class Entry {
   }
 }
 
+// ---- seat.js ----
+// The entering call of a queue's match, which the search begins and the page's handle continues.
+
+/** A call for each handle would run `onAuth` and `onJoin` twice, and repeat their events. */
+class MatchSeat {
+  /** Set by the handle's entrance. @type {EntranceHooks} */
+  #hooks = Object();
+  /** They end the call, until another handle takes it over. @type {(() => void)[]} */
+  #stops = [];
+  /** @type {import("./sync.js").Opened | undefined} */
+  #opened;
+  /** The last call's body and response. @type {[unknown, unknown]} */
+  #entry = [undefined, undefined];
+
+  /**
+   * @param {Client} client
+   * @param {string} service
+   * @param {unknown} body
+   */
+  constructor(client, service, body) {
+    this.handle = new Synced(client, service, { tied: true }, (hooks) => {
+      this.#hooks = hooks;
+      this.#stops = moduleEnter(client, `${service}.joinExisting`, body, {}, {
+        ...hooks,
+        entering: (reportsLoss) => this.#hooks.entering(reportsLoss),
+        entered: (sent, response) => {
+          this.#entry = [sent, response];
+          this.#hooks.entered(sent, response);
+        },
+        opened: (event) => this.#hooks.opened((this.#opened = event)),
+        failed: (error, isRetried) => this.#hooks.failed(error, isRetried),
+        left: (event) => this.#hooks.left(event),
+        ended: (reason, error) => this.#hooks.ended(reason, error),
+      });
+      return [() => this.#stops.splice(0).forEach((stop) => stop())];
+    });
+  }
+
+  /**
+   * Lets another handle continue the call, which must have succeeded.
+   * @param {EntranceHooks} hooks
+   * @param {(() => void)[]} stops Receives the functions that end the call, before any hook runs.
+   */
+  handOver(hooks, stops) {
+    this.#hooks = hooks;
+    stops.push(...this.#stops.splice(0));
+    if (this.#opened) hooks.opened(this.#opened);
+    hooks.entered(...this.#entry);
+  }
+}
+
 // ---- search.js ----
 // The two ways to get a room's key from the server: a free seat, and the queue.
 
@@ -373,7 +431,7 @@ class Entry {
 /** @typedef {{ close(): void, start?(): void }} Search */
 /**
  * @typedef {object} SearchHooks
- * @property {(key: string) => void} found
+ * @property {(key: string, seat?: MatchSeat) => void} found The seat is set if the search has entered the room.
  * @property {(error: DunlinError | null, isRetried: boolean) => void} failed
  * @property {(search: import("./room.js").QueueStatus) => void} waiting
  */
@@ -410,7 +468,14 @@ function findSeat(client, service, { data, filter }, hooks) {
  */
 function waitInQueue(client, service, { data, party, queue }, hooks) {
   const mode = `${service}.${queue}`;
-  const player = matchmaking(client, { join: `${service}.joinExisting`, data, hasStarted: (value) => value.hasStarted });
+  /** @type {MatchSeat | undefined} */
+  let seat;
+  const player = matchmaking(client, {
+    join: `${service}.joinExisting`,
+    data,
+    hasStarted: (/** @type {any} */ value) => value.hasStarted,
+    moduleEnter: (room) => (seat = new MatchSeat(client, service, { ...data, room })).handle,
+  });
   let hasBegun = false;
   let isOver = false;
   /** The queue keeps naming a match that has rejected the player, or was just canceled. @type {unknown} */
@@ -421,7 +486,7 @@ function waitInQueue(client, service, { data, party, queue }, hooks) {
 
     if (key !== undefined && (stage === "playing" || stage === "ended")) {
       isOver = true;
-      hooks.found(key);
+      hooks.found(key, stage === "playing" ? seat : undefined);
     } else if (stage === "waiting" && search?.stage === "started" && error?.details?.reason === "no_room") {
       // A user has one match at a time, and the queue has named one that this class doesn't have.
       hooks.failed(new DunlinError(409, `cannot search in ${mode}: the user is in another match`, { cause: error }), false);

@@ -26,7 +26,7 @@ const MODULES = {
     "format", "replica", "decoder", "branch", "entries", "values", "reader", "../shared/removed",
     "../shared/exact", "../shared/proxies",
   ],
-  room: ["runtime", "joined", "entry", "search", "events", "lobby", "guest"],
+  room: ["runtime", "joined", "entry", "seat", "search", "events", "lobby", "guest"],
   channels: ["runtime", "channel", "changes", "signal", "logins", "../shared/status"],
   changes: [
     "runtime", "refetch", "follower", "tracker", "query", "calls", "writes", "lag", "backoff", "timers",

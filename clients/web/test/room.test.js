@@ -327,8 +327,14 @@ test("a queue shows its wait, outlasts the deadline and a canceled match, and is
 
   await push("$patch", queue.patch({ status: { stage: "found", room: "k2", waited_secs: 21 } }));
   await admit({ key: "k2", parts: { hasStarted: true } });
-  await admit({ key: "k2", parts: { hasStarted: true } });
+  await respond("Duel.$sync");
+  await push("$patch", new FakeRoom({ service: "Duel", key: "k2" }).snapshot({ hasStarted: true }));
   assert.deepEqual([duel.key, duel.status], ["k2", { state: "live", reason: null, error: null }]);
+  assert.equal(sent.filter((route) => route === "Duel.joinExisting").length, 2, "each match has one entering call");
+
+  await push("$room.lost", { service: "Duel", room: "k2" });
+  await admit({ key: "k2", parts: { hasStarted: true, n: 2 } });
+  assert.deepEqual([duel.status.state, duel.value.n], ["live", 2]);
 });
 
 test("a found match is entered once, and its rejection ends the search", async () => {

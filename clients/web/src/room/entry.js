@@ -128,10 +128,10 @@ export class Entry {
 
     this.#findCount += 1;
     this.search = (isQueued ? waitInQueue : findSeat)(this.#client, this.#service, this.#options, {
-      found: (key) => {
+      found: (key, seat) => {
         this.key = key;
         if (isQueued) this.#setDeadline();
-        this.#enter("joinExisting");
+        this.#enter("joinExisting", seat);
       },
       failed: (error, isRetried) => (isRetried ? this.#hooks.delayed(error) : this.#hooks.ended("refused", error)),
       waiting: (queue) => {
@@ -142,8 +142,11 @@ export class Entry {
     });
   }
 
-  /** @param {string} method */
-  #enter(method) {
+  /**
+   * @param {string} method
+   * @param {import("./seat.js").MatchSeat} [seat] The search's call, if that has entered the room.
+   */
+  #enter(method, seat) {
     // A session is in one room of a class, so the other handles' calls would reach this one.
     for (const other of this.#others()) {
       if (other.#stops.length > 0 && (other.key !== this.key || this.key === undefined)) other.#hooks.ended("switched");
@@ -152,8 +155,8 @@ export class Entry {
     if (!this.#seating.open.has(this)) return;
 
     const hooks = this.#hooks;
-    const body = { ...this.#options.data, room: this.key };
-    this.#stops = moduleEnter(this.#client, `${this.#service}.${method}`, body, this.#options, {
+    /** @type {EntranceHooks} */
+    const ownHooks = {
       ...hooks,
       entering: (reportsLoss) => {
         this.events.request();
@@ -168,7 +171,11 @@ export class Entry {
         this.events.follow(key);
       },
       failed: (error, isRetried) => this.#handleFailure(error, isRetried),
-    });
+    };
+    if (seat) return seat.handOver(ownHooks, this.#stops);
+
+    const body = { ...this.#options.data, room: this.key };
+    this.#stops = moduleEnter(this.#client, `${this.#service}.${method}`, body, this.#options, ownHooks);
   }
 
   /**

@@ -1,6 +1,7 @@
 // The two ways to get a room's key from the server: a free seat, and the queue.
 import { DunlinError, isTemporary } from "../../dunlin.js";
 import { matchmaking } from "../../matchmaking.js";
+import { MatchSeat } from "./seat.js";
 
 /** @import { Client } from "./guest.js" */
 
@@ -8,7 +9,7 @@ import { matchmaking } from "../../matchmaking.js";
 /** @typedef {{ close(): void, start?(): void }} Search */
 /**
  * @typedef {object} SearchHooks
- * @property {(key: string) => void} found
+ * @property {(key: string, seat?: MatchSeat) => void} found The seat is set if the search has entered the room.
  * @property {(error: DunlinError | null, isRetried: boolean) => void} failed
  * @property {(search: import("../../room.js").QueueStatus) => void} waiting
  */
@@ -45,7 +46,14 @@ export function findSeat(client, service, { data, filter }, hooks) {
  */
 export function waitInQueue(client, service, { data, party, queue }, hooks) {
   const mode = `${service}.${queue}`;
-  const player = matchmaking(client, { join: `${service}.joinExisting`, data, hasStarted: (value) => value.hasStarted });
+  /** @type {MatchSeat | undefined} */
+  let seat;
+  const player = matchmaking(client, {
+    join: `${service}.joinExisting`,
+    data,
+    hasStarted: (/** @type {any} */ value) => value.hasStarted,
+    moduleEnter: (room) => (seat = new MatchSeat(client, service, { ...data, room })).handle,
+  });
   let hasBegun = false;
   let isOver = false;
   /** The queue keeps naming a match that has rejected the player, or was just canceled. @type {unknown} */
@@ -56,7 +64,7 @@ export function waitInQueue(client, service, { data, party, queue }, hooks) {
 
     if (key !== undefined && (stage === "playing" || stage === "ended")) {
       isOver = true;
-      hooks.found(key);
+      hooks.found(key, stage === "playing" ? seat : undefined);
     } else if (stage === "waiting" && search?.stage === "started" && error?.details?.reason === "no_room") {
       // A user has one match at a time, and the queue has named one that this class doesn't have.
       hooks.failed(new DunlinError(409, `cannot search in ${mode}: the user is in another match`, { cause: error }), false);
