@@ -14,6 +14,8 @@ use crate::limits::NAME_LEN_MAX;
 pub(crate) const INPUTS: &str = "inputs";
 /// The route that lists rooms. Without `publicList`, a message can have this name.
 pub(crate) const LIST: &str = "list";
+/// Follows the class's name in its lobby's service. No class can have such a name.
+pub(crate) const LOBBY_SUFFIX: &str = ":lobby";
 /// The route for spectators. Without `maxSpectators`, a message can have this name.
 pub(crate) const WATCH: &str = "watch";
 /// The part of a class with `queues` that tells whether `onMatchStart` has run.

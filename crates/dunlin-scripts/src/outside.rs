@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use crate::class::LOBBY_SUFFIX;
 use crate::fault::Rejection;
 use crate::limits::LISTED_MAX;
 use crate::payload::{AnyJson, check_integers, check_keys};
@@ -182,6 +183,8 @@ impl Outside {
     /// Returns `UserRoom`s of `js/dunlin.d.ts`.
     async fn rooms_of(&self, user: &str, service: Option<&str>) -> Result<Value, Error> {
         let mut rooms = self.users.rooms(user).await?;
+        // Watching a list is not a seat.
+        rooms.retain(|room| !room.service.ends_with(LOBBY_SUFFIX));
         rooms.retain(|room| service.is_none_or(|service| room.service == service));
 
         let rooms = rooms.into_iter().map(

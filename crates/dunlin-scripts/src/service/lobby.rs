@@ -17,14 +17,11 @@ use serde_json::{Value, json};
 use super::entry_points::filter_in;
 use super::nothing;
 use crate::auth::Auth;
-use crate::class::LIST;
+use crate::class::{LIST, LOBBY_SUFFIX};
 use crate::limits::{LIST_PAGE_LEN, LOBBY_FILTER_LEN_MAX, LOBBY_IDLE_TIME, LOBBY_PERIOD, LOBBY_WATCHERS_MAX};
 use crate::outside::listed_json;
 use crate::payload::{check, check_as_value, parse};
 use crate::room::Service;
-
-/// Follows the class's name in the lobby's service. No class can have such a name.
-const SUFFIX: &str = ":lobby";
 
 /// Its room's key is its query as JSON: whether it shows only vacant rooms, and its filter.
 #[derive(Default, Serialize, Deserialize)]
@@ -35,7 +32,7 @@ struct Lobby {
 pub(super) fn mount(app: App, service: &Arc<Service>) -> App {
     let auth = Arc::new(Auth::new(service.clone()));
     let list_route = format!("{}.{LIST}", service.class.name);
-    app.rooms_as(&format!("{}{SUFFIX}", service.class.name), Lobby::default, move |mut mount| {
+    app.rooms_as(&format!("{}{LOBBY_SUFFIX}", service.class.name), Lobby::default, move |mut mount| {
         mount.route_with("watch", RoomRoute::default().names_room(), move |request| {
             watch(auth.clone(), list_route.clone(), request)
                 .unwrap_or_else(|error| Box::pin(ready(Err(error))))
@@ -85,7 +82,7 @@ impl Lobby {
         let is_shown =
             |listed: &ListedRoom<Value>| !(is_vacant && listed.is_full()) && fits(&listed.info, &filter);
 
-        let class = room.service().trim_end_matches(SUFFIX);
+        let class = room.service().trim_end_matches(LOBBY_SUFFIX);
         let page = rooms.list::<Value>(class).filter(is_shown).page(None, LIST_PAGE_LEN).await?;
         self.rooms = page.iter().map(|listed| (listed.key.clone(), listed_json(listed))).collect();
         Ok(())
