@@ -89,7 +89,10 @@ impl Alignment {
             match pair {
                 Some(Pair { cost: 0, .. }) => visit(Step::Keep),
                 Some(_) => {
-                    visit(Step::Change { old: self.offsets.of_old(at.old), new: self.offsets.of_new(at.new) })
+                    visit(Step::Change {
+                        old: self.offsets.of_old(at.old),
+                        new: self.offsets.of_new(at.new),
+                    });
                 }
                 None => {}
             }

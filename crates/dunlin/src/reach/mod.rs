@@ -81,6 +81,7 @@ impl<T> Reached<T> {
 #[derive(Clone)]
 pub struct Reach(Weak<AppContext>);
 
+#[expect(clippy::missing_errors_doc, reason = "all methods fail alike, as the type describes")]
 impl Reach {
     pub(crate) const fn new(app: Weak<AppContext>) -> Self {
         Self(app)
