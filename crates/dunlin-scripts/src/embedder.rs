@@ -69,6 +69,17 @@ pub(crate) struct Handles {
     pub(crate) rooms: Rooms,
     pub(crate) calls: Arc<Calls>,
     pub(crate) log: Arc<ScriptLog>,
+    /// Whether a queue has opened the room.
+    pub(crate) is_match: Arc<AtomicBool>,
+}
+
+impl Handles {
+    /// A match admits only its lineup, and a lock would keep a player from returning to it, or leaving it.
+    fn set_max_clients(&self, count: usize) {
+        if !self.is_match.load(Ordering::Relaxed) {
+            self.room.set_members_max(count);
+        }
+    }
 }
 
 pub(crate) struct Embedder {
@@ -315,7 +326,7 @@ impl Embedder {
                 Value::Null
             }
             Command::SetMaxClients { count } => {
-                self.room()?.set_members_max(count);
+                self.handles()?.set_max_clients(count);
                 Value::Null
             }
             Command::IsConnected { slot } => self.is_connected(slot).into(),

@@ -6,6 +6,7 @@
 use std::cell::{Cell, RefCell};
 use std::fmt::Write as _;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use dunlin::service::{BoxFuture, Drain, without_stalling};
 use dunlin::{Error, Inputs, Left, Result, Room, Session};
@@ -202,7 +203,8 @@ impl ScriptRoom {
     pub(crate) fn attach(&mut self, room: &Room, outside: Outside) {
         let rooms = outside.rooms.clone();
         let calls = Calls::of_room(outside, room, self.service.calls.clone());
-        let handles = Handles { room: room.clone(), rooms, calls, log: self.service.log.clone() };
+        let is_match = Arc::new(AtomicBool::new(self.lineup.is_some()));
+        let handles = Handles { room: room.clone(), rooms, calls, log: self.service.log.clone(), is_match };
         if let Some(script) = self.script.get_mut() {
             script.attach(&handles);
         }
@@ -380,6 +382,14 @@ impl ScriptRoom {
         let result = self.run(Handler::Leave { session, why }, b"null").await;
         self.forget(session);
         result.map(drop)
+    }
+
+    /// Gives a new match one seat for each player, which its script can't change.
+    pub(crate) fn seat_players(&self, count: usize) {
+        let handles = self.handles.as_ref().expect("`after_init` precedes all calls");
+        handles.is_match.store(true, Ordering::Relaxed);
+        handles.room.set_members_max(count);
+        handles.room.seat_users_once();
     }
 
     /// Frees a user for another match. Returns `false` unless this is the user's match, and has started.

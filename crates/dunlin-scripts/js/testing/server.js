@@ -161,6 +161,7 @@ export class FakeServer {
         this.isListed = fields.isListed;
         return undefined;
       case "SetMaxClients":
+        if (this.match) return undefined;
         this.maxClients = fields.count;
         this.reservations.shrink(fields.count, this.joiner ? [...this.members, this.joiner] : [...this.members]);
         return undefined;

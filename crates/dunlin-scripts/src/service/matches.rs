@@ -52,8 +52,7 @@ async fn line_up(value: &mut ScriptRoom, room: &Room, call: &Call) -> Result<Rep
     let state = state?;
 
     if is_new {
-        room.set_members_max(player_count);
-        room.seat_users_once();
+        value.seat_players(player_count);
         value.create(Some(call.session()), options.to_string().as_bytes()).await?;
     }
     Ok(Reply::text(json!(state).to_string()))

@@ -32,6 +32,8 @@ export class Ranked extends Room {
   onMatchStart({ teams }: Lineup) {
     const players = teams.flat().map(({ userId, rating }) => `${userId} ${rating}`);
     this.state.notes.push(`${players.sort().join(", ")} with ${this.clients.length}`);
+    // Its players must still be able to return.
+    this.setMaxClients(0);
   }
 
   onLeave(client: Client, why: LeaveReason) {

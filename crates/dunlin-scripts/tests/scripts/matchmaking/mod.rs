@@ -93,6 +93,28 @@ async fn a_player_has_one_match_until_leaving_it_or_its_end() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_match_that_locks_itself_still_admits_its_players() {
+    let app = app("static options = { queues: { solo: {} } };
+        onCreate() { this.setMaxClients(0) }
+        onJoin() { return 'in' }
+        onMatchStart() { this.setMaxClients(0) }");
+    let solo = json!({ "mode": "Game.solo" });
+    let (ann, cat) = (connect(&app, "ann").await, connect(&app, "cat").await);
+    let (mut of_ann, of_cat) = (search(&ann, &solo), search(&cat, &solo));
+    let key = reach(&mut of_ann, "found").await;
+    let mut room = ann.sync("Game.joinExisting", &key);
+    assert_eq!(ask(&cat, "joinExisting", &key).await, "in");
+    started(&mut room).await;
+
+    drop(of_cat);
+    drop(cat);
+    pass(120).await;
+    let cat = connect(&app, "cat").await;
+    assert_eq!(reach(&mut search(&cat, &solo), "started").await, key);
+    assert_eq!(ask(&cat, "joinExisting", &key).await, "in");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_declined_match_ends_without_a_start_and_the_other_player_keeps_waiting() {
     let app = app(RANKED);
     let solo = json!({ "mode": "Game.solo" });
