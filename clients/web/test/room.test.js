@@ -354,3 +354,20 @@ test("a found match is entered once, and its rejection ends the search", async (
   assert.deepEqual([duel.status.reason, duel.status.error?.code], ["refused", 403]);
   assert.equal(sent.filter((route) => route === "Duel.joinExisting").length, 2);
 });
+
+test("a match that ends before its start fails the search that the queue has finished", async () => {
+  const duel = joinRoom("Duel", { client, queue: "ranked" });
+  const queue = new FakeRoom({ service: "Queue", key: "all", stream: 9 });
+  await welcome();
+  await respond("CurrentMatch.find");
+  await respond("Queue.wait");
+  await respond("Queue.$sync");
+  await push("$patch", queue.snapshot({ status: { stage: "found", room: "k1", waited_secs: 1 } }));
+  await admit({ parts: { hasStarted: false } });
+  await push("$patch", queue.patch({ status: { stage: "started", room: "k1", waited_secs: 1 } }));
+  await push("$room.left", { service: "Queue", room: "all", reason: "removed" });
+  assert.equal(duel.status.state, "joining");
+
+  await push("$room.ended", { service: "Duel", room: "k1", reason: "closed" });
+  assert.deepEqual([duel.status.state, duel.status.error?.code, duel.status.error?.details], ["ended", 409, { reason: "not_started" }]);
+});

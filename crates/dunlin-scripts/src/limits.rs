@@ -56,6 +56,8 @@ pub(crate) const INPUT_LEN_MAX: usize = 1024;
 pub(crate) const BLOCKING_TIME: Duration = Duration::from_secs(60);
 /// The players of a queue's match. This is the default `maxClients`.
 pub(crate) const PLAYERS_MAX: usize = 1000;
+/// The runs of `onMatchStart` before its match is canceled. With a deadline's backoff, that takes 15 s.
+pub(crate) const START_ATTEMPTS_MAX: u32 = 4;
 /// How often a lobby reads the room list, which lags by about as much.
 pub(crate) const LOBBY_PERIOD: Duration = Duration::from_millis(500);
 /// How long a lobby stays open without watchers: enough for a reload.

@@ -95,6 +95,8 @@ pub(crate) struct ScriptRoom {
     pub(crate) inputs: Inputs<Input>,
     /// The players with their ratings, if a queue has opened the room.
     pub(crate) lineup: Option<Box<Lineup<f64>>>,
+    /// How often the match's start has come due on this host.
+    pub(crate) start_attempts: u32,
     /// A session whose join has begun, and has neither succeeded nor been cleaned up.
     joiner: Option<Session>,
     /// In development, the task that waits for reloads.
@@ -162,6 +164,7 @@ impl ScriptRoom {
             handles: None,
             inputs: Inputs::default(),
             lineup: None,
+            start_attempts: 0,
             joiner: None,
             watcher: JoinSet::new(),
             unsavable: None,

@@ -78,7 +78,7 @@ export function waitInQueue(client, service, { data, party, queue }, hooks) {
       if (party === undefined) player.search(mode);
       else player.setParty(party);
     } else if (stage === "idle" && friends.length === 0 && (error || party === undefined)) {
-      hooks.failed(error, false);
+      hooks.failed(error ?? (seat?.handle.status.reason === "closed" ? notStarted(mode) : null), false);
     } else {
       if (error || client.state === "connected") hooks.failed(error, true);
       if (!search && friends.length === 0) return;
@@ -88,6 +88,11 @@ export function waitInQueue(client, service, { data, party, queue }, hooks) {
     }
   });
   return { close: () => player.close(), start: () => party !== undefined && !isOver && player.search(mode) };
+}
+
+/** @param {string} mode */
+function notStarted(mode) {
+  return new DunlinError(409, `cannot play in ${mode}: the match has ended before its start`, { details: { reason: "not_started" } });
 }
 
 /** Whether a match that exists won't admit the player. @param {DunlinError | null} error */

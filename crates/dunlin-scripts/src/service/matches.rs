@@ -1,6 +1,7 @@
 //! A room that a queue opens: its [`Lineup`], and the start of its game.
 //!
-//! Invariants: only the lineup's players enter; `onMatchStart` runs once they all are members.
+//! Invariants: only the lineup's players enter; `onMatchStart` runs once they all are members; a match whose
+//! `onMatchStart` keeps failing ends without a start.
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use super::{Mount, nothing};
 use crate::class::HAS_STARTED;
 use crate::embedder::is_server;
 use crate::handler::Handler;
+use crate::limits::START_ATTEMPTS_MAX;
 use crate::payload::parse;
 use crate::room::ScriptRoom;
 
@@ -29,7 +31,7 @@ pub(super) fn add_to(mount: &mut Mount<'_>) {
         request.run(RoomTarget::Open, |value, room, call| Box::pin(line_up(value, room, call)))
     });
     mount.route_with(START, route, |request| {
-        request.run(RoomTarget::OfSession, |value, _, _| Box::pin(start(value)))
+        request.run(RoomTarget::OfSession, |value, room, _| Box::pin(start(value, room)))
     });
     mount.synced_with(
         HAS_STARTED,
@@ -77,7 +79,17 @@ pub(super) fn enter(value: &mut ScriptRoom, room: &Room, session: &Session) -> R
     Ok(())
 }
 
-async fn start(value: &mut ScriptRoom) -> Result<Reply> {
+async fn start(value: &mut ScriptRoom, room: &Room) -> Result<Reply> {
+    // Counted first, because an attempt that times out never returns.
+    value.start_attempts += 1;
+    if is_given_up(value) {
+        let service = &**room.service();
+        let key = room.key();
+        tracing::error!(service, key, "canceled a match, because its `onMatchStart` keeps failing");
+        room.end();
+        return Ok(nothing());
+    }
+
     let Some(lineup) = &value.lineup else { return Ok(nothing()) };
     let player = |player: &Player<f64>| json!({ "userId": player.user, "rating": player.data });
     let teams: Vec<Value> = lineup.teams().iter().map(|team| team.iter().map(player).collect()).collect();
@@ -87,9 +99,13 @@ async fn start(value: &mut ScriptRoom) -> Result<Reply> {
     Ok(nothing())
 }
 
+const fn is_given_up(value: &ScriptRoom) -> bool {
+    value.start_attempts > START_ATTEMPTS_MAX
+}
+
 fn has_started(value: &ScriptRoom) -> bool {
     let is_starting = value.room().is_some_and(|room| room.due_time(START_DEADLINE).is_some());
-    !is_starting && value.lineup.as_ref().is_none_or(|lineup| lineup.has_started())
+    !is_starting && !is_given_up(value) && value.lineup.as_ref().is_none_or(|lineup| lineup.has_started())
 }
 
 /// The queue's key is `Class.mode`.

@@ -3,6 +3,8 @@
 
 mod grid;
 
+use std::time::Duration;
+
 use dunlin::{App, LocalClient, Synced};
 use serde_json::{Value, json};
 
@@ -112,6 +114,25 @@ async fn a_match_that_locks_itself_still_admits_its_players() {
     let cat = connect(&app, "cat").await;
     assert_eq!(reach(&mut search(&cat, &solo), "started").await, key);
     assert_eq!(ask(&cat, "joinExisting", &key).await, "in");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_match_whose_start_keeps_failing_ends_and_frees_its_players() {
+    let (log, _guard) = Log::capture();
+    let app = app("static options = { queues: { solo: {} } }; onMatchStart() { throw new Error('no map') }");
+    let solo = json!({ "mode": "Game.solo" });
+    let (ann, cat) = (connect(&app, "ann").await, connect(&app, "cat").await);
+    let (mut of_ann, _of_cat) = (search(&ann, &solo), search(&cat, &solo));
+    let key = reach(&mut of_ann, "found").await;
+    let mut room = ann.sync::<Value>("Game.joinExisting", &key);
+    ask(&cat, "joinExisting", &key).await;
+
+    tokio::time::timeout(Duration::from_secs(20), room.ended()).await.unwrap();
+    assert_eq!(room.get().unwrap()["hasStarted"], false);
+    log.assert_has("its `onMatchStart` keeps failing");
+    for client in [&ann, &cat] {
+        assert_eq!(client.request::<Value>("CurrentMatch.find", ()).await.unwrap(), Value::Null);
+    }
 }
 
 #[tokio::test(start_paused = true)]
