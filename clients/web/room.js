@@ -70,9 +70,11 @@ class JoinedRoom extends Synced {
    * @param {JoinOptions} options
    * @param {Entry} entry
    */
-  constructor(client, service, { entered, inPlace, spectate }, entry) {
+  constructor(client, service, { entered, inPlace, queue, spectate }, entry) {
+    // A release forfeits a queue's match, which a reload must not do.
+    const tie = { tied: true, moduleOutlastsPage: queue !== undefined };
     // The tie begins before `find`, or a reloaded page would give up its seat meanwhile.
-    super(client, service, { entered, inPlace, tied: true, moduleAllowsNoParts: true }, (hooks) => entry.begin(hooks));
+    super(client, service, { entered, inPlace, ...tie, moduleAllowsNoParts: true }, (hooks) => entry.begin(hooks));
     this.#client = client;
     this.#service = service;
     this.#entry = entry;

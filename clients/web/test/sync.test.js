@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 import { connect } from "../dunlin.js";
+import { joinRoom } from "../room.js";
 import { sync, whenLive } from "../sync.js";
 import { storage } from "../testing/fake-page.js";
 import { FakeRoom } from "../testing/fake-room.js";
@@ -317,6 +318,18 @@ test("a reloaded page leaves the tied rooms that it has not opened again after 3
   assert.deepEqual(await pending(), ["$member.follow", "Table.join"]);
   assert.deepEqual(await tick(100), ["$member.follow", "Table.join", "$member.release"]);
   assert.deepEqual(requests[2].json, { service: "Queue" });
+});
+
+test("a reloaded page that opens no handle leaves a found room, but doesn't forfeit a queue's match", async () => {
+  const store = storage();
+  open({ store }, GRANT, ["member/1"]);
+  joinRoom("Table", { client });
+  joinRoom("Duel", { client, queue: "ranked" });
+  await pending();
+
+  open({ store: storage(new Map(store.items)) }, { ...GRANT, outcome: "gap", reason: "reloaded", received, sent: 0 }, ["member/1"]);
+  assert.deepEqual(await tick(3_000), ["$member.release"]);
+  assert.deepEqual(requests[0].json, { service: "Table" });
 });
 
 test("with a key, each reports the item that has left a list, and none that has only moved", async () => {

@@ -135,11 +135,12 @@ export class Client {
    * Ties the session's membership in a service or room to a handle. Returns the function that releases it.
    * @param {string} service
    * @param {string} [room]
+   * @param {boolean} [moduleOutlastsPage]
    */
-  tie(service, room) {
+  tie(service, room, moduleOutlastsPage = false) {
     const { ties } = this.#parts;
     const id = JSON.stringify({ service, room });
-    ties.count(id, 1);
+    ties.add(id, moduleOutlastsPage);
 
     const release = () => ties.count(id, -1);
     release.moduleForget = () => ties.forget(id);

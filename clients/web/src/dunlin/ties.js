@@ -13,12 +13,24 @@ export class Ties {
    * @type {Map<string, number>}
    */
   #counts = new Map();
+  /** The ties that the next page doesn't inherit, and so doesn't release. @type {Set<string>} */
+  #lasting = new Set();
   /** @type {Timer} */
   #timer = 0;
 
   /** @param {Parts} parts */
   constructor(parts) {
     this.#parts = parts;
+  }
+
+  /**
+   * @param {string} id
+   * @param {boolean} outlastsPage Whether the membership stays even if the next page opens no handle for it.
+   */
+  add(id, outlastsPage) {
+    if (outlastsPage) this.#lasting.add(id);
+    else this.#lasting.delete(id);
+    this.count(id, 1);
   }
 
   /**
@@ -37,7 +49,7 @@ export class Ties {
     const count = this.#counts.get(id) ?? 0;
     if (count > 1) this.#counts.set(id, count - 1);
     else this.#counts.delete(id);
-    this.#parts.session?.setTies(Array.from(this.#counts.keys()));
+    this.#store();
   }
 
   /** @param {boolean} isNew Whether the session is new, and so has nothing to release. */
@@ -76,6 +88,10 @@ export class Ties {
       gatherer?.handleLeft(JSON.parse(id));
       if (client.takesMemberCalls) calls.notify(link, "$member.release", JSON.parse(id));
     }
-    session?.setTies(Array.from(this.#counts.keys()));
+    this.#store();
+  }
+
+  #store() {
+    this.#parts.session?.setTies(Array.from(this.#counts.keys()).filter((id) => !this.#lasting.has(id)));
   }
 }

@@ -246,7 +246,7 @@ export class Synced {
     const seat = seats.get(id) ?? { count: 0, lastEntered: null };
     seatsOf.set(this.#client, seats.set(id, seat));
     seat.count += 1;
-    if (this.#options.tied) seat.release ??= this.#client.tie(this.#service, this.#room);
+    if (this.#options.tied) seat.release ??= this.#client.tie(this.#service, this.#room, this.#options.moduleOutlastsPage);
     this.#cleanups.push(() => {
       seat.count -= 1;
       if (seat.count > 0) return;
