@@ -20,6 +20,7 @@ use super::failure::{Failure, Meter};
 use super::headers::{self, FORWARDED_PROTO};
 use super::link::Link;
 use super::progress::Stage;
+use super::running::Running;
 use super::upstreams::Upstreams;
 
 /// What all connections share.
@@ -30,6 +31,7 @@ pub(super) struct Proxy {
     /// It names the pool. The app sees the client's `Host`.
     authority: Authority,
     unlisted_proxy: Once,
+    running: Running,
 }
 
 /// A failure, with the transport's error if it has one.
@@ -42,9 +44,9 @@ impl From<Failure> for Failed {
 }
 
 impl Proxy {
-    pub(super) fn new(upstreams: Arc<Upstreams>, options: WebOptions) -> Self {
+    pub(super) fn new(upstreams: Arc<Upstreams>, options: WebOptions, running: Running) -> Self {
         let authority = Authority::from_static("localhost");
-        Self { upstreams, options, meter: Meter::new(), authority, unlisted_proxy: Once::new() }
+        Self { upstreams, options, meter: Meter::new(), authority, unlisted_proxy: Once::new(), running }
     }
 
     /// Turns the client's head into the app's.
@@ -89,6 +91,7 @@ impl Proxy {
             RequestBody::stream(Upload { body, len_max, link: link.clone() })
         };
 
+        let _running = self.running.begin();
         let upstream = self.upstreams.current().await?;
         link.state.lock().exchange.upstream = Some(upstream.clone());
         upstream.requests.round_trip(Request::from_parts(head, body)).await.map_err(|error| {

@@ -7,7 +7,7 @@
 //! From the bottom up: `limits` and `failure` say when a request fails, and how. `headers` and `progress`
 //! decide without I/O what is forwarded, and for how long. `upstreams` follows the current process. `link` is
 //! a connection's state, which `socket` shares with `forward`, and `connection` runs hyper on both. `login`
-//! points the HTTP login of `dunlin-api` at the app.
+//! points the HTTP login of `dunlin-api` at the app. `running` delays the end of the rooms in a shutdown.
 //!
 //! Invariants: a request reaches one process only; no body is buffered beyond a few reads; the app's
 //! `X-Forwarded-*` headers are the gate's own.
@@ -21,6 +21,7 @@ mod link;
 #[cfg(feature = "login")]
 mod login;
 mod progress;
+mod running;
 mod socket;
 mod upstreams;
 
@@ -34,6 +35,7 @@ use dunlin::internal::{Extension, LentConnection};
 use tokio::sync::{mpsc, watch};
 
 use self::forward::Proxy;
+use self::running::Running;
 use self::upstreams::Upstreams;
 use crate::program::Program;
 
@@ -98,10 +100,11 @@ impl Extension for Mounting {
 
         // The gate's connection limits bound this queue.
         let (sender, loans) = mpsc::unbounded_channel();
-        start_thread(Proxy::new(upstreams, options), programs, loans)
+        let running = Running::default();
+        start_thread(Proxy::new(upstreams, options, running.clone()), programs, loans)
             .map_err(|error| format!("cannot start the web app's thread: {error}"))?;
         tracing::info!(has_login = web.has_login, "serving the exported web app on the client port");
-        Ok(app.web_app(move |loan| drop(sender.send(loan))))
+        Ok(app.service(running).web_app(move |loan| drop(sender.send(loan))))
     }
 }
 

@@ -115,6 +115,19 @@ test("a deployment in a cluster: a running route still opens a room, on the node
   assert.deepEqual(await leaving.run.closed, [0, null], leaving.run.output);
 });
 
+test("a deployment without a cluster: a running route still opens a room", async (t) => {
+  const project = createProject(t, { "rooms.ts": ROOMS });
+  const server = await serve(t, project);
+  const creating = server.send("POST /games");
+  await server.run.printed(/paused games/);
+
+  server.run.child.kill("SIGTERM");
+  await sleep(1000);
+  project.write("go", "");
+  assert.equal((await creating).status, 200);
+  assert.deepEqual(await server.run.closed, [0, null], server.run.output);
+});
+
 test("a deployment: an event stream that responds to a POST finishes, because no browser repeats it", async (t) => {
   const project = createProject(t, { "rooms.ts": ROOMS });
   const server = await serve(t, project);
