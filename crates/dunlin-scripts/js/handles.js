@@ -118,19 +118,19 @@ export const rooms = Object.freeze({
 });
 
 export const users = Object.freeze({
-  /** @param {string} userId @param {string} event @param {unknown} [data] */
+  /** @param {unknown} userId @param {string} event @param {unknown} [data] */
   push: async (userId, event, data) => ask("Push", { ...userOf(userId), ...eventOf(event, data) }),
 
-  /** @param {string} userId */
+  /** @param {unknown} userId */
   online: async (userId) => ask("Online", userOf(userId)),
 
-  /** @param {string} userId */
+  /** @param {unknown} userId */
   recheck: async (userId) => ask("Recheck", userOf(userId)),
 
-  /** @param {string} userId @param {string} reason */
+  /** @param {unknown} userId @param {string} reason */
   kick: async (userId, reason) => ask("Kick", { ...userOf(userId), reason: text(reason, "the reason of a kick") }),
 
-  /** @param {string} userId @param {unknown} [service] */
+  /** @param {unknown} userId @param {unknown} [service] */
   rooms: async (userId, service) => ask("RoomsOf", { ...userOf(userId), service: service === undefined ? null : serviceOf(service) }),
 });
 
@@ -138,7 +138,7 @@ export const channels = Object.freeze({
   /** @param {string} channel @param {string} event @param {unknown} [data] @param {unknown} [options] */
   async publish(channel, event, data, options) {
     const { id, author } = checked("channels.publish", options, ["id", "author"]);
-    const labels = { id: optionalText(id, "an item's ID"), author: optionalText(author, "an item's author") };
+    const labels = { id: optionalText(id, "an item's ID"), author: author === undefined ? undefined : userIdOf(author, "an item's author") };
     return ask("Publish", { channel: text(channel, "a channel's name"), ...eventOf(event, data), ...labels });
   },
 
@@ -149,7 +149,17 @@ export const channels = Object.freeze({
 });
 
 /** @param {unknown} userId */
-const userOf = (userId) => ({ user: text(userId, "a user's ID") });
+const userOf = (userId) => ({ user: userIdOf(userId, "a user's ID") });
+
+/** Converts a number as `login` does, for which 0 and NaN are no user. @param {unknown} value @param {string} what */
+function userIdOf(value, what) {
+  if (typeof value === "string") return text(value, what);
+  if (typeof value !== "number" && typeof value !== "bigint") {
+    throw new TypeError(`${what} must be a string or a number, but its type is ${value === null ? "null" : typeof value}`);
+  }
+  if (!value) throw new TypeError(`${what} can't be ${value}`);
+  return String(value);
+}
 
 /** @param {unknown} event @param {unknown} data */
 const eventOf = (event, data) => ({ event: text(event, "an event's name"), data: toShown(data, "data") ?? null });

@@ -219,6 +219,21 @@ function testOutsideRooms() {
     await assert.rejects(users.push("ann", "$room.lost"), TypeError);
   });
 
+  test("a numeric user ID names the same user as in `login`", async () => {
+    const server = await serve(load);
+    const seven = server.connect("7");
+
+    assert.equal(await users.online(7), true);
+    assert.equal(await users.push(7n, "hello", 1), 1);
+    assert.deepEqual(await users.rooms(7), []);
+    await users.recheck(7);
+    await server.settle();
+    assert.deepEqual(seven.events, [{ name: "hello", data: 1 }]);
+    assert.deepEqual(server.rechecked, ["7"]);
+    assert.equal(await users.kick(7, "cheating"), 1);
+    await assert.rejects(users.online(NaN), /a user's ID can't be NaN/);
+  });
+
   test("the rooms of two servers stay apart, and a room's exception fails the caller's step", async () => {
     const first = await open(load, "League");
     const second = await open(load, "League");
