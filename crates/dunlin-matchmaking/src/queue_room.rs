@@ -44,6 +44,9 @@ pub trait QueueModes: Send + Sync + 'static {
     /// What [`admit`](Self::admit) needs from a player's call. It must leave the payload in place.
     type Caller: Extract + 'static;
 
+    /// Returns the names of all modes, which a client sees after it has asked for another.
+    fn names(&self) -> Vec<&str>;
+
     /// Returns a mode's largest party, or `None` if there is no such mode.
     fn party_size_max(&self, mode: &str) -> Option<u16>;
 
@@ -64,6 +67,10 @@ pub trait QueueModes: Send + Sync + 'static {
 impl<R: QueueRules> QueueModes for R {
     type Data = R::Data;
     type Caller = Uid;
+
+    fn names(&self) -> Vec<&str> {
+        R::MODES.iter().map(|(name, _)| *name).collect()
+    }
 
     fn party_size_max(&self, mode: &str) -> Option<u16> {
         R::MODES.iter().find(|(name, _)| *name == mode).map(|(_, size_max)| *size_max)
@@ -123,7 +130,7 @@ impl<R: QueueModes> QueueRoom<R> {
         caller: R::Caller,
         Msg(search): Msg<QueueSearch>,
     ) -> Result<Admission<R::Data>> {
-        check_search(rules.party_size_max(&search.mode), &search)?;
+        check_search::<R>(&rules, &search)?;
         let data = rules.admit(&search.mode, caller).await?;
         // After a crash, the player's first status must already show a found match. Ticks retry a failure.
         let lookup = in_time(look_up(&rooms, &rules.line_up(&search.mode), &search.mode, &user)).await.ok();
@@ -179,8 +186,10 @@ impl<R: QueueModes> QueueRoom<R> {
     }
 }
 
-fn check_search(party_size_max: Option<u16>, search: &QueueSearch) -> Result<()> {
-    let size_max = party_size_max.ok_or_else(|| Error::bad_request("unknown mode"))?;
+fn check_search<R: QueueModes>(rules: &R, search: &QueueSearch) -> Result<()> {
+    let Some(size_max) = rules.party_size_max(&search.mode) else {
+        return Err(Error::bad_request(format!("unknown mode; the modes are {}", rules.names().join(", "))));
+    };
     // A party that doesn't fit on a team would wait forever.
     if search.party.as_ref().is_some_and(|party| party.size > size_max) {
         return Err(Error::bad_request("the party is too large for this mode"));

@@ -41,6 +41,10 @@ impl QueueModes for Modes {
     type Data = f64;
     type Caller = Caller;
 
+    fn names(&self) -> Vec<&str> {
+        self.0.keys().map(String::as_str).collect()
+    }
+
     fn party_size_max(&self, mode: &str) -> Option<u16> {
         self.0.get(mode).map(|mode| mode.options.team_size)
     }

@@ -151,6 +151,15 @@ async fn a_declined_match_ends_without_a_start_and_the_other_player_keeps_waitin
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_search_in_an_unknown_mode_is_told_the_modes() {
+    let app = app(RANKED);
+    let ann = connect(&app, "ann").await;
+    let error = ann.request::<Value>("Queue.wait", &json!({ "mode": "Game.sol" })).await.unwrap_err();
+    let message = error.to_string();
+    assert!(message.contains("unknown mode; the modes are") && message.contains("Game.solo"), "{message}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_queue_rejects_what_its_class_does_not_allow() {
     let (log, _guard) = Log::capture();
     let app = app(RANKED);
