@@ -190,6 +190,14 @@ impl CurrentMatch {
         room.end();
         Ok(())
     }
+
+    /// Without a store, the record ends with its node, so its deadline has nothing left to delete.
+    #[before_shutdown]
+    async fn cancel_expiry(&mut self, room: Room) {
+        if !room.is_saved() {
+            room.cancel_timer("expire");
+        }
+    }
 }
 
 /// The deadline also keeps the room open on a node without a store.

@@ -160,6 +160,17 @@ async fn a_search_in_an_unknown_mode_is_told_the_modes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_without_a_store_reports_no_lost_deadline_for_a_users_record() {
+    let (log, _guard) = Log::capture();
+    let app = app("static options = { maxClients: 2 }");
+    let ann = connect(&app, "ann").await;
+    assert!(ask(&ann, "find", json!({})).await.is_string());
+
+    app.local().await.unwrap().stop().await;
+    assert!(!log.has("dropped a deadline"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_queue_rejects_what_its_class_does_not_allow() {
     let (log, _guard) = Log::capture();
     let app = app(RANKED);
