@@ -18,7 +18,7 @@ const ROOT_PAGES: [&str; 5] =
 const WORDS_MAX: &[(&str, usize)] = &[
     ("Start", 7_300),
     ("Servers", 10_300),
-    ("Rooms", 19_800),
+    ("Rooms", 21_000),
     ("Web apps", 15_900),
     ("Clients", 8_100),
     ("Libraries", 4_200),
