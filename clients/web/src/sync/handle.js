@@ -102,7 +102,7 @@ export class Synced {
    * @type {Partial<SyncStatus> | null}
    */
   #setback = null;
-  /** The value of a room that has turned out to have no parts. @type {{} | undefined} */
+  /** The value of a room that has turned out to have no parts. @type {object | undefined} */
   #emptyValue;
   /** The fields that the entrance adds to the status until the first value. */
   #joiningFields = {};

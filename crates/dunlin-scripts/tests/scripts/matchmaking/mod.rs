@@ -124,7 +124,7 @@ async fn a_match_whose_start_keeps_failing_ends_and_frees_its_players() {
     let (ann, cat) = (connect(&app, "ann").await, connect(&app, "cat").await);
     let (mut of_ann, _of_cat) = (search(&ann, &solo), search(&cat, &solo));
     let key = reach(&mut of_ann, "found").await;
-    let mut room = ann.sync::<Value>("Game.joinExisting", &key);
+    let room = ann.sync::<Value>("Game.joinExisting", &key);
     ask(&cat, "joinExisting", &key).await;
 
     tokio::time::timeout(Duration::from_secs(20), room.ended()).await.unwrap();
