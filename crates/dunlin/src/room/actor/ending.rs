@@ -40,7 +40,8 @@ impl Actor {
         self.send_farewells().await;
 
         // Send and capture the final state while the members are present and `#[left]` hasn't changed it.
-        if why != EndReason::Aborted {
+        // That of a superseded room is outdated, and its time would count as undone.
+        if !matches!(why, EndReason::Aborted | EndReason::Superseded) {
             self.drain(Drain::Parts(&[])).await;
             self.with_syncer(Syncer::finish);
         }
