@@ -33,6 +33,9 @@ use crate::playground::world::SharedWorld;
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How many ports the voter tries.
+const VOTER_ATTEMPTS: usize = 3;
+
 /// Maximum number of items queued for a node.
 const ORDERS_MAX: usize = 16;
 
@@ -140,12 +143,21 @@ impl Nodes {
 
 /// Returns the voter and its URL.
 async fn start_voter(dir: &Path) -> Result<(Node, String)> {
-    // A voter must know its URL before it starts.
+    // A voter must know its URL before it starts, and another program can take the port in between.
+    for attempt in 1..VOTER_ATTEMPTS {
+        if let Ok(started) = try_start_voter(&dir.join(format!("voter-{attempt}"))).await {
+            return Ok(started);
+        }
+    }
+    try_start_voter(&dir.join("voter")).await
+}
+
+async fn try_start_voter(dir: &Path) -> Result<(Node, String)> {
     let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
     let addr = free.context("cannot find a port for the voter")?.to_string();
     let url = format!("http://{addr}");
     let config = ClusterConfig::new("playground", &addr).voters([(1, url.as_str())]);
-    let app = App::new().cluster(config.voter(VoterConfig::new(1, dir.join("voter"))));
+    let app = App::new().cluster(config.voter(VoterConfig::new(1, dir.to_owned())));
     let app = app.configure(|gate| {
         gate.shards = 1;
         gate.room_threads = 1;
