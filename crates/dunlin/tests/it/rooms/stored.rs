@@ -255,6 +255,49 @@ async fn a_room_ends_when_the_store_has_a_later_one_with_its_key() {
     assert_eq!((content.saves, content.rejected), (1, 1));
 }
 
+/// Its part differs in every round.
+#[derive(Default, Serialize, Deserialize)]
+struct Clock {
+    winds: u32,
+}
+
+#[service(room, saved = "10s")]
+impl Clock {
+    #[request(enter)]
+    async fn wind(&mut self, Msg(_key): Msg<String>) -> Result<()> {
+        self.winds += 1;
+        Ok(())
+    }
+
+    #[synced]
+    fn time(&self, room: &Room) -> u64 {
+        room.time()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_superseded_room_sends_no_last_round() {
+    let shelf = Shelf::default();
+    let app = App::for_tests().room_store(shelf.clone()).rooms::<Clock>();
+    let ann = app.connect().await.unwrap();
+    ann.request::<()>("Clock.wind", "pond").await.unwrap();
+    ann.request::<IgnoredAny>("Clock.$sync", serde_json::json!({})).await.unwrap();
+    let key = ("Clock".to_owned(), "pond".to_owned());
+    while !shelf.lock().rooms.contains_key(&key) {
+        sleep(Duration::from_millis(100)).await;
+    }
+
+    // The next save, which finds the later room, is an interval away.
+    shelf.lock().rooms.get_mut(&key).unwrap().0 = RoomToken::from_bytes([255; 16]);
+    ann.request::<()>("Clock.wind", "pond").await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let take_routes = || std::iter::from_fn(|| ann.try_push()).map(|push| push.route).collect::<Vec<_>>();
+    assert!(take_routes().iter().any(|route| route == "$patch"));
+
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(take_routes(), ["$room.ended"]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn no_new_room_opens_while_saves_fall_behind_but_a_stored_one_does() {
     let shelf = Shelf::default();
