@@ -145,10 +145,7 @@ fn a_use_while_the_project_loads_says_why_it_fails() {
 
 #[tokio::test(start_paused = true)]
 async fn a_saved_room_is_listed_and_called_after_it_has_idled_out() {
-    let source = ROOMS.replace(
-        "class Desk extends Room {",
-        "class Desk extends Room { static options = { saveEvery: 100, idle: 100 };",
-    );
+    let source = ROOMS.replace("publicList: true", "saveEvery: 100, idle: 100");
     let app = serve(&source).room_store(Store::default());
     let ann = join(&app, "ann", "own").await;
     let open = "{ for (const key of 'zxy') await rooms.open(Desk, key, { topic: key, isListed: true }) }";
