@@ -255,23 +255,23 @@ async fn a_room_ends_when_the_store_has_a_later_one_with_its_key() {
     assert_eq!((content.saves, content.rejected), (1, 1));
 }
 
-/// Its part differs in every round.
+/// Its part changes without a call, so only a room's last round would send that.
 #[derive(Default, Serialize, Deserialize)]
 struct Clock {
-    winds: u32,
+    wound_at: u64,
 }
 
 #[service(room, saved = "10s")]
 impl Clock {
     #[request(enter)]
-    async fn wind(&mut self, Msg(_key): Msg<String>) -> Result<()> {
-        self.winds += 1;
+    async fn wind(&mut self, room: Room, Msg(_key): Msg<String>) -> Result<()> {
+        self.wound_at = room.time();
         Ok(())
     }
 
     #[synced]
-    fn time(&self, room: &Room) -> u64 {
-        room.time()
+    fn hands(&self, room: &Room) -> &'static str {
+        if room.time() < self.wound_at + 3_000 { "ticking" } else { "stopped" }
     }
 }
 
@@ -288,14 +288,15 @@ async fn a_superseded_room_sends_no_last_round() {
     }
 
     // The next save, which finds the later room, is an interval away.
+    sleep(Duration::from_millis(100)).await;
     shelf.lock().rooms.get_mut(&key).unwrap().0 = RoomToken::from_bytes([255; 16]);
     ann.request::<()>("Clock.wind", "pond").await.unwrap();
-    sleep(Duration::from_secs(1)).await;
-    let take_routes = || std::iter::from_fn(|| ann.try_push()).map(|push| push.route).collect::<Vec<_>>();
-    assert!(take_routes().iter().any(|route| route == "$patch"));
-
     sleep(Duration::from_secs(20)).await;
-    assert_eq!(take_routes(), ["$room.ended"]);
+
+    let pushes: Vec<_> = std::iter::from_fn(|| ann.try_push()).collect();
+    let was_sent = |text| pushes.iter().any(|push| String::from_utf8_lossy(&push.body).contains(text));
+    assert!(was_sent("ticking") && was_sent("superseded"));
+    assert!(!was_sent("stopped"));
 }
 
 #[tokio::test(start_paused = true)]
