@@ -1,5 +1,5 @@
-//! [`Link`]: the state of one lent connection. Its socket, its timer and its request's bodies share it, all on
-//! one thread.
+//! [`Link`]: the state of one lent connection. Its socket, its timer and its request's bodies share it, all
+//! on one thread.
 
 use std::sync::Arc;
 use std::task::Waker;
