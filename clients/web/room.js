@@ -307,7 +307,7 @@ class Entry {
 
   /**
    * @param {string} method
-   * @param {import("./seat.js").MatchSeat} [seat] The search's call, if that has entered the room.
+   * @param {MatchSeat} [seat] The search's call, if that has entered the room.
    */
   #enter(method, seat) {
     // A session is in one room of a class, so the other handles' calls would reach this one.

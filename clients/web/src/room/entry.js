@@ -6,6 +6,7 @@ import { findSeat, waitInQueue } from "./search.js";
 
 /** @import { Client } from "./guest.js" */
 /** @import { JoinOptions, Search } from "./search.js" */
+/** @import { MatchSeat } from "./seat.js" */
 
 /** @typedef {import("../../sync.js").EntranceHooks} EntranceHooks */
 /** @typedef {{ open: Set<Entry>, leaving: Promise<void> }} Seating A client's handles for one class. */
@@ -144,7 +145,7 @@ export class Entry {
 
   /**
    * @param {string} method
-   * @param {import("./seat.js").MatchSeat} [seat] The search's call, if that has entered the room.
+   * @param {MatchSeat} [seat] The search's call, if that has entered the room.
    */
   #enter(method, seat) {
     // A session is in one room of a class, so the other handles' calls would reach this one.
