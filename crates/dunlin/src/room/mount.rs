@@ -375,6 +375,17 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self.with_codec(Codec::through(version, write, read))
     }
 
+    /// Declares that the type of the preceding [`codec`](Self::codec) can read all that it writes. Saves then
+    /// skip reading it back.
+    #[doc(hidden)] // Hidden because a wrong claim loses rooms. `dunlin-scripts` writes little but a string.
+    #[must_use]
+    pub fn always_readable(mut self) -> Self {
+        if let Some(codec) = &mut self.spec.codec {
+            codec.is_always_readable = true;
+        }
+        self
+    }
+
     /// Declares that the rooms' code runs elsewhere, such as in another process. A room then waits for
     /// `rooms` before it synchronizes, saves, moves or ends.
     #[must_use]

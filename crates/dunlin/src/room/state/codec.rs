@@ -200,6 +200,8 @@ pub(in crate::room) struct Codec {
     conversion: Option<Conversion>,
     /// The names that a conversion can write, if it has declared them.
     pub(in crate::room) names: Option<BTreeSet<String>>,
+    /// Whether the written type can read all that it writes, so that no save has to prove it.
+    pub(in crate::room) is_always_readable: bool,
 }
 
 impl Codec {
@@ -214,6 +216,7 @@ impl Codec {
             downgrade: None,
             conversion: None,
             names: None,
+            is_always_readable: false,
         }
     }
 
@@ -335,6 +338,10 @@ impl Codec {
         depth_max: usize,
     ) -> CodecResult<String> {
         let state = self.write_as(room, value, format, depth_max)?;
+        if self.is_always_readable {
+            return Ok(state);
+        }
+
         match without_stalling(state.len(), || self.read_within(state.as_bytes(), depth_max).map(drop)) {
             Ok(()) => Ok(state),
             Err(CodecError::Value(error @ ExactError::Invalid(_))) => Err(CodecError::Unreadable(error)),
