@@ -265,6 +265,19 @@ impl Room {
         self.lock().state.members()
     }
 
+    /// Returns a number that changes with the members, and with their users, claims and connections. Read it
+    /// before you copy those.
+    #[doc(hidden)] // Hidden because only `dunlin-scripts` keeps a copy of the members.
+    #[must_use]
+    pub fn members_version(&self) -> u64 {
+        self.lock().state.members_version
+    }
+
+    /// Records that a member's user, claims or connection may have changed.
+    fn handle_member_change(&self) {
+        self.lock().state.members_version += 1;
+    }
+
     /// Returns the member with this session ID, such as the sender of an [`Input`](crate::Input). To search
     /// by user ID, use [`members_of_uid`](Self::members_of_uid).
     #[must_use]

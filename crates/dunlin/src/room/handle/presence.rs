@@ -17,6 +17,7 @@ pub(in crate::room) type PresenceHook = (Session, PresenceChange);
 impl Room {
     /// Has the parts and the hooks follow a change of a member's connection.
     pub(super) fn handle_connection_change(&self) {
+        self.handle_member_change();
         if let Some(players) = &mut self.lock().listing.players {
             players.handle_connection_change(Instant::now());
         }

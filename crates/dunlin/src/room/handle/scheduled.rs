@@ -9,6 +9,7 @@ use dunlin_files::chain;
 use tokio::time::Instant;
 
 use super::Room;
+use crate::context::ms;
 use crate::error::{Error, Result};
 use crate::room::limits::{SCHEDULED_LEN_MAX, SCHEDULED_MAX};
 use crate::room::state::rejection;
@@ -187,6 +188,25 @@ impl Room {
     pub fn due_time(&self, name: &str) -> Option<u64> {
         let due = self.lock().schedule.due_of(name)?;
         Some(self.time_at(due))
+    }
+
+    /// Returns the name and [`due_time`](Self::due_time) of each timer and deadline.
+    #[doc(hidden)] // Hidden because only `dunlin-scripts` keeps a copy of the timers.
+    #[must_use]
+    pub fn due_times(&self) -> Vec<(String, Option<u64>)> {
+        let locked = self.lock();
+        let time_at = |due| ms(locked.listing.age_at(due));
+        locked.schedule.timers().map(|(name, due)| (name.to_owned(), due.map(time_at))).collect()
+    }
+
+    /// Returns how many more calls can be scheduled, and how many more bytes their payloads can have.
+    #[doc(hidden)] // Hidden because only `dunlin-scripts` keeps a copy of the timers.
+    #[must_use]
+    pub fn schedule_space(&self) -> (usize, usize) {
+        let locked = self.lock();
+        let count = locked.schedule.calls().count();
+        let len: usize = locked.schedule.calls().map(|(_, call)| call.body.len()).sum();
+        (SCHEDULED_MAX.saturating_sub(count), SCHEDULED_LEN_MAX.saturating_sub(len))
     }
 
     /// Cancels a timer or deadline, even if it is already due. Returns `false` if none has this name, or if

@@ -379,6 +379,7 @@ impl Session {
     pub(crate) fn refresh_private_parts(&self) {
         for membership in self.memberships() {
             if let Membership::Here(room) = membership {
+                room.handle_member_change();
                 room.request_round();
             }
         }

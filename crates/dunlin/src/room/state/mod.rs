@@ -189,6 +189,8 @@ pub(super) struct RoomState<M> {
     successor: Option<u64>,
     /// Whether a spectator has left or a reservation has expired since the last `occupancy`.
     was_vacated: bool,
+    /// Grows whenever a member comes, goes or changes.
+    pub(super) members_version: u64,
 }
 
 impl<M: Member> RoomState<M> {
@@ -206,6 +208,7 @@ impl<M: Member> RoomState<M> {
             held: Vec::new(),
             successor: None,
             entering: None,
+            members_version: 0,
         }
     }
 
@@ -474,6 +477,7 @@ impl<M: Member> RoomState<M> {
         }
         self.spectators.remove(&id);
         self.expected.remove(&id);
+        self.members_version += 1;
         if self.members.insert(id, member).is_none() { Entered::New } else { Entered::AlreadyMember }
     }
 
@@ -500,6 +504,7 @@ impl<M: Member> RoomState<M> {
     pub(super) fn replace_member(&mut self, member: M) {
         if let Some(known) = self.members.get_mut(&member.id()) {
             *known = member;
+            self.members_version += 1;
         }
     }
 
@@ -517,6 +522,7 @@ impl<M: Member> RoomState<M> {
     pub(super) fn leave(&mut self, id: u64, why: Left) -> bool {
         let Some(member) = self.members.remove(&id) else { return false };
         shrink_if_sparse(&mut self.members);
+        self.members_version += 1;
         self.expected.remove(&id);
         self.left.push_back((member, why));
         true
@@ -526,6 +532,7 @@ impl<M: Member> RoomState<M> {
     pub(super) fn take_members(&mut self) -> Vec<M> {
         let members = self.members();
         self.members.clear();
+        self.members_version += 1;
         self.expected.clear();
         members
     }

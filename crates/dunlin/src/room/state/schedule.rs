@@ -135,6 +135,13 @@ impl Schedule {
         if self.is_suspended(call) { None } else { Some(due) }
     }
 
+    /// The name and [`due_of`](Self::due_of) of each timer.
+    pub(in crate::room) fn timers(&self) -> impl Iterator<Item = (&str, Option<Instant>)> {
+        self.calls().filter_map(|(due, call)| {
+            Some((call.name.as_deref()?, if self.is_suspended(call) { None } else { Some(due) }))
+        })
+    }
+
     const fn is_suspended(&self, call: &ScheduledCall) -> bool {
         !matches!(self.turn_clock, TurnClock::Running) && call.turn.is_some()
     }
