@@ -582,8 +582,9 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Adds a tick that runs once per `period`.
     ///
-    /// The first tick comes one period after the room's first call. After a move, the room ticks when the
-    /// rest of its period has passed. Ticks don't keep a room open.
+    /// The first tick comes one period after the room's first call, and up to 50 ms later if that lets it
+    /// tick together with other rooms. After a move, the room ticks when the rest of its period has passed.
+    /// Ticks don't keep a room open.
     pub fn every(&mut self, period: Duration, needs: fn(&mut Needs), tick: RoomHook<S>) {
         needs(&mut self.spec.needs);
         self.spec.hooks.add_tick(period, erased(tick));

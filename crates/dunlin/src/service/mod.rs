@@ -112,7 +112,7 @@ pub use shared::{SharedHook, SharedMount};
 pub(crate) use start::{RouteFn, Started, Starters, route_fn};
 pub(crate) use strand::{PerRoomCall, Strand};
 pub(crate) use tasks::{Tasks, TasksEnded, are_stacks_charged, contain, panic_text};
-pub(crate) use ticks::{EndedTick, TickOwner, Ticks, following, hand_over_timers};
+pub(crate) use ticks::{BeatChoice, EndedTick, TickOwner, Ticks, following, hand_over_timers};
 pub(crate) use trace::carried_span;
 pub use trace::{TraceLayer, Traced, traceparent};
 #[cfg(feature = "schema")]

@@ -16,6 +16,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use super::ticks::Beats;
 use crate::capacity::shrink_if_sparse;
 use crate::opaque_cell::OpaqueCell;
 
@@ -50,7 +51,7 @@ struct TasksInner {
 
 struct RoomThreads {
     runtime: Handle,
-    began: Instant,
+    beats: Arc<Beats>,
     /// Bounds the threads of [`Tasks::run_beside_rooms`].
     blocking_permits: Arc<Semaphore>,
 }
@@ -78,7 +79,8 @@ impl Tasks {
     pub(crate) fn set_room_runtime(&self, runtime: Handle) {
         let jobs_max = if are_stacks_charged() { 1 } else { runtime.metrics().num_workers() };
         let blocking_permits = Arc::new(Semaphore::new(jobs_max));
-        self.0.room_threads.set(RoomThreads { runtime, began: Instant::now(), blocking_permits });
+        let beats = Arc::new(Beats::new(Instant::now()));
+        self.0.room_threads.set(RoomThreads { runtime, beats, blocking_permits });
     }
 
     pub(crate) fn room_runtime(&self) -> Option<&Handle> {
@@ -89,9 +91,9 @@ impl Tasks {
         self.room_runtime().is_some_and(|own| Handle::try_current().is_ok_and(|now| now.id() == own.id()))
     }
 
-    /// Returns when the room threads started. An in-process application has none.
-    pub(crate) fn room_threads_began(&self) -> Option<Instant> {
-        self.0.room_threads.get().map(|threads| threads.began)
+    /// Returns the beats of the room threads. An in-process application has none.
+    pub(crate) fn beats(&self) -> Option<&Arc<Beats>> {
+        self.0.room_threads.get().map(|threads| &threads.beats)
     }
 
     pub(crate) fn set_room_threads_blocked(&self, are_blocked: bool) {

@@ -1,22 +1,23 @@
 //! Runs the ticks of a room or a serial service when they are due. Missed ticks are skipped.
 
+mod beats;
+
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use dunlin_files::chain;
 use tokio::time::Instant;
 
+use self::beats::BeatShare;
+pub(crate) use self::beats::{BeatChoice, Beats};
 use super::Code;
 use super::hooks::Hooks;
 use super::parts::AppParts;
 use super::serial::run_limited;
 use crate::error::Result;
 
-/// The minimum number of beats per tick period. See [`Ticks::align`].
-const BEATS_MIN: u32 = 10;
-/// The longest time between two beats, which bounds the delay of a room's first tick.
-const BEAT_MAX: Duration = Duration::from_millis(5);
 /// Shorter ticks are never logged as slow, because a busy machine can preempt a thread for this long.
 const LONG_TICK_MIN: Duration = Duration::from_millis(20);
 
@@ -25,7 +26,11 @@ const FAILING_TIME_MIN: Duration = Duration::from_secs(1);
 const FAILING_PERIODS_MIN: u32 = 3;
 
 /// The tick schedule of one room or serial service.
-pub(crate) struct Ticks<H>(Vec<Tick<H>>);
+pub(crate) struct Ticks<H> {
+    all: Vec<Tick<H>>,
+    /// Set once the ticks are aligned.
+    share: Option<Box<BeatShare>>,
+}
 
 struct Tick<H> {
     period: Duration,
@@ -37,56 +42,61 @@ struct Tick<H> {
 
 impl<H: Clone> Ticks<H> {
     pub(crate) const fn none() -> Self {
-        Self(Vec::new())
+        Self { all: Vec::new(), share: None }
     }
 
     /// Schedules each tick to first run one period from `now`.
     pub(super) fn begin(hooks: &Hooks<H>, now: Instant) -> Self {
-        Self(
-            hooks
-                .ticks
-                .iter()
-                .cloned()
-                .map(|(period, work)| Tick { period, due: now + period, work, failed_at: None })
-                .collect(),
-        )
+        let schedule =
+            |(period, work): (Duration, H)| Tick { period, due: now + period, work, failed_at: None };
+        Self { all: hooks.ticks.iter().cloned().map(schedule).collect(), share: None }
     }
 
     /// Restores a schedule from the remaining times that [`waits`](Self::waits) returned.
     pub(crate) fn resume(hooks: &Hooks<H>, waits: &[Duration], now: Instant) -> Self {
         let mut ticks = Self::begin(hooks, now);
-        for (tick, wait) in ticks.0.iter_mut().zip(waits) {
+        for (tick, wait) in ticks.all.iter_mut().zip(waits) {
             tick.due = now + tick.period.min(*wait);
         }
         ticks
     }
 
-    /// Delays all ticks equally, so that the most frequent one falls on a *beat*. Beats subdivide each of
-    /// that tick's periods, counted from `origin`.
-    ///
-    /// Rooms on the same beat tick together and share thread and shard wakeups, which cost more than a
-    /// typical tick.
-    pub(crate) fn align(&mut self, origin: Instant) {
-        let Some(&Tick { period, due, .. }) = self.0.iter().min_by_key(|tick| tick.period) else { return };
-        let until_period_ends = following(origin, period, due) - due;
-        let delay = remainder(until_period_ends, (period / BEATS_MIN).min(BEAT_MAX));
-        for tick in &mut self.0 {
+    /// Delays all ticks equally, so that the most frequent one falls on a beat.
+    pub(crate) fn align(&mut self, beats: &Arc<Beats>, choice: BeatChoice) {
+        let Some(&Tick { period, due, .. }) = self.all.iter().min_by_key(|tick| tick.period) else { return };
+        let (share, delay) = beats.assign(period, due, choice);
+        self.share = Some(Box::new(share));
+        self.postpone(delay);
+    }
+
+    /// Moves the ticks to the next beat if theirs has become crowded. Call it after each tick.
+    pub(crate) fn rebalance(&mut self, tick: EndedTick, members: impl FnOnce() -> usize) {
+        if let Some(share) = &mut self.share
+            && share.period() == tick.period
+        {
+            let delay = share.handle_tick(tick.delay + tick.time, members);
+            self.postpone(delay);
+        }
+    }
+
+    fn postpone(&mut self, delay: Duration) {
+        for tick in &mut self.all {
             tick.due += delay;
         }
     }
 
     /// Returns the time until each tick is due.
     pub(crate) fn waits(&self, now: Instant) -> impl Iterator<Item = Duration> {
-        self.0.iter().map(move |tick| tick.due.saturating_duration_since(now))
+        self.all.iter().map(move |tick| tick.due.saturating_duration_since(now))
     }
 
     pub(crate) fn due(&self) -> Option<Instant> {
-        self.0.iter().map(|tick| tick.due).min()
+        self.all.iter().map(|tick| tick.due).min()
     }
 
     /// Returns the due time and period of the tick that [`run_next`](Self::run_next) would run.
     pub(crate) fn next(&self, now: Instant) -> Option<(Instant, Duration)> {
-        self.0.iter().find(|tick| tick.due <= now).map(|tick| (tick.due, tick.period))
+        self.all.iter().find(|tick| tick.due <= now).map(|tick| (tick.due, tick.period))
     }
 
     /// Whether the most frequent tick, which drives a game, keeps failing.
@@ -96,7 +106,7 @@ impl<H: Clone> Ticks<H> {
 
     /// Whether the most frequent tick has failed throughout this time, and for a few periods.
     pub(crate) fn has_failed_for(&self, time: Duration) -> bool {
-        let Some(tick) = self.0.iter().min_by_key(|tick| tick.period) else { return false };
+        let Some(tick) = self.all.iter().min_by_key(|tick| tick.period) else { return false };
         let time = time.max(tick.period.saturating_mul(FAILING_PERIODS_MIN));
         tick.failed_at.is_some_and(|since| tick.due - since >= time)
     }
@@ -108,7 +118,7 @@ impl<H: Clone> Ticks<H> {
         owner: TickOwner<'_>,
         start: impl FnOnce(&H) -> F,
     ) -> Option<EndedTick> {
-        let tick = self.0.iter_mut().find(|tick| tick.due <= now)?;
+        let tick = self.all.iter_mut().find(|tick| tick.due <= now)?;
         let began = Instant::now();
         let outcome =
             run_limited("tick", Some((Code::Tick, owner.service)), owner.parts, start(&tick.work)).await;
@@ -236,7 +246,7 @@ mod tests {
         let mut hooks = Hooks::default();
         periods.iter().for_each(|period| hooks.add_tick(*period, ()));
         let mut ticks = Ticks::begin(&hooks, now);
-        ticks.align(origin);
+        ticks.align(&Arc::new(Beats::new(origin)), BeatChoice::Nearest);
         ticks
     }
 

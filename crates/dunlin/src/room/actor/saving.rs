@@ -171,7 +171,7 @@ impl Actor {
         };
 
         // Only align saves on room threads, so that tests see exact times.
-        if self.parts.tasks.room_threads_began().is_some() {
+        if self.parts.tasks.room_runtime().is_some() {
             saves.align(storage.groups.lock().join(now), now);
         }
 

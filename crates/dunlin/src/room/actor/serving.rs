@@ -10,7 +10,7 @@ use crate::room::limits::{CROWDED_DELAY, PANIC_TIME};
 use crate::room::state::life::Event;
 use crate::room::state::rejection;
 use crate::room::state::turns::{TurnClock, TurnEffect};
-use crate::service::{EndedTick, TickOwner, Ticks, hand_over_timers};
+use crate::service::{BeatChoice, EndedTick, TickOwner, Ticks, hand_over_timers};
 
 impl Actor {
     /// Starts ticks and scheduled calls. Ticks are only aligned on room threads, so tests see exact times.
@@ -18,8 +18,9 @@ impl Actor {
         self.instance.room.record(Event::Began);
         let waits = self.packed.take().map(|packed| packed.tick_waits).unwrap_or_default();
         self.ticks = Ticks::resume(&self.mounted.hooks, &waits, Instant::now());
-        if let Some(origin) = self.parts.tasks.room_threads_began() {
-            self.ticks.align(origin);
+        if let Some(beats) = self.parts.tasks.beats() {
+            let choice = if waits.is_empty() { BeatChoice::Shared } else { BeatChoice::Nearest };
+            self.ticks.align(beats, choice);
         }
     }
 
@@ -147,6 +148,7 @@ impl Actor {
         let now = Instant::now();
         while let Some(tick) = self.run_next_tick(now).await {
             self.mounted.table.finished_tick(tick);
+            self.ticks.rebalance(tick, || self.instance.room.count());
             self.is_crowded = tick.delay >= CROWDED_DELAY;
             self.mark_changed();
 
