@@ -133,7 +133,9 @@ function idOf(page) {
   return Object.keys(ducks).find((id) => ducks[id].name === me.duck.name);
 }
 
-await Promise.all([game.start(0), chat.start(0), chat.startApplication(), rollout.start(1), rollout.start(2)]);
+await Promise.all([game.start(0), chat.start(0), chat.startApplication(), rollout.start(1, 2, 3)]);
+// All voters found the cluster. The third returns later, with the edited program.
+await rollout.end(3, "SIGTERM");
 const ann = await openGame(DESKTOP);
 
 await claim("a visitor plays at once, against bots, with the pointer", async () => {
