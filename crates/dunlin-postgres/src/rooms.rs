@@ -45,6 +45,9 @@ const VALUE: &str = "SELECT value FROM dunlin.rooms WHERE service = $1 AND key =
 
 const KEYS: &str = "SELECT key FROM dunlin.rooms WHERE service = $1 AND value IS NOT NULL";
 
+/// The primary key has this order.
+const KEYS_AFTER: &str = "SELECT key FROM dunlin.rooms WHERE service = $1 AND key > $2 AND value IS NOT NULL ORDER BY key LIMIT $3";
+
 /// Returns up to `$2` rooms, those with the earliest wake times first. It stops after 8 MiB, which arrive
 /// well within the timeout. Of the rooms over 4 MiB, it returns only the smallest, and without its value.
 const SAMPLE: &str = "WITH picked AS (
@@ -287,6 +290,21 @@ impl RoomStore for Postgres {
     async fn room_keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
         let mut keys = Vec::new();
         for row in self.pool.query(CALL_TIME, KEYS, &[(&service, Type::TEXT)]).await? {
+            keys.push(String::from_utf8_lossy(column(&row, 0)?).into_owned());
+        }
+        Ok(keys)
+    }
+
+    async fn room_keys_after(
+        &self,
+        service: &str,
+        after: &str,
+        count_max: usize,
+    ) -> Result<Vec<String>, RoomStoreError> {
+        let parameters: &Parameters<'_> =
+            &[(&service, Type::TEXT), (&after.as_bytes(), Type::BYTEA), (&bigint(count_max), Type::INT8)];
+        let mut keys = Vec::new();
+        for row in self.pool.query(CALL_TIME, KEYS_AFTER, parameters).await? {
             keys.push(String::from_utf8_lossy(column(&row, 0)?).into_owned());
         }
         Ok(keys)

@@ -171,13 +171,8 @@ impl Outside {
     }
 
     async fn saved(&self, Page { service, after, limit }: Page) -> Result<Vec<String>, Error> {
-        let mut keys = self.cluster.stored_room_keys(&service).await?;
-        if let Some(after) = after {
-            keys.retain(|key| *key > after);
-        }
-        keys.sort_unstable();
-        keys.truncate(limit.min(LISTED_MAX));
-        Ok(keys)
+        let after = after.unwrap_or_default();
+        self.cluster.stored_room_keys_after(&service, &after, limit.min(LISTED_MAX)).await
     }
 
     /// Returns `UserRoom`s of `js/dunlin.d.ts`.

@@ -8,6 +8,7 @@
 //! dunlin_store_suite::check_late_saves(&store).await;
 //! dunlin_store_suite::check_expiry(&store).await;
 //! dunlin_store_suite::check_holds(&store).await;
+//! dunlin_store_suite::check_key_pages(&store).await;
 //! dunlin_store_suite::check_wake_times(&store).await;
 //! # }
 //! ```
@@ -21,7 +22,7 @@ mod rooms;
 
 pub use self::histories::{check_erasure, check_histories};
 pub use self::holds::check_holds;
-pub use self::rooms::{check_expiry, check_late_saves, check_rooms, check_wake_times};
+pub use self::rooms::{check_expiry, check_key_pages, check_late_saves, check_rooms, check_wake_times};
 
 /// Returns a service or namespace name that no previous run has used.
 fn new_name() -> String {

@@ -74,6 +74,30 @@ pub async fn check_expiry(store: &impl RoomStore) {
     assert!(room.save(2, 1, Some("3")).await && room.exists().await, "an expired room can be opened again");
 }
 
+/// Checks a store that implements [`RoomStore::room_keys`] or [`RoomStore::room_keys_after`].
+///
+/// # Panics
+///
+/// Panics if a check fails or the store returns an error.
+pub async fn check_key_pages(store: &impl RoomStore) {
+    let service = new_name();
+    let other = new_name();
+    let room = |key| Room { store, service: &service, key };
+    for key in ["é", "b", "a\0b", "Z", "a"] {
+        assert!(room(key).save(1, 1, Some("1")).await, "a new room is saved");
+    }
+    Room { store, service: &other, key: "c" }.save(1, 1, Some("1")).await;
+
+    let page = async |after: &str, count_max: usize| {
+        store.room_keys_after(&service, after, count_max).await.expect("a page of keys is read")
+    };
+    assert_eq!(page("", 3).await, ["Z", "a", "a\0b"], "keys are ordered by their bytes");
+    assert_eq!(page("a\0b", 3).await, ["b", "é"], "a page continues after a key, within its service");
+
+    assert!(room("b").save(1, 2, None).await && room("d").save(1, 1, Some("1")).await, "rooms are changed");
+    assert_eq!(page("aa", 3).await, ["d", "é"], "a page has new rooms, and no closed ones");
+}
+
 /// Checks a store that implements [`RoomStore::claim_due_rooms`].
 ///
 /// # Panics

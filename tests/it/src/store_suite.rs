@@ -1,7 +1,7 @@
 //! The suite on a directory. The tests of `dunlin-postgres` run it on PostgreSQL.
 
 use dunlin::FileStore;
-use dunlin_store_suite::{check_expiry, check_late_saves, check_rooms, check_wake_times};
+use dunlin_store_suite::{check_expiry, check_key_pages, check_late_saves, check_rooms, check_wake_times};
 
 #[tokio::test]
 async fn a_directory_passes_the_suite() {
@@ -9,6 +9,7 @@ async fn a_directory_passes_the_suite() {
     let store = FileStore::open(dir.path()).unwrap();
     check_rooms(&store).await;
     check_expiry(&store).await;
+    check_key_pages(&store).await;
     check_wake_times(&store).await;
 }
 

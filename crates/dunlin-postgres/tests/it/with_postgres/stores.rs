@@ -6,7 +6,8 @@ use std::time::Duration;
 use dunlin::{RoomStore, RoomToken};
 use dunlin_channels::{Changes, HistoryStore, Position};
 use dunlin_store_suite::{
-    check_expiry, check_histories, check_holds, check_late_saves, check_rooms, check_wake_times,
+    check_expiry, check_histories, check_holds, check_key_pages, check_late_saves, check_rooms,
+    check_wake_times,
 };
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -21,6 +22,7 @@ async fn suite(way: Way) {
     check_late_saves(&one).await;
     check_expiry(&one).await;
     check_holds(&one).await;
+    check_key_pages(&one).await;
     check_wake_times(&one).await;
     check_histories(&one, &other).await;
 }

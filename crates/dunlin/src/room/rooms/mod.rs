@@ -206,6 +206,27 @@ impl Cluster {
             keys.map_err(|error| Error::unavailable("cannot list the stored rooms").with_cause(error))
         })
     }
+
+    /// Returns a page of [`stored_room_keys`](Self::stored_room_keys): the first `count_max` that are greater
+    /// than `after`, in order. Pass `""` for the first page.
+    ///
+    /// # Errors
+    ///
+    /// Same as `stored_room_keys`.
+    pub fn stored_room_keys_after<'a>(
+        &'a self,
+        service: &'a str,
+        after: &'a str,
+        count_max: usize,
+    ) -> BoxFuture<'a, Result<Vec<String>>> {
+        Box::pin(async move {
+            let Some(storage) = self.app()?.own_routes()?.parts().rooms.storage.clone() else {
+                return Ok(Vec::new());
+            };
+            let keys = storage.keys_after(service, after, count_max).await;
+            keys.map_err(|error| Error::unavailable("cannot list the stored rooms").with_cause(error))
+        })
+    }
 }
 
 impl RoomRef {

@@ -6,6 +6,7 @@
 //! Invariant: calls for one room take effect in the order they were made, even if their callers cancel.
 
 mod batches;
+mod keys;
 mod threads;
 mod wake_times;
 
@@ -24,6 +25,7 @@ use sha1_smol::Sha1;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 
 use self::batches::{Batches, Save};
+use self::keys::KeyIndex;
 use self::threads::FileThreads;
 use self::wake_times::WakeTimes;
 use super::holds::{ADVICE, RoomHolder};
@@ -114,6 +116,7 @@ struct Dir {
     /// Locked for the store's lifetime, and synced after each rename or removal.
     handle: File,
     wake_times: Arc<WakeTimes>,
+    keys: KeyIndex,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -171,7 +174,7 @@ impl FileStore {
             Err(TryLockError::Error(source)) => return Err(cannot("lock", &path)(source)),
         }
         let threads = FileThreads::new().map_err(cannot("start threads for", &path))?;
-        let dir = Arc::new(Dir { path, handle, wake_times: Arc::default() });
+        let dir = Arc::new(Dir { path, handle, wake_times: Arc::default(), keys: KeyIndex::default() });
         let file_locks = [(); FILE_LOCKS].map(|()| Arc::default());
         Ok(Self { dir, file_locks, batches: Batches::default(), threads })
     }
@@ -337,7 +340,7 @@ impl RoomStore for FileStore {
     async fn remove(&self, service: &str, key: &str, token: RoomToken) -> Result<(), RoomStoreError> {
         self.run(service, key, move |file| {
             if file.open(token)?.is_some() {
-                fs::remove_file(&file.path).map_err(cannot("remove", &file.path))?;
+                file.remove()?;
                 file.dir.wake_times.set(file.name(), None);
                 file.dir.sync()?;
             }
@@ -375,7 +378,7 @@ impl RoomStore for FileStore {
                 if is_older(&file.path, before)
                     && open_file(&file.path)?.is_some_and(|(header, _)| header.wake_at_ms.is_none())
                 {
-                    fs::remove_file(&file.path).map_err(cannot("remove", &file.path))?;
+                    file.remove()?;
                 }
                 Ok(())
             })
@@ -386,6 +389,19 @@ impl RoomStore for FileStore {
 
     async fn room_keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
         Ok(self.list(Some(service), None).await?.into_iter().map(|(_, key)| key).collect())
+    }
+
+    async fn room_keys_after(
+        &self,
+        service: &str,
+        after: &str,
+        count_max: usize,
+    ) -> Result<Vec<String>, RoomStoreError> {
+        if self.dir.keys.begin_scan(service) {
+            let keys = self.room_keys(service).await?;
+            self.dir.keys.handle_scanned(service, keys);
+        }
+        Ok(self.dir.keys.page(service, after, count_max))
     }
 
     fn keeps_revocations(&self) -> bool {
@@ -532,7 +548,15 @@ impl RoomFile {
     fn replace_with(&self, temporary: &File) -> Result<(), FileStoreError> {
         let new = self.path.with_extension(NEW);
         temporary.sync_all().map_err(discard(&new))?;
-        fs::rename(&new, &self.path).map_err(cannot("replace", &self.path))
+        fs::rename(&new, &self.path).map_err(cannot("replace", &self.path))?;
+        self.dir.keys.handle_saved(&self.service, &self.key);
+        Ok(())
+    }
+
+    fn remove(&self) -> Result<(), FileStoreError> {
+        fs::remove_file(&self.path).map_err(cannot("remove", &self.path))?;
+        self.dir.keys.handle_removed(&self.service, &self.key);
+        Ok(())
     }
 }
 

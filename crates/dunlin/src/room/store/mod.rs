@@ -208,6 +208,28 @@ pub trait RoomStore: Send + Sync + 'static {
         std::future::ready(Err(RoomStoreError::failed("the store does not implement `room_keys`")))
     }
 
+    /// Returns a page of [`room_keys`](Self::room_keys): the first `count_max` that are greater than `after`,
+    /// ordered by their bytes. No key is empty, so `""` selects the first page. The default reads and sorts
+    /// all keys for each page.
+    ///
+    /// # Errors
+    ///
+    /// [`RoomStoreError`] if the store fails.
+    fn room_keys_after(
+        &self,
+        service: &str,
+        after: &str,
+        count_max: usize,
+    ) -> impl Future<Output = Result<Vec<String>, RoomStoreError>> + Send {
+        async move {
+            let mut keys = RoomStore::room_keys(self, service).await?;
+            keys.retain(|key| key.as_str() > after);
+            keys.sort_unstable();
+            keys.truncate(count_max);
+            Ok(keys)
+        }
+    }
+
     /// Returns the key and value of up to `count_max` of a service's stored rooms, without changing their IDs
     /// or holds. Prefer rooms with an early wake time. A joining node
     /// [checks](crate::GateConfig::checks_rooms) that it can read them. By default, it only tries open rooms.
@@ -440,6 +462,7 @@ any_store! {
     fn check_health(service: &'a str, key: Option<&'a str>) -> ();
     fn expire(service: &'a str, before: SystemTime) -> ();
     fn room_keys(service: &'a str) -> Vec<String>;
+    fn room_keys_after(service: &'a str, after: &'a str, count_max: usize) -> Vec<String>;
     fn sample_rooms(service: &'a str, count_max: usize) -> Vec<(String, Bytes)>;
     fn origin() -> Option<String>;
     fn hold_room(service: &'a str, key: &'a str, token: RoomToken, holder: &'a RoomHolder) -> Hold;

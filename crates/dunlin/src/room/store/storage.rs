@@ -167,6 +167,15 @@ impl Storage {
         self.limited(SAVE_TIME, self.store.room_keys(service)).await
     }
 
+    pub(in crate::room) async fn keys_after(
+        &self,
+        service: &str,
+        after: &str,
+        count_max: usize,
+    ) -> Result<Vec<String>, RoomStoreError> {
+        self.limited(SAVE_TIME, self.store.room_keys_after(service, after, count_max)).await
+    }
+
     /// Copies some of a service's stored rooms. A failure is only logged: the health check reports outages.
     pub(crate) async fn sample(&self, service: &str) -> Vec<Sample> {
         match within(LARGE_SAMPLE_TIME, self.store.sample_rooms(service, SAMPLES_MAX)).await {

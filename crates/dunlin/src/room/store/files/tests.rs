@@ -175,3 +175,17 @@ async fn wake_times_outlast_a_load_and_a_restart_beside_old_and_damaged_files() 
     assert_eq!(due, [("Table".to_owned(), "pond".to_owned())]);
     assert_eq!(store.load("Table", "old", token(1)).await.unwrap().unwrap(), "7");
 }
+
+#[tokio::test]
+async fn only_the_first_page_of_keys_reads_the_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = FileStore::open(dir.path()).unwrap();
+    for key in ["c", "a", "b"] {
+        store.save("Table", key, token(1), Bytes::new()).await.unwrap();
+    }
+    assert_eq!(store.room_keys_after("Table", "", 2).await.unwrap(), ["a", "b"]);
+
+    fs::write(file_of(&store, "a"), "damaged\n").unwrap();
+    assert!(store.room_keys("Table").await.is_err());
+    assert_eq!(store.room_keys_after("Table", "b", 2).await.unwrap(), ["c"]);
+}
