@@ -45,6 +45,22 @@ async fn the_next_user_inherits_nothing_wherever_the_logout_and_the_room_are() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_client_that_fails_a_recheck_leaves_its_room_at_once_as_logged_out() {
+    for gate in ["back", "one"] {
+        let world = world();
+        let cluster = world.cluster().await;
+        let member = Member::connect(cluster.node(gate), "ann", true).await;
+        ask(&member, "Office.join", "board").await;
+        world.take_log();
+
+        world.set_role("ann", "signed out");
+        cluster.node("two").users().recheck("ann").await.unwrap();
+        pause(2.0).await;
+        assert_eq!(world.take_log(), ["validate ann", r#"left ann "admin" LoggedOut"#], "{gate}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_has_not_learned_of_the_logout_reaches_the_next_user_with_nothing() {
     let cluster = world().cluster().await;
     let mut member = Member::connect(cluster.node("one"), "ann", false).await;

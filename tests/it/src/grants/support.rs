@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use dunlin::{
-    Admission, Admitted, App, CallOptions, Claims, Error, Groups, HandshakeRequest, Left, Msg, Node, Result,
-    Room, Session, State, TestCluster, service,
+    Admission, Admitted, App, CallOptions, Claims, Error, Groups, HandshakeRequest, Left, Msg, Node, Refusal,
+    Result, Room, Session, State, TestCluster, service,
 };
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use dunlin_client::RequestError;
@@ -86,9 +86,12 @@ impl World {
     async fn validate(self, session: Session, handshake: HandshakeRequest) -> Admission {
         let Some(uid) = handshake.user["uid"].as_str() else { return Ok(Admitted::new()) };
         self.note(format!("validate {uid}"));
-        session.bind(uid).await?;
-
         let role = self.roles.lock().unwrap().get(uid).copied();
+        if role == Some("signed out") {
+            return Err(Refusal::new(401, "log in first"));
+        }
+
+        session.bind(uid).await?;
         let Some(role) = role else { return Ok(Admitted::new()) };
         let token = self.tokens.fetch_add(1, Ordering::Relaxed);
         let claims = json!({ "role": role, "jti": token, "exp": token });

@@ -71,8 +71,8 @@ pub enum Left {
     /// The client asked to leave. That includes closing a handle to which it tied its membership, and
     /// reloading the page without reopening that handle.
     Released,
-    /// The user logged out, or the validators found that the client is now a guest or another user. The
-    /// hook's session is closed, and still has the previous user, its claims and its shared values.
+    /// The user logged out, failed a recheck, or turned out to be a guest or another user. The hook's session
+    /// is closed, and still has the previous user, its claims and its shared values.
     LoggedOut,
     /// The session never became a member: its entering handler failed after it had changed the room's value.
     /// An `ephemeral` room can't tell that, so its handler must leave nothing behind.

@@ -129,7 +129,9 @@ impl Session {
         };
 
         if verdict.disproves_login() && trial.may_end_session(is_logout) {
-            if matches!(verdict, Verdict::OtherUser) && trial.user.is_some() {
+            // Without a recheck, a rejected login may only have expired, and its user may return to the seats.
+            let is_revoked = matches!(verdict, Verdict::OtherUser) || self.owes_proof();
+            if is_revoked && trial.user.is_some() {
                 self.set_ended_by_logout();
             }
 
