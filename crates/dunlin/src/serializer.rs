@@ -22,6 +22,7 @@ use serde::de::DeserializeOwned;
 
 pub use custom::Serializer;
 pub use id::Id64;
+pub(crate) use id::RoundingCheck;
 pub(crate) use json::to_value;
 pub use payload::{FromPayload, ToPayload};
 

@@ -1,5 +1,7 @@
 //! A 64-bit ID that clients receive as a string.
 
+use std::cell::RefCell;
+use std::collections::HashSet;
 use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
@@ -7,9 +9,21 @@ use std::str::FromStr;
 use serde::de::{Error, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::DeserializeError;
+
+/// JavaScript's `Number.MAX_SAFE_INTEGER`. Any greater number may be the result of rounding.
+const SAFE_INTEGER_MAX: u64 = (1 << 53) - 1;
+
+thread_local! {
+    /// The greater numbers that were read as IDs during a [`RoundingCheck`]. Serde doesn't tell a type whose
+    /// data it is reading.
+    static UNSAFE_NUMBERS: RefCell<Option<Vec<u64>>> = const { RefCell::new(None) };
+}
+
 /// A 64-bit ID that clients receive as a decimal string, because JavaScript rounds numbers above 2⁵³.
 ///
-/// It also deserializes from a number, so it can replace a `u64` in stored rooms and in payloads.
+/// It also deserializes from a number, so it can replace a `u64` in stored rooms and in payloads. Only a
+/// client's JSON payload is rejected if it has a number from 2⁵³ on, which may already be rounded.
 ///
 /// ```
 /// use dunlin::Id64;
@@ -71,11 +85,46 @@ impl Visitor<'_> for IdVisitor {
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<Id64, E> {
+        if number > SAFE_INTEGER_MAX {
+            UNSAFE_NUMBERS.with_borrow_mut(|numbers| numbers.iter_mut().for_each(|list| list.push(number)));
+        }
         Ok(Id64(number))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Id64, E> {
         text.parse().ok().ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
+    }
+}
+
+/// Detects an [`Id64`] that a client may have rounded. Deserialize its payload between the two methods.
+pub(crate) struct RoundingCheck(());
+
+impl RoundingCheck {
+    pub(crate) fn begin() -> Self {
+        UNSAFE_NUMBERS.set(Some(Vec::new()));
+        Self(())
+    }
+
+    #[expect(clippy::unused_self, reason = "the value proves that the check has begun")]
+    pub(crate) fn finish(self, json: &[u8]) -> Result<(), DeserializeError> {
+        let numbers = UNSAFE_NUMBERS.take().unwrap_or_default();
+        if numbers.is_empty() {
+            return Ok(());
+        }
+
+        // A map's key is a string, even if it is read as a number.
+        let text = String::from_utf8_lossy(json);
+        let quoted: HashSet<u64> = text.split('"').skip(1).filter_map(|piece| piece.parse().ok()).collect();
+        let Some(number) = numbers.into_iter().find(|number| !quoted.contains(number)) else { return Ok(()) };
+
+        let detail = format!("the ID {number} may have been rounded; send it as a string");
+        Err(DeserializeError::malformed("json", detail))
+    }
+}
+
+impl Drop for RoundingCheck {
+    fn drop(&mut self) {
+        UNSAFE_NUMBERS.set(None);
     }
 }
 
@@ -100,6 +149,34 @@ mod tests {
 
     use super::*;
     use crate::serializer::exact;
+    use crate::{App, Error, Msg};
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_client_may_not_send_a_number_that_javascript_rounds() {
+        let app = App::for_tests().route("Card.echo", |Msg(id): Msg<Id64>| async move { Ok::<_, Error>(id) });
+        let client = app.connect().await.unwrap();
+        let rounded = SAFE_INTEGER_MAX + 1;
+
+        let error = client.request::<Id64>("Card.echo", rounded).await.unwrap_err();
+        assert!(error.to_string().contains("may have been rounded"), "{error}");
+        assert_eq!(client.request::<Id64>("Card.echo", SAFE_INTEGER_MAX).await.unwrap().0, SAFE_INTEGER_MAX);
+
+        let node = app.local().await.unwrap();
+        assert_eq!(node.rooms().call::<Id64>("Card.echo", &rounded).await.unwrap().0, rounded);
+        assert_eq!(client.request::<Id64>("Card.echo", Id64(rounded)).await.unwrap().0, rounded);
+    }
+
+    #[test]
+    fn a_large_key_does_not_excuse_a_rounded_id() {
+        let check = |json: &str| {
+            let check = RoundingCheck::begin();
+            serde_json::from_str::<(Id64, std::collections::HashMap<Id64, bool>)>(json).unwrap();
+            check.finish(json.as_bytes())
+        };
+
+        assert!(check(r#"["9007199254740992", {"9007199254740995" : true}]"#).is_ok());
+        assert!(check(r#"[9007199254740992, {"9007199254740995": true}]"#).is_err());
+    }
 
     #[test]
     fn a_stored_u64_is_read_as_an_id_and_stays_exact() {

@@ -6,11 +6,13 @@ use serde::de::DeserializeOwned;
 
 use super::call::{Call, Reply};
 use super::extract::Extract;
+use super::origin::CallOrigin;
 use super::parts::Needs;
 use crate::error::Result;
 use crate::room::due_call;
 use crate::serializer::{
-    BODY_CAPACITY, DeserializeError, FromPayload, SerializeError, SerializerKind, ToPayload, exact,
+    BODY_CAPACITY, DeserializeError, FromPayload, RoundingCheck, SerializeError, SerializerKind, ToPayload,
+    exact,
 };
 
 /// Extracts the payload with the service's serializer. Rejects a malformed payload with code 400.
@@ -52,7 +54,14 @@ impl<T: DeserializeOwned + Send> Extract for Msg<T> {
         let entry = call.entry();
         let is_timer = entry.is_internal() && due_call(call.session()).is_some();
         let serializer = if is_timer { entry.timer_serializer() } else { entry.serializer() };
-        Ok(Self(serializer.read(call.body())?))
+        let check = RoundingCheck::begin();
+        let value = serializer.read(call.body())?;
+
+        let is_from_client = matches!(call.origin(), CallOrigin::Client | CallOrigin::Forwarded);
+        if is_from_client && matches!(serializer, SerializerKind::Json) {
+            check.finish(call.body())?;
+        }
+        Ok(Self(value))
     }
 
     fn needs(needs: &mut Needs) {
