@@ -52,6 +52,9 @@ async fn follow_next(call: Call) -> Result<Reply> {
 
 async fn release(call: Call) -> Result<Reply> {
     let ReleaseBody { service, room, .. } = payload_of(&call)?;
+    // This call doesn't wait for one that is ordered per room.
+    call.session().revoke_released(&service, room.as_deref());
+
     let vacate = Vacate::new(&service, room.map_or(Keys::All, Keys::Only), Requester::Client)?;
     if call.kind() == CallKind::Request {
         vacate.run(call.session(), None).await?;

@@ -15,7 +15,7 @@ use crate::session::outgoing::{Outgoing, PushContent, PushError};
 pub(super) struct Subscribing {
     strand: Strand,
     order: Arc<RoomOrder>,
-    /// Whether the user logged out or the page was reloaded after the call began.
+    /// Whether the user logged out, the page was reloaded or the room was released after the call began.
     is_revoked: bool,
     /// Set once the session has entered the room.
     pub(super) buffer: Option<RoomBuffer>,
@@ -105,6 +105,16 @@ impl Session {
     pub(crate) fn revoke_subscribing(&self) {
         for call in self.out().subscribing() {
             call.is_revoked = true;
+        }
+    }
+
+    /// Fails the pending subscriptions that the client has released, which would otherwise outlast that.
+    pub(crate) fn revoke_released(&self, service: &str, key: Option<&str>) {
+        let strand = key.map(|key| Strand::of_room(service, key));
+        for call in self.out().subscribing() {
+            if call.order.service == service && strand.is_none_or(|strand| strand == call.strand) {
+                call.is_revoked = true;
+            }
         }
     }
 

@@ -72,6 +72,23 @@ async fn a_slow_room_delays_only_its_own_calls_and_a_logout_is_reported() {
     assert_is_ordered_per_room(&app.connect().await.unwrap()).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_release_undoes_an_entry_that_is_still_running() {
+    let app = boards();
+    let client = app.connect().await.unwrap();
+    let open = |board| client.request::<u32>("Board.open", json!({ "board": board, "seconds": 2 }));
+    let release = async {
+        sleep(Duration::from_secs(1)).await;
+        client.leave_room("Board", Some("released")).await.unwrap();
+    };
+
+    let (released, kept, ()) = tokio::join!(open("released"), open("kept"), release);
+    assert!(released.is_err() && kept.is_ok(), "{released:?}, {kept:?}");
+    let rooms = app.local().await.unwrap().open_rooms();
+    let entered: Vec<_> = rooms.iter().filter(|room| room.count() > 0).map(dunlin::Room::key).collect();
+    assert_eq!(entered, ["kept"]);
+}
+
 #[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
 async fn a_logout_revokes_a_room_that_a_handler_is_entering_for_the_session() {
