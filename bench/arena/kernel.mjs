@@ -34,7 +34,7 @@ function unlessEnded(folder, read) {
  * @param {string} pid
  * @returns {string[]}
  */
-function family(pid) {
+export function family(pid) {
   const children = readThreads(pid, "children").flatMap(({ text }) => text.match(/\d+/g) ?? []);
   return [pid, ...children.flatMap(family)];
 }

@@ -4,9 +4,9 @@
 //! `edge.rs`, `game.rs`, `channels.rs`, `cluster.rs`, `http.rs`, `raft.rs`, `registry.rs`, `replicated.rs`,
 //! `state.rs` and `web.rs` define what an area measures and how a run works. `programs.rs` builds and starts
 //! the processes, `results.rs` has the medians, and `bars.rs` compares them with the goals. `scale.rs`
-//! compares sizes instead of programs. A missed goal is printed and is no failure: figures depend on the
-//! machine. The command fails if a run of dunlin fails, loses a message or a connection, or gets a wrong
-//! response.
+//! compares sizes instead of programs, and `shapes.rs` does both. A missed goal is printed and is no failure:
+//! figures depend on the machine. The command fails if a run of dunlin fails, loses a message or a
+//! connection, or gets a wrong response.
 
 mod bars;
 mod bun;
@@ -27,6 +27,7 @@ mod registry;
 mod replicated;
 mod results;
 mod scale;
+mod shapes;
 mod sides;
 mod state;
 mod trials;
@@ -81,10 +82,13 @@ enum AreaName {
     Web(AreaArguments),
     /// Costs at 1, 10 and 100 times a common size.
     Scale(scale::ScaleArguments),
+    /// Inputs that could be slow, at two sizes and beside their baselines.
+    Shapes(Selection),
 }
 
+/// What is measured, and how often.
 #[derive(Debug, Args)]
-struct AreaArguments {
+struct Selection {
     /// Measure once, for a short time.
     #[arg(long)]
     quick: bool,
@@ -94,6 +98,12 @@ struct AreaArguments {
     /// Number of runs. The default depends on the figure.
     #[arg(long)]
     runs: Option<NonZeroUsize>,
+}
+
+#[derive(Debug, Args)]
+struct AreaArguments {
+    #[command(flatten)]
+    selection: Selection,
     /// Number of players on all nodes together, in the rows `game/arena`, `game/remote` and `game/saved`.
     /// In `game/capacity`, it replaces the search with one load of 20 s.
     #[arg(long)]
@@ -157,6 +167,7 @@ pub(crate) fn run(arguments: &BenchArguments) -> Result<()> {
         AreaName::Channels(arguments) => run_area::<channels::Channels>(arguments),
         AreaName::Web(arguments) => run_area::<web::Web>(arguments),
         AreaName::Scale(arguments) => scale::run(arguments),
+        AreaName::Shapes(selection) => shapes::run(selection),
     }
 }
 
@@ -166,9 +177,10 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
         ensure!(A::PEERS.contains(peer), "{} is not a peer of the area {}", peer.name(), A::NAME);
     }
 
-    let mut trials = A::trials(arguments.quick);
-    if !arguments.only.is_empty() {
-        let is_selected = |name: &str| arguments.only.iter().any(|part| name.contains(part));
+    let selection = &arguments.selection;
+    let mut trials = A::trials(selection.quick);
+    if !selection.only.is_empty() {
+        let is_selected = |name: &str| selection.only.iter().any(|part| name.contains(part));
         trials.retain(|trial| trial.figures.iter().any(|figure| is_selected(&figure.name)));
     }
     ensure!(!trials.is_empty(), "no figure has such a name");
@@ -187,7 +199,7 @@ fn run_area<A: Area>(arguments: &AreaArguments) -> Result<()> {
 
     let mut results = Results::default();
     for trial in &trials {
-        let runs = if arguments.quick { 1 } else { arguments.runs.map_or(trial.runs, usize::from) };
+        let runs = if selection.quick { 1 } else { selection.runs.map_or(trial.runs, usize::from) };
         measure::<A>(&programs, trial, runs, &mut results)?;
     }
 

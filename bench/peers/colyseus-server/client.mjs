@@ -26,3 +26,28 @@ export async function joinChat(url, key, hear) {
   room.onMessage("said", hear);
   return { joinMs, say: (line) => room.send("say", line) };
 }
+
+/**
+ * Joins a room of shapes.mjs, for the area `shapes`.
+ * @param {string} url
+ * @param {string} name
+ * @param {string} key
+ */
+export async function joinShape(url, name, key) {
+  const room = await new Client(url).joinOrCreate(name, { key });
+  let received = 0;
+  const { ws } = /** @type {any} */ (room.connection.transport);
+  ws.addEventListener("message", (/** @type {MessageEvent} */ { data }) => (received += data.byteLength));
+
+  /** @type {(response: unknown) => void} */
+  let resolve = () => {};
+  room.onMessage("response", (response) => resolve(response));
+  /** @type {(type: string, body?: unknown) => Promise<unknown>} */
+  const request = (type, body) => new Promise((respond) => {
+    resolve = respond;
+    room.send(type, body);
+  });
+
+  // The room sends its patch before the response.
+  return { request, round: () => request("step"), received: () => received, leave: () => room.leave() };
+}
