@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use dunlin::{Admission, Admitted, Claims, HandshakeRequest, Session};
 use futures_util::future::BoxFuture;
-use jsonwebtoken::Validation;
-use jsonwebtoken::errors::ErrorKind;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::algorithm::Algorithm;
@@ -17,7 +16,9 @@ use crate::builder::Builder;
 use crate::claim::RequiredClaim;
 use crate::error::KeyError;
 use crate::refused::Refused;
+use crate::signature;
 use crate::source::KeySource;
+use crate::validity::Validity;
 
 /// Maximum token length in bytes. Typical tokens are a few hundred, or a few thousand with many claims.
 pub(crate) const TOKEN_LEN_MAX: usize = 16 * 1024;
@@ -48,7 +49,7 @@ struct Inner {
 
 pub(crate) struct Rules {
     pub(crate) algorithms: Vec<Algorithm>,
-    pub(crate) validation: Validation,
+    pub(crate) validity: Validity,
     pub(crate) claims: Vec<RequiredClaim>,
     /// The path to the token within the handshake's `user` field.
     pub(crate) token_at: Vec<String>,
@@ -145,9 +146,11 @@ impl JwtAuth {
             return Err(Refused::TooLong);
         }
 
-        let header = jsonwebtoken::decode_header(token).map_err(|error| Refused::of(&error))?;
+        let header = jsonwebtoken::decode_header(token).map_err(|_| Refused::Invalid)?;
+        let (message, signature) = token.rsplit_once('.').ok_or(Refused::Invalid)?;
         // A verifier must understand every critical extension (RFC 7515, 4.1.11), and we support none.
-        if header.crit.is_some() {
+        // That includes unencoded payloads (RFC 7797).
+        if header.crit.is_some() || !matches!(header.extras.get::<bool>("b64"), Ok(None | Some(true))) {
             return Err(Refused::Invalid);
         }
 
@@ -161,24 +164,28 @@ impl JwtAuth {
                 continue;
             }
 
-            let mut validation = self.0.rules.validation.clone();
-            validation.algorithms.clone_from(&key.algorithms);
-            match jsonwebtoken::decode::<Box<RawValue>>(token, &key.key, &validation) {
-                Ok(token) => {
-                    // An issuer that truncates a name can leave half of a surrogate pair.
-                    let claims: Map<String, Value> = dunlin_wire::parse_json(token.claims.get().as_bytes())
-                        .map_err(|_| Refused::Invalid)?;
-                    for claim in &self.0.rules.claims {
-                        claim.check(&claims)?;
-                    }
-                    return Ok(Claims::from(claims));
-                }
-                // Another key with the same ID may have signed the token.
-                Err(error) if *error.kind() == ErrorKind::InvalidSignature => rejected = Refused::Invalid,
-                Err(error) => return Err(Refused::of(&error)),
+            if signature::is_valid(signature, message.as_bytes(), &key.key, header.alg) {
+                return self.check_claims(message);
             }
+            // Another key with the same ID may have signed the token.
+            rejected = Refused::Invalid;
         }
         Err(rejected)
+    }
+
+    /// Reads and checks the claims in the signed part of a token.
+    fn check_claims(&self, message: &str) -> Result<Claims, Refused> {
+        let (_header, payload) = message.split_once('.').ok_or(Refused::Invalid)?;
+        let payload = URL_SAFE_NO_PAD.decode(payload).map_err(|_| Refused::Invalid)?;
+        // An issuer that truncates a name can leave half of a surrogate pair.
+        let claims: Map<String, Value> = dunlin_wire::parse_json(&payload).map_err(|_| Refused::Invalid)?;
+
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        self.0.rules.validity.check(&claims, now.as_secs())?;
+        for claim in &self.0.rules.claims {
+            claim.check(&claims)?;
+        }
+        Ok(Claims::from(claims))
     }
 
     /// Reloads the key files now. This also happens automatically when a client connects after they have
@@ -193,14 +200,14 @@ impl JwtAuth {
 
     /// When the session must close. A time beyond the clock's range means never.
     fn session_end(&self, claims: &Claims) -> Option<SystemTime> {
-        let Rules { ends_sessions, validation, .. } = &self.0.rules;
+        let Rules { ends_sessions, validity, .. } = &self.0.rules;
         if !ends_sessions {
             return None;
         }
 
         let secs = claims.get("exp").and_then(Value::as_f64)?;
         let after_1970 = Duration::try_from_secs_f64(secs).ok()?;
-        UNIX_EPOCH.checked_add(after_1970)?.checked_add(Duration::from_secs(validation.leeway))
+        UNIX_EPOCH.checked_add(after_1970)?.checked_add(Duration::from_secs(validity.leeway_secs))
     }
 
     fn uid(&self, claims: &Claims) -> Result<String, Refused> {

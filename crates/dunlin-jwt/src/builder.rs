@@ -3,14 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use jsonwebtoken::Validation;
-
 use crate::algorithm::Algorithm;
 use crate::auth::{JwtAuth, Rules};
 use crate::claim::RequiredClaim;
 use crate::error::KeyError;
 use crate::source::{KeySource, Location};
 use crate::url::is_url;
+use crate::validity::Validity;
 
 /// Configures a [`JwtAuth`]. Finish with [`build`](Self::build).
 #[derive(Debug, Clone)]
@@ -144,20 +143,20 @@ impl Builder {
     pub fn build(self) -> Result<JwtAuth, KeyError> {
         self.check_issuers()?;
 
-        let mut required = vec!["exp"];
-        let leeway = self.leeway.as_secs();
-        let mut validation = Validation { validate_nbf: true, leeway, ..Validation::default() };
-        if !self.issuers.is_empty() {
-            validation.set_issuer(&self.issuers);
-            required.push("iss");
-        }
-        if !self.audiences.is_empty() {
-            validation.set_audience(&self.audiences);
-            required.push("aud");
-        }
-        validation.set_required_spec_claims(&required);
-        let Self { location, algorithms, claims, token_at, uid_claim, ends_sessions, .. } = self;
+        let Self {
+            location,
+            algorithms,
+            issuers,
+            audiences,
+            leeway,
+            claims,
+            token_at,
+            uid_claim,
+            ends_sessions,
+            ..
+        } = self;
+        let validity = Validity { issuers, audiences, leeway_secs: leeway.as_secs() };
         let keys = KeySource::open(location, &algorithms)?;
-        Ok(JwtAuth::new(Rules { algorithms, validation, claims, token_at, uid_claim, ends_sessions }, keys))
+        Ok(JwtAuth::new(Rules { algorithms, validity, claims, token_at, uid_claim, ends_sessions }, keys))
     }
 }

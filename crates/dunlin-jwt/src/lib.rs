@@ -4,7 +4,8 @@
 //! the session to the token's user.
 //!
 //! - `builder.rs` configures the validator in `auth.rs`. `refused.rs` defines the errors sent to clients.
-//! - `keys.rs` parses keys, `algorithm.rs` lists the algorithms, and `claim.rs` checks required claims.
+//! - `keys.rs` parses keys, `algorithm.rs` lists the algorithms, and `signature.rs` verifies with them.
+//! - `validity.rs` checks a token's times, issuer and audience, and `claim.rs` other required claims.
 //! - `source.rs` keeps the keys current. For a URL, `url.rs` makes the request and `fetched.rs` decides when.
 //!
 //! Invariants: the configuration and each key's type determine the accepted algorithms; the token never does.
@@ -18,8 +19,10 @@ mod error;
 mod fetched;
 mod keys;
 mod refused;
+mod signature;
 mod source;
 mod url;
+mod validity;
 
 pub use algorithm::{Algorithm, UnknownAlgorithm};
 pub use auth::JwtAuth;

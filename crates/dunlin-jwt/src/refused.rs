@@ -1,7 +1,6 @@
 //! The reasons for rejecting a token, with the messages that clients receive.
 
 use dunlin::Refusal;
-use jsonwebtoken::errors::{Error, ErrorKind};
 
 use crate::auth::TOKEN_LEN_MAX;
 
@@ -52,21 +51,6 @@ pub enum Refused {
     /// The token is larger than 16 KiB.
     #[error("the token is invalid: it exceeds the limit of {} bytes", TOKEN_LEN_MAX)]
     TooLong,
-}
-
-impl Refused {
-    pub(crate) fn of(error: &Error) -> Self {
-        match error.kind() {
-            ErrorKind::ExpiredSignature => Self::Expired,
-            ErrorKind::ImmatureSignature => Self::TooEarly,
-            ErrorKind::InvalidAudience => Self::Audience,
-            ErrorKind::InvalidIssuer => Self::Issuer,
-            ErrorKind::InvalidAlgorithm => Self::Algorithm,
-            // Safe to show: the name comes from our configuration, not from the token.
-            ErrorKind::MissingRequiredClaim(claim) => Self::Claim { claim: claim.clone() },
-            _ => Self::Invalid,
-        }
-    }
 }
 
 impl From<Refused> for Refusal {
