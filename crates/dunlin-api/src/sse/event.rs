@@ -40,16 +40,6 @@ pub(super) fn has_wrong_count(end: &Item) -> bool {
     body.get("$count").is_some_and(|count| *count != end.position.number.saturating_sub(1))
 }
 
-/// Appends the `id` field.
-pub(super) fn write_id(positions: impl Iterator<Item = ChannelPosition>, suffix: &str, out: &mut Vec<u8>) {
-    for (index, position) in positions.enumerate() {
-        // Writing to a vector cannot fail.
-        write!(out, "{}{position}", if index == 0 { "id: " } else { "," }).ok();
-    }
-    out.extend_from_slice(suffix.as_bytes());
-    out.push(b'\n');
-}
-
 /// Appends an event's remaining fields and terminator.
 pub(super) fn write_event(name: &str, data: &str, out: &mut Vec<u8>) {
     // htmx and Turbo insert unnamed events.

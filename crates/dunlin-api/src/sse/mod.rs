@@ -4,6 +4,7 @@
 //! `query.rs` parses requests, `stream.rs` is the protocol adapter, and `event.rs` writes events.
 
 mod event;
+mod id;
 mod query;
 pub(crate) mod settings;
 mod stream;

@@ -1,20 +1,15 @@
-//! Parses stream requests, and the event IDs that clients resume from.
-//!
-//! An ID lists every channel's position, comma-separated and in URL order, so any gate can resume the stream.
+//! Parses stream requests.
 
 use dunlin::internal::adapter::Request;
 use dunlin::{ChannelPosition, Error, Result};
 use dunlin_channels::split_name;
 use serde_json::{Value, json};
 
+use super::id::{END_SUFFIX, read_id};
 use crate::adapter::http::{headers, query};
 
 /// Maximum channels per stream. Every event carries all of their positions.
 const CHANNELS_MAX: usize = 16;
-/// The ID suffix of a completed stream.
-pub(super) const END_SUFFIX: &str = ".end";
-/// A position that exists in no channel, so subscribing from it causes a reset.
-pub(super) const UNKNOWN: ChannelPosition = ChannelPosition { number: 0, time_us: 1 };
 
 pub(super) struct Query {
     /// The channels, each with the position to start after.
@@ -78,7 +73,7 @@ impl Query {
 
         let [last_id, authorization] = headers(request, ["last-event-id", "authorization"]);
         let id = last_id.or(since.as_deref());
-        let positions = id.map(|id| positions(id, names.len()));
+        let positions = id.map(|id| read_id(id, names.len()));
         let position = |index: usize| positions.as_ref()?.get(index).copied();
         let bearer = authorization.and_then(|value| value.split_once(' '));
         let bearer = bearer.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
@@ -107,28 +102,4 @@ fn add_channel(names: &mut Vec<String>, name: &str) -> Result<()> {
 
 fn invalid(parameter: &str, expected: &str) -> Error {
     Error::bad_request(format!("expected {expected} in the parameter `{parameter}`"))
-}
-
-/// Parses an ID's positions. An ID that doesn't match the URL resets all channels.
-fn positions(id: &str, count: usize) -> Vec<ChannelPosition> {
-    // Use the channel crate's parser, which enforces its limits.
-    let read = |text: &str| text.parse::<dunlin_channels::Position>().ok().and_then(|_| text.parse().ok());
-    let positions: Option<Vec<_>> = id.splitn(count + 1, ',').map(read).collect();
-    match positions {
-        Some(positions) if positions.len() == count => positions,
-        _ => vec![UNKNOWN; count],
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_stored_event_id_has_the_position_of_each_channel() {
-        // Sent by a node built from 2d1f146.
-        let id = "5-1798581800308297,3-1798581800394797";
-        let at = |number, time_us| ChannelPosition { number, time_us };
-        assert_eq!(positions(id, 2), [at(5, 1_798_581_800_308_297), at(3, 1_798_581_800_394_797)]);
-    }
 }

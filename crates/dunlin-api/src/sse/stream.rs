@@ -17,8 +17,9 @@ use dunlin::{ChannelPosition, CloseReason, Error, Result, SessionId};
 use dunlin_wire::Millis;
 use serde_json::{Value, json};
 
-use super::event::{END, encode, frame_chunk, has_wrong_count, write_comment, write_event, write_id};
-use super::query::{END_SUFFIX, Options, Query, UNKNOWN};
+use super::event::{END, encode, frame_chunk, has_wrong_count, write_comment, write_event};
+use super::id::{END_SUFFIX, UNKNOWN, write_id};
+use super::query::{Options, Query};
 use crate::adapter::feed::{Feed, is_temporary};
 use crate::adapter::http::{check_rejection, headers, write_head, write_json};
 use crate::adapter::pushes::{Item, News, Page, Pushed, is_gap};
