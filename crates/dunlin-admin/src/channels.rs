@@ -82,7 +82,7 @@ pub(crate) async fn list(
 
 fn find(node_name: &str, node: &Node, part: &str) -> Vec<ChannelLine> {
     let mut lines = Vec::new();
-    for room in node.open_rooms() {
+    for room in node.open_rooms_of(|service| service.starts_with(SERVICE_PREFIX)) {
         let Some(namespace) = room.service().strip_prefix(SERVICE_PREFIX) else { continue };
         let channel = [namespace, room.key()].join(":");
         if channel.contains(part) {

@@ -39,8 +39,7 @@ pub(crate) async fn open(
 }
 
 fn open_on(node: &Node, service: Option<&str>) -> Vec<RoomLine> {
-    let mut rooms = node.open_rooms();
-    rooms.retain(|room| service.is_none_or(|service| **room.service() == *service));
+    let rooms = node.open_rooms_of(|name| service.is_none_or(|service| name == service));
     rooms.iter().map(RoomLine::of).collect()
 }
 

@@ -75,8 +75,8 @@ pub(crate) async fn list(
 
 /// Omits dunlin's own services, such as those of channels.
 fn find(node: &Node, part: &str) -> impl Iterator<Item = RoomLine> + use<> {
-    let mut rooms = node.open_rooms();
-    rooms.retain(|room| !room.service().starts_with('$') && room.key().contains(part));
+    let mut rooms = node.open_rooms_of(|service| !service.starts_with('$'));
+    rooms.retain(|room| room.key().contains(part));
     rooms.into_iter().map(|room| RoomLine::of(&room))
 }
 

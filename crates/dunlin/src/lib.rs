@@ -169,6 +169,7 @@ mod room;
 pub mod serializer;
 pub mod service;
 mod session;
+mod sorted_names;
 mod striped_map;
 mod timer;
 

@@ -7,7 +7,16 @@ const SOURCES: &str = "crates/dunlin/src/";
 
 /// The layers, from the bottom. The modules of one layer may import each other.
 const LAYERS: [&[&str]; 40] = [
-    &["capacity", "event", "growth", "opaque_cell", "ordered_set", "serializer", "striped_map"],
+    &[
+        "capacity",
+        "event",
+        "growth",
+        "opaque_cell",
+        "ordered_set",
+        "serializer",
+        "sorted_names",
+        "striped_map",
+    ],
     &["context", "adapter", "error", "group", "reach", "service", "session", "timer"],
     &["room/limits"],
     &["room/large"],

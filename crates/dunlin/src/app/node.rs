@@ -221,6 +221,12 @@ impl Node {
         self.services.rooms.rooms()
     }
 
+    /// Same as [`open_rooms`](Self::open_rooms), but visits only the services whose names pass the filter.
+    #[must_use]
+    pub fn open_rooms_of(&self, filter: impl Fn(&str) -> bool) -> Vec<Room> {
+        self.services.rooms.rooms_of(&filter)
+    }
+
     /// Lists the stored rooms whose latest load failed because this node can't read them: up to 1,000 per
     /// service, sorted by service and key. A room appears once a call or a deadline has tried to open it.
     pub fn unreadable_rooms(&self) -> BoxFuture<'_, Vec<UnreadableRoom>> {

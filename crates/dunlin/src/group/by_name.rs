@@ -1,12 +1,15 @@
 //! The registry of an application's named groups.
 
+use std::ops::Bound;
 use std::sync::{Arc, Weak};
 
+use super::closing::ClosingSessions;
 use super::pending::PendingChanges;
 use super::{Group, GroupInner, LocalGroup};
 use crate::context::AppContext;
 use crate::opaque_cell::OpaqueCell;
 use crate::session::SessionId;
+use crate::sorted_names::SortedNames;
 use crate::striped_map::StripedMap;
 
 /// An application's named groups. A name means the same group on every node of a cluster. A group is created
@@ -29,6 +32,9 @@ pub struct Groups(Arc<Registry>, Option<SessionId>);
 pub(crate) struct Registry {
     app: OpaqueCell<Weak<AppContext>>,
     by_name: StripedMap<Weak<GroupInner>>,
+    /// The names of the groups that have members on this node.
+    occupied: SortedNames,
+    closing: ClosingSessions,
     pending: PendingChanges,
 }
 
@@ -46,6 +52,14 @@ impl Groups {
     #[inline]
     pub(crate) fn pending(&self) -> &PendingChanges {
         &self.0.pending
+    }
+
+    pub(super) fn occupied(&self) -> &SortedNames {
+        &self.0.occupied
+    }
+
+    pub(crate) fn closing(&self) -> &ClosingSessions {
+        &self.0.closing
     }
 
     /// Links the groups to their application. Called once, when the application is built.
@@ -85,6 +99,13 @@ impl Groups {
     /// Returns this node's part of a group, if it has one.
     pub(crate) fn find(&self, name: &str) -> Option<LocalGroup> {
         self.0.by_name.lock(name).get(name).and_then(Weak::upgrade).map(LocalGroup)
+    }
+
+    /// Returns the groups with members on this node whose names start with `prefix` and sort after `after`.
+    pub(crate) fn sorted(&self, prefix: &str, after: &str) -> impl Iterator<Item = LocalGroup> {
+        let start = if prefix > after { Bound::Included(prefix) } else { Bound::Excluded(after) };
+        let names = self.0.occupied.starting_at(start).take_while(move |name| name.starts_with(prefix));
+        names.filter_map(move |name| self.find(&name))
     }
 
     /// Returns the number of groups that have members or handles on this node.
@@ -134,6 +155,8 @@ impl std::fmt::Debug for Groups {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::app::App;
+    use crate::session::Session;
 
     #[test]
     fn equally_large_groups_are_ordered_by_name() {
@@ -145,5 +168,30 @@ mod tests {
         assert_eq!(names(2), ["a", "b"]);
         assert_eq!(names(5), ["a", "b", "c", "d", "e"]);
         assert_eq!(names(9).len(), 5);
+    }
+
+    #[tokio::test]
+    async fn a_page_visits_only_groups_that_have_members_and_its_prefix() {
+        let app = App::new().into_shard().app.clone();
+        let session = Session::unconnected(app.clone());
+        let [_a, _b, _b1, left, closed, _b4, _c] = ["a", "b", "b1", "b2", "b3", "b4", "c"].map(|name| {
+            let group = app.groups.local(name);
+            group.admit(&session).unwrap();
+            group
+        });
+        let _empty = app.groups.local("b5");
+        left.release(&session).unwrap();
+        closed.close().unwrap();
+
+        let visited = |prefix: &str, after: &str| {
+            app.groups.sorted(prefix, after).map(|group| group.name().to_owned()).collect::<Vec<_>>()
+        };
+        assert_eq!(visited("b", ""), ["b", "b1", "b4"]);
+        assert_eq!(visited("b", "b"), ["b1", "b4"]);
+        assert_eq!(visited("", "b1"), ["b4", "c"]);
+
+        app.groups.local("b3").admit(&session).unwrap();
+        drop(closed);
+        assert_eq!(visited("b", "b1"), ["b3", "b4"]);
     }
 }

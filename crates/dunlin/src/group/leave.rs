@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::GroupInner;
+use super::{Closing, GroupInner};
 use crate::session::SessionId;
 
 /// Groups per batch. One batch takes under a millisecond.
 const BATCH: usize = 1024;
 
 /// Removes an ended session from the first [`BATCH`] groups at once, and from the rest in a task on the
-/// current runtime.
-pub(crate) fn leave_all(mut groups: Vec<Arc<GroupInner>>, id: SessionId) {
+/// current runtime. It drops `closing` after the last one.
+pub(crate) fn leave_all(mut groups: Vec<Arc<GroupInner>>, id: SessionId, closing: Option<Closing>) {
     let later = groups.split_off(groups.len().min(BATCH));
     forget(groups, id);
     if later.is_empty() {
@@ -26,6 +26,7 @@ pub(crate) fn leave_all(mut groups: Vec<Arc<GroupInner>>, id: SessionId) {
                 tokio::task::yield_now().await;
                 forget(later.by_ref().take(BATCH), id);
             }
+            drop(closing);
         })),
         Err(_) => forget(later, id),
     }

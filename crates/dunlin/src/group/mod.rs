@@ -4,15 +4,18 @@
 //!
 //! - This file has [`LocalGroup`], the members that one node holds. A room has one too.
 //! - `named.rs` has [`Group`], which spans all nodes, and `by_name.rs` the registry of names.
+//! - `order.rs` pages through the members, and `closing.rs` helps to count them.
 //! - `pending.rs` delays responses until other nodes know of a change, and `cluster.rs` serves the cluster.
 //!
 //! Lock order: the session's lock, then the group's. This ensures that a session that ends while it's being
 //! added doesn't stay in the group.
 
 mod by_name;
+mod closing;
 mod cluster;
 mod leave;
 mod named;
+mod order;
 mod pending;
 
 use std::fmt;
@@ -23,10 +26,12 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 pub use by_name::Groups;
+pub(crate) use closing::Closing;
 pub(crate) use leave::leave_all;
 pub use named::Group;
 pub(crate) use pending::{ChangeNumber, Parties, PendingChanges};
 
+use self::order::Order;
 use crate::context::AppContext;
 use crate::edge::SlotKey;
 use crate::event::Event;
@@ -123,6 +128,7 @@ pub(crate) struct GroupInner {
     /// Stands for the name between nodes.
     digest: OnceLock<u64>,
     members: Mutex<Members>,
+    order: Mutex<Option<Box<Order>>>,
 }
 
 #[derive(Default)]
@@ -131,6 +137,8 @@ struct Members {
     /// A cached member list that broadcasts iterate without the lock. The first broadcast after a change
     /// rebuilds it.
     snapshot: Option<Arc<[Session]>>,
+    /// The sessions whose entries in the [`Order`] are outdated. `None` if the next page must rebuild it.
+    changed: Option<Vec<SessionId>>,
     is_closed: bool,
     /// Whether the calls that use this group are routed to this node by a key or a function.
     is_keyed: bool,
@@ -242,7 +250,9 @@ impl LocalGroup {
 
     /// Same as [`count`](Self::count), but skips closed sessions, which stay members until their teardown.
     pub(crate) fn open_count(&self) -> usize {
-        self.0.members.lock().by_id.values().filter(|member| !member.is_closed()).count()
+        let members = self.0.members.lock();
+        let Some(any) = members.by_id.values().next() else { return 0 };
+        members.by_id.len() - any.app().groups.closing().count_among(&members)
     }
 
     /// Returns the current members, in no particular order.
@@ -323,9 +333,15 @@ impl LocalGroup {
             if std::mem::replace(&mut members.is_closed, true) {
                 return Err(GroupError::Closed);
             }
+
+            if let Some(any) = members.by_id.values().next() {
+                self.0.set_occupied(any.app(), false);
+            }
             members.snapshot = None;
+            members.changed = None;
             std::mem::take(&mut members.by_id)
         };
+
         for session in members.values() {
             session.leave(&self.0);
         }
@@ -347,7 +363,14 @@ impl Entry for Arc<GroupInner> {
 
 impl GroupInner {
     fn new(name: Arc<str>, is_named: bool, app: Weak<AppContext>) -> Self {
-        Self { name, is_named, app, digest: OnceLock::new(), members: Mutex::default() }
+        Self {
+            name,
+            is_named,
+            app,
+            digest: OnceLock::new(),
+            members: Mutex::default(),
+            order: Mutex::default(),
+        }
     }
 
     /// Returns the name that is registered in [`Groups`], or `None` for a room's member group.
@@ -365,15 +388,38 @@ impl GroupInner {
         }
         members.by_id.insert(session.id(), session.without_call());
         members.snapshot = None;
-        Ok(Effect::of_change(members.by_id.len() == 1))
+        members.note_change(session.id());
+
+        let is_first = members.by_id.len() == 1;
+        if is_first {
+            self.set_occupied(session.app(), true);
+        }
+        Ok(Effect::of_change(is_first))
     }
 
     /// Removes a session. Returns whether it was the last member; `None` if it was not a member.
     fn take_out(&self, id: SessionId) -> Option<bool> {
         let mut members = self.members.lock();
-        members.by_id.remove(&id)?;
+        let session = members.by_id.remove(&id)?;
         members.snapshot = None;
-        Some(members.by_id.is_empty())
+        members.note_change(id);
+
+        let was_last = members.by_id.is_empty();
+        if was_last {
+            self.set_occupied(session.app(), false);
+        }
+        Some(was_last)
+    }
+
+    /// Updates the index of the names that have members. The caller holds the lock of the members, so these
+    /// updates are in order, even with those of a closed group's successor.
+    fn set_occupied(&self, app: &AppContext, is_occupied: bool) {
+        let Some(name) = self.name() else { return };
+        if is_occupied {
+            app.groups.occupied().insert(name.clone());
+        } else {
+            app.groups.occupied().remove(name);
+        }
     }
 
     /// Removes a session that has ended.

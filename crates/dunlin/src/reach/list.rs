@@ -77,10 +77,8 @@ impl Request for GroupList {
     type Response = BTreeMap<String, usize>;
 
     fn run(&self, app: &AppContext) -> Self::Response {
-        let mut groups = app.groups.largest(usize::MAX);
-        groups.retain(|group| group.name().starts_with(&self.prefix) && *group.name() > *self.after);
-        groups.sort_unstable_by(|one, other| one.name().cmp(other.name()));
-        let counts = groups.iter().map(|group| (group.name().to_owned(), group.open_count()));
+        let groups = app.groups.sorted(&self.prefix, &self.after);
+        let counts = groups.map(|group| (group.name().to_owned(), group.open_count()));
         counts.filter(|(_, count)| *count > 0).take(self.limit).collect()
     }
 
@@ -110,24 +108,18 @@ impl Request for GroupMembers {
     type Response = BTreeSet<String>;
 
     fn run(&self, app: &AppContext) -> BTreeSet<String> {
-        let members = app.groups.find(&self.group).map(|group| group.members()).unwrap_or_default();
-        let uids = members.iter().filter(|member| !member.is_closed()).filter_map(Session::uid);
-        let uids = uids.filter(|uid| **uid > *self.after).map(|uid| uid.to_string());
-        first(uids.collect(), self.limit)
+        app.groups
+            .find(&self.group)
+            .map(|group| group.uids_after(&self.after, self.limit))
+            .unwrap_or_default()
     }
 
     fn merge(&self, sum: &mut BTreeSet<String>, other: BTreeSet<String>) {
         sum.extend(other);
-        *sum = first(std::mem::take(sum), self.limit);
+        while sum.len() > self.limit {
+            sum.pop_last();
+        }
     }
-}
-
-/// The first items of a set.
-fn first<T: Ord>(mut items: BTreeSet<T>, limit: usize) -> BTreeSet<T> {
-    while items.len() > limit {
-        items.pop_last();
-    }
-    items
 }
 
 /// Lists sessions, sorted by ID.
@@ -175,9 +167,11 @@ impl Request for SessionList {
         let mut sessions = match &self.filter {
             SessionFilter::All => app.open_sessions.after(self.after, self.limit),
             SessionFilter::User(uid) => Client::User(uid.clone()).sessions(app),
-            SessionFilter::Group(name) => {
-                app.groups.find(name).map(|group| group.members()).unwrap_or_default()
-            }
+            SessionFilter::Group(name) => app
+                .groups
+                .find(name)
+                .map(|group| group.members_after(self.after, self.limit))
+                .unwrap_or_default(),
         };
         sessions.retain(|session| session.id().get() > self.after);
         sessions.sort_unstable_by_key(Session::id);

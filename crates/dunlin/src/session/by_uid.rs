@@ -1,9 +1,11 @@
 //! Index of this node's sessions by uid. For users on other nodes, see `users.rs`.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use super::{Session, SessionId};
 use crate::ordered_set::{Entry, OrderedSet};
+use crate::sorted_names::SortedNames;
 use crate::striped_map::StripedMap;
 
 impl Entry for Session {
@@ -18,6 +20,8 @@ impl Entry for Session {
 #[derive(Default)]
 pub struct Sessions {
     by_uid: StripedMap<OrderedSet<Session>>,
+    /// The keys of `by_uid`. Each is changed under the lock of its stripe.
+    uids: SortedNames,
 }
 
 impl Sessions {
@@ -34,27 +38,21 @@ impl Sessions {
     }
 
     /// Returns up to `limit` of this gate's own sessions whose uid contains `part`, sorted by uid and
-    /// starting after `after`. It scans every user, so use it only for tools.
+    /// starting after `after`. A rare `part` makes it scan every user, so use it only for tools.
     #[must_use]
     pub fn find(&self, part: &str, after: Option<&str>, limit: usize) -> Vec<Session> {
-        let mut uids: Vec<Arc<str>> = Vec::new();
-        for users in self.by_uid.stripes() {
-            let is_wanted = |uid: &&Arc<str>| uid.contains(part) && after.is_none_or(|after| ***uid > *after);
-            uids.extend(users.keys().filter(is_wanted).cloned());
-            drop(users);
-            if uids.len() > limit {
-                uids.select_nth_unstable(limit);
-                uids.truncate(limit);
-            }
-        }
-        uids.sort_unstable();
-        let sessions = uids.iter().flat_map(|uid| self.of_uid(uid));
+        let uids = self.uids.starting_at(after.map_or(Bound::Unbounded, Bound::Excluded));
+        let sessions = uids.filter(|uid| uid.contains(part)).flat_map(|uid| self.of_uid(&uid));
         sessions.filter(|session| !session.is_remote()).take(limit).collect()
     }
 
     /// Replaces an earlier copy of the session, whose teardown may be waiting for a stalled shard.
     pub(crate) fn insert(&self, uid: Arc<str>, session: Session) {
         let mut users = self.by_uid.lock(&uid);
+        if !users.contains_key(&uid) {
+            self.uids.insert(uid.clone());
+        }
+
         let sessions = users.entry(uid).or_default();
         let replaced = sessions.remove(session.id());
         sessions.push(session);
@@ -73,6 +71,7 @@ impl Sessions {
 
         if sessions.is_empty() {
             users.remove(uid);
+            self.uids.remove(uid);
         }
         drop(users);
         // Dropped outside the lock: this may be the session's last handle, which also drops its values.

@@ -344,6 +344,11 @@ impl Session {
         if let Some(trial) = self.trial() {
             return trial.staged.lock().uid.clone();
         }
+        self.bound_uid()
+    }
+
+    /// Same as [`uid`](Self::uid), but ignores what running validators have staged.
+    pub(crate) fn bound_uid(&self) -> Option<Arc<str>> {
         self.state().as_ref().and_then(|state| state.uid.clone())
     }
 

@@ -253,7 +253,7 @@ impl Session {
         {
             state.uid = Some(uid.clone());
             state.bound_at = Some(Instant::now());
-            self.app().sessions.insert(uid.clone(), self.without_call());
+            self.index_user(state, uid);
             self.begin_proof(state, uid);
         }
         let replica::Approval { at_ms, kept, kept_since_ms } = login.approval.clone();

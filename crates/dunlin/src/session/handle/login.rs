@@ -217,7 +217,7 @@ impl Session {
             state.uid = Some(uid.clone());
             state.bound_at = Some(Instant::now());
             state.login = login.cloned().map(Box::new);
-            self.app().sessions.insert(uid.clone(), self.without_call());
+            self.index_user(state, uid);
             self.begin_proof(state, uid);
 
             // A trial records its own approval, once it has applied its values.
@@ -232,6 +232,18 @@ impl Session {
         self.run_bound_hooks();
         self.refresh_private_parts();
         Ok(())
+    }
+
+    /// Adds a login to the indexes of this node's users and of the session's groups.
+    pub(in crate::session) fn index_user(&self, state: &State, uid: &Arc<str>) {
+        self.app().sessions.insert(uid.clone(), self.without_call());
+        self.report_user_to_groups(state);
+    }
+
+    fn report_user_to_groups(&self, state: &State) {
+        for group in state.groups.to_vec() {
+            group.handle_user_change(self.id());
+        }
     }
 
     /// Logs the user out, and returns the uid that the session was bound to. The session continues as a new
@@ -277,6 +289,7 @@ impl Session {
             // The teardown removes an ended session. By now, its ID may belong to the session's next copy.
             if !state.is_over {
                 self.app().sessions.remove(&uid, self);
+                self.report_user_to_groups(state);
             }
             self.outdate_calls(state);
         }

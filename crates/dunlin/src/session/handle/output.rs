@@ -12,6 +12,7 @@ use super::subscribing::Subscribing;
 use super::{Home, Session, SessionClosed};
 use crate::context::AppContext;
 use crate::event::SessionGap;
+use crate::group::Closing;
 use crate::session::budget::PushBudget;
 use crate::session::outbox::{Outbox, Queued, Rejected};
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
@@ -34,6 +35,8 @@ struct Rare {
     /// Set once. From then on pushes are rejected, and the shard closes the connection when the queue is
     /// empty.
     closing: Option<CloseReason>,
+    /// Tells the groups that they may have a closed member. The teardown takes it.
+    closing_entry: Option<Closing>,
     has_client_left: bool,
     is_ended_by_logout: bool,
     /// Just after a move to this node: the previous gate, through which this node's pushes are still routed.
@@ -165,6 +168,10 @@ impl Out {
         self.outbox.clear();
         self.set_detour(None);
         self.take_buffered();
+    }
+
+    pub(super) fn take_closing(&mut self) -> Option<Closing> {
+        self.rare.as_mut()?.closing_entry.take()
     }
 }
 
@@ -492,7 +499,12 @@ impl Session {
     }
 
     pub(super) fn begin_close(&self, out: &mut Out, reason: CloseReason) {
-        out.rare.get_or_insert_default().closing.get_or_insert(reason);
+        let rare = out.rare.get_or_insert_default();
+        // Every server-side call ends a placeholder, which is in no named group.
+        if rare.closing.is_none() && !self.is_placeholder() {
+            rare.closing_entry = Some(self.app().groups.closing().add(self.id()));
+        }
+        rare.closing.get_or_insert(reason);
         self.0.is_closed.store(true, Ordering::Release);
     }
 

@@ -70,7 +70,8 @@ impl Session {
             // This must follow `is_over`: `send_to` then adds no copy that would miss the end.
             cluster.handle_end(self, reason);
         }
-        leave_all(groups.into_vec(), self.id());
+        let closing = self.out().take_closing();
+        leave_all(groups.into_vec(), self.id(), closing);
         self.leave_rooms();
 
         for (_, callback) in callbacks {

@@ -194,8 +194,12 @@ impl LocalServices {
     }
 
     pub(crate) fn rooms(&self) -> Vec<Room> {
-        let by_name = self.by_name.read();
-        by_name.values().filter_map(Weak::upgrade).flat_map(|service| service.rooms()).collect()
+        self.rooms_of(&|_| true)
+    }
+
+    pub(crate) fn rooms_of(&self, filter: &dyn Fn(&str) -> bool) -> Vec<Room> {
+        let services = self.services(|service| filter(&service.table().name));
+        services.values().flat_map(|service| service.rooms()).collect()
     }
 
     pub(crate) fn services(
