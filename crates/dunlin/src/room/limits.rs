@@ -238,3 +238,5 @@ pub(super) const SYNC_EVENTS_MAX: usize = 1_024;
 /// Attempts to borrow a room that another thread is using: a few microseconds, still cheaper than the
 /// mailbox.
 pub(super) const BORROW_ATTEMPTS: usize = 128;
+/// Up to this many members, a room finds a user by scanning them. The user may have more sessions elsewhere.
+pub(super) const SCANNED_MEMBERS_MAX: usize = 16;

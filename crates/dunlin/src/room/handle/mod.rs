@@ -68,6 +68,7 @@ use crate::context::AppContext;
 use crate::error::Result;
 use crate::event::Event;
 use crate::group::{BroadcastError, Delivery, LocalGroup};
+use crate::room::limits::SCANNED_MEMBERS_MAX;
 use crate::service::{AnyValue, Mailbox};
 use crate::session::{Session, SessionId};
 
@@ -285,10 +286,19 @@ impl Room {
         self.lock().state.member(id.get()).cloned()
     }
 
-    /// Returns the members that are logged in as this user, who may have several sessions. Takes linear time.
+    /// Returns the members that are logged in as this user, who may have several sessions. It doesn't visit
+    /// the other members of a large room.
     #[must_use]
     pub fn members_of_uid(&self, uid: &str) -> Vec<Session> {
-        let mut members = self.members();
+        let mut members = if self.count() > SCANNED_MEMBERS_MAX
+            && let Ok(app) = self.app()
+        {
+            // The node's index lacks the expected members, whose sessions may have ended.
+            let ids = app.sessions.of_uid(uid).iter().map(|session| session.id().get()).collect();
+            self.lock().state.members_among_or_expected(ids)
+        } else {
+            self.members()
+        };
         members.retain(|member| member.uid().as_deref() == Some(uid));
         members
     }
@@ -399,6 +409,7 @@ impl Room {
     /// Reports that the room's value has changed outside its calls, ticks and hooks, so that it is
     /// synchronized and saved. Unlike a call, this doesn't keep an unused room open.
     pub fn mark_changed(&self) {
+        self.mark_all_members();
         self.notify(life::Event::ChangedOutside);
     }
 

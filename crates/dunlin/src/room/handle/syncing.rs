@@ -35,6 +35,8 @@ pub(super) struct Inbox {
     receipts: Receipts,
     /// Whether rounds run only after ticks. An acknowledgment then needs no wakeup of its own.
     follows_tick: bool,
+    /// See [`Room::use_manual_sync`].
+    is_manual: bool,
     /// See [`Room::outside_changes`].
     outside_changes: u64,
 }
@@ -75,12 +77,25 @@ pub(in crate::room) struct SyncCalls {
     pub(in crate::room) returned: BTreeSet<SessionId>,
     /// Whether events wait for a round, or something that a part may read has changed.
     pub(in crate::room) needs_round: bool,
+    /// Whether the room has switched to [manual sync](Room::use_manual_sync).
+    pub(in crate::room) has_become_manual: bool,
+    /// With manual sync: the sessions whose parts have changed.
+    pub(in crate::room) marked: BTreeSet<SessionId>,
+    /// With manual sync: whether everyone's parts have changed.
+    pub(in crate::room) is_all_marked: bool,
 }
 
 impl SyncCalls {
     fn is_empty(&self) -> bool {
-        let Self { left, requests, acks, returned, needs_round } = self;
-        left.is_empty() && requests.is_empty() && acks.is_empty() && returned.is_empty() && !needs_round
+        let Self { left, requests, acks, returned, needs_round, has_become_manual, marked, is_all_marked } =
+            self;
+        let has_marks = *has_become_manual || !marked.is_empty() || *is_all_marked;
+        left.is_empty()
+            && requests.is_empty()
+            && acks.is_empty()
+            && returned.is_empty()
+            && !needs_round
+            && !has_marks
     }
 }
 
@@ -159,6 +174,38 @@ impl Room {
             return Ok(session.push(event).map(drop)?);
         }
         self.add_event_for(session, self.content_of(event)?)
+    }
+
+    /// Stops recomputing every member's `#[synced]` parts after each call, tick and hook. From now on, they are
+    /// computed only for a snapshot, after [`mark_changed_for`](Self::mark_changed_for) and after
+    /// [`mark_changed`](Self::mark_changed).
+    ///
+    /// Use it in a room with thousands of members whose private parts rarely change, such as a queue. A room
+    /// that has moved or was loaded syncs automatically again, so call this in a tick or an entering handler.
+    pub fn use_manual_sync(&self) {
+        if let Some(mut inbox) = self.open_inbox()
+            && !inbox.is_manual
+        {
+            inbox.is_manual = true;
+            inbox.calls.has_become_manual = true;
+        }
+    }
+
+    /// Reports that the parts of one member or spectator have changed. Does nothing without
+    /// [manual sync](Self::use_manual_sync).
+    pub fn mark_changed_for(&self, session: &Session) {
+        if let Some(mut inbox) = self.inbox()
+            && inbox.is_manual
+        {
+            inbox.calls.marked.insert(session.id());
+            self.wake();
+        }
+    }
+
+    pub(super) fn mark_all_members(&self) {
+        if let Some(mut inbox) = self.inbox() {
+            inbox.calls.is_all_marked = inbox.is_manual;
+        }
     }
 
     fn has_next_round(&self) -> bool {

@@ -235,9 +235,18 @@ impl<M: Member> RoomState<M> {
 
     /// The members, ordered by ID.
     pub(super) fn members(&self) -> Vec<M> {
-        let mut members: Vec<M> = self.members.values().cloned().collect();
-        members.sort_unstable_by_key(M::id);
-        members
+        // Sorting by the map's keys reads no session.
+        let mut members: Vec<(u64, &M)> = self.members.iter().map(|(id, member)| (*id, member)).collect();
+        members.sort_unstable_by_key(|(id, _)| *id);
+        members.into_iter().map(|(_, member)| member.clone()).collect()
+    }
+
+    /// The members that have one of these IDs or are expected, ordered by ID.
+    pub(super) fn members_among_or_expected(&self, mut ids: Vec<u64>) -> Vec<M> {
+        ids.extend(self.expected.keys());
+        ids.sort_unstable();
+        ids.dedup();
+        ids.into_iter().filter_map(|id| self.member(id).cloned()).collect()
     }
 
     /// The spectators, ordered by ID.

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use dunlin_wire::sync::{ENCODED_LEN_MAX, Encoded, FAILED_TICK, PUSH_LEN_MAX};
 use smallvec::SmallVec;
@@ -72,6 +72,9 @@ pub(super) struct Rounds<M> {
     pub(super) stream: Stream,
     /// The members that have asked for the state, by ID.
     members: BTreeMap<u64, Subscriber<M>>,
+    /// The only members that need a visit unless the whole room changes. `None` after such a change, so that
+    /// a room that always changes doesn't pay for the list.
+    unsettled: Option<BTreeSet<u64>>,
     /// The time of the last round.
     time: u64,
     /// Whether the room may have changed since the last round.
@@ -134,6 +137,7 @@ impl<M: Clone> Rounds<M> {
         Self {
             stream,
             members,
+            unsettled: None,
             time,
             has_changed: false,
             needed_from,
@@ -176,7 +180,7 @@ impl<M: Clone> Rounds<M> {
 
     /// Schedules a snapshot. The member has given up on the previous pushes, so they leave its window.
     fn restart(&mut self, id: u64, member: M) -> &mut Subscriber<M> {
-        self.needed_from = Some(0);
+        self.unsettle(id);
         let subscriber = self.members.entry(id).or_insert_with(|| Subscriber {
             member,
             bases: Values::new(),
@@ -214,7 +218,7 @@ impl<M: Clone> Rounds<M> {
         subscriber.has_returned = true;
         subscriber.returned_at = Some(now);
         subscriber.window.handle_return(now);
-        self.needed_from = Some(0);
+        self.unsettle(id);
     }
 
     pub(super) fn handle_left(&mut self, id: u64) {
@@ -224,12 +228,34 @@ impl<M: Clone> Rounds<M> {
     /// Records that application code has run, so any part may have changed.
     pub(super) const fn handle_change(&mut self) {
         self.has_changed = true;
+        self.request_round();
+    }
+
+    /// Records that only this member's parts may have changed.
+    pub(super) fn handle_member_change(&mut self, id: u64) {
+        let Some(subscriber) = self.members.get_mut(&id) else { return };
+        subscriber.is_stale = true;
+        self.unsettle(id);
+    }
+
+    pub(super) const fn request_round(&mut self) {
         self.needed_from = Some(0);
+    }
+
+    /// Requests a round that visits this member.
+    fn unsettle(&mut self, id: u64) {
+        self.request_round();
+        if let Some(unsettled) = &mut self.unsettled {
+            unsettled.insert(id);
+        }
     }
 
     /// Sets whether the tick is listed among the failed parts.
     pub(super) const fn set_tick_failing(&mut self, is_failing: bool) {
-        self.is_tick_failing = is_failing;
+        if self.is_tick_failing != is_failing {
+            self.is_tick_failing = is_failing;
+            self.handle_change();
+        }
     }
 
     pub(super) const fn allow_from(&mut self, time: u64) {
@@ -252,20 +278,40 @@ impl<M: Clone> Rounds<M> {
     ) -> (Vec<Push<M>>, Report) {
         let has_changed = std::mem::take(&mut self.has_changed);
         let mut members = std::mem::take(&mut self.members);
-        let mut round = self.begin_round(now, reach, members.len(), source);
+        let listed = self.unsettled.take().filter(|_| !has_changed);
+        let visit_count = listed.as_ref().map_or(members.len(), BTreeSet::len);
+        let mut round = self.begin_round(now, reach, visit_count, source);
 
-        let mut needed_from = None;
+        let mut needed_from: Option<u64> = None;
         let mut is_any_behind = false;
-        for subscriber in members.values_mut() {
+        let mut unsettled = BTreeSet::new();
+        let mut visit = |id: u64, subscriber: &mut Subscriber<M>| {
             subscriber.is_stale |= has_changed;
-            if let Some(due) = round.visit(subscriber) {
+            let due = round.visit(subscriber);
+            if let Some(due) = due {
                 needed_from = Some(due.min(needed_from.unwrap_or(due)));
             }
             is_any_behind |= subscriber.is_stale;
+            if !has_changed && (due.is_some() || subscriber.is_stale) {
+                unsettled.insert(id);
+            }
+        };
+
+        if let Some(listed) = listed {
+            for id in listed {
+                if let Some(subscriber) = members.get_mut(&id) {
+                    visit(id, subscriber);
+                }
+            }
+        } else {
+            for (id, subscriber) in &mut members {
+                visit(*id, subscriber);
+            }
         }
         let outcome = (round.pushes.finish(), round.report);
 
         self.members = members;
+        self.unsettled = if has_changed { None } else { Some(unsettled) };
         self.needed_from = needed_from;
         self.allowed_from = None;
         if is_any_behind {

@@ -33,6 +33,8 @@ pub(in crate::room) struct Syncer {
     parts: Vec<Box<dyn Part>>,
     /// How many times application code has run in the room.
     changes: u64,
+    /// See [`Room::use_manual_sync`].
+    is_manual: bool,
     /// When the rounds began on this node, and the room's clock at that time.
     began: (Instant, u64),
     /// Whether a tick has the same period as the rounds. If so, each round runs right after that tick,
@@ -64,6 +66,7 @@ impl Syncer {
             rounds: Rounds::new(Stream { id: id.to_le_bytes(), service, key, parts: names }, time),
             parts,
             changes: 0,
+            is_manual: false,
             began: (Instant::now(), time),
             follows_tick,
             tick: TickTime::default(),
@@ -79,7 +82,16 @@ impl Syncer {
         }
     }
 
+    /// Records that application code has run.
     pub(in crate::room) fn handle_change(&mut self) {
+        if self.is_manual {
+            self.changes += 1;
+        } else {
+            self.mark_all();
+        }
+    }
+
+    fn mark_all(&mut self) {
         self.changes += 1;
         self.rounds.handle_change();
     }
@@ -130,7 +142,7 @@ impl Syncer {
     /// Sends all members the final state of a room that is ending.
     pub(in crate::room) fn finish(&mut self, value: &AnyValue) {
         self.take_calls();
-        self.handle_change();
+        self.mark_all();
         self.run(value, Reach::All);
     }
 
@@ -189,8 +201,17 @@ impl Syncer {
             }
         }
 
+        self.is_manual |= calls.has_become_manual;
+        for id in calls.marked {
+            self.changes += 1;
+            self.rounds.handle_member_change(id.get());
+        }
+        if calls.is_all_marked {
+            self.mark_all();
+        }
         if calls.needs_round {
             self.handle_change();
+            self.rounds.request_round();
         }
     }
 
