@@ -63,6 +63,22 @@ async function accepted() {
   return game;
 }
 
+test("the wait counts up without pushes, and stops with the search", async () => {
+  const game = await open();
+  game.search("ranked");
+  await push(queue.snapshot({ status: { stage: "waiting", entered_at_ms: queue.time, waited_secs: 0 } }));
+  const shown = [];
+  game.subscribe(({ search }) => shown.push(search?.waited_secs));
+  for (let second = 0; second < 3; second += 1) time.tick(1_000);
+  assert.deepEqual(shown.splice(0), [0, 1, 2, 3]);
+
+  game.leave();
+  await settle();
+  shown.length = 0;
+  time.tick(3_000);
+  assert.deepEqual(shown, []);
+});
+
 test("the example's page plays a match from the menu to the result", async () => {
   const html = readFileSync(new URL("../../../examples/duel/index.html", import.meta.url), "utf8");
   const page = Object.fromEntries(Array.from(html.matchAll(/id="(\w+)"/g), ([, id]) => [id, {}]));

@@ -314,9 +314,9 @@ test("a queue shows its wait, outlasts the deadline and a canceled match, and is
   await respond("CurrentMatch.find");
   assert.deepEqual(await respond("Queue.wait"), { name: "ann", mode: "Duel.ranked", party: null });
   await respond("Queue.$sync");
-  await push("$patch", queue.snapshot({ status: { stage: "waiting", waited_secs: 3 } }));
+  await push("$patch", queue.snapshot({ status: { stage: "waiting", entered_at_ms: queue.time - 3_000, waited_secs: 3 } }));
   await wait(120_000);
-  assert.deepEqual(duel.status.queue, { stage: "waiting", friends: [], waitedSecs: 3 });
+  assert.deepEqual(duel.status.queue, { stage: "waiting", friends: [], waitedSecs: 123 });
 
   await push("$patch", queue.patch({ status: { stage: "found", room: "k1", waited_secs: 4 } }));
   assert.deepEqual(await admit({ parts: { hasStarted: false } }), { name: "ann", room: "k1" });

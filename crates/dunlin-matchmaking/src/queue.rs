@@ -4,19 +4,19 @@
 
 mod entries;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use dunlin::service::OpeningCharge;
 use dunlin::{Error, Left, Result, Room, Rooms, Session};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use self::entries::Entries;
 pub(crate) use self::entries::Lookup;
+use self::entries::{Census, Entries};
 use crate::calls::{explain_opening, in_time, is_node_full, mistake, new_key, reason, service_of};
 use crate::current::CurrentMatch;
 use crate::limits::MATCHES_PER_TICK_MAX;
-use crate::lineup::{LineupCall, LineupStart, LineupState, Progress, Step, has_user};
+use crate::lineup::{LineupCall, LineupStart, LineupState, Progress, Step};
 use crate::ticket::{Party, Player, Teams, Ticket};
 
 /// Players waiting for a match. Store it in one of your rooms, and it moves with that room. `T` is your data
@@ -25,6 +25,9 @@ use crate::ticket::{Party, Player, Teams, Ticket};
 /// Call [`add`](Self::add) when a player enters, [`tick`](Self::tick) periodically, and
 /// [`handle`](Self::handle) when a match starts. Return [`status`](Self::status) from a `#[synced]` method. A
 /// player keeps waiting while any of the user's sessions is a member of the room.
+///
+/// The queue [marks](Room::mark_changed_for) each member whose status changes. So if the room has no other
+/// parts, [`Room::use_manual_sync`] spares it from recomputing every status after each call.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Queue<T> {
@@ -64,7 +67,10 @@ pub struct Status {
     pub stage: Stage,
     /// Key of the match to enter, in the stages `found` and `started`.
     pub room: Option<String>,
-    /// Seconds from the entry to the last tick.
+    /// When the search began, on the room's clock. For a live timer, subtract it from the handle's `now()`.
+    #[serde(default)]
+    pub entered_at_ms: u64,
+    /// Seconds from the entry to the last change of this status. It stands still while the player waits.
     pub waited_secs: u32,
     /// Number of players that the player's party still lacks.
     pub party_missing: u16,
@@ -112,9 +118,10 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// Code 400 if the party's size is zero or its ID exceeds 128 bytes. Code 409 with the reason
     /// `party_complete` if the party is already complete without this user.
     pub fn add(&mut self, room: &Room, user: &str, data: T, party: Option<Party>) -> Result<()> {
-        let count = |party: &Party| self.entries.count_missing(user, party, &users(room.members().iter()));
+        let count = |party: &Party| self.entries.count_missing(user, party, |friend| is_member(room, friend));
         let missing = party.as_ref().map(count);
         self.entries.add(room.age(), user, data, party.zip(missing.transpose()?));
+        self.publish_changes(room);
         Ok(())
     }
 
@@ -131,6 +138,7 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         self.add(room, &user, data, party)?;
         if is_new && let Some(lookup) = lookup {
             self.entries.handle_lookup(room.age(), &user, lookup);
+            self.publish_changes(room);
         }
         Ok(())
     }
@@ -139,7 +147,8 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// only this, and pass that route to [`Lineup::enter`](crate::Lineup::enter).
     pub fn handle(&mut self, room: &Room, start: &LineupStart) {
         self.entries.handle_progress(&start.key, &Progress::Started);
-        self.remove_finished(room);
+        let changed = self.publish_changes(room);
+        remove_users(room, changed.iter().filter(|user| self.entries.has_finished(user)));
     }
 
     /// Ends a user's search with the stage `missed`, and removes the user's sessions from the room. A later
@@ -154,13 +163,12 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// If you drop the future early, the next tick cancels the match.
     pub async fn decline(&mut self, room: &Room, rooms: &Rooms, user: &str) {
         let found = self.entries.decline(user);
-        for member in room.members().iter().filter(|member| member.uid().as_deref() == Some(user)) {
-            room.remove(member);
-        }
+        remove_users(room, [user]);
         let (Some(key), Some(route)) = (found, &self.route) else { return };
         // If this fails, the next tick retries the check and reports the error.
         if let Ok(progress) = check(rooms, route, &key, vec![user.to_owned()]).await {
             self.entries.handle_progress(&key, &progress);
+            self.publish_changes(room);
         }
     }
 
@@ -172,9 +180,7 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
     /// Same as `decline`.
     pub async fn handle_left(&mut self, room: &Room, rooms: &Rooms, session: &Session, why: Left) {
         let Some(user) = session.uid() else { return };
-        if matches!(why, Left::Released | Left::Changed | Left::LoggedOut)
-            && !has_user(&room.members(), &user)
-        {
+        if matches!(why, Left::Released | Left::Changed | Left::LoggedOut) && !is_member(room, &user) {
             self.decline(room, rooms, &user).await;
         }
     }
@@ -241,30 +247,46 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
     ) -> Result<()> {
         self.route = Some(opening.route.to_owned());
-        self.entries.handle_members(room.age(), &users(room.members().iter()));
+        let outcome = self.advance(room, rooms, opening, rule).await;
+        self.publish_changes(room);
+        outcome
+    }
+
+    async fn advance(
+        &mut self,
+        room: &Room,
+        rooms: &Rooms,
+        opening: Opening<'_>,
+        rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
+    ) -> Result<()> {
+        let mut census = take_census(room);
+        self.entries.handle_members(room.age(), &census);
 
         // Check first, so that the players of a canceled match can be rematched in this tick. Errors wait
         // until the end, so that one unreachable room doesn't stall the whole queue.
-        let mut checked = self.check_matches(rooms, opening.route).await;
-        if opening.is_exclusive {
-            checked = checked.and(self.look_up_users(room, rooms, opening.route).await);
+        let mut checked = Ok(());
+        if self.entries.has_open_questions(opening.is_exclusive) {
+            checked = self.check_matches(rooms, opening.route).await;
+            if opening.is_exclusive {
+                checked = checked.and(self.look_up_users(room, rooms, opening.route).await);
+            }
+            // Players may have left during those calls.
+            census = take_census(room);
         }
 
-        let members = self.remove_finished(room);
-        // Detached sessions keep their place, but get no match that they might be unable to enter.
-        let connected = users(members.iter().filter(|member| !member.is_detached()));
-        self.entries.count_parties(&connected);
-        let matches = form_matches(self.entries.tickets(&connected, opening.is_exclusive), rule)?;
+        remove_users(room, self.entries.finished_users());
+        self.entries.count_parties(&census);
+        let matches = form_matches(self.entries.tickets(&census, opening.is_exclusive), rule)?;
         checked.and(self.open_matches(room, rooms, opening, matches).await)
     }
 
-    /// Removes the members whose search has ended, and returns the others.
-    fn remove_finished(&self, room: &Room) -> Vec<Session> {
-        let mut members = room.members();
-        for member in members.extract_if(.., |member| self.entries.has_finished(member.uid().as_deref())) {
-            room.remove(&member);
+    /// Marks the members whose status has changed, and returns their users.
+    fn publish_changes(&mut self, room: &Room) -> BTreeSet<String> {
+        let users = self.entries.take_changed();
+        for member in users.iter().flat_map(|user| room.members_of_uid(user)) {
+            room.mark_changed_for(&member);
         }
-        members
+        users
     }
 
     async fn check_matches(&mut self, rooms: &Rooms, route: &str) -> Result<()> {
@@ -314,10 +336,6 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         opening: Opening<'_>,
         matches: Vec<Vec<Vec<Player<T>>>>,
     ) -> Result<()> {
-        let members = room.members();
-        let sessions: BTreeMap<_, _> =
-            members.iter().filter_map(|member| Some((member.uid()?, member))).collect();
-
         let mut calls = Vec::new();
         for teams in matches {
             let key = new_key();
@@ -325,7 +343,7 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
             let players = teams.iter().flatten().map(|player| player.user.as_str());
             let payer = self.entries.newest(players).expect("`form_matches` rejects an empty match");
 
-            match charge(rooms, sessions.get(payer).copied(), opening.route, &key) {
+            match charge(rooms, room.members_of_uid(payer).last(), opening.route, &key) {
                 Ok(charge) => {
                     calls.push(open_match(rooms, room.key(), opening, NewMatch { key, teams, charge }));
                 }
@@ -357,8 +375,25 @@ impl<T> Default for Queue<T> {
     }
 }
 
-fn users<'a>(members: impl Iterator<Item = &'a Session>) -> BTreeSet<String> {
-    members.filter_map(|member| Some(member.uid()?.to_string())).collect()
+fn take_census(room: &Room) -> Census {
+    let mut census = Census::with_capacity(room.count());
+    for member in room.members() {
+        if let Some(user) = member.uid() {
+            // Detached sessions keep their place, but get no match that they might be unable to enter.
+            *census.entry(user).or_default() |= !member.is_detached();
+        }
+    }
+    census
+}
+
+fn is_member(room: &Room, user: &str) -> bool {
+    !room.members_of_uid(user).is_empty()
+}
+
+fn remove_users(room: &Room, users: impl IntoIterator<Item: AsRef<str>>) {
+    for member in users.into_iter().flat_map(|user| room.members_of_uid(user.as_ref())) {
+        room.remove(&member);
+    }
 }
 
 /// Finds a user's current match, and whether the queue with the key `queue` opened it through `route`.

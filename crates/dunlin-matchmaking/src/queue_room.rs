@@ -145,6 +145,7 @@ impl<R: QueueModes> QueueRoom<R> {
         Msg(search): Msg<QueueSearch>,
         admission: Admission<R::Data>,
     ) -> Result<()> {
+        room.use_manual_sync();
         self.0.add_looked_up(&room, admission.player, search.party, admission.lookup)
     }
 
@@ -162,6 +163,8 @@ impl<R: QueueModes> QueueRoom<R> {
             return Ok(());
         }
 
+        // A room that has moved here syncs automatically again.
+        room.use_manual_sync();
         let route = rules.line_up(&mode);
         let rule = as_rule(move |tickets: &[Ticket<R::Data>]| rules.pick(&mode, tickets));
         match self.0.tick_exclusive(&room, &rooms, &route, rule).await {

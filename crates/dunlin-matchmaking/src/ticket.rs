@@ -35,7 +35,7 @@ pub struct Ticket<T> {
 pub type Teams<'a, T> = Vec<Vec<&'a Ticket<T>>>;
 
 /// Friends who wait together. Each of them enters the queue with an equal value.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Party {

@@ -1,5 +1,6 @@
 //! Matchmaking through its public interface, on clusters with paused time.
 
+mod crowds;
 mod exclusive;
 mod full;
 mod mistakes;

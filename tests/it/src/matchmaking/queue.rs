@@ -1,6 +1,7 @@
 //! Players queue for two-on-two matches.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use dunlin::{App, Msg, Result, Room, Rooms, Session, Uid, service};
 use dunlin_client::{Client, StayEnd, Synced};
@@ -106,6 +107,10 @@ impl Player {
 
     fn status(&self) -> Status {
         self.queue.get().unwrap().status
+    }
+
+    fn waited(&self) -> Duration {
+        self.queue.now().unwrap() - Duration::from_millis(self.status().entered_at_ms)
     }
 
     async fn join(&self) -> (bool, usize) {
@@ -243,7 +248,7 @@ async fn waiting_times_and_found_matches_survive_a_restart_of_all_nodes() {
         pause(2.0).await;
         assert_eq!(stages(&found), [Stage::Started; 4]);
     }
-    assert!(waiting.iter().all(|player| player.status().waited_secs >= 20));
+    assert!(waiting.iter().all(|player| player.waited().as_secs() >= 20));
     waiting.extend(players(&site, 2..4).await);
     pause(1.5).await;
     assert_eq!(stages(&waiting), [Stage::Found; 4]);
