@@ -165,5 +165,9 @@ fn options<'a>(rooms: RoomMount<'a, Channel>, namespace: &Arc<Namespace>) -> Roo
         Some(_) => rooms.durable().checks_history_store(move || checked.clone().check_store()),
         None => rooms,
     };
-    if namespace.is_saved() { rooms.saved(SAVE_EVERY).expires(rules.history_age) } else { rooms.in_memory() }
+    if !namespace.is_saved() {
+        return rooms.in_memory();
+    }
+    // A saved channel has only numbers and strings, and reading them back would triple the cost of a save.
+    rooms.saved(SAVE_EVERY).expires(rules.history_age).always_readable()
 }

@@ -377,7 +377,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Declares that the type of the preceding [`codec`](Self::codec) can read all that it writes. Saves then
     /// skip reading it back.
-    #[doc(hidden)] // Hidden because a wrong claim loses rooms. `dunlin-scripts` writes little but a string.
+    #[doc(hidden)] // Hidden because a wrong claim loses rooms. Scripts and channels write little but strings.
     #[must_use]
     pub fn always_readable(mut self) -> Self {
         if let Some(codec) = &mut self.spec.codec {
