@@ -7,6 +7,7 @@
 //!   would apply half of a newer one's command. [`decode`] therefore encodes its result again, and fails if
 //!   anything is missing from that.
 //! - `codec/marks.rs` stores the options that MessagePack would lose.
+//! - `codec/blocks.rs` handles a `Vec<u8>` as a whole.
 //!
 //! A `Vec<u8>` is stored as bytes, except inside a flattened struct, or an untagged or internally tagged
 //! enum. A state can hold `Some(None)` and `Some(())`, but a command can't. A command that contains a NaN
@@ -15,6 +16,7 @@
 //! If a state doesn't load unchanged, its backup fails. `restore_directory` instead logs a warning, and gives
 //! the new group the value that loads.
 
+mod blocks;
 mod digest;
 mod loss;
 mod marks;
@@ -29,7 +31,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::digest::{Digest, Shape, of_any_size};
-use self::marks::Marked;
+use self::marks::{Adapted, BLOCKS, MARKS};
 
 /// Why a value isn't the same after a round trip.
 pub(crate) const CHANGED: &str =
@@ -92,9 +94,10 @@ pub(crate) fn write(value: &impl Serialize, format: Format, output: impl Write) 
     // In tagged enums and flattened fields, serde reads only the human-readable form of types like `IpAddr`.
     let mut serializer = Serializer::new(output).with_struct_map().with_human_readable().with_bytes(mode);
 
-    let written = match format.has_marks() {
-        true => Marked(value).serialize(&mut serializer),
-        false => value.serialize(&mut serializer),
+    let written = match format {
+        Format::Plain => value.serialize(&mut serializer),
+        Format::Binary => Adapted::<_, BLOCKS>(value).serialize(&mut serializer),
+        Format::MarkedPlain | Format::MarkedBinary => Adapted::<_, MARKS>(value).serialize(&mut serializer),
     };
     written.map_err(|error| dunlin_files::chain(&error))
 }

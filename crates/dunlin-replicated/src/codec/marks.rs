@@ -8,7 +8,7 @@ mod read;
 mod write;
 
 pub(super) use self::read::decode;
-pub(super) use self::write::Marked;
+pub(super) use self::write::{Adapted, BLOCKS, MARKS};
 
 /// The data of a mark.
 const NAME: [u8; 4] = *b"Some";

@@ -425,3 +425,19 @@ fn types_that_store_the_same_value_have_equal_checksums_or_different_shapes() {
     assert_eq!(sums(&f64::NAN), sums(&-f64::NAN));
     assert_ne!(Digest::of_state(&"a").unwrap().shape(), Digest::of_state(&Some("a")).unwrap().shape());
 }
+
+#[test]
+fn blocks_have_the_bytes_that_rmp_serde_writes_one_by_one() {
+    for len in [0, 1, 255, 256, 70_000] {
+        let bytes: Vec<u8> = (0..=u8::MAX).cycle().take(len).collect();
+        let deque = VecDeque::from(bytes.clone());
+        let set: std::collections::BTreeSet<u8> = bytes.iter().copied().collect();
+        let options: Vec<_> = bytes.iter().copied().map(Some).collect();
+        let value = (Some(&bytes), vec![bytes.clone()], deque, set, options, Some(None::<u8>), [7_u8; 3]);
+
+        let mut expected = Vec::new();
+        let mut serializer = Serializer::new(&mut expected).with_bytes(BytesMode::ForceIterables);
+        value.serialize(&mut serializer).unwrap();
+        assert!(encode(&value, Format::Binary, usize::MAX).unwrap() == expected, "{len} bytes");
+    }
+}

@@ -8,6 +8,7 @@ use rmp_serde::encode::Error;
 use serde::ser::{self, Serialize, Serializer};
 
 use super::{Digest, mix};
+use crate::codec::blocks::{collect_block, is_block};
 
 /// The depth beyond which all places count as one, so that a recursive type has few features.
 const DEPTH_MAX: u8 = 24;
@@ -289,8 +290,11 @@ impl<'a> Serializer for Walker<'a> {
         let is_ordered = is_ordered::<I>();
         if type_name::<I::Item>() == type_name::<&u8>() {
             self.digest.has_bytes = true;
+            if is_ordered && is_block::<I>() {
+                return self.serialize_bytes(&collect_block(items));
+            }
             if is_ordered {
-                // One block is many times faster than its bytes one by one.
+                // The digest of a `VecDeque` is that of its encoding.
                 let mut encoded = Vec::new();
                 rmp_serde::Serializer::new(&mut encoded)
                     .with_bytes(BytesMode::ForceIterables)

@@ -1,30 +1,40 @@
 //! The serializer that writes marks, and passes everything else on.
+//!
+//! For a value without marks, it can write [blocks](crate::codec::blocks) instead. That yields the bytes that
+//! rmp-serde would write one by one. It never does both, because programs compile each mode for all their
+//! types.
 
 use rmp_serde::MSGPACK_EXT_STRUCT_NAME;
 use serde::ser::{self, Serialize, Serializer};
 
 use super::NAME;
+use crate::codec::blocks::{collect_block, is_block};
 
-/// A value that is serialized with marks.
-pub(in crate::codec) struct Marked<T>(pub(in crate::codec) T);
+/// The mode that writes marks.
+pub(in crate::codec) const MARKS: bool = true;
+/// The mode that writes blocks.
+pub(in crate::codec) const BLOCKS: bool = false;
 
-impl<T: Serialize> Serialize for Marked<T> {
+/// A value that is serialized in one of these modes.
+pub(in crate::codec) struct Adapted<T, const MODE: bool>(pub(in crate::codec) T);
+
+impl<T: Serialize, const MODE: bool> Serialize for Adapted<T, MODE> {
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
-        self.0.serialize(Marking { inner, depth: 0 })
+        self.0.serialize(Adapter::<_, MODE> { inner, depth: 0 })
     }
 }
 
 /// A value with `depth` `Some`s directly around it.
 ///
 /// The inner serializer must see those, and newtypes. Otherwise it would take a `Vec<Option<u8>>` for bytes.
-struct Nested<T> {
+struct Nested<T, const MODE: bool> {
     value: T,
     depth: i8,
 }
 
-impl<T: Serialize> Serialize for Nested<T> {
+impl<T: Serialize, const MODE: bool> Serialize for Nested<T, MODE> {
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
-        self.value.serialize(Marking { inner, depth: self.depth })
+        self.value.serialize(Adapter::<_, MODE> { inner, depth: self.depth })
     }
 }
 
@@ -37,7 +47,7 @@ impl Serialize for Name {
     }
 }
 
-struct Marking<S> {
+struct Adapter<S, const MODE: bool> {
     inner: S,
     /// The number of `Some`s directly around the value.
     depth: i8,
@@ -55,7 +65,7 @@ macro_rules! leaves {
 /// Passes on the methods that begin a container.
 macro_rules! containers {
     ($($method:ident($($name:ident: $type:ty),+) -> $container:ident;)+) => {$(
-        type $container = Container<S::$container>;
+        type $container = Container<S::$container, MODE>;
 
         fn $method(self, $($name: $type),+) -> Result<Self::$container, S::Error> {
             self.inner.$method($($name),+).map(Container)
@@ -63,7 +73,7 @@ macro_rules! containers {
     )+};
 }
 
-impl<S: Serializer> Serializer for Marking<S> {
+impl<S: Serializer, const MODE: bool> Serializer for Adapter<S, MODE> {
     type Ok = S::Ok;
     type Error = S::Error;
 
@@ -101,7 +111,7 @@ impl<S: Serializer> Serializer for Marking<S> {
     }
 
     fn serialize_unit(self) -> Result<S::Ok, S::Error> {
-        if self.depth == 0 {
+        if self.depth == 0 || MODE != MARKS {
             return self.inner.serialize_unit();
         }
         self.inner.serialize_newtype_struct(MSGPACK_EXT_STRUCT_NAME, &(self.depth, Name))
@@ -113,7 +123,7 @@ impl<S: Serializer> Serializer for Marking<S> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<S::Ok, S::Error> {
         let depth = self.depth.checked_add(1).ok_or_else(|| ser::Error::custom("too many nested options"))?;
-        self.inner.serialize_some(&Nested { value, depth })
+        self.inner.serialize_some(&Nested::<_, MODE> { value, depth })
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -124,7 +134,7 @@ impl<S: Serializer> Serializer for Marking<S> {
         if name == MSGPACK_EXT_STRUCT_NAME {
             return self.inner.serialize_newtype_struct(name, value);
         }
-        self.inner.serialize_newtype_struct(name, &Nested { value, depth: self.depth })
+        self.inner.serialize_newtype_struct(name, &Nested::<_, MODE> { value, depth: self.depth })
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -134,12 +144,21 @@ impl<S: Serializer> Serializer for Marking<S> {
         variant: &'static str,
         value: &T,
     ) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_newtype_variant(name, index, variant, &Marked(value))
+        self.inner.serialize_newtype_variant(name, index, variant, &Adapted::<_, MODE>(value))
     }
 
     /// rmp-serde only recognizes bytes in this method.
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Result<S::Ok, S::Error> {
-        self.inner.collect_seq(items.into_iter().map(Marked))
+        if MODE == BLOCKS && is_block::<I>() {
+            let block = collect_block(items);
+            // rmp-serde can't tell that an empty sequence has bytes, and writes an array.
+            return if block.is_empty() {
+                self.inner.collect_seq(block)
+            } else {
+                self.inner.serialize_bytes(&block)
+            };
+        }
+        self.inner.collect_seq(items.into_iter().map(Adapted::<_, MODE>))
     }
 
     fn is_human_readable(&self) -> bool {
@@ -147,17 +166,17 @@ impl<S: Serializer> Serializer for Marking<S> {
     }
 }
 
-/// A collection, a tuple or a struct whose parts are serialized with marks.
-struct Container<C>(C);
+/// A collection, a tuple or a struct whose parts are serialized in the same mode.
+struct Container<C, const MODE: bool>(C);
 
 macro_rules! parts {
     ($($container:ident { $($method:ident($($name:ident: $type:ty)?)),+ })+) => {$(
-        impl<C: ser::$container> ser::$container for Container<C> {
+        impl<C: ser::$container, const MODE: bool> ser::$container for Container<C, MODE> {
             type Ok = C::Ok;
             type Error = C::Error;
 
             $(fn $method<T: Serialize + ?Sized>(&mut self, $($name: $type,)? value: &T) -> Result<(), C::Error> {
-                self.0.$method($($name,)? &Marked(value))
+                self.0.$method($($name,)? &Adapted::<_, MODE>(value))
             })+
 
             fn end(self) -> Result<C::Ok, C::Error> {
