@@ -11,10 +11,10 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
-use dunlin_bench::game;
 use dunlin_bench::http::CertificateFiles;
 use dunlin_bench::scale::server::ServerPlan;
 use dunlin_bench::scale::{self, Case};
+use dunlin_bench::{game, replicated};
 use dunlin_scripts::{ScriptOptions, Scripts};
 
 #[derive(Debug, Parser)]
@@ -65,6 +65,14 @@ enum Part {
     },
     /// Run the gate of such a case.
     ScaleGate(ServerPlan),
+    /// Measure a large replicated state or command, and print the result as a JSON line.
+    Replicated {
+        /// The measured case.
+        #[arg(value_enum)]
+        case: replicated::Case,
+        /// The size in bytes.
+        len: usize,
+    },
 }
 
 fn main() -> Result<ExitCode> {
@@ -82,6 +90,7 @@ fn main() -> Result<ExitCode> {
         Part::Application => application::run(),
         Part::Load(arguments) => load::run(&arguments),
         Part::Scale { case, size } => scale::run(case, size),
+        Part::Replicated { case, len } => replicated::run(case, len),
         Part::ScaleGate(plan) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(scale::server::serve(plan))
