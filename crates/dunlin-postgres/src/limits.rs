@@ -52,6 +52,9 @@ pub(crate) const SHARED_SAVE_LEN_MAX: usize = 32 << 10;
 /// How long a save waits for its batch, whose connection may be dead.
 pub(crate) const SHARED_SAVE_TIME: Duration = Duration::from_millis(500);
 
+/// Files that a copy reads at once. All of them are in memory, however large they are.
+pub(crate) const COPY_READS_MAX: usize = 8;
+
 /// Maximum number of changed channels per poll.
 pub(crate) const CHANGES_MAX: i64 = 50_000;
 /// Minimum age before an item is deleted, so that all nodes have read it.

@@ -7,6 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin::{App, ClientConfig, FileStore, RoomStore as _, RoomToken, SaveId, TimedSave};
 use dunlin_channels::{HistoryStore as _, WithChannels as _};
+use futures_util::future::try_join_all;
 
 use super::server::{Server, Way};
 use super::support::{HOUR, chat, publish, recovery, rules, subscribe};
@@ -103,4 +104,27 @@ async fn a_copied_room_keeps_its_wake_time() {
     let server = Server::new(Way::Direct);
     server.store().await.copy_from(&files).await.unwrap();
     assert_eq!(server.sql("SELECT encode(key, 'escape'), due_ms FROM dunlin.wake_times"), "pond|3600000");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn rooms_share_transactions_and_an_error_names_the_one_that_the_database_rejects() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = FileStore::open(dir.path()).unwrap();
+    let keys: Vec<_> = (0..300).map(|number| format!("{number:03}")).collect();
+    let saves = keys.iter().map(|key| files.save("Table", key, RoomToken::new(1, 1), key.clone().into()));
+    try_join_all(saves).await.unwrap();
+
+    let server = Server::new(Way::Direct);
+    let store = server.store().await;
+    server.sql("ALTER TABLE dunlin.rooms ADD CONSTRAINT picky CHECK (key <> '277')");
+    let error = store.copy_from(&files).await.unwrap_err().to_string();
+    assert_eq!(error, r#"cannot copy the room "277" of `Table`"#);
+
+    server.sql("ALTER TABLE dunlin.rooms DROP CONSTRAINT picky; DELETE FROM dunlin.rooms WHERE key > '009'");
+    let copied = store.copy_from(&files).await.unwrap();
+    assert_eq!((copied.rooms, copied.skipped), (290, 10));
+    let summary =
+        "SELECT count(*), count(DISTINCT xmin::text) FROM dunlin.rooms WHERE key > '009' AND value = key";
+    assert_eq!(server.sql(summary), "290|2");
 }
