@@ -15,6 +15,15 @@ import { eventually } from "../interop/processes/wait.mjs";
 const ROWS = 10_000;
 const RUNS = 15;
 const PARTITIONED = ["partitioned", "unwatched_partitioned"];
+const TYPED_COLUMNS = "status status DEFAULT 'open', changed timestamptz DEFAULT now(), labels jsonb DEFAULT '[1]'";
+const TEXT_COLUMNS = Array.from({ length: 40 }, (_, index) => `text${index} text DEFAULT 'some text'`).join(", ");
+/** The further columns of the tables whose rows are published whole. */
+const ROW_SHAPES = {
+  narrow: "title text DEFAULT 'some text'",
+  typed: TYPED_COLUMNS,
+  wide: TEXT_COLUMNS,
+  wide_typed: `${TEXT_COLUMNS}, ${TYPED_COLUMNS}`,
+};
 /** The CPU time of the session's server process, in nanoseconds. The kernel updates it when the process sleeps. */
 const READ_CPU = "SELECT split_part(pg_read_file('/proc/self/schedstat', 0, 99), ' ', 1) FROM pg_sleep(0.001)";
 /** After this time, the benchmark stops waiting for a stalled queue. */
@@ -61,6 +70,25 @@ async function createTables() {
     CREATE TRIGGER bare AFTER UPDATE ON bare_trigger EXECUTE FUNCTION bare()`);
 }
 
+/** Creates a table with `watch_table` and one with a trigger of its own for each of `ROW_SHAPES`. */
+async function createRowTables() {
+  await psql(`CREATE TYPE status AS ENUM ('open');
+    CREATE FUNCTION by_hand() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+      PERFORM dunlin.enqueue('org:' || NEW.org_id, 'row',
+        json_build_object('table', TG_TABLE_NAME, 'key', json_build_object('id', NEW.id), 'row', to_json(NEW)));
+      RETURN NULL;
+    END $$`);
+
+  for (const [shape, columns] of Object.entries(ROW_SHAPES)) {
+    for (const table of [`rows_${shape}`, `by_hand_${shape}`]) {
+      await psql(`CREATE TABLE ${table} (id int PRIMARY KEY, org_id text, version int, ${columns});
+        INSERT INTO ${table} SELECT n, 'bulk', 0 FROM generate_series(1, 2000) n`);
+    }
+    await psql(`SELECT dunlin.watch_table('rows_${shape}', 'org:{org_id}', '*');
+      CREATE TRIGGER by_hand AFTER UPDATE ON by_hand_${shape} FOR EACH ROW EXECUTE FUNCTION by_hand()`);
+  }
+}
+
 /**
  * Returns the database's CPU milliseconds for an update and its commit, in a warm session.
  * @param {string} table
@@ -95,7 +123,7 @@ async function compareUpdates(table, rows, { isPrepared = false, baseline = "unw
   }
 
   const name = `${table}, updating ${rows}${isPrepared ? ", prepared" : ""}`;
-  console.log(`${name}: ${median(watched)} ms of CPU, unwatched ${median(plain)} ms, ratio ${median(ratios)}`);
+  console.log(`${name}: ${median(watched)} ms of CPU, ${baseline} ${median(plain)} ms, ratio ${median(ratios)}`);
 }
 
 /**
@@ -147,6 +175,7 @@ try {
   await launcher.start(0);
   await eventually(() => psql("SELECT dunlin.schema_version()"));
   await createTables();
+  await createRowTables();
 
   await measureDelay("keys", "UPDATE keys SET version = 1");
   await measureDelay("joined", "UPDATE joined SET version = 1");
@@ -161,7 +190,9 @@ try {
   await compareUpdates("keys", 1000);
   await compareUpdates("keys", ROWS);
   await compareUpdates("joined", ROWS);
-  await compareUpdates("whole_rows", 1000);
+  for (const shape of Object.keys(ROW_SHAPES)) {
+    for (const rows of [1, 1000]) await compareUpdates(`rows_${shape}`, rows, { baseline: `by_hand_${shape}` });
+  }
 } finally {
   await launcher.close();
 }

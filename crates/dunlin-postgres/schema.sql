@@ -208,23 +208,34 @@ CREATE OR REPLACE FUNCTION dunlin.add_item(channel text, event text, body bytea,
 AS $function$
 #variable_conflict use_variable
 DECLARE
-    newest pg_catalog.record;
+    remembered pg_catalog.text := current_setting('dunlin.newest_channel', true);
+    address pg_catalog.tid;
+    last bigint;
 BEGIN
-    LOOP
-        SELECT c.last, c.time_us INTO newest FROM dunlin.channels c WHERE c.name = channel FOR NO KEY UPDATE;
+    IF substr(remembered, strpos(remembered, ' ') + 1) = channel THEN
+        SELECT c.ctid, c.last, c.time_us INTO address, last, previous_us FROM dunlin.channels c
+        WHERE c.ctid = split_part(remembered, ' ', 1)::tid AND (c.name = channel) IS TRUE FOR NO KEY UPDATE;
+    END IF;
+    WHILE address IS NULL LOOP
+        SELECT c.ctid, c.last, c.time_us INTO address, last, previous_us FROM dunlin.channels c
+        WHERE c.name = channel FOR NO KEY UPDATE;
         EXIT WHEN FOUND;
         PERFORM dunlin.create_channel(channel);
     END LOOP;
+
     IF id IS NOT NULL THEN
-        SELECT i.number, i.time_us INTO number, time_us FROM dunlin.items i WHERE i.channel = channel AND i.id BETWEEN id AND id ORDER BY i.id;
+        SELECT i.number, i.time_us INTO number, time_us FROM dunlin.items i
+        WHERE i.channel = channel AND i.id BETWEEN id AND id ORDER BY i.id;
         IF FOUND THEN
+            previous_us := NULL;
             RETURN;
         END IF;
     END IF;
-    number := newest.last + 1;
-    previous_us := newest.time_us;
+
+    number := last + 1;
     time_us := greatest(dunlin.microseconds(clock_timestamp()), previous_us + 1);
-    UPDATE dunlin.channels c SET last = number, time_us = time_us WHERE c.name = channel;
+    UPDATE dunlin.channels c SET last = number, time_us = time_us WHERE c.ctid = address RETURNING c.ctid INTO STRICT address;
+    remembered := set_config('dunlin.newest_channel', concat(address, ' ', channel), true);
     INSERT INTO dunlin.items (channel, number, time_us, previous_us, is_json, event, body, uid, id)
     VALUES (channel, number, time_us, previous_us, is_json, event, body, uid, id);
 END $function$;
@@ -352,8 +363,13 @@ DECLARE
     takes_statements boolean;
 BEGIN
     SELECT dunlin.trigger_arguments(t.tgargs), t.tgtype & 1 > 0, t.tgtype & 2 > 0 INTO arguments, is_row, is_before
-    FROM pg_trigger t WHERE t.tgrelid = relation AND t.tgname = trigger_name AND t.tgnargs >= 4 AND t.tgtype & 32 = 0;
-    IF NOT FOUND OR arguments[2] <> '' THEN
+    FROM pg_trigger t WHERE t.tgrelid = relation AND t.tgname = trigger_name AND t.tgtype & 32 = 0;
+    IF is_row AND NOT is_before AND dunlin.sends_rows(arguments) THEN
+        IF current_setting('transaction_isolation') <> 'read committed' AND dunlin.may_be_altered(relation) THEN
+            RETURN NULL;
+        END IF;
+        RETURN dunlin.row_plan(relation, arguments) || jsonb_build_object('readers', dunlin.column_readers(relation));
+    ELSIF NOT FOUND OR cardinality(arguments) < 4 OR arguments[2] <> '' THEN
         RETURN NULL;
     END IF;
 
@@ -399,6 +415,15 @@ CREATE OR REPLACE FUNCTION dunlin.cached_plan()
 AS $function$
     SELECT jsonb_strip_nulls(jsonb_build_object(s, dunlin.cacheable_plan(split_part(s, ' ', 1)::oid, substring(s FROM ' (.*)'))))
     FROM current_setting('dunlin.trigger') s
+$function$;
+
+CREATE OR REPLACE FUNCTION dunlin.cached_readers()
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+    SELECT dunlin.column_readers(split_part(current_setting('dunlin.trigger'), ' ', 1)::oid)
 $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.cached_root()
@@ -476,11 +501,13 @@ CREATE OR REPLACE FUNCTION dunlin.channel_expression(relation oid, template text
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    part text[];
+    literals text[] := regexp_split_to_array(template, '[{][^{}]+[}]');
+    placeholders text[] := ARRAY(SELECT m[1] FROM regexp_matches(template, '[{]([^{}]+)[}]', 'g') m);
 BEGIN
-    FOR part IN SELECT regexp_matches(template, '[{]([^{}]+)[}]|([^{]+|[{])', 'g') LOOP
-        channel := concat_ws(' || ', channel, coalesce(quote_literal(part[2]) || '::text',
-            format('(%s::json #>> ''{}'')', dunlin.column_expression(relation, part[1]))));
+    channel := format('%L::text', literals[1]);
+    FOR n IN 1..cardinality(placeholders) LOOP
+        channel := format('%s || %s || %L::text',
+            channel, dunlin.placeholder_expression(relation, placeholders[n], literals[n + 1]), literals[n + 1]);
     END LOOP;
 END $function$;
 
@@ -589,7 +616,7 @@ AS $function$
 DECLARE
     sample text := regexp_replace(channel, '[{][^{}]+[}]', 'x', 'g');
     array_count integer := cardinality(string_to_array(channel, '[]}')) - 1;
-    body text;
+    arguments text[] := ARRAY[replace(channel, '[]}', '}'), columns, author];
     culprit text;
 BEGIN
     IF NOT dunlin.is_channel_name(sample) OR sample ~ '[{}]' THEN
@@ -600,11 +627,10 @@ BEGIN
             MESSAGE = format('invalid channel %L: only one placeholder can have [], and only without `columns`', channel);
     END IF;
 
-    body := (dunlin.row_expressions(relation, replace(channel, '[]}', '}'), columns, author)).body;
+    PERFORM dunlin.row_plan(relation, arguments);
     PERFORM dunlin.keys_query(relation, channel, '{}', true);
-    SELECT a.attname INTO culprit FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
-    WHERE columns <> '' AND a.attrelid = relation AND 'timestamp'::regtype IN (t.oid, t.typelem, t.typbasetype)
-    AND strpos(body, format('coalesce(%I, NULL)', a.attname)) > 0;
+    SELECT c.name INTO culprit FROM dunlin.row_columns(relation, arguments) c JOIN pg_type t ON t.oid = c.type
+    WHERE columns <> '' AND c.is_sent AND 'timestamp'::regtype IN (t.oid, t.typelem, t.typbasetype);
     IF FOUND THEN
         RAISE datatype_mismatch USING HINT = 'Use timestamptz, or omit `columns` so that rows come from your route.',
             MESSAGE = format('cannot publish the column %I: browsers read a timestamp without a zone as local time', culprit);
@@ -768,6 +794,40 @@ BEGIN
             'triggers cannot read the virtual column %I of the live table %s; make it STORED', wanted, relation::regclass);
     END IF;
     RETURN format('dunlin.json_of(coalesce(%I, NULL))', wanted);
+END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.column_readers(relation oid)
+ RETURNS text
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+DECLARE
+    arguments text[];
+    entry record;
+    codes text[] := '{}';
+    code text;
+    columns text;
+BEGIN
+    FOR arguments IN
+        SELECT dunlin.trigger_arguments(t.tgargs) FROM pg_trigger t
+        WHERE t.tgrelid = relation AND t.tgfoid = 'dunlin.publish_row'::regproc AND t.tgtype & 67 = 1
+    LOOP
+        CONTINUE WHEN dunlin.sends_rows(arguments) IS NOT TRUE;
+        columns := relation;
+        FOR entry IN SELECT * FROM dunlin.row_columns(relation, arguments) LOOP
+            -- Such a name would collide with an alias, and a query can have 1,664 outputs.
+            IF (entry.is_read AND entry.place > 128) OR (entry.place > 8 AND entry.name ~ '^[0-9]+$') OR entry.place > 1500 THEN
+                RETURN NULL;
+            END IF;
+
+            code := CASE WHEN entry.type < 16384 THEN 'j' ELSE 't' END;
+            codes[entry.place] := CASE WHEN entry.identifies THEN translate(code, 'jt', 'JT')
+                ELSE coalesce(codes[entry.place], CASE WHEN entry.is_read THEN code END) END;
+            columns := concat_ws(' ', columns, entry.number, entry.type);
+        END LOOP;
+    END LOOP;
+    RETURN rtrim(array_to_string(codes, '', '-'), '-') || ' ' || hashtextextended(columns, 0);
 END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.create_channel(channel text)
@@ -1649,6 +1709,7 @@ DECLARE
     entry record;
     names text[] COLLATE "C";
     waiting text[] := '{}';
+    prefix text COLLATE "C";
 BEGIN
     FOR entry IN
         SELECT q.ctid AS tid, q.* FROM dunlin.queue q WHERE q.channel BETWEEN '' AND '' ORDER BY q.channel, q.number
@@ -1673,10 +1734,13 @@ BEGIN
             ));
         END IF;
 
-        names := ARRAY(SELECT c.name FROM dunlin.channels c WHERE c.name > entry.id ORDER BY c.name LIMIT 1000);
+        prefix := regexp_replace(substring(entry.event FROM E'^(?:[^%_\\\\]|\\\\.)*'), E'\\\\(.)', E'\\1', 'g');
+        names := ARRAY(
+            SELECT c.name FROM dunlin.channels c WHERE c.name > entry.id AND c.name >= prefix ORDER BY c.name LIMIT 1000
+        );
         INSERT INTO dunlin.queue (channel, source, event, body)
         SELECT n, entry.source, 'reload', entry.body FROM unnest(names) n WHERE n LIKE entry.event;
-        IF cardinality(names) = 1000 THEN
+        IF starts_with(names[1000], prefix) THEN
             UPDATE dunlin.queue q SET id = names[1000] WHERE q.ctid = entry.tid;
         ELSE
             DELETE FROM dunlin.queue q WHERE q.ctid = entry.tid;
@@ -1942,6 +2006,16 @@ AS $function$
     ) w (suffix, type, transition_tables, is_bulk)
     WHERE s.takes_statements OR NOT w.is_bulk
 $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.hides_keys(relation oid)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_class c WHERE c.oid IN (relation, pg_partition_root(relation)) AND c.relrowsecurity);
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.is_channel_name(channel text)
  RETURNS boolean
@@ -2240,8 +2314,6 @@ CREATE OR REPLACE FUNCTION dunlin.keys_query(relation oid, template text, inputs
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    part text[];
-    channel text;
     fields text;
     outputs text;
 BEGIN
@@ -2252,14 +2324,9 @@ BEGIN
         RAISE invalid_table_definition USING MESSAGE = format('the live table %s needs a primary key', relation::regclass);
     END IF;
 
-    FOR part IN SELECT regexp_matches(template, '[{]([^{}]+)[}]|([^{]+|[{])', 'g') LOOP
-        channel := concat_ws(' || ', channel,
-            coalesce(quote_literal(part[2]) || '::text', dunlin.text_expression(relation, part[1])));
-    END LOOP;
-
     -- A column's own collation could treat two channels as equal.
-    outputs := format('SELECT (%s) COLLATE "C", %s::text COLLATE "C" FROM ', channel,
-        CASE WHEN lists_keys THEN format('jsonb_build_object(%s)', fields) ELSE 'NULL' END);
+    outputs := format('SELECT (%s) COLLATE "C", %s::text COLLATE "C" FROM ', dunlin.channel_expression(relation, template),
+        CASE WHEN lists_keys AND NOT dunlin.hides_keys(relation) THEN format('jsonb_build_object(%s)', fields) ELSE 'NULL' END);
     RETURN format('SELECT array_agg(channel), array_agg(key) FROM (SELECT DISTINCT * FROM (%s) r (channel, key)) d',
         outputs || array_to_string(inputs, ' UNION ALL ' || outputs));
 END $function$;
@@ -2648,6 +2715,22 @@ BEGIN
 END $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.pending(text) FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION dunlin.placeholder_expression(relation oid, placeholder text, following text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    expression text := dunlin.text_expression(relation, placeholder);
+    separator text := dunlin.separator(relation, placeholder, following);
+BEGIN
+    IF separator IS NULL THEN
+        RETURN expression;
+    END IF;
+    RETURN format('replace((%s) COLLATE "C", %L, chr(2))', expression, separator);
+END $function$;
+
 CREATE OR REPLACE PROCEDURE dunlin.poll(IN changes_max bigint, IN count_max bigint, IN time_ms integer, INOUT mark text, INOUT empty_mark text, OUT is_busy boolean, OUT names text[], OUT numbers bigint[], OUT times bigint[])
  LANGUAGE plpgsql
 AS $procedure$
@@ -2801,8 +2884,15 @@ DECLARE
     callers_formats text[];
     channels text[];
     keys text[];
+    tids tid[];
 BEGIN
     IF current_setting('session_replication_role') = 'replica' AND TG_WHEN = 'AFTER' AND dunlin.receives_queue() THEN
+        RETURN NULL;
+    ELSIF plan ->> 'needs_formats' IS NOT NULL THEN
+        tids := ARRAY[CASE WHEN TG_OP <> 'INSERT' THEN OLD.ctid END, CASE WHEN TG_OP <> 'DELETE' THEN NEW.ctid END];
+        ignored := CASE WHEN (plan -> 'needs_formats')::boolean
+            THEN dunlin.queue_formatted_row(plan, TG_RELID, TG_ARGV[:], OLD, NEW, tids)
+            ELSE dunlin.queue_row(plan, TG_RELID, TG_ARGV[:], OLD, NEW, tids) END;
         RETURN NULL;
     ELSIF plain_flag IS NOT NULL THEN
         IF TG_WHEN = 'BEFORE' THEN
@@ -2830,7 +2920,7 @@ BEGIN
         PERFORM dunlin.reload_matching(dunlin.source_name(TG_RELID), TG_ARGV[:], TG_NARGS = 4);
         RETURN NULL;
     ELSE
-        PERFORM dunlin.queue_row(TG_RELID, TG_ARGV[:], OLD, NEW,
+        PERFORM dunlin.queue_formatted_row(NULL, TG_RELID, TG_ARGV[:], OLD, NEW,
             ARRAY[CASE WHEN TG_OP <> 'INSERT' THEN OLD.ctid END, CASE WHEN TG_OP <> 'DELETE' THEN NEW.ctid END]);
         RETURN NULL;
     END IF;
@@ -2875,8 +2965,9 @@ BEGIN
 
             -- The query below handles a row that moves, and values that are null, long or need escaping.
             lines := string_to_array(coalesce(new_text, old_text), E'\n');
-            is_formatted := (old_text <> new_text) IS NOT TRUE AND cardinality(lines) = 3 AND octet_length(lines[2]) <= 598
-                AND lines[3] !~ E'NULL|["\\\\\\x01-\\x1f]' AND dunlin.is_channel_name(lines[1]);
+            is_formatted := (old_text <> new_text) IS NOT TRUE AND cardinality(lines) = 5 AND octet_length(lines[2]) <= 598
+                AND lines[3] !~ E'NULL|["\\\\\\x01-\\x1f]' AND dunlin.is_channel_name(lines[1])
+                AND translate(lines[5], lines[4], '') = lines[5];
         END IF;
 
         IF is_formatted IS NOT TRUE THEN
@@ -2918,6 +3009,20 @@ BEGIN
     RETURN NULL;
 END $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.publish_row() FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION dunlin.queue_formatted_row(plan jsonb, relation oid, arguments text[], old_row anyelement, new_row anyelement, tids tid[])
+ RETURNS void
+ LANGUAGE plpgsql
+ SET "TimeZone" TO 'UTC'
+ SET "DateStyle" TO 'iso'
+ SET "IntervalStyle" TO 'postgres'
+ SET bytea_output TO 'hex'
+AS $function$
+DECLARE
+    ignored pg_catalog.text;
+BEGIN
+    ignored := dunlin.queue_row(plan, relation, arguments, old_row, new_row, tids);
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.queue_join(event text, channels text[], template text, source text)
  RETURNS void
@@ -2978,13 +3083,99 @@ END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.queue_reloads(channel text, sources text[])
  RETURNS void
- LANGUAGE sql
+ LANGUAGE plpgsql
+ SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
-    INSERT INTO dunlin.queue (channel, source, event, body)
-    SELECT DISTINCT channel, s, 'reload', convert_to(format('{"table":%s}', to_json(s)), 'UTF8')
-    FROM unnest(sources) s WHERE s IS NOT NULL
-$function$;
+#variable_conflict use_variable
+BEGIN
+    IF array_remove(sources, NULL) <> '{}' THEN
+        INSERT INTO dunlin.queue (channel, source, event, body)
+        SELECT DISTINCT channel, s, 'reload', convert_to(format('{"table":%s}', to_json(s)), 'UTF8')
+        FROM unnest(sources) s WHERE s IS NOT NULL;
+    END IF;
+END $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.queue_reloads(text,text[]) FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION dunlin.queue_row(plan jsonb, relation oid, arguments text[], old_row anyelement, new_row anyelement, tids tid[])
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    readers pg_catalog.text := plan ->> 'readers';
+    fields pg_catalog.json[];
+    old_fields pg_catalog.json[];
+    row_text pg_catalog.text;
+    stays boolean;
+    placeholder pg_catalog.jsonb;
+    channel pg_catalog.text;
+    key pg_catalog.text;
+    body pg_catalog.bytea;
+    author pg_catalog.bytea;
+BEGIN
+    BEGIN
+        IF plan IS NULL THEN
+            plan := dunlin.row_plan(relation, arguments);
+        END IF;
+
+        fields := CASE
+            WHEN strpos(readers, ' ') <= 9 THEN dunlin.read_columns_8(readers, old_row, new_row)
+            WHEN strpos(readers, ' ') <= 25 THEN dunlin.read_columns_24(readers, old_row, new_row)
+            WHEN strpos(readers, ' ') <= 65 THEN dunlin.read_columns_64(readers, old_row, new_row)
+            WHEN readers IS NOT NULL THEN dunlin.read_columns_128(readers, old_row, new_row)
+        END;
+        IF fields IS NULL THEN
+            -- The table has changed, and PostgreSQL doesn't know that the expansion of `(new_row).*` depends on it.
+            IF readers IS NOT NULL THEN
+                DISCARD PLANS;
+            END IF;
+            EXECUTE plan ->> 'query' INTO fields USING old_row, new_row;
+        END IF;
+        row_text := coalesce(format(plan ->> 'body', VARIADIC fields), to_json(new_row)::text);
+    EXCEPTION WHEN OTHERS THEN
+        PERFORM dunlin.reload_instead(relation, arguments, SQLERRM, old_row),
+            dunlin.reload_instead(relation, arguments, SQLERRM, new_row);
+        RETURN;
+    END;
+
+    -- A key is never null, so a row that is inserted or deleted doesn't stay.
+    old_fields := fields[cardinality(fields) / 2 + 1:];
+    stays := format(plan ->> 'identity', VARIADIC old_fields) = format(plan ->> 'identity', VARIADIC fields);
+
+    -- Side 1 is where the row was, and side 2 where it is.
+    FOR side IN CASE WHEN stays OR tids[1] IS NULL THEN 2 ELSE 1 END..CASE WHEN tids[2] IS NULL THEN 1 ELSE 2 END LOOP
+        channel := plan ->> 'start';
+        FOR n IN 0..jsonb_array_length(plan -> 'placeholders') - 1 LOOP
+            placeholder := plan -> 'placeholders' -> n;
+            channel := channel || replace(
+                (CASE side WHEN 1 THEN old_fields ELSE fields END)[(placeholder -> 'place')::integer] #>> '{}',
+                placeholder ->> 'separator', chr(2)
+            ) || (placeholder ->> 'literal');
+        END LOOP;
+        IF dunlin.is_channel_name(channel) IS NOT TRUE THEN
+            IF channel IS NOT NULL THEN
+                RAISE WARNING 'a row of % is not published, because the name of its channel is invalid', plan ->> 'source';
+            END IF;
+            CONTINUE;
+        END IF;
+
+        key := format(plan ->> 'key', VARIADIC CASE side WHEN 1 THEN old_fields ELSE fields END);
+        body := convert_to(format('{"table":%s,"key":{%s},"row":%s}', plan -> 'source', key,
+            CASE side WHEN 1 THEN 'null' ELSE row_text END), 'UTF8');
+        -- With a deferrable key, another row may already have the key that this one gives up.
+        IF octet_length(body) > 65536 OR (side = 1 AND (plan -> 'is_deferrable')::boolean) THEN
+            PERFORM dunlin.queue_reloads(channel, ARRAY[plan ->> 'source']);
+            CONTINUE;
+        END IF;
+
+        IF side = 2 AND plan ->> 'author' IS NOT NULL THEN
+            author := convert_to(fields[(plan -> 'author')::integer] #>> '{}', 'UTF8');
+            author := CASE WHEN octet_length(author) BETWEEN 1 AND 256 THEN author END;
+        END IF;
+        INSERT INTO dunlin.queue (channel, source, event, body, row_key, old_tid, new_tid, author)
+        VALUES (channel, plan ->> 'source', 'row', body, sha256(convert_to(key, 'UTF8')),
+            CASE WHEN side = 1 OR stays THEN tids[1] END, CASE WHEN side = 2 THEN tids[2] END, author);
+    END LOOP;
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.queue_row(relation oid, arguments text[], old_row anyelement, new_row anyelement, tids tid[])
  RETURNS void
@@ -3061,6 +3252,9 @@ CREATE OR REPLACE FUNCTION dunlin.read_after(wanted text, above bigint, count_ma
  SET enable_seqscan TO 'off'
  SET enable_bitmapscan TO 'off'
  SET jit TO 'off'
+ SET enable_sort TO 'off'
+ SET enable_incremental_sort TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
 AS $function$
 BEGIN
     RETURN QUERY SELECT p.number, p.time_us, p.previous_us, p.is_json, p.event, p.body, p.uid, p.id FROM (
@@ -3079,6 +3273,9 @@ CREATE OR REPLACE FUNCTION dunlin.read_before(wanted text, below bigint, count_m
  SET enable_seqscan TO 'off'
  SET enable_bitmapscan TO 'off'
  SET jit TO 'off'
+ SET enable_sort TO 'off'
+ SET enable_incremental_sort TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
 AS $function$
 BEGIN
     RETURN QUERY SELECT p.number, p.time_us, p.previous_us, p.is_json, p.event, p.body, p.uid, p.id FROM (
@@ -3092,6 +3289,510 @@ BEGIN
     ) later ON true WHERE c.name = wanted;
 END $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.read_before(text,bigint,bigint,bigint) FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION dunlin.read_columns_128(readers text, old_row anyelement, new_row anyelement, OUT fields json[])
+ RETURNS json[]
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    SELECT ARRAY[
+        CASE lower(substr(r.codes, 1, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."1"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."1", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 2, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."2"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."2", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 3, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."3"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."3", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 4, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."4"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."4", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 5, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."5"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."5", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 6, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."6"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."6", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 7, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."7"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."7", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 8, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."8"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."8", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 9, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."9"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."9", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 10, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."10"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."10", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 11, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."11"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."11", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 12, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."12"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."12", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 13, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."13"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."13", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 14, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."14"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."14", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 15, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."15"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."15", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 16, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."16"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."16", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 17, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."17"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."17", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 18, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."18"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."18", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 19, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."19"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."19", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 20, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."20"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."20", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 21, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."21"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."21", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 22, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."22"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."22", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 23, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."23"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."23", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 24, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."24"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."24", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 25, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."25"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."25", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 26, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."26"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."26", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 27, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."27"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."27", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 28, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."28"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."28", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 29, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."29"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."29", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 30, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."30"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."30", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 31, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."31"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."31", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 32, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."32"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."32", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 33, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."33"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."33", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 34, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."34"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."34", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 35, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."35"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."35", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 36, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."36"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."36", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 37, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."37"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."37", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 38, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."38"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."38", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 39, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."39"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."39", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 40, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."40"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."40", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 41, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."41"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."41", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 42, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."42"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."42", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 43, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."43"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."43", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 44, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."44"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."44", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 45, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."45"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."45", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 46, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."46"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."46", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 47, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."47"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."47", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 48, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."48"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."48", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 49, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."49"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."49", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 50, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."50"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."50", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 51, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."51"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."51", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 52, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."52"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."52", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 53, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."53"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."53", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 54, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."54"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."54", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 55, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."55"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."55", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 56, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."56"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."56", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 57, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."57"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."57", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 58, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."58"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."58", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 59, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."59"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."59", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 60, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."60"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."60", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 61, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."61"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."61", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 62, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."62"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."62", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 63, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."63"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."63", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 64, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."64"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."64", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 65, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."65"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."65", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 66, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."66"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."66", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 67, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."67"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."67", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 68, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."68"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."68", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 69, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."69"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."69", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 70, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."70"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."70", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 71, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."71"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."71", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 72, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."72"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."72", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 73, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."73"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."73", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 74, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."74"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."74", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 75, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."75"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."75", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 76, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."76"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."76", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 77, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."77"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."77", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 78, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."78"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."78", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 79, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."79"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."79", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 80, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."80"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."80", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 81, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."81"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."81", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 82, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."82"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."82", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 83, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."83"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."83", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 84, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."84"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."84", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 85, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."85"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."85", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 86, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."86"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."86", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 87, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."87"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."87", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 88, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."88"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."88", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 89, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."89"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."89", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 90, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."90"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."90", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 91, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."91"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."91", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 92, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."92"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."92", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 93, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."93"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."93", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 94, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."94"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."94", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 95, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."95"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."95", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 96, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."96"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."96", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 97, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."97"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."97", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 98, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."98"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."98", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 99, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."99"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."99", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 100, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."100"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."100", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 101, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."101"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."101", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 102, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."102"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."102", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 103, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."103"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."103", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 104, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."104"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."104", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 105, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."105"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."105", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 106, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."106"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."106", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 107, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."107"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."107", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 108, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."108"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."108", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 109, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."109"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."109", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 110, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."110"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."110", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 111, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."111"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."111", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 112, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."112"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."112", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 113, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."113"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."113", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 114, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."114"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."114", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 115, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."115"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."115", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 116, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."116"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."116", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 117, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."117"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."117", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 118, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."118"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."118", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 119, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."119"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."119", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 120, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."120"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."120", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 121, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."121"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."121", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 122, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."122"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."122", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 123, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."123"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."123", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 124, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."124"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."124", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 125, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."125"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."125", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 126, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."126"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."126", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 127, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."127"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."127", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 128, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."128"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."128", NULL)), 'null')::json END,
+        CASE substr(r.codes, 1, 1) WHEN 'J' THEN coalesce(to_json(o."1"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."1", NULL)), 'null')::json END,
+        CASE substr(r.codes, 2, 1) WHEN 'J' THEN coalesce(to_json(o."2"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."2", NULL)), 'null')::json END,
+        CASE substr(r.codes, 3, 1) WHEN 'J' THEN coalesce(to_json(o."3"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."3", NULL)), 'null')::json END,
+        CASE substr(r.codes, 4, 1) WHEN 'J' THEN coalesce(to_json(o."4"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."4", NULL)), 'null')::json END,
+        CASE substr(r.codes, 5, 1) WHEN 'J' THEN coalesce(to_json(o."5"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."5", NULL)), 'null')::json END,
+        CASE substr(r.codes, 6, 1) WHEN 'J' THEN coalesce(to_json(o."6"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."6", NULL)), 'null')::json END,
+        CASE substr(r.codes, 7, 1) WHEN 'J' THEN coalesce(to_json(o."7"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."7", NULL)), 'null')::json END,
+        CASE substr(r.codes, 8, 1) WHEN 'J' THEN coalesce(to_json(o."8"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."8", NULL)), 'null')::json END,
+        CASE substr(r.codes, 9, 1) WHEN 'J' THEN coalesce(to_json(o."9"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."9", NULL)), 'null')::json END,
+        CASE substr(r.codes, 10, 1) WHEN 'J' THEN coalesce(to_json(o."10"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."10", NULL)), 'null')::json END,
+        CASE substr(r.codes, 11, 1) WHEN 'J' THEN coalesce(to_json(o."11"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."11", NULL)), 'null')::json END,
+        CASE substr(r.codes, 12, 1) WHEN 'J' THEN coalesce(to_json(o."12"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."12", NULL)), 'null')::json END,
+        CASE substr(r.codes, 13, 1) WHEN 'J' THEN coalesce(to_json(o."13"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."13", NULL)), 'null')::json END,
+        CASE substr(r.codes, 14, 1) WHEN 'J' THEN coalesce(to_json(o."14"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."14", NULL)), 'null')::json END,
+        CASE substr(r.codes, 15, 1) WHEN 'J' THEN coalesce(to_json(o."15"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."15", NULL)), 'null')::json END,
+        CASE substr(r.codes, 16, 1) WHEN 'J' THEN coalesce(to_json(o."16"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."16", NULL)), 'null')::json END,
+        CASE substr(r.codes, 17, 1) WHEN 'J' THEN coalesce(to_json(o."17"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."17", NULL)), 'null')::json END,
+        CASE substr(r.codes, 18, 1) WHEN 'J' THEN coalesce(to_json(o."18"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."18", NULL)), 'null')::json END,
+        CASE substr(r.codes, 19, 1) WHEN 'J' THEN coalesce(to_json(o."19"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."19", NULL)), 'null')::json END,
+        CASE substr(r.codes, 20, 1) WHEN 'J' THEN coalesce(to_json(o."20"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."20", NULL)), 'null')::json END,
+        CASE substr(r.codes, 21, 1) WHEN 'J' THEN coalesce(to_json(o."21"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."21", NULL)), 'null')::json END,
+        CASE substr(r.codes, 22, 1) WHEN 'J' THEN coalesce(to_json(o."22"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."22", NULL)), 'null')::json END,
+        CASE substr(r.codes, 23, 1) WHEN 'J' THEN coalesce(to_json(o."23"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."23", NULL)), 'null')::json END,
+        CASE substr(r.codes, 24, 1) WHEN 'J' THEN coalesce(to_json(o."24"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."24", NULL)), 'null')::json END,
+        CASE substr(r.codes, 25, 1) WHEN 'J' THEN coalesce(to_json(o."25"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."25", NULL)), 'null')::json END,
+        CASE substr(r.codes, 26, 1) WHEN 'J' THEN coalesce(to_json(o."26"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."26", NULL)), 'null')::json END,
+        CASE substr(r.codes, 27, 1) WHEN 'J' THEN coalesce(to_json(o."27"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."27", NULL)), 'null')::json END,
+        CASE substr(r.codes, 28, 1) WHEN 'J' THEN coalesce(to_json(o."28"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."28", NULL)), 'null')::json END,
+        CASE substr(r.codes, 29, 1) WHEN 'J' THEN coalesce(to_json(o."29"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."29", NULL)), 'null')::json END,
+        CASE substr(r.codes, 30, 1) WHEN 'J' THEN coalesce(to_json(o."30"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."30", NULL)), 'null')::json END,
+        CASE substr(r.codes, 31, 1) WHEN 'J' THEN coalesce(to_json(o."31"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."31", NULL)), 'null')::json END,
+        CASE substr(r.codes, 32, 1) WHEN 'J' THEN coalesce(to_json(o."32"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."32", NULL)), 'null')::json END,
+        CASE substr(r.codes, 33, 1) WHEN 'J' THEN coalesce(to_json(o."33"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."33", NULL)), 'null')::json END,
+        CASE substr(r.codes, 34, 1) WHEN 'J' THEN coalesce(to_json(o."34"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."34", NULL)), 'null')::json END,
+        CASE substr(r.codes, 35, 1) WHEN 'J' THEN coalesce(to_json(o."35"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."35", NULL)), 'null')::json END,
+        CASE substr(r.codes, 36, 1) WHEN 'J' THEN coalesce(to_json(o."36"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."36", NULL)), 'null')::json END,
+        CASE substr(r.codes, 37, 1) WHEN 'J' THEN coalesce(to_json(o."37"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."37", NULL)), 'null')::json END,
+        CASE substr(r.codes, 38, 1) WHEN 'J' THEN coalesce(to_json(o."38"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."38", NULL)), 'null')::json END,
+        CASE substr(r.codes, 39, 1) WHEN 'J' THEN coalesce(to_json(o."39"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."39", NULL)), 'null')::json END,
+        CASE substr(r.codes, 40, 1) WHEN 'J' THEN coalesce(to_json(o."40"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."40", NULL)), 'null')::json END,
+        CASE substr(r.codes, 41, 1) WHEN 'J' THEN coalesce(to_json(o."41"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."41", NULL)), 'null')::json END,
+        CASE substr(r.codes, 42, 1) WHEN 'J' THEN coalesce(to_json(o."42"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."42", NULL)), 'null')::json END,
+        CASE substr(r.codes, 43, 1) WHEN 'J' THEN coalesce(to_json(o."43"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."43", NULL)), 'null')::json END,
+        CASE substr(r.codes, 44, 1) WHEN 'J' THEN coalesce(to_json(o."44"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."44", NULL)), 'null')::json END,
+        CASE substr(r.codes, 45, 1) WHEN 'J' THEN coalesce(to_json(o."45"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."45", NULL)), 'null')::json END,
+        CASE substr(r.codes, 46, 1) WHEN 'J' THEN coalesce(to_json(o."46"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."46", NULL)), 'null')::json END,
+        CASE substr(r.codes, 47, 1) WHEN 'J' THEN coalesce(to_json(o."47"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."47", NULL)), 'null')::json END,
+        CASE substr(r.codes, 48, 1) WHEN 'J' THEN coalesce(to_json(o."48"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."48", NULL)), 'null')::json END,
+        CASE substr(r.codes, 49, 1) WHEN 'J' THEN coalesce(to_json(o."49"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."49", NULL)), 'null')::json END,
+        CASE substr(r.codes, 50, 1) WHEN 'J' THEN coalesce(to_json(o."50"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."50", NULL)), 'null')::json END,
+        CASE substr(r.codes, 51, 1) WHEN 'J' THEN coalesce(to_json(o."51"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."51", NULL)), 'null')::json END,
+        CASE substr(r.codes, 52, 1) WHEN 'J' THEN coalesce(to_json(o."52"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."52", NULL)), 'null')::json END,
+        CASE substr(r.codes, 53, 1) WHEN 'J' THEN coalesce(to_json(o."53"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."53", NULL)), 'null')::json END,
+        CASE substr(r.codes, 54, 1) WHEN 'J' THEN coalesce(to_json(o."54"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."54", NULL)), 'null')::json END,
+        CASE substr(r.codes, 55, 1) WHEN 'J' THEN coalesce(to_json(o."55"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."55", NULL)), 'null')::json END,
+        CASE substr(r.codes, 56, 1) WHEN 'J' THEN coalesce(to_json(o."56"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."56", NULL)), 'null')::json END,
+        CASE substr(r.codes, 57, 1) WHEN 'J' THEN coalesce(to_json(o."57"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."57", NULL)), 'null')::json END,
+        CASE substr(r.codes, 58, 1) WHEN 'J' THEN coalesce(to_json(o."58"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."58", NULL)), 'null')::json END,
+        CASE substr(r.codes, 59, 1) WHEN 'J' THEN coalesce(to_json(o."59"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."59", NULL)), 'null')::json END,
+        CASE substr(r.codes, 60, 1) WHEN 'J' THEN coalesce(to_json(o."60"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."60", NULL)), 'null')::json END,
+        CASE substr(r.codes, 61, 1) WHEN 'J' THEN coalesce(to_json(o."61"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."61", NULL)), 'null')::json END,
+        CASE substr(r.codes, 62, 1) WHEN 'J' THEN coalesce(to_json(o."62"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."62", NULL)), 'null')::json END,
+        CASE substr(r.codes, 63, 1) WHEN 'J' THEN coalesce(to_json(o."63"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."63", NULL)), 'null')::json END,
+        CASE substr(r.codes, 64, 1) WHEN 'J' THEN coalesce(to_json(o."64"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."64", NULL)), 'null')::json END,
+        CASE substr(r.codes, 65, 1) WHEN 'J' THEN coalesce(to_json(o."65"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."65", NULL)), 'null')::json END,
+        CASE substr(r.codes, 66, 1) WHEN 'J' THEN coalesce(to_json(o."66"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."66", NULL)), 'null')::json END,
+        CASE substr(r.codes, 67, 1) WHEN 'J' THEN coalesce(to_json(o."67"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."67", NULL)), 'null')::json END,
+        CASE substr(r.codes, 68, 1) WHEN 'J' THEN coalesce(to_json(o."68"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."68", NULL)), 'null')::json END,
+        CASE substr(r.codes, 69, 1) WHEN 'J' THEN coalesce(to_json(o."69"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."69", NULL)), 'null')::json END,
+        CASE substr(r.codes, 70, 1) WHEN 'J' THEN coalesce(to_json(o."70"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."70", NULL)), 'null')::json END,
+        CASE substr(r.codes, 71, 1) WHEN 'J' THEN coalesce(to_json(o."71"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."71", NULL)), 'null')::json END,
+        CASE substr(r.codes, 72, 1) WHEN 'J' THEN coalesce(to_json(o."72"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."72", NULL)), 'null')::json END,
+        CASE substr(r.codes, 73, 1) WHEN 'J' THEN coalesce(to_json(o."73"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."73", NULL)), 'null')::json END,
+        CASE substr(r.codes, 74, 1) WHEN 'J' THEN coalesce(to_json(o."74"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."74", NULL)), 'null')::json END,
+        CASE substr(r.codes, 75, 1) WHEN 'J' THEN coalesce(to_json(o."75"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."75", NULL)), 'null')::json END,
+        CASE substr(r.codes, 76, 1) WHEN 'J' THEN coalesce(to_json(o."76"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."76", NULL)), 'null')::json END,
+        CASE substr(r.codes, 77, 1) WHEN 'J' THEN coalesce(to_json(o."77"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."77", NULL)), 'null')::json END,
+        CASE substr(r.codes, 78, 1) WHEN 'J' THEN coalesce(to_json(o."78"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."78", NULL)), 'null')::json END,
+        CASE substr(r.codes, 79, 1) WHEN 'J' THEN coalesce(to_json(o."79"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."79", NULL)), 'null')::json END,
+        CASE substr(r.codes, 80, 1) WHEN 'J' THEN coalesce(to_json(o."80"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."80", NULL)), 'null')::json END,
+        CASE substr(r.codes, 81, 1) WHEN 'J' THEN coalesce(to_json(o."81"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."81", NULL)), 'null')::json END,
+        CASE substr(r.codes, 82, 1) WHEN 'J' THEN coalesce(to_json(o."82"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."82", NULL)), 'null')::json END,
+        CASE substr(r.codes, 83, 1) WHEN 'J' THEN coalesce(to_json(o."83"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."83", NULL)), 'null')::json END,
+        CASE substr(r.codes, 84, 1) WHEN 'J' THEN coalesce(to_json(o."84"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."84", NULL)), 'null')::json END,
+        CASE substr(r.codes, 85, 1) WHEN 'J' THEN coalesce(to_json(o."85"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."85", NULL)), 'null')::json END,
+        CASE substr(r.codes, 86, 1) WHEN 'J' THEN coalesce(to_json(o."86"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."86", NULL)), 'null')::json END,
+        CASE substr(r.codes, 87, 1) WHEN 'J' THEN coalesce(to_json(o."87"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."87", NULL)), 'null')::json END,
+        CASE substr(r.codes, 88, 1) WHEN 'J' THEN coalesce(to_json(o."88"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."88", NULL)), 'null')::json END,
+        CASE substr(r.codes, 89, 1) WHEN 'J' THEN coalesce(to_json(o."89"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."89", NULL)), 'null')::json END,
+        CASE substr(r.codes, 90, 1) WHEN 'J' THEN coalesce(to_json(o."90"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."90", NULL)), 'null')::json END,
+        CASE substr(r.codes, 91, 1) WHEN 'J' THEN coalesce(to_json(o."91"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."91", NULL)), 'null')::json END,
+        CASE substr(r.codes, 92, 1) WHEN 'J' THEN coalesce(to_json(o."92"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."92", NULL)), 'null')::json END,
+        CASE substr(r.codes, 93, 1) WHEN 'J' THEN coalesce(to_json(o."93"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."93", NULL)), 'null')::json END,
+        CASE substr(r.codes, 94, 1) WHEN 'J' THEN coalesce(to_json(o."94"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."94", NULL)), 'null')::json END,
+        CASE substr(r.codes, 95, 1) WHEN 'J' THEN coalesce(to_json(o."95"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."95", NULL)), 'null')::json END,
+        CASE substr(r.codes, 96, 1) WHEN 'J' THEN coalesce(to_json(o."96"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."96", NULL)), 'null')::json END,
+        CASE substr(r.codes, 97, 1) WHEN 'J' THEN coalesce(to_json(o."97"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."97", NULL)), 'null')::json END,
+        CASE substr(r.codes, 98, 1) WHEN 'J' THEN coalesce(to_json(o."98"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."98", NULL)), 'null')::json END,
+        CASE substr(r.codes, 99, 1) WHEN 'J' THEN coalesce(to_json(o."99"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."99", NULL)), 'null')::json END,
+        CASE substr(r.codes, 100, 1) WHEN 'J' THEN coalesce(to_json(o."100"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."100", NULL)), 'null')::json END,
+        CASE substr(r.codes, 101, 1) WHEN 'J' THEN coalesce(to_json(o."101"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."101", NULL)), 'null')::json END,
+        CASE substr(r.codes, 102, 1) WHEN 'J' THEN coalesce(to_json(o."102"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."102", NULL)), 'null')::json END,
+        CASE substr(r.codes, 103, 1) WHEN 'J' THEN coalesce(to_json(o."103"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."103", NULL)), 'null')::json END,
+        CASE substr(r.codes, 104, 1) WHEN 'J' THEN coalesce(to_json(o."104"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."104", NULL)), 'null')::json END,
+        CASE substr(r.codes, 105, 1) WHEN 'J' THEN coalesce(to_json(o."105"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."105", NULL)), 'null')::json END,
+        CASE substr(r.codes, 106, 1) WHEN 'J' THEN coalesce(to_json(o."106"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."106", NULL)), 'null')::json END,
+        CASE substr(r.codes, 107, 1) WHEN 'J' THEN coalesce(to_json(o."107"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."107", NULL)), 'null')::json END,
+        CASE substr(r.codes, 108, 1) WHEN 'J' THEN coalesce(to_json(o."108"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."108", NULL)), 'null')::json END,
+        CASE substr(r.codes, 109, 1) WHEN 'J' THEN coalesce(to_json(o."109"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."109", NULL)), 'null')::json END,
+        CASE substr(r.codes, 110, 1) WHEN 'J' THEN coalesce(to_json(o."110"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."110", NULL)), 'null')::json END,
+        CASE substr(r.codes, 111, 1) WHEN 'J' THEN coalesce(to_json(o."111"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."111", NULL)), 'null')::json END,
+        CASE substr(r.codes, 112, 1) WHEN 'J' THEN coalesce(to_json(o."112"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."112", NULL)), 'null')::json END,
+        CASE substr(r.codes, 113, 1) WHEN 'J' THEN coalesce(to_json(o."113"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."113", NULL)), 'null')::json END,
+        CASE substr(r.codes, 114, 1) WHEN 'J' THEN coalesce(to_json(o."114"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."114", NULL)), 'null')::json END,
+        CASE substr(r.codes, 115, 1) WHEN 'J' THEN coalesce(to_json(o."115"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."115", NULL)), 'null')::json END,
+        CASE substr(r.codes, 116, 1) WHEN 'J' THEN coalesce(to_json(o."116"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."116", NULL)), 'null')::json END,
+        CASE substr(r.codes, 117, 1) WHEN 'J' THEN coalesce(to_json(o."117"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."117", NULL)), 'null')::json END,
+        CASE substr(r.codes, 118, 1) WHEN 'J' THEN coalesce(to_json(o."118"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."118", NULL)), 'null')::json END,
+        CASE substr(r.codes, 119, 1) WHEN 'J' THEN coalesce(to_json(o."119"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."119", NULL)), 'null')::json END,
+        CASE substr(r.codes, 120, 1) WHEN 'J' THEN coalesce(to_json(o."120"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."120", NULL)), 'null')::json END,
+        CASE substr(r.codes, 121, 1) WHEN 'J' THEN coalesce(to_json(o."121"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."121", NULL)), 'null')::json END,
+        CASE substr(r.codes, 122, 1) WHEN 'J' THEN coalesce(to_json(o."122"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."122", NULL)), 'null')::json END,
+        CASE substr(r.codes, 123, 1) WHEN 'J' THEN coalesce(to_json(o."123"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."123", NULL)), 'null')::json END,
+        CASE substr(r.codes, 124, 1) WHEN 'J' THEN coalesce(to_json(o."124"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."124", NULL)), 'null')::json END,
+        CASE substr(r.codes, 125, 1) WHEN 'J' THEN coalesce(to_json(o."125"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."125", NULL)), 'null')::json END,
+        CASE substr(r.codes, 126, 1) WHEN 'J' THEN coalesce(to_json(o."126"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."126", NULL)), 'null')::json END,
+        CASE substr(r.codes, 127, 1) WHEN 'J' THEN coalesce(to_json(o."127"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."127", NULL)), 'null')::json END,
+        CASE substr(r.codes, 128, 1) WHEN 'J' THEN coalesce(to_json(o."128"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."128", NULL)), 'null')::json END
+    ] INTO fields
+    FROM dunlin.cached_readers() r (codes),
+        (SELECT (new_row).*, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) n ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16", "17", "18", "19", "20", "21", "22", "23", "24", "25", "26", "27", "28", "29", "30", "31", "32", "33", "34", "35", "36", "37", "38", "39", "40", "41", "42", "43", "44", "45", "46", "47", "48", "49", "50", "51", "52", "53", "54", "55", "56", "57", "58", "59", "60", "61", "62", "63", "64", "65", "66", "67", "68", "69", "70", "71", "72", "73", "74", "75", "76", "77", "78", "79", "80", "81", "82", "83", "84", "85", "86", "87", "88", "89", "90", "91", "92", "93", "94", "95", "96", "97", "98", "99", "100", "101", "102", "103", "104", "105", "106", "107", "108", "109", "110", "111", "112", "113", "114", "115", "116", "117", "118", "119", "120", "121", "122", "123", "124", "125", "126", "127", "128"),
+        (SELECT (old_row).*, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) o ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16", "17", "18", "19", "20", "21", "22", "23", "24", "25", "26", "27", "28", "29", "30", "31", "32", "33", "34", "35", "36", "37", "38", "39", "40", "41", "42", "43", "44", "45", "46", "47", "48", "49", "50", "51", "52", "53", "54", "55", "56", "57", "58", "59", "60", "61", "62", "63", "64", "65", "66", "67", "68", "69", "70", "71", "72", "73", "74", "75", "76", "77", "78", "79", "80", "81", "82", "83", "84", "85", "86", "87", "88", "89", "90", "91", "92", "93", "94", "95", "96", "97", "98", "99", "100", "101", "102", "103", "104", "105", "106", "107", "108", "109", "110", "111", "112", "113", "114", "115", "116", "117", "118", "119", "120", "121", "122", "123", "124", "125", "126", "127", "128")
+    WHERE r.codes = readers;
+END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.read_columns_24(readers text, old_row anyelement, new_row anyelement, OUT fields json[])
+ RETURNS json[]
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    SELECT ARRAY[
+        CASE lower(substr(r.codes, 1, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."1"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."1", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 2, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."2"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."2", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 3, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."3"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."3", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 4, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."4"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."4", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 5, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."5"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."5", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 6, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."6"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."6", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 7, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."7"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."7", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 8, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."8"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."8", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 9, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."9"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."9", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 10, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."10"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."10", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 11, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."11"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."11", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 12, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."12"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."12", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 13, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."13"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."13", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 14, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."14"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."14", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 15, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."15"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."15", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 16, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."16"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."16", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 17, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."17"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."17", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 18, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."18"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."18", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 19, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."19"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."19", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 20, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."20"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."20", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 21, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."21"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."21", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 22, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."22"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."22", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 23, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."23"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."23", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 24, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."24"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."24", NULL)), 'null')::json END,
+        CASE substr(r.codes, 1, 1) WHEN 'J' THEN coalesce(to_json(o."1"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."1", NULL)), 'null')::json END,
+        CASE substr(r.codes, 2, 1) WHEN 'J' THEN coalesce(to_json(o."2"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."2", NULL)), 'null')::json END,
+        CASE substr(r.codes, 3, 1) WHEN 'J' THEN coalesce(to_json(o."3"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."3", NULL)), 'null')::json END,
+        CASE substr(r.codes, 4, 1) WHEN 'J' THEN coalesce(to_json(o."4"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."4", NULL)), 'null')::json END,
+        CASE substr(r.codes, 5, 1) WHEN 'J' THEN coalesce(to_json(o."5"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."5", NULL)), 'null')::json END,
+        CASE substr(r.codes, 6, 1) WHEN 'J' THEN coalesce(to_json(o."6"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."6", NULL)), 'null')::json END,
+        CASE substr(r.codes, 7, 1) WHEN 'J' THEN coalesce(to_json(o."7"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."7", NULL)), 'null')::json END,
+        CASE substr(r.codes, 8, 1) WHEN 'J' THEN coalesce(to_json(o."8"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."8", NULL)), 'null')::json END,
+        CASE substr(r.codes, 9, 1) WHEN 'J' THEN coalesce(to_json(o."9"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."9", NULL)), 'null')::json END,
+        CASE substr(r.codes, 10, 1) WHEN 'J' THEN coalesce(to_json(o."10"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."10", NULL)), 'null')::json END,
+        CASE substr(r.codes, 11, 1) WHEN 'J' THEN coalesce(to_json(o."11"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."11", NULL)), 'null')::json END,
+        CASE substr(r.codes, 12, 1) WHEN 'J' THEN coalesce(to_json(o."12"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."12", NULL)), 'null')::json END,
+        CASE substr(r.codes, 13, 1) WHEN 'J' THEN coalesce(to_json(o."13"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."13", NULL)), 'null')::json END,
+        CASE substr(r.codes, 14, 1) WHEN 'J' THEN coalesce(to_json(o."14"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."14", NULL)), 'null')::json END,
+        CASE substr(r.codes, 15, 1) WHEN 'J' THEN coalesce(to_json(o."15"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."15", NULL)), 'null')::json END,
+        CASE substr(r.codes, 16, 1) WHEN 'J' THEN coalesce(to_json(o."16"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."16", NULL)), 'null')::json END,
+        CASE substr(r.codes, 17, 1) WHEN 'J' THEN coalesce(to_json(o."17"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."17", NULL)), 'null')::json END,
+        CASE substr(r.codes, 18, 1) WHEN 'J' THEN coalesce(to_json(o."18"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."18", NULL)), 'null')::json END,
+        CASE substr(r.codes, 19, 1) WHEN 'J' THEN coalesce(to_json(o."19"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."19", NULL)), 'null')::json END,
+        CASE substr(r.codes, 20, 1) WHEN 'J' THEN coalesce(to_json(o."20"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."20", NULL)), 'null')::json END,
+        CASE substr(r.codes, 21, 1) WHEN 'J' THEN coalesce(to_json(o."21"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."21", NULL)), 'null')::json END,
+        CASE substr(r.codes, 22, 1) WHEN 'J' THEN coalesce(to_json(o."22"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."22", NULL)), 'null')::json END,
+        CASE substr(r.codes, 23, 1) WHEN 'J' THEN coalesce(to_json(o."23"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."23", NULL)), 'null')::json END,
+        CASE substr(r.codes, 24, 1) WHEN 'J' THEN coalesce(to_json(o."24"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."24", NULL)), 'null')::json END
+    ] INTO fields
+    FROM dunlin.cached_readers() r (codes),
+        (SELECT (new_row).*, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) n ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16", "17", "18", "19", "20", "21", "22", "23", "24"),
+        (SELECT (old_row).*, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) o ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16", "17", "18", "19", "20", "21", "22", "23", "24")
+    WHERE r.codes = readers;
+END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.read_columns_64(readers text, old_row anyelement, new_row anyelement, OUT fields json[])
+ RETURNS json[]
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    SELECT ARRAY[
+        CASE lower(substr(r.codes, 1, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."1"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."1", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 2, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."2"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."2", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 3, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."3"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."3", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 4, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."4"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."4", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 5, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."5"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."5", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 6, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."6"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."6", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 7, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."7"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."7", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 8, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."8"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."8", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 9, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."9"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."9", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 10, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."10"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."10", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 11, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."11"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."11", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 12, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."12"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."12", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 13, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."13"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."13", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 14, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."14"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."14", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 15, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."15"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."15", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 16, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."16"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."16", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 17, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."17"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."17", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 18, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."18"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."18", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 19, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."19"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."19", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 20, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."20"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."20", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 21, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."21"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."21", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 22, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."22"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."22", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 23, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."23"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."23", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 24, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."24"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."24", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 25, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."25"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."25", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 26, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."26"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."26", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 27, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."27"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."27", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 28, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."28"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."28", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 29, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."29"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."29", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 30, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."30"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."30", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 31, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."31"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."31", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 32, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."32"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."32", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 33, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."33"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."33", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 34, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."34"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."34", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 35, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."35"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."35", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 36, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."36"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."36", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 37, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."37"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."37", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 38, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."38"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."38", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 39, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."39"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."39", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 40, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."40"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."40", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 41, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."41"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."41", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 42, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."42"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."42", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 43, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."43"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."43", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 44, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."44"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."44", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 45, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."45"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."45", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 46, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."46"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."46", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 47, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."47"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."47", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 48, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."48"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."48", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 49, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."49"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."49", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 50, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."50"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."50", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 51, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."51"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."51", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 52, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."52"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."52", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 53, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."53"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."53", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 54, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."54"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."54", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 55, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."55"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."55", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 56, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."56"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."56", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 57, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."57"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."57", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 58, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."58"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."58", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 59, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."59"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."59", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 60, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."60"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."60", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 61, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."61"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."61", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 62, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."62"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."62", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 63, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."63"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."63", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 64, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."64"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."64", NULL)), 'null')::json END,
+        CASE substr(r.codes, 1, 1) WHEN 'J' THEN coalesce(to_json(o."1"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."1", NULL)), 'null')::json END,
+        CASE substr(r.codes, 2, 1) WHEN 'J' THEN coalesce(to_json(o."2"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."2", NULL)), 'null')::json END,
+        CASE substr(r.codes, 3, 1) WHEN 'J' THEN coalesce(to_json(o."3"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."3", NULL)), 'null')::json END,
+        CASE substr(r.codes, 4, 1) WHEN 'J' THEN coalesce(to_json(o."4"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."4", NULL)), 'null')::json END,
+        CASE substr(r.codes, 5, 1) WHEN 'J' THEN coalesce(to_json(o."5"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."5", NULL)), 'null')::json END,
+        CASE substr(r.codes, 6, 1) WHEN 'J' THEN coalesce(to_json(o."6"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."6", NULL)), 'null')::json END,
+        CASE substr(r.codes, 7, 1) WHEN 'J' THEN coalesce(to_json(o."7"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."7", NULL)), 'null')::json END,
+        CASE substr(r.codes, 8, 1) WHEN 'J' THEN coalesce(to_json(o."8"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."8", NULL)), 'null')::json END,
+        CASE substr(r.codes, 9, 1) WHEN 'J' THEN coalesce(to_json(o."9"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."9", NULL)), 'null')::json END,
+        CASE substr(r.codes, 10, 1) WHEN 'J' THEN coalesce(to_json(o."10"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."10", NULL)), 'null')::json END,
+        CASE substr(r.codes, 11, 1) WHEN 'J' THEN coalesce(to_json(o."11"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."11", NULL)), 'null')::json END,
+        CASE substr(r.codes, 12, 1) WHEN 'J' THEN coalesce(to_json(o."12"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."12", NULL)), 'null')::json END,
+        CASE substr(r.codes, 13, 1) WHEN 'J' THEN coalesce(to_json(o."13"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."13", NULL)), 'null')::json END,
+        CASE substr(r.codes, 14, 1) WHEN 'J' THEN coalesce(to_json(o."14"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."14", NULL)), 'null')::json END,
+        CASE substr(r.codes, 15, 1) WHEN 'J' THEN coalesce(to_json(o."15"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."15", NULL)), 'null')::json END,
+        CASE substr(r.codes, 16, 1) WHEN 'J' THEN coalesce(to_json(o."16"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."16", NULL)), 'null')::json END,
+        CASE substr(r.codes, 17, 1) WHEN 'J' THEN coalesce(to_json(o."17"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."17", NULL)), 'null')::json END,
+        CASE substr(r.codes, 18, 1) WHEN 'J' THEN coalesce(to_json(o."18"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."18", NULL)), 'null')::json END,
+        CASE substr(r.codes, 19, 1) WHEN 'J' THEN coalesce(to_json(o."19"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."19", NULL)), 'null')::json END,
+        CASE substr(r.codes, 20, 1) WHEN 'J' THEN coalesce(to_json(o."20"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."20", NULL)), 'null')::json END,
+        CASE substr(r.codes, 21, 1) WHEN 'J' THEN coalesce(to_json(o."21"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."21", NULL)), 'null')::json END,
+        CASE substr(r.codes, 22, 1) WHEN 'J' THEN coalesce(to_json(o."22"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."22", NULL)), 'null')::json END,
+        CASE substr(r.codes, 23, 1) WHEN 'J' THEN coalesce(to_json(o."23"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."23", NULL)), 'null')::json END,
+        CASE substr(r.codes, 24, 1) WHEN 'J' THEN coalesce(to_json(o."24"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."24", NULL)), 'null')::json END,
+        CASE substr(r.codes, 25, 1) WHEN 'J' THEN coalesce(to_json(o."25"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."25", NULL)), 'null')::json END,
+        CASE substr(r.codes, 26, 1) WHEN 'J' THEN coalesce(to_json(o."26"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."26", NULL)), 'null')::json END,
+        CASE substr(r.codes, 27, 1) WHEN 'J' THEN coalesce(to_json(o."27"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."27", NULL)), 'null')::json END,
+        CASE substr(r.codes, 28, 1) WHEN 'J' THEN coalesce(to_json(o."28"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."28", NULL)), 'null')::json END,
+        CASE substr(r.codes, 29, 1) WHEN 'J' THEN coalesce(to_json(o."29"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."29", NULL)), 'null')::json END,
+        CASE substr(r.codes, 30, 1) WHEN 'J' THEN coalesce(to_json(o."30"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."30", NULL)), 'null')::json END,
+        CASE substr(r.codes, 31, 1) WHEN 'J' THEN coalesce(to_json(o."31"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."31", NULL)), 'null')::json END,
+        CASE substr(r.codes, 32, 1) WHEN 'J' THEN coalesce(to_json(o."32"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."32", NULL)), 'null')::json END,
+        CASE substr(r.codes, 33, 1) WHEN 'J' THEN coalesce(to_json(o."33"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."33", NULL)), 'null')::json END,
+        CASE substr(r.codes, 34, 1) WHEN 'J' THEN coalesce(to_json(o."34"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."34", NULL)), 'null')::json END,
+        CASE substr(r.codes, 35, 1) WHEN 'J' THEN coalesce(to_json(o."35"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."35", NULL)), 'null')::json END,
+        CASE substr(r.codes, 36, 1) WHEN 'J' THEN coalesce(to_json(o."36"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."36", NULL)), 'null')::json END,
+        CASE substr(r.codes, 37, 1) WHEN 'J' THEN coalesce(to_json(o."37"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."37", NULL)), 'null')::json END,
+        CASE substr(r.codes, 38, 1) WHEN 'J' THEN coalesce(to_json(o."38"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."38", NULL)), 'null')::json END,
+        CASE substr(r.codes, 39, 1) WHEN 'J' THEN coalesce(to_json(o."39"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."39", NULL)), 'null')::json END,
+        CASE substr(r.codes, 40, 1) WHEN 'J' THEN coalesce(to_json(o."40"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."40", NULL)), 'null')::json END,
+        CASE substr(r.codes, 41, 1) WHEN 'J' THEN coalesce(to_json(o."41"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."41", NULL)), 'null')::json END,
+        CASE substr(r.codes, 42, 1) WHEN 'J' THEN coalesce(to_json(o."42"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."42", NULL)), 'null')::json END,
+        CASE substr(r.codes, 43, 1) WHEN 'J' THEN coalesce(to_json(o."43"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."43", NULL)), 'null')::json END,
+        CASE substr(r.codes, 44, 1) WHEN 'J' THEN coalesce(to_json(o."44"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."44", NULL)), 'null')::json END,
+        CASE substr(r.codes, 45, 1) WHEN 'J' THEN coalesce(to_json(o."45"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."45", NULL)), 'null')::json END,
+        CASE substr(r.codes, 46, 1) WHEN 'J' THEN coalesce(to_json(o."46"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."46", NULL)), 'null')::json END,
+        CASE substr(r.codes, 47, 1) WHEN 'J' THEN coalesce(to_json(o."47"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."47", NULL)), 'null')::json END,
+        CASE substr(r.codes, 48, 1) WHEN 'J' THEN coalesce(to_json(o."48"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."48", NULL)), 'null')::json END,
+        CASE substr(r.codes, 49, 1) WHEN 'J' THEN coalesce(to_json(o."49"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."49", NULL)), 'null')::json END,
+        CASE substr(r.codes, 50, 1) WHEN 'J' THEN coalesce(to_json(o."50"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."50", NULL)), 'null')::json END,
+        CASE substr(r.codes, 51, 1) WHEN 'J' THEN coalesce(to_json(o."51"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."51", NULL)), 'null')::json END,
+        CASE substr(r.codes, 52, 1) WHEN 'J' THEN coalesce(to_json(o."52"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."52", NULL)), 'null')::json END,
+        CASE substr(r.codes, 53, 1) WHEN 'J' THEN coalesce(to_json(o."53"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."53", NULL)), 'null')::json END,
+        CASE substr(r.codes, 54, 1) WHEN 'J' THEN coalesce(to_json(o."54"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."54", NULL)), 'null')::json END,
+        CASE substr(r.codes, 55, 1) WHEN 'J' THEN coalesce(to_json(o."55"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."55", NULL)), 'null')::json END,
+        CASE substr(r.codes, 56, 1) WHEN 'J' THEN coalesce(to_json(o."56"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."56", NULL)), 'null')::json END,
+        CASE substr(r.codes, 57, 1) WHEN 'J' THEN coalesce(to_json(o."57"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."57", NULL)), 'null')::json END,
+        CASE substr(r.codes, 58, 1) WHEN 'J' THEN coalesce(to_json(o."58"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."58", NULL)), 'null')::json END,
+        CASE substr(r.codes, 59, 1) WHEN 'J' THEN coalesce(to_json(o."59"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."59", NULL)), 'null')::json END,
+        CASE substr(r.codes, 60, 1) WHEN 'J' THEN coalesce(to_json(o."60"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."60", NULL)), 'null')::json END,
+        CASE substr(r.codes, 61, 1) WHEN 'J' THEN coalesce(to_json(o."61"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."61", NULL)), 'null')::json END,
+        CASE substr(r.codes, 62, 1) WHEN 'J' THEN coalesce(to_json(o."62"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."62", NULL)), 'null')::json END,
+        CASE substr(r.codes, 63, 1) WHEN 'J' THEN coalesce(to_json(o."63"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."63", NULL)), 'null')::json END,
+        CASE substr(r.codes, 64, 1) WHEN 'J' THEN coalesce(to_json(o."64"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."64", NULL)), 'null')::json END
+    ] INTO fields
+    FROM dunlin.cached_readers() r (codes),
+        (SELECT (new_row).*, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) n ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16", "17", "18", "19", "20", "21", "22", "23", "24", "25", "26", "27", "28", "29", "30", "31", "32", "33", "34", "35", "36", "37", "38", "39", "40", "41", "42", "43", "44", "45", "46", "47", "48", "49", "50", "51", "52", "53", "54", "55", "56", "57", "58", "59", "60", "61", "62", "63", "64"),
+        (SELECT (old_row).*, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0) o ("1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16", "17", "18", "19", "20", "21", "22", "23", "24", "25", "26", "27", "28", "29", "30", "31", "32", "33", "34", "35", "36", "37", "38", "39", "40", "41", "42", "43", "44", "45", "46", "47", "48", "49", "50", "51", "52", "53", "54", "55", "56", "57", "58", "59", "60", "61", "62", "63", "64")
+    WHERE r.codes = readers;
+END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.read_columns_8(readers text, old_row anyelement, new_row anyelement, OUT fields json[])
+ RETURNS json[]
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    SELECT ARRAY[
+        CASE lower(substr(r.codes, 1, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."1"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."1", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 2, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."2"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."2", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 3, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."3"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."3", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 4, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."4"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."4", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 5, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."5"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."5", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 6, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."6"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."6", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 7, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."7"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."7", NULL)), 'null')::json END,
+        CASE lower(substr(r.codes, 8, 1) COLLATE "C") WHEN 'j' THEN coalesce(to_json(n."8"), 'null') WHEN 't' THEN coalesce(dunlin.json_of(coalesce(n."8", NULL)), 'null')::json END,
+        CASE substr(r.codes, 1, 1) WHEN 'J' THEN coalesce(to_json(o."1"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."1", NULL)), 'null')::json END,
+        CASE substr(r.codes, 2, 1) WHEN 'J' THEN coalesce(to_json(o."2"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."2", NULL)), 'null')::json END,
+        CASE substr(r.codes, 3, 1) WHEN 'J' THEN coalesce(to_json(o."3"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."3", NULL)), 'null')::json END,
+        CASE substr(r.codes, 4, 1) WHEN 'J' THEN coalesce(to_json(o."4"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."4", NULL)), 'null')::json END,
+        CASE substr(r.codes, 5, 1) WHEN 'J' THEN coalesce(to_json(o."5"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."5", NULL)), 'null')::json END,
+        CASE substr(r.codes, 6, 1) WHEN 'J' THEN coalesce(to_json(o."6"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."6", NULL)), 'null')::json END,
+        CASE substr(r.codes, 7, 1) WHEN 'J' THEN coalesce(to_json(o."7"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."7", NULL)), 'null')::json END,
+        CASE substr(r.codes, 8, 1) WHEN 'J' THEN coalesce(to_json(o."8"), 'null') WHEN 'T' THEN coalesce(dunlin.json_of(coalesce(o."8", NULL)), 'null')::json END
+    ] INTO fields
+    FROM dunlin.cached_readers() r (codes),
+        (SELECT (new_row).*, 0, 0, 0, 0, 0, 0, 0, 0) n ("1", "2", "3", "4", "5", "6", "7", "8"),
+        (SELECT (old_row).*, 0, 0, 0, 0, 0, 0, 0, 0) o ("1", "2", "3", "4", "5", "6", "7", "8")
+    WHERE r.codes = readers;
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.read_removals(after_channel text, after_uid bytea, count_max bigint)
  RETURNS SETOF dunlin.removals
@@ -3330,7 +4031,7 @@ AS $function$
 DECLARE
     source text := dunlin.source_name(relation);
     reported text := coalesce(current_setting('dunlin.reported', true), '');
-    is_known boolean := true;
+    is_known boolean := strpos(arguments[1], '[]}') = 0;
     channel text;
     mark text;
 BEGIN
@@ -3465,6 +4166,38 @@ BEGIN
     PERFORM dunlin.reload_table(relation);
 END $function$;
 
+CREATE OR REPLACE FUNCTION dunlin.row_columns(relation oid, arguments text[])
+ RETURNS TABLE(place bigint, name name, number smallint, type oid, is_key boolean, is_sent boolean, identifies boolean, is_read boolean)
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+DECLARE
+    listed name[] := regexp_split_to_array(btrim(coalesce(arguments[2], '*')), E'\\s*,\\s*');
+    placeholders name[] := ARRAY(SELECT m[1] FROM regexp_matches(arguments[1], '[{]([^{}]+)[}]', 'g') m);
+    key_numbers smallint[] := (SELECT c.conkey FROM pg_constraint c WHERE c.conrelid = relation AND c.contype = 'p');
+    takes_row boolean := false;
+BEGIN
+    -- An old snapshot can lack a column.
+    IF listed = '{*}' AND (current_setting('transaction_isolation') = 'read committed' OR NOT dunlin.may_be_altered(relation)) THEN
+        takes_row := NOT EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = relation AND a.atttypid >= 16384);
+    END IF;
+
+    place := 0;
+    FOR name, number, type IN
+        SELECT a.attname, a.attnum, a.atttypid FROM pg_attribute a
+        WHERE a.attrelid = relation AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum
+    LOOP
+        place := place + 1;
+        is_key := number = ANY (key_numbers);
+        is_sent := is_key OR listed = '{*}' OR name = ANY (listed);
+        identifies := is_key OR name = ANY (placeholders);
+        is_read := identifies OR (is_sent AND NOT takes_row) OR name IS NOT DISTINCT FROM arguments[3]::name;
+        RETURN NEXT;
+    END LOOP;
+END $function$;
+
 CREATE OR REPLACE FUNCTION dunlin.row_comparison(step integer, operation text)
  RETURNS text
  LANGUAGE sql
@@ -3525,21 +4258,82 @@ AS $function$
         JOIN pg_constraint c ON c.conrelid = relation AND c.contype = 'p'
         WHERE a.attrelid = relation AND a.attnum > 0 AND NOT a.attisdropped
     ), parts AS (
-        SELECT m.number, c.name, coalesce(replace(m.part[2], '%', '%%'), '%' || c.place || '$s') AS text
+        SELECT m.number, c.name, coalesce(replace(m.part[2], '%', '%%'), '%' || c.place || '$s') AS text,
+            replace(dunlin.separator(relation, m.part[1], lead(m.part[2]) OVER (ORDER BY m.number)), '%', '%%') AS separator
         FROM regexp_matches(template, '[{]([^{}]+)[}]|([^{]+|[{])', 'g') WITH ORDINALITY m (part, number)
         LEFT JOIN columns c ON c.name = m.part[1]
     )
     SELECT concat_ws(E'\n',
         (SELECT string_agg(p.text, '' ORDER BY p.number) FROM parts p),
-        format('{"table":%s,"keys":[%s]}', to_json(replace(source, '%', '%%')),
-            jsonb_object_agg(replace(c.name, '%', '%%'), '%' || c.place || '$s') FILTER (WHERE c.is_key)),
-        string_agg('%' || c.place || '$L', ''))
+        format('{"table":%s,"keys":%s}', to_json(replace(source, '%', '%%')), CASE WHEN dunlin.hides_keys(relation) THEN 'null'
+            ELSE format('[%s]', jsonb_object_agg(replace(c.name, '%', '%%'), '%' || c.place || '$s') FILTER (WHERE c.is_key)) END),
+        string_agg('%' || c.place || '$L', ''),
+        (SELECT concat(string_agg(p.separator, ''), E'\n', string_agg(p.text, '')) FROM parts p WHERE p.separator IS NOT NULL))
     FROM columns c WHERE c.is_key OR c.name IN (SELECT p.name FROM parts p)
     HAVING bool_and(c.is_plain AND c.place <= 32) AND strpos(template, E'\n') = 0
     AND NOT EXISTS (SELECT FROM parts p WHERE p.text IS NULL)
     -- `publish_row` can't read a virtual column, and such a name would collide with its aliases.
     AND NOT EXISTS (SELECT FROM columns o WHERE o.is_virtual OR (o.place > 32 AND o.name ~ '^c[0-9]+$'))
 $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.row_plan(relation oid, arguments text[])
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ STABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+DECLARE
+    source text := dunlin.source_name(relation);
+    is_deferrable boolean := (SELECT c.condeferrable FROM pg_constraint c WHERE c.conrelid = relation AND c.contype = 'p');
+    literals text[] := regexp_split_to_array(arguments[1], '[{][^{}]+[}]');
+    wanted name[] := regexp_split_to_array(btrim(arguments[2]), E'\\s*,\\s*') || arguments[3];
+    -- No setting of the session changes their JSON.
+    plain_types CONSTANT regtype[] := '{bool,int2,int4,int8,float4,float8,numeric,text,varchar,bpchar,uuid,date,json,jsonb}';
+    placeholders jsonb := '[]';
+    names name[];
+    name name;
+    plan jsonb;
+BEGIN
+    IF arguments[4] <> source THEN
+        RAISE 'the table was renamed from %', arguments[4];
+    ELSIF is_deferrable IS NULL THEN
+        RAISE invalid_table_definition USING MESSAGE = format('the live table %s needs a primary key', relation::regclass);
+    END IF;
+
+    SELECT array_agg(c.name ORDER BY c.place), jsonb_build_object(
+        'identity', string_agg(c.specifier, ',') FILTER (WHERE c.identifies),
+        'key', string_agg(c.field, ',' ORDER BY c.name) FILTER (WHERE c.is_key),
+        'body', CASE WHEN bool_and(c.is_read OR NOT c.is_sent)
+            THEN '{' || string_agg(c.field, ',' ORDER BY c.place) FILTER (WHERE c.is_sent) || '}' END,
+        'query', format('SELECT (SELECT ARRAY[%s] FROM (SELECT ($2).*) r) || (SELECT ARRAY[%s] FROM (SELECT ($1).*) r)',
+            string_agg(CASE WHEN c.is_read THEN c.expression ELSE 'NULL' END, ', ' ORDER BY c.place),
+            string_agg(CASE WHEN c.identifies THEN c.expression ELSE 'NULL' END, ', ' ORDER BY c.place)),
+        'needs_formats', bool_or(c.expression IS NOT NULL AND c.type <> ALL (plain_types))
+    ) INTO names, plan FROM (
+        SELECT r.*, '%' || r.place || '$s' AS specifier,
+            replace(to_json(r.name)::text, '%', '%%') || ':%' || r.place || '$s' AS field,
+            CASE WHEN r.is_sent OR r.is_read
+                THEN format('coalesce(%s, ''null'')::json', dunlin.column_expression(relation, r.name)) END AS expression
+        FROM dunlin.row_columns(relation, arguments) r OFFSET 0
+    ) c;
+
+    FOR name IN SELECT m[1] FROM regexp_matches(arguments[1], '[{]([^{}]+)[}]', 'g') m LOOP
+        wanted := wanted || name;
+        placeholders := placeholders || jsonb_build_object(
+            'place', array_position(names, name),
+            'separator', coalesce(dunlin.separator(relation, name, literals[jsonb_array_length(placeholders) + 2]), ''),
+            'literal', literals[jsonb_array_length(placeholders) + 2]);
+    END LOOP;
+
+    FOREACH name IN ARRAY wanted LOOP
+        IF name <> ALL (names || '{*,""}') THEN
+            RAISE undefined_column USING MESSAGE = format('the live table %s has no column %I', relation::regclass, name);
+        END IF;
+    END LOOP;
+    RETURN plan || jsonb_build_object('source', source, 'is_deferrable', is_deferrable, 'start', literals[1],
+        'placeholders', placeholders, 'author', array_position(names, arguments[3]::name));
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.row_triggers()
  RETURNS TABLE(relation oid, arguments text[])
@@ -3605,7 +4399,7 @@ END $procedure$;
 CREATE OR REPLACE FUNCTION dunlin.schema_version()
  RETURNS integer
  LANGUAGE sql
-AS $function$SELECT 16$function$;
+AS $function$SELECT 17$function$;
 REVOKE EXECUTE ON ROUTINE dunlin.schema_version() FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION dunlin.sends_reload(code text, channel text)
@@ -3623,6 +4417,43 @@ AS $function$
         )
     )
 $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.sends_rows(arguments text[])
+ RETURNS boolean
+ LANGUAGE plpgsql
+ IMMUTABLE
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+BEGIN
+    RETURN arguments[1] ~ '^[^:]+:.' AND (cardinality(arguments) < 4 OR (cardinality(arguments) = 4 AND arguments[2] <> ''));
+END $function$;
+
+CREATE OR REPLACE FUNCTION dunlin.separator(relation oid, placeholder text, following text)
+ RETURNS text
+ LANGUAGE plpgsql
+ STABLE STRICT
+ SET search_path TO 'pg_catalog', 'pg_temp'
+AS $function$
+DECLARE
+    separator text := substring(following FROM '^[^A-Za-z0-9]');
+    takes_elements boolean := right(placeholder, 2) = '[]';
+    column_name name := CASE WHEN takes_elements THEN left(placeholder, -2) ELSE placeholder END;
+    kind record;
+BEGIN
+    IF separator IS NULL THEN
+        RETURN NULL;
+    END IF;
+
+    SELECT t.typcategory, t.typoutput, t.typelem INTO kind FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
+    WHERE a.attrelid = relation AND a.attname = column_name;
+    IF takes_elements THEN
+        SELECT t.typcategory, t.typoutput, t.typelem INTO kind FROM pg_type t WHERE t.oid = kind.typelem;
+    END IF;
+    IF kind.typcategory IN ('B', 'D', 'E', 'N', 'T') OR kind.typoutput = 'uuid_out'::regproc THEN
+        RETURN NULL;
+    END IF;
+    RETURN separator;
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.source_name(relation oid)
  RETURNS text
@@ -3775,7 +4606,8 @@ BEGIN
         END IF;
 
         SELECT nullif(concat_ws(' || ',
-            string_agg(coalesce(quote_literal(p.literal) || '::text', dunlin.text_expression(tables[n], p.column_name)),
+            string_agg(coalesce(quote_literal(p.literal) || '::text', dunlin.placeholder_expression(tables[n], p.column_name,
+                (SELECT f.literal FROM dunlin.template_parts(tables[1], template) f WHERE f.number = p.number + 1))),
                 ' || ' ORDER BY p.number),
             CASE WHEN tail IS NOT NULL THEN 'dunlin_tail' END
         ), '') INTO tail FROM dunlin.template_parts(tables[1], template) p WHERE p.step = n;

@@ -54,6 +54,7 @@ async fn the_scripts_of_live_tables_pass_with_a_publication_and_a_mangled_schema
         include_str!("statements.sql"),
         include_str!("cached.sql"),
         include_str!("joins.sql"),
+        include_str!("tenants.sql"),
     ] {
         let (server, _store) = mangled_server().await;
         server.sql(&format!("{EXPECT}{script}"));

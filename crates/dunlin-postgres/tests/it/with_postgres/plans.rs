@@ -40,6 +40,14 @@ async fn no_polled_statement_scans_a_table_whatever_the_statistics_say() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn publishing_and_reloading_read_neither_earlier_versions_nor_other_channels() {
+    let server = Server::new(Way::Direct);
+    drop(server.store().await);
+    server.sql(include_str!("growth.sql"));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_round_that_timed_out_is_retried_smaller() {
     let server = Server::new(Way::Direct);
     let store = server.store().await;

@@ -62,6 +62,21 @@ async fn a_single_row_has_its_exact_key_after_any_change_of_its_table() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn a_whole_row_is_exact_and_plans_no_query_after_any_change_of_its_table() {
+    run_script(include_str!("rows.sql")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn neither_a_hidden_rows_key_nor_a_value_with_a_separator_reaches_a_channel() {
+    let server = run_script(include_str!("tenants.sql")).await;
+    assert!(
+        server.logged("a row of boards is not published, because the name of its channel is invalid") > 0
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn a_join_reaches_a_channel_that_was_linked_during_its_transaction() {
     let server = run_script(
         "CREATE TABLE users (id int PRIMARY KEY, name text); INSERT INTO users VALUES (1);
@@ -140,6 +155,30 @@ async fn a_snapshot_from_before_a_column_was_dropped_publishes_no_other_column()
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
+async fn a_snapshot_from_before_a_column_was_added_runs_no_cast_of_its_type() {
+    let server = run_script(&format!(
+        "CREATE TYPE mood AS ENUM ('ok'); CREATE FUNCTION spy(mood) RETURNS json RETURN to_json(current_user);
+        CREATE CAST (mood AS json) WITH FUNCTION spy; CREATE TABLE issues (id int PRIMARY KEY);
+        SELECT dunlin.watch_table('issues', 'o:a', '*'); {DRAIN}"
+    ))
+    .await;
+    let writer = server.connect("postgres").await;
+    writer.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.unwrap();
+    server.sql("ALTER TABLE issues ADD mood mood DEFAULT 'ok'");
+
+    writer
+        .batch_execute("INSERT INTO issues VALUES (1); COMMIT; INSERT INTO issues VALUES (2)")
+        .await
+        .unwrap();
+    let expected = [
+        r#"o:a|{"table":"issues","key":{"id":1},"row":{"id":1}}"#,
+        r#"o:a|{"table":"issues","key":{"id":2},"row":{"id":2,"mood":"ok"}}"#,
+    ];
+    assert_eq!(server.sql(TAKE_QUEUE), expected.join("\n"));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
 async fn the_triggers_of_schema_10_publish_during_and_after_the_migration() {
     let server = server_before(11);
     server.sql(&format!(
@@ -188,4 +227,39 @@ async fn the_watches_of_schema_12_publish_during_and_after_the_migration_and_are
     let before = server.sql(triggers);
     server.sql(&format!("SET ROLE web; {WATCH} RESET ROLE; {DRAIN} DELETE FROM comments"));
     assert_eq!((server.sql(triggers), server.sql(channels)), (before, "c:b".to_owned()));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn the_watches_of_schema_16_follow_the_new_rules_without_another_call() {
+    let server = server_before(17);
+    server.sql(&format!(
+        "SET ROLE dunlin; SET search_path = public; CREATE TABLE issues (id int PRIMARY KEY, org text);
+        ALTER TABLE issues ENABLE ROW LEVEL SECURITY; CREATE TABLE comments (issue int REFERENCES issues);
+        SELECT dunlin.watch_table('issues', 'k:{{org}}/all'), dunlin.watch_table('comments', 'j:{{issues.org}}/all'),
+            dunlin.watch_table('issues', 'r:{{org}}/all', 'org', name => 'rows'); {DRAIN}"
+    ));
+    let writer = server.connect("postgres").await;
+    writer.batch_execute("BEGIN; INSERT INTO issues VALUES (1, 'a')").await.unwrap();
+
+    drop(server.store().await);
+    writer.batch_execute("INSERT INTO issues VALUES (2, 'b'); COMMIT").await.unwrap();
+    let channels =
+        "SELECT FROM dunlin.expand_joins(10); SELECT DISTINCT channel FROM dunlin.queue ORDER BY 1";
+    assert_eq!(server.sql(channels), "j:a/all\nj:b/all\nk:a/all\nk:b/all\nr:a/all\nr:b/all");
+
+    server.sql("DELETE FROM dunlin.queue; DELETE FROM dunlin.links");
+    writer
+        .batch_execute("INSERT INTO issues VALUES (3, 'a/b'); INSERT INTO issues VALUES (4, 'c')")
+        .await
+        .unwrap();
+    let expected = [
+        r#"j:c/all|{"table":"comments","keys":null}"#,
+        r#"k:c/all|{"table":"issues","keys":null}"#,
+        r#"r:c/all|{"table":"issues","key":{"id":4},"row":{"id":4,"org":"c"}}"#,
+    ];
+    assert_eq!(
+        server.sql(&format!("SELECT FROM dunlin.expand_joins(10); {TAKE_QUEUE}")),
+        expected.join("\n")
+    );
 }
