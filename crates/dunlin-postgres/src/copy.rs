@@ -10,6 +10,7 @@ mod statement;
 use std::collections::BTreeSet;
 
 use dunlin::internal::revocations;
+use dunlin::internal::seats::SEATS_PREFIX;
 use dunlin::{FileStore, RoomStoreError};
 use dunlin_channels::SERVICE_PREFIX;
 use futures_util::future::try_join_all;
@@ -117,7 +118,9 @@ impl Postgres {
         let in_directory = list_directory(files).await?;
         let mut extra =
             self.list_contents().await.map_err(|failure| CopyError::ListDatabase(failure.into()))?;
-        extra.retain(|room| room.0 != revocations::SERVICE && !in_directory.contains(room));
+        let is_own_record =
+            |service: &str| service == revocations::SERVICE || service.starts_with(SEATS_PREFIX);
+        extra.retain(|room| !is_own_record(&room.0) && !in_directory.contains(room));
 
         let count = extra.len();
         match extra.into_iter().next() {
@@ -224,6 +227,11 @@ impl Postgres {
 
 impl Progress {
     fn record(&mut self, saved: &Saved, outcome: Outcome) {
+        // A user's list of seats isn't a room, and the database keeps its own if it has one.
+        if saved.name.0.starts_with(SEATS_PREFIX) {
+            return;
+        }
+
         match (outcome, &saved.content) {
             (Outcome::Added, Content::Room(_)) => self.copied.rooms += 1,
             (Outcome::Added, Content::Channel(_)) => self.copied.channels += 1,

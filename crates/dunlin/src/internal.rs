@@ -25,6 +25,11 @@ pub mod reach {
     pub use crate::reach::*;
 }
 
+/// The stored lists of each user's rooms.
+pub mod seats {
+    pub use crate::room::SEATS_PREFIX;
+}
+
 /// The log of rechecks, channel removals and erasures.
 pub mod revocations {
     pub use crate::room::revocations::{SERVICE, merge_bucket};

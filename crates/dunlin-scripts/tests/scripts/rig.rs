@@ -152,22 +152,37 @@ pub(crate) async fn pass(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
+type Values = Arc<Mutex<BTreeMap<String, Option<Bytes>>>>;
+
+/// The rooms by key, and apart from them the users' lists of seats by service and key.
 #[derive(Clone, Default)]
-pub(crate) struct Store(pub(crate) Arc<Mutex<BTreeMap<String, Option<Bytes>>>>);
+pub(crate) struct Store(pub(crate) Values, Values);
+
+impl Store {
+    fn place_of(&self, service: &str, key: &str) -> (&Values, String) {
+        if service.starts_with(dunlin::internal::seats::SEATS_PREFIX) {
+            (&self.1, format!("{service}/{key}"))
+        } else {
+            (&self.0, key.to_owned())
+        }
+    }
+}
 
 impl RoomStore for Store {
-    async fn load(&self, _: &str, key: &str, _: RoomToken) -> Result<Option<Bytes>, RoomStoreError> {
-        Ok(self.0.lock().get(key).cloned().flatten())
+    async fn load(&self, service: &str, key: &str, _: RoomToken) -> Result<Option<Bytes>, RoomStoreError> {
+        let (values, key) = self.place_of(service, key);
+        Ok(values.lock().get(&key).cloned().flatten())
     }
 
     async fn save_in_order(
         &self,
-        _: &str,
+        service: &str,
         key: &str,
         _: SaveId,
         value: Option<Bytes>,
     ) -> Result<(), RoomStoreError> {
-        self.0.lock().insert(key.to_owned(), value);
+        let (values, key) = self.place_of(service, key);
+        values.lock().insert(key, value);
         Ok(())
     }
 

@@ -86,7 +86,7 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     /// Tells the other nodes that a user has a seat in one of this node's rooms of a service.
     fn announce_seat(&self, service: &str, uid: &str) -> SeatAnnouncement;
 
-    /// The other nodes that have announced such a seat. It may have ended a moment ago.
+    /// The other nodes that have announced such a seat. It may have ended, or its host be unreachable.
     fn hosts_of_seats(&self, service: &str, uid: &str) -> Vec<NodeId>;
 
     /// Called when a named group may have gained its first member on this node, or lost its last.

@@ -87,6 +87,7 @@ pub use state::strikes::Strike;
 pub use store::files::{FileStore, FileStoreError};
 pub use store::holds::{Hold, RoomHolder};
 pub(crate) use store::revocations;
+pub use store::seats::SEATS_PREFIX;
 pub(crate) use store::storage::Storage;
 pub use store::{RoomStore, RoomStoreError, SaveId, TimedSave};
 pub use sync::{EncodeFn, PartKey, PartValue, VersionFn, encode_value, hash_version};

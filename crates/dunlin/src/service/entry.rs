@@ -251,7 +251,7 @@ impl RouteEntry {
 
 /// Whether an internal room route runs no application handler.
 fn is_framework_call(route: &str) -> bool {
-    route.starts_with('$') || route.ends_with(".$wake")
+    route.starts_with('$') || route.ends_with(".$wake") || route.ends_with(".$give_up_seats")
 }
 
 impl fmt::Debug for RouteEntry {

@@ -71,7 +71,9 @@ impl ClusterReach {
 
     pub(in crate::cluster) fn hosts_of_seats(&self, service: &str, uid: &str) -> Vec<NodeId> {
         let key = keys::of_seat(service, uid);
-        self.state.lock().subscribers.holders(key).collect()
+        let state = self.state.lock();
+        // A host without a link may still have the seat, and would run its hook later.
+        state.subscribers.holders(key).chain(state.subscribers.lost_holders(key)).collect()
     }
 }
 

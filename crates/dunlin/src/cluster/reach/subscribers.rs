@@ -47,6 +47,8 @@ struct Subscriber {
     /// Until when its first link is awaited. `None` once it has had one.
     expected_until: Option<Instant>,
     subscription: Option<Subscription>,
+    /// The keys of its last link, until the next one has announced its own.
+    lost_keys: HashSet<Key>,
     waiting: BTreeMap<u64, WaitingCaller>,
 }
 
@@ -92,6 +94,12 @@ impl Subscribers {
         self.by_node.iter().filter(move |(_, subscriber)| holds(subscriber)).map(|(node, _)| *node)
     }
 
+    /// The nodes that had subscribed to a key when their links were lost.
+    pub(super) fn lost_holders(&self, key: Key) -> impl Iterator<Item = NodeId> {
+        let nodes = self.by_node.iter().filter(move |(_, subscriber)| subscriber.lost_keys.contains(&key));
+        nodes.map(|(node, _)| *node)
+    }
+
     pub(super) fn has_nodes(&self) -> bool {
         !self.by_node.is_empty()
     }
@@ -133,8 +141,9 @@ impl Subscribers {
 
     pub(super) fn handle_unlinked(&mut self, node: NodeId) {
         if let Some(subscriber) = self.by_node.get_mut(&node)
-            && subscriber.subscription.take().is_some()
+            && let Some(subscription) = subscriber.subscription.take()
         {
+            subscriber.lost_keys.extend(subscription.keys);
             subscriber.expected_until = None;
             subscriber.waiting.clear();
         }
@@ -285,7 +294,7 @@ impl Subscribers {
 }
 
 impl Subscriber {
-    const fn new(since: u64, expected_until: Instant) -> Self {
+    fn new(since: u64, expected_until: Instant) -> Self {
         Self {
             is_gate: false,
             is_joining: false,
@@ -293,6 +302,7 @@ impl Subscriber {
             since,
             expected_until: Some(expected_until),
             subscription: None,
+            lost_keys: HashSet::new(),
             waiting: BTreeMap::new(),
         }
     }
@@ -336,6 +346,7 @@ impl Subscriber {
         subscription.is_ready = true;
         self.expected_until = None;
         self.is_stalled = false;
+        self.lost_keys = HashSet::new();
 
         let mut confirmation = Subscribed { id: frame.id, ..Subscribed::default() };
         let mut resent = HashSet::new();

@@ -6,7 +6,8 @@
 //!
 //! A session that returns to its user's seat, or has a ticket, takes nothing from other rooms. So each of a
 //! user's tabs gets its own match back. The hosts announce their seats (`cluster/reach/seats.rs`), so an
-//! entry asks another node only if the user has a seat there.
+//! entry asks another node only if the user has a seat there. Read next: `stored_seats.rs`, for the seats in
+//! rooms' saves.
 
 use std::time::Duration;
 
@@ -29,7 +30,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Makes a user's abandoned seats leave. The response counts the seats that the entry must still wait for.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct GiveUpSeats {
     service: String,
     user: String,
@@ -44,13 +45,6 @@ impl GiveUpSeats {
     pub(super) fn before(call: &Call, next: &Room) -> Option<Self> {
         let session = call.session();
         let user = session.uid()?;
-        let local_seats = next.table().started().ok()?.parts.rooms.seats_of(&user);
-        let has_other_seat =
-            local_seats.iter().any(|(room, _)| room.service() == next.service() && room != next);
-        if !has_other_seat && other_hosts(session.app(), next.service(), &user).is_empty() {
-            return None;
-        }
-
         let service = next.service().to_string();
         let mut spared = vec![next.key().to_owned()];
         if let Some(caller) = &call.calling_room
@@ -58,33 +52,48 @@ impl GiveUpSeats {
         {
             spared.push(caller.key.clone());
         }
-        Some(Self { service, user: user.to_string(), spared, has_ticket: ticket_of(call).is_some() })
+
+        let seats = Self { service, user: user.to_string(), spared, has_ticket: ticket_of(call).is_some() };
+        if next.is_saved() || seats.may_find_seat(session.app()) { Some(seats) } else { None }
     }
 
-    /// Repeats the request until all hooks have finished. A host that has crashed no longer counts.
-    pub(super) async fn complete(&self, app: &AppContext) -> Result<()> {
-        let waiting = async {
-            for retry in 0.. {
-                let hosts = other_hosts(app, &self.service, &self.user);
-                let running = ask_all(app, Scope::Nodes(&hosts), self).await?;
-                if running.answer == 0 && running.missing.is_empty() {
-                    break;
-                }
-                sleep(retry_pause(PAUSE_MIN, PAUSE_MAX, retry)).await;
-            }
-            Ok(())
-        };
+    pub(super) fn user(&self) -> &str {
+        &self.user
+    }
 
-        let timed_out = |_| Error::timeout("the user's previous room did not confirm the leave in time");
-        timeout(app.gate.request_timeout, waiting).await.map_err(timed_out)?
+    pub(super) fn spares(&self, key: &str) -> bool {
+        self.spared.iter().any(|spared| spared == key)
+    }
+
+    /// Repeats the request until all hooks have finished. An unreachable host counts until the cluster has
+    /// removed it.
+    pub(super) async fn complete(&self, app: &AppContext) -> Result<()> {
+        if !self.may_find_seat(app) {
+            return Ok(());
+        }
+        repeat_until_done(app, || self.ask_hosts(app)).await
+    }
+
+    /// Returns `None` while a hook may still be running.
+    async fn ask_hosts(&self, app: &AppContext) -> Result<Option<()>> {
+        let hosts = other_hosts(app, &self.service, &self.user);
+        let running = ask_all(app, Scope::Nodes(&hosts), self).await?;
+        Ok(if running.answer == 0 && running.missing.is_empty() { Some(()) } else { None })
+    }
+
+    /// Whether an open room on any node may have a seat that the request applies to.
+    fn may_find_seat(&self, app: &AppContext) -> bool {
+        !self.seats(app).is_empty() || !other_hosts(app, &self.service, &self.user).is_empty()
+    }
+
+    pub(super) fn has_seat_in(&self, app: &AppContext, room: &Room) -> bool {
+        self.seats(app).iter().any(|(other, _)| other == room)
     }
 
     fn seats(&self, app: &AppContext) -> Vec<(Room, SessionId)> {
         let Ok(routes) = app.own_routes() else { return Vec::new() };
         let mut seats = routes.parts().rooms.seats_of(&self.user);
-        seats.retain(|(room, _)| {
-            **room.service() == self.service && !self.spared.iter().any(|key| key == room.key())
-        });
+        seats.retain(|(room, _)| **room.service() == self.service && !self.spares(room.key()));
         seats
     }
 }
@@ -110,6 +119,26 @@ impl Request for GiveUpSeats {
     fn merge(&self, sum: &mut usize, other: usize) {
         *sum += other;
     }
+}
+
+/// Repeats a question about the user's previous room until it returns a value, or the entry times out.
+pub(super) async fn repeat_until_done<T, F: Future<Output = Result<Option<T>>>>(
+    app: &AppContext,
+    mut ask: impl FnMut() -> F,
+) -> Result<T> {
+    let waiting = async {
+        let mut retry = 0;
+        loop {
+            if let Some(value) = ask().await? {
+                return Ok(value);
+            }
+            sleep(retry_pause(PAUSE_MIN, PAUSE_MAX, retry)).await;
+            retry += 1;
+        }
+    };
+
+    let timed_out = |_| Error::timeout("the user's previous room did not confirm the leave in time");
+    timeout(app.gate.request_timeout, waiting).await.map_err(timed_out)?
 }
 
 /// The other nodes on which the user has a seat in one of the service's rooms.

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::abandoned::GiveUpSeats;
 use super::client_handles::built_in_route;
+use super::stored_seats::StoredSeats;
 use crate::error::{Error, Result};
 use crate::room::actor::job::{CallOutcome, RoomCall, SeatHold};
 use crate::room::handle::Room;
@@ -103,7 +104,7 @@ impl Session {
 pub(super) struct Departure {
     /// Whether the call's session must.
     is_switch: bool,
-    /// The seats of its user's other sessions.
+    /// The seats of its user's other sessions, and those in rooms' saves.
     abandoned: Option<Box<GiveUpSeats>>,
 }
 
@@ -111,7 +112,7 @@ impl Departure {
     pub(super) fn before(room_call: &RoomCall, next: &Room) -> Option<Self> {
         let call = &room_call.call;
         let role = room_call.entering_role()?;
-        if !next.orders_switches() {
+        if !next.table().orders_switches() {
             return None;
         }
 
@@ -160,13 +161,21 @@ pub(super) async fn switch(
     next: &Room,
     seat: HeldSeat,
 ) -> Result<CallOutcome> {
+    let abandoned = if seat.is_return { None } else { departure.abandoned };
+    // This comes first, so that a store that is down doesn't cost the previous seat.
+    let stored = match &abandoned {
+        Some(seats) => StoredSeats::load(seats, next).await?,
+        None => None,
+    };
+
     if departure.is_switch {
         leave_for(&room_call.call, next).await?;
     }
-    if let Some(seats) = departure.abandoned
-        && !seat.is_return
-    {
+    if let Some(seats) = &abandoned {
         seats.complete(room_call.call.session().app()).await?;
+    }
+    if let Some(stored) = stored {
+        stored.replace().await?;
     }
 
     room_call.seat_hold = SeatHold::Never;

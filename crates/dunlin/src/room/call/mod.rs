@@ -14,6 +14,7 @@ mod locate;
 pub(super) mod outside;
 pub(super) mod posted;
 mod reply;
+pub(super) mod stored_seats;
 pub(super) mod sync_routes;
 pub(super) mod waking;
 

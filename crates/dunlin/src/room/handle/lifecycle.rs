@@ -148,6 +148,14 @@ impl Room {
         life.is_active() && life.is_used() && !life.is_ending() && !state.has_leavers()
     }
 
+    pub(in crate::room) fn is_active(&self) -> bool {
+        self.lock().life.is_active()
+    }
+
+    pub(in crate::room) fn is_unsaved(&self) -> bool {
+        self.lock().life.is_unsaved()
+    }
+
     pub(in crate::room) fn is_opening(&self) -> bool {
         self.lock().life.is_opening()
     }

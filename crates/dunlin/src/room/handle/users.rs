@@ -46,12 +46,6 @@ impl Locked {
 }
 
 impl Room {
-    /// Whether a session that comes from another of the service's rooms waits for that room's `#[left]`.
-    pub(in crate::room) fn orders_switches(&self) -> bool {
-        let options = &self.table().options;
-        options.has_left_hook && !options.has_many && !self.is_built_in()
-    }
-
     /// Records a seat, unless its member has already gone.
     pub(super) fn record_seat(&self, session: SessionId, user: Option<Arc<str>>) {
         let Some(user) = user else { return };
@@ -63,7 +57,7 @@ impl Room {
             return;
         }
 
-        let announcement = if self.orders_switches() { self.announce_seat(&user) } else { None };
+        let announcement = if self.table().orders_switches() { self.announce_seat(&user) } else { None };
         let entry = started.parts.rooms.add_seat(user, self.id(), session);
         let record = SeatRecord { entry, _announcement: announcement };
 

@@ -5,11 +5,30 @@ use std::sync::{Arc, Weak};
 use crate::error::Result;
 use crate::room::actor::mounted::MountedService;
 use crate::room::actor::{follow_store, keep_holding};
-use crate::room::limits::EXPIRE_EVERY;
+use crate::room::limits::{EXPIRE_EVERY, SEAT_LIST_TIME};
+use crate::room::store::seats::service_of_lists;
 use crate::service::{AppParts, BoxFuture, Component, Stage, run_limited};
 
 /// Ties a service's rooms to the application's startup and shutdown.
 pub(super) struct RoomComponent(pub(super) Arc<MountedService>);
+
+impl RoomComponent {
+    /// Lets the users' lists of seats expire, unless a stored room can keep a seat for any length of time.
+    fn expire_seat_lists(&self, parts: &AppParts) -> Result<()> {
+        let table = &self.0.table;
+        let Some(storage) = table.storage().cloned() else { return Ok(()) };
+
+        let ends_rooms =
+            storage.can_wake && table.options.wakes && !table.options.survival.outlives_members();
+        if table.orders_switches() && ends_rooms {
+            let service: Arc<str> = service_of_lists(&table.name).into();
+            parts
+                .timers()
+                .every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), SEAT_LIST_TIME))?;
+        }
+        Ok(())
+    }
+}
 
 impl Component for RoomComponent {
     fn name(&self) -> &Arc<str> {
@@ -32,6 +51,7 @@ impl Component for RoomComponent {
             let service = self.0.table.name.clone();
             parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
         }
+        self.expire_seat_lists(parts)?;
         if let Some(storage) = self.0.table.storage() {
             // These aren't application timers, because a shutdown would wait for those.
             storage.start_renewing.call_once(|| {

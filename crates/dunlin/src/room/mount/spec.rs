@@ -11,7 +11,7 @@ use super::component::RoomComponent;
 use crate::room::actor::draining::ExternalRooms;
 use crate::room::actor::mounted::{Hook, Make, MountedService, OnLeft, OnMember, StoreCheck};
 use crate::room::actor::quarantine::Quarantine;
-use crate::room::call::{sync_routes, waking};
+use crate::room::call::{stored_seats, sync_routes, waking};
 use crate::room::handle::node::table::{Options, Table};
 use crate::room::rooms::seats;
 use crate::room::state::codec::{Codec, Downgrade, Version};
@@ -90,7 +90,10 @@ impl RoomSpec {
 
         let sync_routes = if options.has_parts { Some(sync_routes::specs(options.has_many)) } else { None };
         let wake_route = if needs.room_store && options.wakes { Some(waking::route()) } else { None };
-        let built_in = sync_routes.into_iter().flatten().chain([seats::route()]).chain(wake_route);
+        let lists_seats = needs.room_store && mounted.table.orders_switches();
+        let give_up_route = if lists_seats { Some(stored_seats::route()) } else { None };
+        let store_routes = wake_route.into_iter().chain(give_up_route);
+        let built_in = sync_routes.into_iter().flatten().chain([seats::route()]).chain(store_routes);
         for route in routes.into_iter().chain(built_in.map(|spec| AddedRoute::new(spec, None))) {
             let AddedRoute { method, function, mut spec, serializer } = route;
             spec.may_move = survival.moves();

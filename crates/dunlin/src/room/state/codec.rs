@@ -499,6 +499,15 @@ pub(in crate::room) fn digest(state: &[u8]) -> Option<u64> {
     })
 }
 
+/// Returns whether a written room has a member with this user, or `None` if it can't be read.
+pub(in crate::room) fn has_member(state: &[u8], user: &str) -> Option<bool> {
+    without_stalling(state.len(), || {
+        let document = Document::new(state, DEPTH_MAX).ok()?;
+        let room: PackedRoom<Part<'_>> = document.read(&mut Unread::default()).ok()?;
+        Some(room.members.iter().any(|member| member.uid.as_deref() == Some(user)))
+    })
+}
+
 /// Writes a finished room, which has no value.
 pub(in crate::room) fn write_finished(mut room: PackedRoom<()>) -> CodecResult<Bytes> {
     room.version = Some(FINISHED_VERSION);

@@ -80,6 +80,11 @@ pub(in crate::room) fn not_loaded(cause: impl Into<Box<dyn std::error::Error + S
     rejected(Error::UNAVAILABLE, "the room cannot be loaded from its store", "not_loaded").with_cause(cause)
 }
 
+/// Like [`not_loaded`], but the store has failed to read or write the list of the user's rooms.
+pub(in crate::room) fn not_listed(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    rejected(Error::UNAVAILABLE, "the store cannot record the user's seat", "not_loaded").with_cause(cause)
+}
+
 pub(in crate::room) fn parked() -> Error {
     rejected(
         Error::UNAVAILABLE,

@@ -6,6 +6,7 @@ pub(super) mod files;
 pub(super) mod holds;
 mod lookups;
 pub(crate) mod revocations;
+pub(super) mod seats;
 pub(super) mod storage;
 mod strikes;
 
@@ -25,6 +26,9 @@ use crate::service::BoxFuture;
 /// A room is identified by its service name and its key, which can contain any character, including NUL. Its
 /// value is at most 96 MiB of JSON. A save times out after 10 s, and a load after 3 s. Both get another
 /// second for every 4 MiB, the load only if you implement [`stored_len`](Self::stored_len).
+///
+/// dunlin also keeps its own records as rooms, of services whose names start with `$`. For example,
+/// `$seats:Zone` has the rooms of `Zone` that each user has entered last. Those are loaded without a hold.
 ///
 /// Calls can arrive late. A call that times out is dropped but may still take effect, and after a network
 /// partition two nodes can briefly run a room with the same key. Your store must therefore keep a [`SaveId`]

@@ -2,6 +2,7 @@
 
 mod faults;
 mod sessions;
+mod stored;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};

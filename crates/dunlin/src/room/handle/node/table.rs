@@ -275,6 +275,11 @@ impl Table {
         self.started.get()?.parts.rooms.storage.as_ref()
     }
 
+    /// Whether a session that comes from another of the service's rooms waits for that room's `#[left]`.
+    pub(in crate::room) fn orders_switches(&self) -> bool {
+        self.options.has_left_hook && !self.options.has_many && !self.name.starts_with('$')
+    }
+
     /// Whether an ending room leaves something behind that a call can find without opening a new room.
     pub(in crate::room) fn outlasts_end(&self) -> bool {
         self.is_saved() || self.options.lingers.is_some()

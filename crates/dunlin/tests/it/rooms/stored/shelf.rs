@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use dunlin::internal::seats::SEATS_PREFIX;
 use dunlin::{RoomStore, RoomStoreError, RoomToken};
 use futures_util::future::pending;
 
@@ -21,12 +22,16 @@ pub(crate) enum Mood {
 #[derive(Clone, Default)]
 pub(crate) struct Shelf(Arc<Mutex<Content>>);
 
+/// The token and the value of each room, by service and key.
+type Rows = BTreeMap<(String, String), (RoomToken, Bytes)>;
+
 #[derive(Default)]
 pub(crate) struct Content {
     pub(crate) mood: Mood,
-    /// The token and the value of each room, by service and key.
-    pub(crate) rooms: BTreeMap<(String, String), (RoomToken, Bytes)>,
-    /// Accepted saves.
+    pub(crate) rooms: Rows,
+    /// The users' lists of seats, which dunlin stores like rooms.
+    seat_lists: Rows,
+    /// Accepted saves of rooms.
     pub(crate) saves: usize,
     /// Saves of superseded rooms.
     pub(crate) rejected: usize,
@@ -61,6 +66,10 @@ impl Shelf {
 }
 
 impl Content {
+    fn rows_of(&mut self, service: &str) -> &mut Rows {
+        if service.starts_with(SEATS_PREFIX) { &mut self.seat_lists } else { &mut self.rooms }
+    }
+
     /// The entry of a room, unless it belongs to a later one.
     fn entry(
         &mut self,
@@ -68,7 +77,7 @@ impl Content {
         key: &str,
         token: RoomToken,
     ) -> Result<Option<&mut (RoomToken, Bytes)>, RoomStoreError> {
-        match self.rooms.get_mut(&(service.to_owned(), key.to_owned())) {
+        match self.rows_of(service).get_mut(&(service.to_owned(), key.to_owned())) {
             Some((stored, _)) if *stored > token => Err(RoomStoreError::Superseded),
             entry => Ok(entry),
         }
@@ -109,8 +118,8 @@ impl RoomStore for Shelf {
                 content.rejected += 1;
                 return Err(error);
             }
-            content.saves += 1;
-            content.rooms.insert((service.to_owned(), key.to_owned()), (token, value));
+            content.saves += usize::from(!service.starts_with(SEATS_PREFIX));
+            content.rows_of(service).insert((service.to_owned(), key.to_owned()), (token, value));
             Ok(())
         })
         .await

@@ -11,19 +11,32 @@ use crate::setups::game::{self, Note};
 use crate::setups::world::connect_plain;
 use crate::setups::{Player, Setup};
 
-async fn log_in(gate: &Node, name: &str) -> LocalClient {
+pub(super) async fn log_in(gate: &Node, name: &str) -> LocalClient {
     let client = connect_plain(gate).await;
     log_in_as(&client, name).await;
     client
 }
 
-async fn log_in_as(client: &LocalClient, name: &str) {
+pub(super) async fn log_in_as(client: &LocalClient, name: &str) {
     client.request_raw("Login.as", Note::of(name).0.encode_to_vec()).await.unwrap();
 }
 
 /// Returns the gold that the zone has loaded.
-async fn enter(client: &LocalClient, id: u32) -> u32 {
+pub(super) async fn enter(client: &LocalClient, id: u32) -> u32 {
     client.request("Zone.enter", zone(id)).await.unwrap()
+}
+
+/// Same as `enter`, while the cluster recovers from a fault.
+pub(super) async fn enter_with_retries(client: &LocalClient, id: u32) -> u32 {
+    let retrying = async {
+        loop {
+            if let Ok(gold) = client.request("Zone.enter", zone(id)).await {
+                return gold;
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    timeout(Duration::from_secs(25), retrying).await.unwrap()
 }
 
 async fn rooms_of(node: &Node, name: &str) -> Vec<(String, bool)> {
@@ -85,6 +98,32 @@ async fn a_seat_that_a_gates_end_has_abandoned_is_saved_before_the_next_zone_loa
             sleep(Duration::from_secs(60)).await;
             assert_eq!(bank.gold(), 2, "crash: {is_crash}, {absence:?}, zone {next}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_session_waits_for_a_host_that_it_cannot_reach() {
+    // These cover the same host and the other one.
+    for next in 1..=4 {
+        let bank = Bank::default();
+        let mut cluster = start_behind_gates(&bank).await;
+        let before = log_in(cluster.node("a"), "bob").await;
+        enter(&before, 0).await;
+        before.request::<()>("Zone.loot", ()).await.unwrap();
+        let ann = log_in(cluster.node("b"), "ann").await;
+        enter(&ann, next).await;
+
+        cluster.kill("a");
+        cluster.cut("c", "d");
+        sleep(Duration::from_secs(5)).await;
+
+        let after = log_in(cluster.node("b"), "bob").await;
+        let healing = async {
+            sleep(Duration::from_secs(2)).await;
+            cluster.heal();
+        };
+        let (gold, ()) = tokio::join!(enter_with_retries(&after, next), healing);
+        assert_eq!(gold, 1, "zone {next}");
     }
 }
 
