@@ -89,7 +89,7 @@ pub use meter::{MeterLayer, Metered};
 pub(crate) use mount::RouteOwner;
 pub use mount::{Mount, RouteSpec, Service};
 pub use origin::CallOrigin;
-pub(crate) use origin::CallingRoom;
+pub(crate) use origin::{CallingRoom, is_within_entry, within_entry};
 pub use output::{NotifyOutput, RequestOutput};
 pub(crate) use output::{handler_error, is_application_name};
 #[cfg(test)]

@@ -5,7 +5,13 @@
 
 use std::sync::Arc;
 
+use super::RouteInfo;
 use crate::room::own_room;
+
+tokio::task_local! {
+    /// Set by [`within_entry`].
+    static ENTRY: Arc<RouteInfo>;
+}
 
 /// Where a [`Call`](super::Call) comes from. Handlers can take it as an argument.
 ///
@@ -29,12 +35,26 @@ pub enum CallOrigin {
 /// [`own_room`] can't tell once the call has passed through the session's gate.
 pub(crate) struct CallingRoom {
     pub(crate) service: String,
+    /// Empty if only an entry into one of the service's rooms is waiting, as in an `admit` function.
     pub(crate) key: String,
 }
 
 impl CallingRoom {
     pub(crate) fn current() -> Option<Arc<Self>> {
-        let room = own_room()?;
+        let Some(room) = own_room() else {
+            let of_entry =
+                |route: &Arc<RouteInfo>| Self { service: route.service().to_owned(), key: String::new() };
+            return ENTRY.try_with(of_entry).ok().map(Arc::new);
+        };
         Some(Arc::new(Self { service: room.service().to_string(), key: room.key().to_owned() }))
     }
+}
+
+/// Runs an entering call. The calls that it makes as the session are then part of it, and don't wait for it.
+pub(crate) fn within_entry<F: Future>(route: Arc<RouteInfo>, call: F) -> impl Future<Output = F::Output> {
+    ENTRY.scope(route, call)
+}
+
+pub(crate) fn is_within_entry() -> bool {
+    ENTRY.try_with(|_| ()).is_ok()
 }

@@ -9,14 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::time::timeout_at;
 
-use super::{Session, SessionClosed, user_changed};
+use super::{EntryTurn, Session, SessionClosed, user_changed};
 use crate::context::{deadline_in, decode_reply, who};
 use crate::edge::run_until;
 use crate::error::{Error, Result};
 use crate::serializer::{FromPayload, ToPayload};
 use crate::service::{
     BoxFuture, Call, CallKind, CallOrigin, CallingRoom, PerRoomCall, Reply, RouteEntry, Router, expired,
-    is_application_name,
+    is_application_name, within_entry,
 };
 
 /// Limits a session's running calls of this kind. It ends a recursion long before the stack overflows.
@@ -35,8 +35,11 @@ impl Caller {
     /// Whether a call to `entry` waits for a running seating, as the client's own would. Any other handler
     /// may be a part of that seating, or occupy the room that it needs.
     fn waits_for_seat(&self, entry: &RouteEntry) -> bool {
-        let is_in_service = self.room.as_ref().is_some_and(|room| room.service == entry.info().service());
-        self.serves_client && !is_in_service && entry.room_order.is_none()
+        self.serves_client && !self.is_in_service_of(entry) && entry.room_order.is_none()
+    }
+
+    fn is_in_service_of(&self, entry: &RouteEntry) -> bool {
+        self.room.as_ref().is_some_and(|room| room.service == entry.info().service())
     }
 }
 
@@ -48,7 +51,8 @@ impl Session {
     /// other calls. It may name an `internal` route, so never let a client choose `route`.
     ///
     /// While the call seats the session, the client's calls to that service wait. So the room's handler can
-    /// push to the client, and the client's reply reaches that room.
+    /// push to the client, and the client's reply reaches that room. The call itself waits for the session's
+    /// earlier entries into that service, unless it is part of one, or one of the service's rooms awaits it.
     ///
     /// A handler's `Session` and its clones act for the user who made the handler's call, even in a spawned
     /// task. To change that user, call [`unbind`](Self::unbind) and [`bind`](Self::bind) on one of them.
@@ -155,6 +159,13 @@ impl Session {
             timeout_at(deadline, seat.wait()).await.map_err(|_| expired())?;
         }
 
+        let is_entry = EntryTurn::applies_to(&call);
+        let takes_turn = is_entry && !caller.is_in_service_of(call.entry());
+        let (_turn, earlier) = takes_turn.then(|| EntryTurn::begin(&call)).unzip();
+        if let Some(earlier) = earlier.flatten() {
+            timeout_at(deadline, earlier.wait()).await.map_err(|_| expired())?;
+        }
+
         // The gate doesn't wait for a forwarded call before it runs a later logout and login. The handler
         // may have seen only the logout, so this also rejects a guest's call.
         if self.uid().is_some_and(|current| Some(current) != caller.uid) {
@@ -162,7 +173,12 @@ impl Session {
         }
 
         call.calling_room = caller.room;
-        let outcome = run_until(router.run(call), deadline).await;
+        let info = call.entry().info().clone();
+        let mut future = router.run(call);
+        if is_entry {
+            future = Box::pin(within_entry(info, future));
+        }
+        let outcome = run_until(future, deadline).await;
 
         let result = outcome.into_result(route, CallKind::Request, app, || who(self));
         match running.per_room {

@@ -3,7 +3,8 @@
 //! In `handle/`, `output.rs` queues pushes and responses, and `subscribing.rs` buffers them per room.
 //! `login.rs` binds the user, `expiry.rs` expires the login, and `trial.rs` stages changes while validators
 //! run again. `detached.rs` covers disconnects, and `moves.rs` and `later_homes.rs` cover moves between
-//! gates. `call_number.rs` ties a handle to its call's user. `seatings.rs` makes calls wait for a new seat.
+//! gates. `call_number.rs` ties a handle to its call's user.
+//! `seatings.rs` makes calls wait for a new seat, and `entries.rs` makes entries wait for each other.
 //! `identity.rs` tracks what the client has proved, and `approval.rs` when the application accepted that.
 //! `grants.rs` ends what a login was granted. `values.rs` stores typed values, and `teardown.rs` ends the
 //! session. `holding.rs` tells a remote session's gate what it would lose with this node.
@@ -14,6 +15,7 @@
 mod approval;
 mod call_number;
 mod detached;
+mod entries;
 mod expiry;
 mod grants;
 #[cfg(feature = "cluster")]
@@ -47,6 +49,7 @@ pub(super) use self::approval::Approval;
 use self::call_number::CallNumber;
 pub(crate) use self::call_number::user_changed;
 pub(crate) use self::detached::Endpoint;
+pub(crate) use self::entries::EntryTurn;
 use self::expiry::Expiry;
 #[cfg(feature = "cluster")]
 pub(super) use self::grants::EndedGrants;

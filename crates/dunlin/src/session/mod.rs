@@ -49,7 +49,9 @@ pub use claims::Claims;
 pub use close::CloseReason;
 pub use dunlin_ids::SessionId;
 pub use handle::{BindError, Session, SessionClosed, Transport};
-pub(crate) use handle::{ClientId, Endpoint, Occasion, PendingSeat, SessionLogin, SessionSeed, user_changed};
+pub(crate) use handle::{
+    ClientId, Endpoint, EntryTurn, Occasion, PendingSeat, SessionLogin, SessionSeed, user_changed,
+};
 pub(crate) use home::{Addressee, Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
 pub(crate) use id::SessionIds;
 pub use losses::{ClientLoss, LostSeat, Recovery};

@@ -27,8 +27,8 @@ use crate::room::{
     synced_room, with_session_rooms,
 };
 use crate::service::codegen::{RouteFn, route_fn};
-use crate::service::{Call, CallOrigin, Reply, Router, service_name};
-use crate::session::{EntryAttempt, Home, Session};
+use crate::service::{Call, CallOrigin, Reply, Router, service_name, within_entry};
+use crate::session::{EntryAttempt, EntryTurn, Home, Session};
 
 /// Maximum number of nodes that one call tries in turn, in case its room is moving or ending.
 const HOPS_MAX: usize = 8;
@@ -77,7 +77,12 @@ impl DistributedRooms {
                 let opener = if names_room { Some(call.session().clone()) } else { None };
                 let attempt = EntryAttempt::begin(&call);
 
-                let outcome = rooms.call_room(call, here, names_room).await;
+                let outcome = if names_room && EntryTurn::applies_to(&call) {
+                    // Boxed to keep the future of every other call small.
+                    Box::pin(rooms.enter_room(call, here)).await
+                } else {
+                    rooms.call_room(call, here, names_room).await
+                };
                 if let Some(attempt) = attempt {
                     attempt.finish(&outcome);
                 }
@@ -123,6 +128,12 @@ impl DistributedRooms {
             cached.set(host);
         }
         response.map(|(reply, _)| reply)
+    }
+
+    /// Same as `call_room`, for an entry. On the session's gate, it first waits for the earlier ones.
+    async fn enter_room(&self, call: Call, here: Option<Here>) -> Result<Reply> {
+        let _turn = EntryTurn::of_client(&call).await?;
+        within_entry(call.entry().info().clone(), self.call_room(call, here, true)).await
     }
 
     /// Runs a session's call on its room's host. `here` is the local handler, if this node runs the service.

@@ -31,7 +31,7 @@ use super::limits::KEY_LEN_MAX;
 use super::state::rejection;
 use crate::error::{Error, Result};
 use crate::service::{BoxFuture, Call, CallOrigin, Reply, RouteEntry};
-use crate::session::EntryAttempt;
+use crate::session::{EntryAttempt, EntryTurn};
 
 /// Selects the room that a call goes to.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -151,6 +151,7 @@ fn find_and_send(mut room_call: RoomCall, target: RoomTarget) -> RoomReply {
         let session = room_call.call.session().clone();
         let mounted = mounted_of(&entry)?;
         let attempt = EntryAttempt::begin(&room_call.call);
+        let _turn = EntryTurn::of_client(&room_call.call).await?;
         let mut has_left = false;
 
         loop {

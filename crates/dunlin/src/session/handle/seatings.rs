@@ -16,7 +16,7 @@ use super::Session;
 use crate::service::{RouteEntry, RouteInfo};
 
 /// Set once a seating has finished. The room's address precedes its response, so the gate knows the seat.
-type Settled = Arc<SetOnce<()>>;
+pub(super) type Settled = Arc<SetOnce<()>>;
 
 /// A session's running seatings with their routes. The limit on its handlers' calls bounds them.
 #[derive(Default)]
@@ -32,6 +32,10 @@ pub(crate) struct Seating {
 pub(crate) struct PendingSeat(Vec<Settled>);
 
 impl PendingSeat {
+    pub(super) fn of(pending: Vec<Settled>) -> Option<Self> {
+        if pending.is_empty() { None } else { Some(Self(pending)) }
+    }
+
     pub(crate) async fn wait(self) {
         for settled in self.0 {
             settled.wait().await;
@@ -62,7 +66,7 @@ impl Session {
             let running = seatings.0.iter().filter(|(route, _)| is_affected(route));
             running.map(|(_, settled)| settled.clone()).collect()
         })?;
-        if pending.is_empty() { None } else { Some(PendingSeat(pending)) }
+        PendingSeat::of(pending)
     }
 
     fn change_seatings(&self, change: impl FnOnce(&mut Seatings)) {

@@ -219,6 +219,28 @@ async fn a_gates_layer_sees_the_login_ahead_of_a_call_and_cannot_reorder_calls()
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_backends_layer_cannot_reorder_calls() {
+    let delay = from_fn(async |call: Call, next: Next| {
+        if call.body().starts_with(br#"["delayed""#) {
+            sleep(WORK_TIME).await;
+        }
+        next.run(call).await
+    });
+    let journal = Journal::default();
+    let lobby = App::for_tests().state(NodeName("one")).state(journal.clone()).service(Lobby).layer(delay);
+    let mut cluster = TestCluster::new();
+    cluster.start("one", lobby).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+
+    let client = cluster.connect("gate").await.unwrap();
+    for entry in ["first", "delayed", "last"] {
+        client.notify("Lobby.note", (entry, 0)).await.unwrap();
+    }
+    whoami(&client).await;
+    assert_eq!(journal.entries(), ["first", "delayed", "last"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_concurrent_route_neither_waits_nor_delays_on_any_node() {
     let (_cluster, client) = start(|gate| gate).await;
     let began = Instant::now();

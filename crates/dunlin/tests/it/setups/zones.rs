@@ -71,6 +71,17 @@ impl Zone {
         Ok(self.gold)
     }
 
+    /// Sends the player to zone 0 instead.
+    async fn arrest(session: Session) -> Result<()> {
+        session.call::<u32>("Zone.enter", &zone(0)).await?;
+        Err(Error::forbidden("you are under arrest"))
+    }
+
+    #[request(enter = zone, admit = Self::arrest)]
+    async fn sneak_in(&mut self, Msg(_to): Msg<Destination>, _admitted: ()) -> Result<()> {
+        Ok(())
+    }
+
     #[request(watch = zone)]
     async fn watch(&mut self, Msg(_to): Msg<Destination>) -> Result<()> {
         Ok(())
@@ -158,10 +169,21 @@ async fn travel_or_go_home(session: Session, Msg(to): Msg<Value>) -> Result<u32>
     }
 }
 
+/// Seats the player from a task, in the middle of the switch that the client makes next.
+async fn travel_later(session: Session, Msg(to): Msg<Value>) -> Result<()> {
+    tokio::spawn(async move {
+        sleep(SAVE_TIME / 2).await;
+        session.call::<u32>("Zone.enter", &to).await.unwrap();
+    });
+    Ok(())
+}
+
 fn with_world(app: App, bank: &Bank) -> App {
     app.state(bank.clone())
         .route("World.travel", travel)
         .route("World.travel_or_go_home", travel_or_go_home)
+        .route("World.travel_later", travel_later)
+        .route("World.sneak_in", async |session: Session| session.call::<()>("Zone.sneak_in", &zone(1)).await)
         .rooms::<Zone>()
         .rooms_as("Many", Zone::default, |rooms| rooms.many())
         .rooms_as("Solo", Zone::default, |rooms| rooms.members_max(1))
@@ -337,6 +359,30 @@ async fn a_zone_sends_its_player_on_from_a_task_but_cannot_wait_for_itself() {
         ann.request::<()>("Zone.portal", zone(2)).await.unwrap();
         sleep(2 * SAVE_TIME).await;
         assert_eq!(bank.journal.entries(), ["enter 1", "Changed 1", "enter 2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tasks_entry_waits_for_the_clients_own() {
+    for setup in Setup::all() {
+        let (_site, ann, bank) = start(setup).await;
+        ann.request::<u32>("Zone.enter", zone(0)).await.unwrap();
+        ann.request::<()>("World.travel_later", zone(2)).await.unwrap();
+        ann.request::<u32>("Zone.enter", zone(1)).await.unwrap();
+
+        sleep(4 * SAVE_TIME).await;
+        assert_eq!(bank.journal.entries(), ["enter 0", "Changed 0", "enter 1", "Changed 1", "enter 2"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_does_not_hold_back_the_one_that_its_admit_function_makes() {
+    for setup in Setup::all() {
+        for route in ["Zone.sneak_in", "World.sneak_in"] {
+            let (_site, ann, bank) = start(setup).await;
+            assert_eq!(rejected(&ann, route, zone(1)).await.0, 403, "{route}");
+            assert_eq!(bank.journal.entries(), ["enter 0"], "{route}");
+        }
     }
 }
 
