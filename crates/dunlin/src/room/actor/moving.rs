@@ -78,12 +78,15 @@ impl Actor {
         let is_first = !std::mem::replace(&mut self.has_tried_move, true);
         let write = if is_first && self.mounted.moves_late() { Codec::write_unchecked } else { Codec::write };
         let sync = self.syncer.as_ref().map(|syncer| syncer.pack());
-        self.pack_with(write, sync, self.instance.room.pack_clearances()).ok()
+        let room = &self.instance.room;
+        let clearances = room.pack_clearances();
+        let held = room.pack_held_seats();
+        self.pack_with(write, sync, clearances, held).ok()
     }
 
     /// Serializes the room for another node or a store.
     pub(super) fn pack(&mut self, sync: Option<PackedSync>) -> Result<Bytes, CodecError> {
-        self.pack_with(Codec::write, sync, Vec::new())
+        self.pack_with(Codec::write, sync, Vec::new(), Vec::new())
     }
 
     fn pack_with(
@@ -91,11 +94,12 @@ impl Actor {
         write: Write,
         sync: Option<PackedSync>,
         clearances: Vec<(SessionId, Clearance)>,
+        held: Vec<SessionId>,
     ) -> Result<Bytes, CodecError> {
         let codec = self.mounted.codec.as_ref().ok_or(CodecError::Ephemeral)?;
         let now = Instant::now();
         let Instance { value, room } = &mut self.instance;
-        let packed = PackedRoom { sync, clearances, ..room.packed(self.ticks.waits(now).collect()) };
+        let packed = PackedRoom { sync, clearances, held, ..room.packed(self.ticks.waits(now).collect()) };
         room.handle_packed(&packed);
 
         match write(codec, packed, value) {

@@ -119,6 +119,7 @@ impl Actor {
         self.parts.report_expelled(room, expelled_count);
         if let Some(moved) = self.packed.as_deref() {
             room.handle_arrived(moved, expelled_count);
+            room.restore_held_seats(&moved.held);
         }
 
         room.record(Event::Opened);

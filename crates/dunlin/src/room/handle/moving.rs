@@ -176,6 +176,7 @@ impl Room {
             save_wait: locked.life.saves().map(|saves| saves.wait(now)),
             sync: None,
             clearances: Vec::new(),
+            held: Vec::new(),
             exact: None,
         }
     }

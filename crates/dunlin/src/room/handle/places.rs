@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::Room;
 use crate::error::Result;
@@ -76,6 +76,25 @@ impl Room {
 
         held.map_err(|Full| rejection::full())?;
         Ok(HeldSeat { room: self.clone(), session: session.id(), is_return })
+    }
+
+    pub(in crate::room) fn pack_held_seats(&self) -> Vec<SessionId> {
+        self.lock().state.held_seats().map(SessionId::of).collect()
+    }
+
+    /// Holds the seats of a room that has moved here, until their calls have followed it or timed out.
+    pub(in crate::room) fn restore_held_seats(&self, sessions: &[SessionId]) {
+        let Ok(app) = self.app() else { return };
+        let timeout = app.gate.request_timeout;
+
+        for &session in sessions {
+            self.lock().state.restore_held(session.get());
+            let seat = HeldSeat { room: self.clone(), session, is_return: false };
+            tokio::spawn(async move {
+                sleep(timeout).await;
+                drop(seat);
+            });
+        }
     }
 
     /// Removes the members that an entering session replaces. Their `#[left]` must run before its call.

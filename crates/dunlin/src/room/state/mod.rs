@@ -329,6 +329,16 @@ impl<M: Member> RoomState<M> {
         Ok(())
     }
 
+    /// The IDs of the sessions for which a seat is held.
+    pub(super) fn held_seats(&self) -> impl Iterator<Item = u64> {
+        self.held.iter().filter(|(_, role)| *role == Role::Member).map(|(id, _)| *id)
+    }
+
+    /// Holds a seat that the room has held on its previous host.
+    pub(super) fn restore_held(&mut self, id: u64) {
+        self.held.push((id, Role::Member));
+    }
+
     /// Frees whatever is held for a session.
     pub(super) fn release(&mut self, id: u64) {
         self.held.retain(|(session, _)| *session != id);

@@ -187,6 +187,7 @@ fn with_world(app: App, bank: &Bank) -> App {
         .rooms::<Zone>()
         .rooms_as("Many", Zone::default, |rooms| rooms.many())
         .rooms_as("Solo", Zone::default, |rooms| rooms.members_max(1))
+        .rooms_as("Duo", Zone::default, |rooms| rooms.members_max(2))
 }
 
 async fn start(setup: Setup) -> (Site, LocalClient, Bank) {
@@ -402,6 +403,38 @@ async fn a_leave_follows_a_room_that_moves_first() {
 
     let (entries, ()) = tokio::join!(leaving, cluster.stop("old"));
     assert_eq!(entries[2..], ["moved", "Released 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_seat_moves_with_its_room() {
+    let bank = Bank::default();
+    let mut cluster = TestCluster::new();
+    cluster.start("old", with_world(App::for_tests(), &bank)).await.unwrap();
+    cluster.start("gate", App::for_tests()).await.unwrap();
+    let connect = async || cluster.connect("gate").await.unwrap();
+    let [ann, bob, cid, dan] = [connect().await, connect().await, connect().await, connect().await];
+    for (client, id) in [(&ann, 1), (&bob, 1), (&cid, 2)] {
+        client.request::<u32>("Duo.enter", zone(id)).await.unwrap();
+    }
+    cluster.start("new", with_world(App::for_tests(), &bank)).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+
+    // Ann's leave waits for this call, while zone 2 moves.
+    bob.notify("Duo.nap", ()).await.unwrap();
+    sleep(SAVE_TIME).await;
+    let stopping = async {
+        sleep(SAVE_TIME).await;
+        cluster.stop("old").await;
+    };
+    let competing = async {
+        sleep(Duration::from_secs(2)).await;
+        rejected(&dan, "Duo.enter", zone(2)).await
+    };
+
+    let (entered, (), rejection) =
+        tokio::join!(ann.request::<u32>("Duo.enter", zone(2)), stopping, competing);
+    assert_eq!(rejection, because(409, "full"));
+    entered.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
