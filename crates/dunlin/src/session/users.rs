@@ -286,6 +286,8 @@ impl Users {
     /// Kicks the other sessions of `session`'s user, and returns their number. Does nothing if `session` has
     /// no uid or has closed. With [`App::logins`](crate::App::logins), each new login does this automatically.
     ///
+    /// Two sessions that call this at the same time can kick each other. `App::logins` keeps one of them.
+    ///
     /// As with [`kick`](Self::kick), the clients first receive this node's earlier broadcasts.
     ///
     /// # Errors
