@@ -139,7 +139,7 @@ export interface WatchRoomsOptions extends ConnectionOptions {
 export type RoomList<Info = any> = Synced<{ readonly rooms: { readonly [key: string]: ListedRoom<Info> } }>;
 
 /**
- * Follows the listed rooms of a class with the option `publicList`. A client has one list for each class. The handle
- * never gives up, and `status.error` says what delays it.
+ * Follows the listed rooms of a class with the option `publicList`. A client can have 8 lists of each class. The
+ * handle never gives up, and `status.error` says what delays it.
  */
 export function watchRooms<Info = any>(service: string, options?: WatchRoomsOptions): RoomList<Info>;

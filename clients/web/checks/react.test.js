@@ -83,7 +83,7 @@ test("`useRooms` waits for its client, and then follows the list", async () => {
   await act(async () => root.render(h(Hall, { client: null })));
   await act(async () => root.render(h(Hall, { client })));
   await act(async () => socket.answer(socket.takeMessages()[0].id, {}));
-  await act(async () => socket.push("$patch", new FakeRoom({ service: "Duel:lobby" }).snapshot({ rooms: { a: {}, b: {} } })));
+  await act(async () => socket.push("$patch", new FakeRoom({ service: "Duel:lobby", key: "[false,{}]" }).snapshot({ rooms: { a: {}, b: {} } })));
   assert.equal(container.textContent, "a,b");
 });
 

@@ -303,8 +303,19 @@ test("a list of rooms says why it can't connect, until it can", async () => {
 
   await wait(600);
   await welcome();
-  assert.deepEqual(await admit({ service: "Duel:lobby", method: "watch", parts: { rooms: {} } }), { vacant: true });
+  const key = "[true,{}]";
+  assert.deepEqual(await admit({ service: "Duel:lobby", key, method: "watch", parts: { rooms: {} } }), { vacant: true, room: key });
   assert.deepEqual([hall.value, hall.status.error], [{ rooms: {} }, null]);
+});
+
+test("two lists of a class have a room each, whose key doesn't depend on how the filter is written", async () => {
+  await welcome();
+  const lists = [];
+  for (const [filter, key] of /** @type {const} */ ([[{ size: 2, mode: null, map: "a" }, '[false,{"map":"a","size":2}]'], [{}, "[false,{}]"]])) {
+    lists.push(watchRooms("Duel", { client, filter }));
+    assert.equal((await admit({ service: "Duel:lobby", key, method: "watch", parts: { rooms: {} } })).room, key);
+  }
+  assert.deepEqual(lists.map(({ status }) => status.state), ["live", "live"]);
 });
 
 test("a queue shows its wait, outlasts the deadline and a canceled match, and is live only in a started one", async () => {

@@ -64,5 +64,7 @@ pub(crate) const LOBBY_PERIOD: Duration = Duration::from_millis(500);
 pub(crate) const LOBBY_IDLE_TIME: Duration = Duration::from_secs(2);
 /// The watchers of a lobby with one filter. They share one value, so each costs only its patches.
 pub(crate) const LOBBY_WATCHERS_MAX: usize = 100_000;
+/// The lobbies of one class that a session watches: more lists than a page shows. Each keeps a room open.
+pub(crate) const LOBBIES_PER_SESSION_MAX: usize = 8;
 /// The JSON of a lobby's filter, which must fit in a room's key.
 pub(crate) const LOBBY_FILTER_LEN_MAX: usize = 120;

@@ -1,12 +1,15 @@
 //! [`Lobby`]: pushes a class's room list to its watchers. It runs no script but `onAuth`.
 //!
-//! Invariant: there is one lobby for each query that someone watches, and no other reads the list.
+//! Invariants: there is one lobby for each query that someone watches, and no other reads the list; a lobby
+//! that is slow, or whose node has crashed, delays no call to another room.
 
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
-use dunlin::service::{CallFuture, FromApp as _, RoomMount, RoomRequest, RoomRoute, RoomService, RoomTarget};
+use dunlin::service::{
+    CallFuture, FromApp as _, RoomMount, RoomOrder, RoomRequest, RoomRoute, RoomService, RoomTarget,
+};
 use dunlin::{App, Error, Json, ListedRoom, Result, Room, Rooms};
 use dunlin_matchmaking::fits;
 use dunlin_wire::parse_json;
@@ -18,7 +21,10 @@ use super::entry_points::filter_in;
 use super::nothing;
 use crate::auth::Auth;
 use crate::class::{LIST, LOBBY_SUFFIX};
-use crate::limits::{LIST_PAGE_LEN, LOBBY_FILTER_LEN_MAX, LOBBY_IDLE_TIME, LOBBY_PERIOD, LOBBY_WATCHERS_MAX};
+use crate::limits::{
+    LIST_PAGE_LEN, LOBBIES_PER_SESSION_MAX, LOBBY_FILTER_LEN_MAX, LOBBY_IDLE_TIME, LOBBY_PERIOD,
+    LOBBY_WATCHERS_MAX,
+};
 use crate::outside::listed_json;
 use crate::payload::{check, check_as_value, parse};
 use crate::room::Service;
@@ -37,7 +43,8 @@ pub(super) fn mount(app: App, service: &Arc<Service>) -> App {
             watch(auth.clone(), list_route.clone(), request)
                 .unwrap_or_else(|error| Box::pin(ready(Err(error))))
         });
-        mount
+        let order = RoomOrder::by_field("room").enters(&["watch"]);
+        mount.order_per_room(order).rooms_per_session_max(LOBBIES_PER_SESSION_MAX)
     })
 }
 
@@ -59,6 +66,8 @@ fn watch(auth: Arc<Auth>, list_route: String, request: RoomRequest<Lobby>) -> Re
     }))
 }
 
+/// Returns the key that the client has chosen, which orders its call. It must mean the query that `onAuth`
+/// sees.
 fn key_of(options: &Value) -> Result<String> {
     let mut filter = filter_in(options)?;
     filter.retain(|_, wanted| !wanted.is_null());
@@ -72,7 +81,12 @@ fn key_of(options: &Value) -> Result<String> {
         Value::Null => false,
         vacant => vacant.as_bool().ok_or_else(|| Error::bad_request("`vacant` must be a boolean"))?,
     };
-    Ok(json!([is_vacant, filter]).to_string())
+
+    let key = options["room"].as_str().unwrap_or_default();
+    if parse_json::<Value>(key.as_bytes()).ok() != Some(json!([is_vacant, filter])) {
+        return Err(Error::bad_request("`room` must be the JSON of `[vacant, filter]`, without null fields"));
+    }
+    Ok(key.to_owned())
 }
 
 impl Lobby {

@@ -185,7 +185,7 @@ async fn a_users_rooms_are_found_on_all_nodes_and_after_a_move() {
     let (mut cluster, ann) = cluster_with(serve(ROOMS)).await;
     cluster.start("new", serve(ROOMS)).await.unwrap();
     ann.request::<Value>("Desk.join", json!({ "room": "d" })).await.unwrap();
-    ann.request::<Value>("Desk:lobby.watch", json!({})).await.unwrap();
+    ann.request::<Value>("Desk:lobby.watch", json!({ "room": "[false,{}]" })).await.unwrap();
     let desk = json!({ "service": "Desk", "key": "d", "isConnected": true });
     let own = json!({ "service": "Game", "key": "a", "isConnected": true });
 

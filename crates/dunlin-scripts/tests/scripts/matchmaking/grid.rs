@@ -1,10 +1,13 @@
 //! Each way into a room, through each fault. Players use a gate without scripts, and rooms start on `old`.
 
+use std::time::Duration;
+
 use dunlin::{LocalClient, Synced, TestCluster};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
 
-use super::{reach, search, started, teams_of};
-use crate::rig::{Store, app, ask, gate, pass, until, user};
+use super::{reach, search, started, teams_of, watch_rooms};
+use crate::rig::{Project, Store, app, ask, game, gate, pass, until, user};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
@@ -218,7 +221,7 @@ async fn a_spectator_keeps_watching_without_a_seat() {
 #[tokio::test(start_paused = true)]
 async fn a_lobby_keeps_following_old_and_new_rooms() {
     for fault in FAULTS {
-        let watch = |client: &LocalClient| client.sync::<Value>("Game:lobby.watch", ()).starts_over();
+        let watch = |client: &LocalClient| watch_rooms(client, false, &json!({}));
         let mut site = Site::start(TABLE, fault).await;
         let mut zoe = site.player("zoe").await;
         let mut view = watch(&zoe.client);
@@ -236,4 +239,30 @@ async fn a_lobby_keeps_following_old_and_new_rooms() {
         let second = play(&cat).await;
         until(&mut view, |view| count(view, &first) == Some(2) && count(view, &second) == Some(1)).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lobby_whose_host_has_crashed_delays_no_call_to_a_game() {
+    let mut site = Site::start(TABLE, Fault::HostCrash).await;
+    let ann = site.connect("ann").await;
+    let mut view = watch_rooms(&ann, false, &json!({}));
+    until(&mut view, |_| true).await;
+
+    // The lobby stays on `old`, and `new` can take it over. Only `duels` runs Ann's game.
+    let duels = Project::new(&game(TABLE).replace("class Game", "class Duel")).load(false).unwrap();
+    site.cluster.start("duels", duels.mount(gate()).room_store(site.store.clone())).await.unwrap();
+    site.cluster.start("new", app(TABLE).room_store(site.store.clone())).await.unwrap();
+    site.cluster.settle().await;
+    ann.request::<Value>("Duel.join", "pond").await.unwrap();
+
+    site.cluster.kill("old");
+    for moves in 1..=100 {
+        let began = Instant::now();
+        assert_eq!(ann.request::<u32>("Duel.move", ()).await.unwrap(), moves);
+        assert!(began.elapsed() < Duration::from_millis(500), "move {moves}: {:?}", began.elapsed());
+        sleep(Duration::from_millis(100)).await;
+    }
+
+    let key = play(&site.connect("bob").await).await;
+    until(&mut view, |view| view["rooms"][key.as_str().unwrap()].is_object()).await;
 }

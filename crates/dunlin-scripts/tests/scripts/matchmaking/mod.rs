@@ -25,6 +25,16 @@ fn search(client: &LocalClient, options: &Value) -> Synced<Value> {
     client.sync("Queue.wait", options).tied().starts_over()
 }
 
+/// The payload of `watchRooms`.
+fn query(is_vacant: bool, filter: &Value) -> Value {
+    json!({ "room": json!([is_vacant, filter]).to_string(), "vacant": is_vacant, "filter": filter })
+}
+
+fn watch_rooms(client: &LocalClient, is_vacant: bool, filter: &Value) -> Synced<Value> {
+    let query = query(is_vacant, filter);
+    client.sync_room("Game:lobby.watch", &query, query["room"].as_str().unwrap()).tied().starts_over()
+}
+
 /// Waits for this stage, and returns the key of its match.
 async fn reach(search: &mut Synced<Value>, stage: &str) -> Value {
     until(search, |view| view["status"]["stage"] == stage).await["status"]["room"].take()
@@ -241,7 +251,7 @@ async fn rooms_have_no_spectators_and_no_lobby_by_default() {
     let app = app("");
     let ann = join(&app, "ann", "a").await;
     assert_eq!(ask(&connect(&app, "eve").await, "watch", "a").await, 404);
-    assert!(ann.request::<Value>("Game:lobby.watch", ()).await.is_err());
+    assert!(ann.request::<Value>("Game:lobby.watch", query(false, &json!({}))).await.is_err());
 }
 
 #[tokio::test(start_paused = true)]
@@ -255,9 +265,9 @@ async fn a_lobby_shows_what_its_query_selects_and_ends_with_its_last_watcher() {
     }
     let keys = |view: &Value| view["rooms"].as_object().unwrap().keys().cloned().collect::<Vec<_>>();
 
-    let (yan, zoe) = (connect(&app, "yan").await, connect(&app, "zoe").await);
-    let mut all = yan.sync("Game:lobby.watch", ()).tied();
-    let mut vacant = zoe.sync("Game:lobby.watch", json!({ "filter": { "map": "a" }, "vacant": true })).tied();
+    let yan = connect(&app, "yan").await;
+    let mut all = watch_rooms(&yan, false, &json!({}));
+    let mut vacant = watch_rooms(&yan, true, &json!({ "map": "a" }));
     assert_eq!(keys(&until(&mut all, |_| true).await), ["a1", "a2", "b1"]);
     assert_eq!(keys(&until(&mut vacant, |_| true).await), ["a1", "a2"]);
 
@@ -267,9 +277,11 @@ async fn a_lobby_shows_what_its_query_selects_and_ends_with_its_last_watcher() {
     until(&mut all, |view| view["rooms"]["a1"] == full).await;
 
     let eve = connect(&app, "eve").await;
-    assert!(eve.request::<Value>("Game:lobby.watch", ()).await.is_err());
-    let long = json!({ "filter": { "map": "x".repeat(200) } });
+    assert!(eve.request::<Value>("Game:lobby.watch", query(false, &json!({}))).await.is_err());
+    let long = query(false, &json!({ "map": "x".repeat(200) }));
     assert!(yan.request::<Value>("Game:lobby.watch", long).await.is_err());
+    let unlike_its_key = json!({ "room": "[false,{}]", "filter": { "map": "a" } });
+    assert!(yan.request::<Value>("Game:lobby.watch", unlike_its_key).await.is_err());
 
     drop((all, vacant));
     pass(5).await;
