@@ -103,6 +103,12 @@ impl Thrown {
         Self { rejection: Some(rejection), ..Self::new("its Node process is not running") }
     }
 
+    /// Whether this is an `ApiError` that no client retries.
+    pub(crate) fn is_final_rejection(&self) -> bool {
+        let code = self.rejection.as_ref().map(|rejection| rejection.code);
+        code.is_some_and(|code| (400..500).contains(&code) && !matches!(code, 408 | 429))
+    }
+
     /// An error whose line isn't known.
     pub(crate) fn new(text: impl std::fmt::Display) -> Self {
         Self {

@@ -368,6 +368,13 @@ impl ScriptRoom {
             self.clean_up_join().await;
         }
         self.joiner = None;
+
+        // Otherwise each search would return the user to this match, and no seat is left to give up.
+        if result.as_ref().is_err_and(Thrown::is_final_rejection)
+            && !room.members().iter().any(|member| member.uid() == session.uid())
+        {
+            self.free_player(session);
+        }
         Ok(result?)
     }
 

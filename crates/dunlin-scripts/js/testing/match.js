@@ -42,6 +42,13 @@ export class Match {
     return true;
   }
 
+  /** Frees a player whom `onJoin` has rejected for good. @param {Session} session @param {unknown} error @param {Set<Session>} members */
+  handleFailedJoin({ userId }, error, members) {
+    const isFinal = error instanceof ApiError && error.code >= 400 && error.code < 500 && ![408, 429].includes(error.code);
+    const hasSeat = [...members].some((member) => member.userId === userId);
+    if (this.hasStarted && isFinal && !hasSeat) this.players.delete(userId);
+  }
+
   /** Returns the reason that `onLeave` receives. @param {Session} session @param {string} why */
   handleLeft({ userId }, why) {
     if (why !== "left" && why !== "removed") return why;

@@ -602,6 +602,7 @@ export class TestRoom {
       // The join's own error comes first.
       if (!(error instanceof ApiError)) this.#context.failures.push(error);
       await this.#runOnLeave(session, "failed", [...server.members], Handler.FAILED_JOIN);
+      server.match?.handleFailedJoin(session, error, server.members);
       throw error;
     } finally {
       server.joiner = undefined;

@@ -64,6 +64,18 @@ function testMatches(host) {
     await assert.rejects(room.join("dan"), { code: 403 });
   });
 
+  test("a returning player whom `onJoin` rejects is no longer part of the match", async () => {
+    const room = await openMatch("hal", "cheat");
+    const hal = await room.join("hal");
+    const cheat = await room.join("cheat");
+    await becomes(host, () => hal.view?.hasStarted, true);
+    await cheat.leave();
+    await becomes(host, () => hal.view.notes.slice(2), ["cheat closed"]);
+
+    await assert.rejects(room.join("cheat"), { code: 409 });
+    await assert.rejects(room.join("cheat"), { code: 403 });
+  });
+
   test("a spectator sees the shared parts and events, and can do nothing else", async () => {
     const room = await openMatch("fay", "gus");
     const fay = await room.join("fay");

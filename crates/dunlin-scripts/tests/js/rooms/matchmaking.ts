@@ -1,6 +1,6 @@
 // Rooms that players find, queue for and watch. They run on both engines.
 
-import { type Client, type LeaveReason, type Lineup, Room } from "dunlin";
+import { ApiError, type Client, type LeaveReason, type Lineup, Room } from "dunlin";
 
 /** It has no code for matchmaking. */
 export class Pair extends Room {
@@ -27,6 +27,10 @@ export class Ranked extends Room {
 
   onCreate({ mode }: { mode?: string }, caller?: Client) {
     this.state.notes.push(`${mode} by ${caller?.isServer ? "the server" : "a client"}`);
+  }
+
+  onJoin(client: Client) {
+    if (client.userId === "cheat" && this.state.notes.includes("cheat closed")) throw new ApiError(409, "forfeited");
   }
 
   onMatchStart({ teams }: Lineup) {

@@ -105,6 +105,29 @@ async fn a_player_has_one_match_until_leaving_it_or_its_end() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_player_whom_a_running_match_rejects_can_search_again() {
+    let app = app("static options = { queues: { solo: {} } };
+        onJoin(_, { code }) { if (code) throw new ApiError(code, 'stay out') }
+        onMatchStart() {}");
+    let solo = json!({ "mode": "Game.solo" });
+    let (ann, cat) = (connect(&app, "ann").await, connect(&app, "cat").await);
+    let (mut of_ann, of_cat) = (search(&ann, &solo), search(&cat, &solo));
+    let key = reach(&mut of_ann, "found").await;
+    let mut room = ann.sync("Game.joinExisting", &key);
+    ask(&cat, "joinExisting", &key).await;
+    started(&mut room).await;
+
+    drop(of_cat);
+    let cat = connect(&app, "cat").await;
+    for (code, stage) in [(503, "started"), (403, "waiting")] {
+        assert_eq!(ask(&cat, "joinExisting", json!({ "room": key, "code": code })).await, code);
+        let of_cat = search(&cat, &solo);
+        pass(3).await;
+        assert_eq!(of_cat.get().unwrap()["status"]["stage"], stage, "{code}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_match_that_locks_itself_still_admits_its_players() {
     let app = app("static options = { queues: { solo: {} } };
         onCreate() { this.setMaxClients(0) }
