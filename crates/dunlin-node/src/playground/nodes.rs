@@ -87,7 +87,7 @@ impl Nodes {
     /// Prepares the nodes, and starts the voter if there are several.
     pub(crate) async fn new(count: u8, program: &Path, world: &SharedWorld) -> Result<Self> {
         let dir = TempDir::with_prefix("dunlin-dev-").context("cannot create a temporary directory")?;
-        let voter = if count > 1 { Some(start_voter(dir.path()).await?) } else { None };
+        let voter = if count > 1 { Some(start_voter(dir.path(), free_port).await?) } else { None };
         let (voter, url) = voter.unzip();
         let slot = |number| {
             let role =
@@ -142,18 +142,24 @@ impl Nodes {
 }
 
 /// Returns the voter and its URL.
-async fn start_voter(dir: &Path) -> Result<(Node, String)> {
+async fn start_voter(
+    dir: &Path,
+    mut find_port: impl FnMut() -> std::io::Result<SocketAddr>,
+) -> Result<(Node, String)> {
     // A voter must know its URL before it starts, and another program can take the port in between.
     for attempt in 1..VOTER_ATTEMPTS {
-        if let Ok(started) = try_start_voter(&dir.join(format!("voter-{attempt}"))).await {
+        if let Ok(started) = try_start_voter(&dir.join(format!("voter-{attempt}")), find_port()).await {
             return Ok(started);
         }
     }
-    try_start_voter(&dir.join("voter")).await
+    try_start_voter(&dir.join("voter"), find_port()).await
 }
 
-async fn try_start_voter(dir: &Path) -> Result<(Node, String)> {
-    let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
+fn free_port() -> std::io::Result<SocketAddr> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()
+}
+
+async fn try_start_voter(dir: &Path, free: std::io::Result<SocketAddr>) -> Result<(Node, String)> {
     let addr = free.context("cannot find a port for the voter")?.to_string();
     let url = format!("http://{addr}");
     let config = ClusterConfig::new("playground", &addr).voters([(1, url.as_str())]);
@@ -300,5 +306,23 @@ async fn send_orders(mut queue: mpsc::Receiver<Publish>, mut socket: OwnedWriteH
     while let Some(order) = queue.recv().await {
         // The node may have exited.
         write_line(&mut socket, &order).await.ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_voter_tries_another_port_if_its_own_is_taken() {
+        let dir = tempfile::tempdir().unwrap();
+        let rival = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let taken = rival.local_addr().unwrap();
+        let mut first = Some(taken);
+
+        let find_port = || first.take().map_or_else(free_port, Ok);
+        let (voter, url) = Box::pin(start_voter(dir.path(), find_port)).await.unwrap();
+        assert_ne!(url, format!("http://{taken}"));
+        voter.stop().await;
     }
 }
