@@ -20,12 +20,13 @@ pub(super) enum Failure {
     Lost,
     Interrupted,
     Replaced,
+    Stopping,
     Shutdown,
     Timeout,
 }
 
 impl Failure {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::BadRequest,
         Self::SlowClient,
         Self::TooLarge,
@@ -34,6 +35,7 @@ impl Failure {
         Self::Lost,
         Self::Interrupted,
         Self::Replaced,
+        Self::Stopping,
         Self::Shutdown,
         Self::Timeout,
     ];
@@ -73,6 +75,7 @@ impl Failure {
                 "replaced",
                 "the web app's process was replaced, and the request did not finish in time",
             ),
+            Self::Stopping => (StatusCode::SERVICE_UNAVAILABLE, "stopping", "the node is stopping"),
             Self::Shutdown => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "shutdown",
@@ -136,7 +139,7 @@ impl Meter {
 
         let (_, reason, cause) = failure.describe();
         let error = error.map(chain);
-        if matches!(failure, Failure::BadRequest | Failure::SlowClient) {
+        if matches!(failure, Failure::BadRequest | Failure::SlowClient | Failure::Stopping) {
             tracing::debug!(reason, cause, path, error, left_out, "a request to the web app failed");
         } else {
             tracing::warn!(reason, cause, path, error, left_out, "a request to the web app failed");

@@ -51,7 +51,8 @@ impl Proxy {
 
     /// Turns the client's head into the app's.
     fn rewrite(&self, head: &mut Parts, link: &Link) -> Result<(), Failure> {
-        let state = link.state.lock();
+        let mut state = link.state.lock();
+        state.exchange.running = Some(self.running.begin()?);
         let request = state.exchange.request.as_ref().ok_or(Failure::BadRequest)?;
         if !request.is_admitted() {
             return Err(Failure::Overloaded);
@@ -91,7 +92,6 @@ impl Proxy {
             RequestBody::stream(Upload { body, len_max, link: link.clone() })
         };
 
-        let _running = self.running.begin();
         let upstream = self.upstreams.current().await?;
         link.state.lock().exchange.upstream = Some(upstream.clone());
         upstream.requests.round_trip(Request::from_parts(head, body)).await.map_err(|error| {
@@ -156,11 +156,13 @@ fn respond(
         head.headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     // Browsers reconnect only to a GET. Any other stream that ended early would pass for a complete one.
-    state.progress.enter(if is_get && headers::is_event_stream(&head.headers) {
-        Stage::Streaming
+    if is_get && headers::is_event_stream(&head.headers) {
+        // It ends only after the rooms, so they can't wait for it.
+        state.exchange.running = None;
+        state.progress.enter(Stage::Streaming);
     } else {
-        Stage::Responding
-    });
+        state.progress.enter(Stage::Responding);
+    }
     drop(state);
 
     Response::from_parts(head, Download { body, link, proxy })

@@ -16,9 +16,9 @@ pub(super) const RESTART_TIME: Duration = Duration::from_secs(10);
 pub(super) const REPLACED_TIME: Duration = Duration::from_secs(30);
 /// The time without progress in a tainted process, where an interruption may have dropped the request's work.
 pub(super) const TAINTED_TIME: Duration = Duration::from_secs(5);
-/// How long a stopping server's rooms wait for running requests: a quarter of the default `stop_timeout`.
-/// With a shorter one, the rooms end after a third of the remaining time.
-pub(super) const LAST_REQUESTS_TIME: Duration = Duration::from_secs(5);
+/// A stopping server's rooms wait for running requests for this fraction of `stop_timeout`. By default, that
+/// leaves them as long again to save before `docker stop` kills the process.
+pub(super) const LAST_REQUESTS_DIVISOR: u32 = 4;
 /// How often a process is looked for while none can start.
 pub(super) const RETRY_TIME: Duration = Duration::from_millis(100);
 /// What hyper buffers of a request or a response. It holds the longest head that the gate accepts.

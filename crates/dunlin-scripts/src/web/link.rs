@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::failure::Failure;
 use super::progress::{Progress, Stage};
+use super::running::RunningRequest;
 use crate::node::Upstream;
 
 pub(super) struct Link {
@@ -41,6 +42,8 @@ pub(super) struct Exchange {
     pub(super) uri: Option<Uri>,
     /// Keeps the request's process running.
     pub(super) upstream: Option<Arc<Upstream>>,
+    /// Keeps the rooms of a stopping server open.
+    pub(super) running: Option<RunningRequest>,
     /// A failure that the request's future has yet to notice.
     pub(super) failure: Option<Failure>,
     /// Whether the response, an event stream, should end now.

@@ -100,7 +100,7 @@ impl Extension for Mounting {
 
         // The gate's connection limits bound this queue.
         let (sender, loans) = mpsc::unbounded_channel();
-        let running = Running::default();
+        let running = Running::new(app.gate_config().stop_timeout);
         start_thread(Proxy::new(upstreams, options, running.clone()), programs, loans)
             .map_err(|error| format!("cannot start the web app's thread: {error}"))?;
         tracing::info!(has_login = web.has_login, "serving the exported web app on the client port");

@@ -30,6 +30,11 @@ app.use(login(async ({ headers: { cookie } }) => (cookie === "ann" && (await pau
 app.get("/pid", (_, response) => response.json(process.pid));
 app.post("/leak", (_, response) => response.json(leaked.push(Array.from({ length: 1 << 18 }, Math.random))));
 app.post("/games", async (_, response) => (await pause("games"), response.json((await rooms.create(Game)).key)));
+app.post("/report", async (_, response) => {
+  response.write("opened ");
+  await pause("report");
+  response.end((await rooms.create(Game)).key);
+});
 app.get("/loop", () => { for (;;); });
 app.get("/short", async (_, response) => response.send((await pause("short")) ?? "whole"));
 app.post("/upload", async (request, response) => (console.log("paused upload"), response.send(await text(request))));
@@ -125,6 +130,20 @@ test("a deployment without a cluster: a running route still opens a room", async
   await sleep(1000);
   project.write("go", "");
   assert.equal((await creating).status, 200);
+  assert.deepEqual(await server.run.closed, [0, null], server.run.output);
+});
+
+test("a deployment without a cluster: a response that has begun still opens a room, and no new request starts", async (t) => {
+  const project = createProject(t, { "rooms.ts": ROOMS });
+  const server = await serve(t, project, { settings: `node.stop_timeout = "2m"` });
+  const reporting = server.send("POST /report");
+  await server.run.printed(/paused report/);
+
+  server.run.child.kill("SIGTERM");
+  await eventually(async () => assert.partialDeepStrictEqual(await server.send("GET /pid"), { status: 503, text: "the node is stopping\n" }));
+  await sleep(6000);
+  project.write("go", "");
+  assert.match((await reporting).text, /^opened \w{32}$/);
   assert.deepEqual(await server.run.closed, [0, null], server.run.output);
 });
 
