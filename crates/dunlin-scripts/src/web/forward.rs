@@ -64,6 +64,9 @@ impl Proxy {
             self.unlisted_proxy.call_once(warn_of_unlisted_proxy);
         }
         let is_https = self.options.is_https || reported.unwrap_or(request.is_tls);
+        if !request.is_from_proxy {
+            headers::remove_vendor_addresses(&mut head.headers);
+        }
         headers::rewrite_request(&mut head.headers, request.client, is_https);
 
         let mut target = std::mem::take(&mut head.uri).into_parts();

@@ -1,6 +1,7 @@
 //! Rewrites headers between a client and the web app, as a reverse proxy must. It uses no I/O.
 //!
-//! Invariant: no header in which a client claims an address, a host or a protocol reaches the app.
+//! Invariant: no well-known header in which a client claims an address, a host or a protocol reaches the app,
+//! unless a trusted proxy has passed it on.
 
 use std::net::IpAddr;
 
@@ -9,6 +10,22 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(super) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
+
+/// CDNs and load balancers name their client in these, and libraries such as `request-ip` believe them.
+const VENDOR_ADDRESS_HEADERS: [&str; 12] = [
+    "cf-connecting-ip",
+    "cf-connecting-ipv6",
+    "cf-pseudo-ipv4",
+    "do-connecting-ip",
+    "fastly-client-ip",
+    "fly-client-ip",
+    "forwarded-for",
+    "true-client-ip",
+    "x-appengine-user-ip",
+    "x-client-ip",
+    "x-cluster-client-ip",
+    "x-forwarded",
+];
 
 /// Returns whether a proxy says that its client uses HTTPS. The last value is the nearest proxy's own.
 pub(super) fn proxy_reports_https(headers: &HeaderMap) -> Option<bool> {
@@ -45,6 +62,14 @@ pub(super) fn rewrite_request(headers: &mut HeaderMap, client: Option<IpAddr>, i
     let protocol =
         if is_https { HeaderValue::from_static("https") } else { HeaderValue::from_static("http") };
     headers.insert(FORWARDED_PROTO, protocol);
+}
+
+/// Call this unless a trusted proxy has sent the request. Its headers pass, as through nginx and Caddy.
+pub(super) fn remove_vendor_addresses(headers: &mut HeaderMap) {
+    let is_vendors = |name: &&HeaderName| VENDOR_ADDRESS_HEADERS.contains(&name.as_str());
+    while let Some(name) = headers.keys().find(is_vendors).cloned() {
+        headers.remove(name);
+    }
 }
 
 /// hyper chooses the framing that the client understands.

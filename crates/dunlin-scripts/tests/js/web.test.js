@@ -92,9 +92,9 @@ test("an Express app", async (t) => {
   });
 
   await t.test("sees the client, whatever that claims", async () => {
-    const { headers, ...seen } = await server.json("GET /who", { headers: { ...FORGED, host: "game.example" } });
+    const { headers, ...seen } = await server.json("GET /who", { headers: { ...FORGED, "cf-connecting-ip": "203.0.113.9", host: "game.example" } });
     assert.deepEqual(seen, { ip: "127.0.0.1", peer: "127.0.0.1", protocol: "http", host: "game.example" });
-    assert.deepEqual([headers["x-forwarded-host"], headers["x-real-ip"]], [undefined, undefined]);
+    assert.deepEqual([headers["x-forwarded-host"], headers["x-real-ip"], headers["cf-connecting-ip"]], [undefined, undefined, undefined]);
     await server.run.printed(/ignored X-Forwarded-Proto/);
   });
 
@@ -249,8 +249,9 @@ test("behind an HTTP proxy, each request on a connection has its own client and 
   t.after(() => agent.destroy());
 
   for (const [ip, protocol] of [["203.0.113.7", "https"], ["2001:db8::1", "http"]]) {
-    const headers = { "x-forwarded-for": `198.51.100.1, ${ip}`, "x-forwarded-proto": protocol };
-    assert.partialDeepStrictEqual(await server.json("GET /who", { agent, headers }), { ip, peer: ip, protocol });
+    const headers = { "x-forwarded-for": `198.51.100.1, ${ip}`, "x-forwarded-proto": protocol, "cf-connecting-ip": ip };
+    const seen = await server.json("GET /who", { agent, headers });
+    assert.partialDeepStrictEqual(seen, { ip, peer: ip, protocol, headers: { "cf-connecting-ip": ip } });
     const cookies = (await server.send("GET /secure", { agent, headers })).headers["set-cookie"];
     assert.equal(/Secure/.test(String(cookies)), protocol === "https");
   }
