@@ -229,6 +229,19 @@ tests:
           - exp_labels: { instance: g1, severity: ticket }
             exp_annotations: { summary: "the scripts on g1 keep throwing exceptions" }
 
+  - name: The web app of one node keeps timing out. Another node has slow clients, and one short outage.
+    interval: 30s
+    input_series:
+      - { series: 'dunlin_web_failures_total{instance="g1", reason="timeout"}', values: "0+30x40" }
+      - { series: 'dunlin_web_failures_total{instance="g2", reason="slow_client"}', values: "0+30x40" }
+      - { series: 'dunlin_web_failures_total{instance="g2", reason="lost"}', values: "0x20 500x20" }
+    alert_rule_test:
+      - eval_time: 15m30s
+        alertname: DunlinWebRequestsFail
+        exp_alerts:
+          - exp_labels: { instance: g1, reason: timeout, severity: page }
+            exp_annotations: { summary: "requests to the web app on g1 keep failing (timeout)" }
+
   - name: Long ticks block the rooms of one node for ten minutes, and those of another one once.
     interval: 30s
     input_series:

@@ -295,6 +295,13 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "the scripts on {{ $labels.instance }} keep throwing exceptions"
+      - alert: DunlinWebRequestsFail
+        # The other reasons are a client's own fault, or part of a deployment.
+        expr: rate(dunlin_web_failures_total{reason=~"overloaded|unavailable|lost|interrupted|timeout"}[2m]) > 0.1
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "requests to the web app on {{ $labels.instance }} keep failing ({{ $labels.reason }})"
       - alert: DunlinRoomsParked
         expr: max by (service) (dunlin_rooms_parked) > 0
         labels: { severity: ticket }
