@@ -7,12 +7,12 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { eventually, hasEnded } from "./real-node.js";
 import { createProject, read, serve, serveCluster, userOf } from "./web-server.js";
 
-/** Each request stops halfway until the file `go` exists. */
+/** Each request stops halfway until the file `go` exists, or `go-` with its name. */
 const ROOMS = `import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
-import { login, Room, rooms } from "dunlin";
+import { channels, login, Room, rooms, users } from "dunlin";
 import express from "express";
 
 export class Game extends Room {
@@ -21,7 +21,7 @@ export class Game extends Room {
 
 async function pause(name) {
   console.log("paused " + name);
-  while (!existsSync("go")) await sleep(20);
+  while (!existsSync("go") && !existsSync("go-" + name)) await sleep(20);
 }
 
 const leaked = [];
@@ -34,6 +34,13 @@ app.post("/report", async (_, response) => {
   response.write("opened ");
   await pause("report");
   response.end((await rooms.create(Game)).key);
+});
+app.post("/handles", async (_, response) => {
+  await pause("handles");
+  const game = await rooms.create(Game);
+  await game.call("me");
+  await channels.publish("news:all", "onGame", game.key);
+  response.send((await users.push("bob", "onGame", game.key)) === 1 ? "whole" : "no push");
 });
 app.get("/loop", () => { for (;;); });
 app.get("/short", async (_, response) => response.send((await pause("short")) ?? "whole"));
@@ -48,12 +55,12 @@ const CUT_OFF = "cut off";
 /** Starts one request of each kind. `finish` lets them continue, and returns their outcomes. */
 async function begin(t, flags) {
   const project = createProject(t, { "rooms.ts": ROOMS });
-  const server = await serve(t, project, { flags });
+  const server = await serve(t, project, { flags, settings: `channels.news.allow = "anyone"` });
   const player = server.connect({ cookie: "bob" });
   await userOf(player);
   const pid = await server.json("GET /pid");
 
-  const routes = { short: "GET /short", upload: "POST /upload", download: "GET /download", events: "GET /events" };
+  const routes = { short: "GET /short", upload: "POST /upload", download: "GET /download", handles: "POST /handles", events: "GET /events" };
   const requests = Object.entries(routes).map(([name, route]) => {
     const { request, response } = server.begin(route);
     if (name === "upload") request.write("who");
@@ -61,22 +68,22 @@ async function begin(t, flags) {
     const outcome = response.then(read).then(({ status, text }) => [status, text], () => CUT_OFF);
     return { name, request, response, outcome };
   });
-  const [, upload, download, events] = requests;
+  const [, upload, download, handles, events] = requests;
   const joiner = server.connect({ cookie: "ann" });
-  for (const name of ["short", "upload", "download", "login"]) await server.run.printed(new RegExp(`paused ${name}`));
+  for (const name of ["short", "upload", "download", "handles", "login"]) await server.run.printed(new RegExp(`paused ${name}`));
   await Promise.all([download.response, events.response]);
 
   async function finish() {
     project.write("go", "");
     upload.request.end("le");
-    const outcomes = await Promise.all(requests.slice(0, 3).map(async ({ name, outcome }) => [name, await outcome]));
+    const outcomes = await Promise.all(requests.slice(0, -1).map(async ({ name, outcome }) => [name, await outcome]));
     return Object.fromEntries(outcomes);
   }
   t.after(() => events.request.destroy());
-  return { project, server, pid, player, joiner, events: events.outcome, finish };
+  return { project, server, pid, player, joiner, events: events.outcome, handles: handles.outcome, finish };
 }
 
-const ALL_WHOLE = { short: WHOLE, upload: WHOLE, download: WHOLE };
+const ALL_WHOLE = { short: WHOLE, upload: WHOLE, download: WHOLE, handles: WHOLE };
 
 /** The login ends up admitted, at once or by the client's retry. */
 async function assertRecovered({ server, joiner }) {
@@ -84,10 +91,11 @@ async function assertRecovered({ server, joiner }) {
   return server.json("GET /pid");
 }
 
-function assertLost({ short, upload, download }) {
+function assertLost({ short, upload, download, handles }) {
   // A GET is sent again if its pooled connection closes, and then finds no process.
   assert.match(String(short), /^(502,the web app's process ended|503,the web app's process is not accepting)/);
   assert.match(String(upload), /^502,the web app's process ended/);
+  assert.match(String(handles), /^502,the web app's process ended/);
   assert.equal(download, CUT_OFF);
 }
 
@@ -95,6 +103,9 @@ test("a deployment: requests finish, the stream ends, and the login continues on
   const grid = await begin(t);
   const { project, server } = grid;
   server.run.child.kill("SIGTERM");
+  await eventually(async () => assert.equal((await server.send("GET /pid")).status, 503));
+  project.write("go-handles", "");
+  assert.deepEqual(await grid.handles, WHOLE);
   assert.deepEqual(await grid.events, WHOLE);
   await sleep(1500);
   assert.equal(server.run.child.exitCode, null);
@@ -195,7 +206,7 @@ test("a killed process: requests fail at once, and new ones wait for the next pr
 
   assertLost(await grid.finish());
   await assertRecovered(grid);
-  assert.match(await grid.server.metrics(), /dunlin_web_failures_total\{reason="lost"\} [34]\n/);
+  assert.match(await grid.server.metrics(), /dunlin_web_failures_total\{reason="lost"\} [45]\n/);
 });
 
 test("a room that loops: requests finish once it is interrupted", async (t) => {
