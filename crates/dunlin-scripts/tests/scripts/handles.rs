@@ -1,5 +1,7 @@
 //! `rooms`, `users` and `channels`: in a room on either engine, and outside rooms on Node.
 
+mod grid;
+
 use std::time::Duration;
 
 use dunlin::{App, LocalClient, LocalEnd, Received, SubscribeOptions, SubscriptionEvent, TestCluster};
