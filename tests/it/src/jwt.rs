@@ -2,6 +2,7 @@
 
 mod issuer;
 mod keys;
+mod peers;
 mod tokens;
 mod urls;
 
