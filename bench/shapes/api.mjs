@@ -3,15 +3,17 @@ import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { joinRoom } from "../../clients/web/room.js";
 import { measureRates } from "../arena/kernel.mjs";
+import { cpuOf } from "./cpu.mjs";
 import { ENGINES, FLAT, roomsFile, times } from "./lab.mjs";
 import { range } from "./rooms/samples.mjs";
 
-/** @import { Lab, Row } from "./lab.mjs" */
+/** @import { Lab, Row, Site } from "./lab.mjs" */
 
 const PAGE = 50;
 const GROUPS_PER_SESSION = 4;
 /** Longer than the time in which clients acknowledge the patches of their arrival. */
 const SETTLE_MS = 2500;
+const ARRIVALS = 40;
 
 /** A node whose sessions are all in the group `everyone`, and each in some groups of its own. @param {Lab} lab @param {number} sessions */
 function crowd(lab, sessions) {
@@ -56,6 +58,25 @@ export const API = [
   page("sessions-of-group", "sessions", "sessions", { group: "everyone" }),
 ];
 
+/** Resolves once a new player waits in the queue. @param {Site} site */
+async function enterQueue(site) {
+  const search = joinRoom("Duel", { client: await site.connect(), queue: "ranked" });
+  await new Promise((resolve, reject) => {
+    search.watchStatus(({ queue, error }) => (error ? reject(error) : queue?.stage === "waiting" && resolve(undefined)));
+  });
+  return search;
+}
+
+/** A node with a queue whose players never meet. @param {Lab} lab @param {number} players */
+async function fullQueue(lab, players) {
+  // Heartbeats are the cost of a connection, not of the queue.
+  const settings = { "scripts.main": roomsFile("queue.ts"), "clients.guests": "true", "clients.heartbeat_interval": "10m" };
+  const site = await lab.site("queue").serve({ ...ENGINES.node, ...settings });
+  const searches = await times(players, () => enterQueue(site));
+  await sleep(SETTLE_MS);
+  return { site, searches };
+}
+
 /** @type {Row[]} */
 export const QUEUES = [
   {
@@ -66,17 +87,7 @@ export const QUEUES = [
     goals: [FLAT],
     isCold: true,
     async prepare(lab, size) {
-      // Heartbeats are the cost of a connection, not of the queue.
-      const settings = { "scripts.main": roomsFile("queue.ts"), "clients.guests": "true", "clients.heartbeat_interval": "10m" };
-      const site = await lab.site("queue").serve({ ...ENGINES.node, ...settings });
-      const searches = await times(size, async () => {
-        const search = joinRoom("Duel", { client: await site.connect(), queue: "ranked" });
-        await new Promise((resolve, reject) => {
-          search.watchStatus(({ queue, error }) => (error ? reject(error) : queue?.stage === "waiting" && resolve(undefined)));
-        });
-        return search;
-      });
-      await sleep(SETTLE_MS);
+      const { site, searches } = await fullQueue(lab, size);
 
       async function ours() {
         const { cpuUs } = await measureRates(2000, site.pids);
@@ -84,6 +95,22 @@ export const QUEUES = [
         return cpuUs;
       }
       return { ours };
+    },
+  },
+  {
+    name: "queue/arrival",
+    sizes: [90, 9000],
+    counts: "players",
+    goals: [FLAT],
+    isCold: true,
+    async prepare(lab, size) {
+      const { site } = await fullQueue(lab, size);
+
+      // Each arrival waits for its own sync round. The ticks during that time count too.
+      async function arrive() {
+        for (let count = 0; count < ARRIVALS; count++) await enterQueue(site);
+      }
+      return { ours: async () => (await cpuOf(site, arrive)) / ARRIVALS };
     },
   },
 ];
