@@ -57,6 +57,8 @@ impl Ranked {
 
     #[every("1s")]
     async fn tick(&mut self, room: Room, rooms: Rooms) -> Result<()> {
+        // The only part is the status, and the queue marks the players whose status changes.
+        room.use_manual_sync();
         self.0.tick_exclusive(&room, &rooms, "Match.line_up", rule).await
     }
 
