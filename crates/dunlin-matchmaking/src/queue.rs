@@ -35,6 +35,16 @@ pub struct Queue<T> {
     /// The matches' route, cached from the last tick on this node.
     #[serde(skip)]
     route: Option<String>,
+    /// Set if nothing has happened since the last tick.
+    #[serde(skip, default = "Option::default")]
+    idle: Option<Idle<T>>,
+}
+
+/// What the next tick of an idle queue reuses, so that only the rule looks at each player.
+#[derive(Debug)]
+struct Idle<T> {
+    members_version: u64,
+    tickets: Vec<Ticket<T>>,
 }
 
 #[derive(Clone, Copy)]
@@ -259,11 +269,40 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         opening: Opening<'_>,
         rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
     ) -> Result<()> {
+        let members_version = room.members_version();
+        let mut checked = Ok(());
+        let (mut tickets, is_settled) = match self.idle.take() {
+            Some(mut idle) if idle.members_version == members_version => {
+                self.entries.handle_idle_tick(room.age(), &mut idle.tickets);
+                (idle.tickets, true)
+            }
+            _ => {
+                let (census, outcome) = self.update_entries(room, rooms, opening).await;
+                checked = outcome;
+                let is_settled = self.entries.is_settled(opening.is_exclusive);
+                (self.entries.tickets(&census, opening.is_exclusive), is_settled)
+            }
+        };
+
+        let matches = form_matches(&mut tickets, rule)?;
+        if is_settled && matches.is_empty() {
+            self.idle = Some(Idle { members_version, tickets });
+        }
+        checked.and(self.open_matches(room, rooms, opening, matches).await)
+    }
+
+    /// Brings the entries up to date with the members and the matches. An error doesn't interrupt that, so that
+    /// one unreachable room doesn't stall the whole queue.
+    async fn update_entries(
+        &mut self,
+        room: &Room,
+        rooms: &Rooms,
+        opening: Opening<'_>,
+    ) -> (Census, Result<()>) {
         let mut census = take_census(room);
         self.entries.handle_members(room.age(), &census);
 
-        // Check first, so that the players of a canceled match can be rematched in this tick. Errors wait
-        // until the end, so that one unreachable room doesn't stall the whole queue.
+        // Check first, so that the players of a canceled match can be rematched in this tick.
         let mut checked = Ok(());
         if self.entries.has_open_questions(opening.is_exclusive) {
             checked = self.check_matches(rooms, opening.route).await;
@@ -276,13 +315,16 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
 
         remove_users(room, self.entries.finished_users());
         self.entries.count_parties(&census);
-        let matches = form_matches(self.entries.tickets(&census, opening.is_exclusive), rule)?;
-        checked.and(self.open_matches(room, rooms, opening, matches).await)
+        (census, checked)
     }
 
     /// Marks the members whose status has changed, and returns their users.
     fn publish_changes(&mut self, room: &Room) -> BTreeSet<String> {
         let users = self.entries.take_changed();
+        if !users.is_empty() {
+            self.idle = None;
+        }
+
         for member in users.iter().flat_map(|user| room.members_of_uid(user)) {
             room.mark_changed_for(&member);
         }
@@ -371,7 +413,7 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
 
 impl<T> Default for Queue<T> {
     fn default() -> Self {
-        Self { entries: Entries::default(), route: None }
+        Self { entries: Entries::default(), route: None, idle: None }
     }
 }
 
@@ -470,12 +512,12 @@ async fn open_match<T: Serialize>(
 }
 
 fn form_matches<T: Clone>(
-    mut tickets: Vec<Ticket<T>>,
+    tickets: &mut Vec<Ticket<T>>,
     mut rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
 ) -> Result<Vec<Vec<Vec<Player<T>>>>> {
     let mut matches = Vec::new();
     while matches.len() < MATCHES_PER_TICK_MAX
-        && let Some(teams) = rule(&tickets)
+        && let Some(teams) = rule(tickets)
     {
         let players =
             |team: &Vec<&Ticket<T>>| team.iter().flat_map(|ticket| ticket.players.clone()).collect();

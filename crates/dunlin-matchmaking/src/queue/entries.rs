@@ -308,6 +308,26 @@ impl<T: Clone> Entries<T> {
         }
     }
 
+    /// Whether time alone would change nothing but the waiting times. Ask at the end of a tick.
+    pub(super) fn is_settled(&self, is_exclusive: bool) -> bool {
+        let is_waiting = |entry: &Entry<T>| entry.stage == Stage::Waiting && entry.seen_at == self.now;
+        self.delays.is_empty()
+            && !self.has_open_questions(is_exclusive)
+            && self.by_user.values().all(is_waiting)
+    }
+
+    /// Starts a tick of a [settled](Self::is_settled) queue whose members are the same, and updates the last
+    /// tick's tickets.
+    pub(super) fn handle_idle_tick(&mut self, now: Duration, tickets: &mut [Ticket<T>]) {
+        let elapsed = now.saturating_sub(std::mem::replace(&mut self.now, now));
+        for ticket in tickets {
+            ticket.waited += elapsed;
+        }
+        for entry in self.by_user.values_mut() {
+            entry.seen_at = now;
+        }
+    }
+
     /// Each unstarted match, with the users who must have entered it by now. After its deadline, that is
     /// everyone. Before, it is those who have declined or left the queue.
     pub(super) fn checks(&self) -> Vec<(String, Vec<String>)> {

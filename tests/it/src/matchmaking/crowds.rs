@@ -28,10 +28,10 @@ impl Duel {
     }
 }
 
-/// Gives each complete party its own match, and lets single players wait.
-struct PartiesOnly;
+/// Gives each complete party its own match, and a single player one after a minute.
+struct PartiesFirst;
 
-impl QueueRules for PartiesOnly {
+impl QueueRules for PartiesFirst {
     type Data = ();
     const MODES: &'static [(&'static str, u16)] = &[("all", 3)];
     const LINE_UP: &'static str = "Duel.line_up";
@@ -41,7 +41,9 @@ impl QueueRules for PartiesOnly {
     }
 
     fn teams<'a>(&self, _: &str, tickets: &'a [Ticket<()>]) -> Option<Teams<'a, ()>> {
-        Some(vec![vec![tickets.iter().find(|ticket| ticket.players.len() > 1)?]])
+        Some(vec![vec![
+            tickets.iter().find(|ticket| ticket.players.len() > 1 || ticket.waited.as_secs() >= 60)?,
+        ]])
     }
 }
 
@@ -67,7 +69,7 @@ impl Counted {
 
     #[every("1s")]
     async fn tick(&mut self, room: Room, rooms: Rooms) -> Result<()> {
-        let rule = as_rule(|tickets: &[Ticket<()>]| PartiesOnly.teams("all", tickets));
+        let rule = as_rule(|tickets: &[Ticket<()>]| PartiesFirst.teams("all", tickets));
         self.0.tick(&room, &rooms, "Duel.line_up", rule).await
     }
 
@@ -79,7 +81,7 @@ impl Counted {
 }
 
 fn app() -> App {
-    add_queue(App::for_tests().rooms::<Duel>().rooms::<Counted>(), PartiesOnly)
+    add_queue(App::for_tests().rooms::<Duel>().rooms::<Counted>(), PartiesFirst)
 }
 
 #[derive(Deserialize)]
@@ -88,7 +90,7 @@ struct View {
 }
 
 struct Player {
-    _client: Client,
+    client: Client,
     queue: Synced<View>,
 }
 
@@ -97,7 +99,7 @@ impl Player {
         let client = site.connect(user).await;
         let mut queue = client.sync(route, &json!({ "mode": "all", "party": party })).tied();
         queue.changed().await.unwrap();
-        Self { _client: client, queue }
+        Self { client, queue }
     }
 
     fn status(&self) -> Status {
@@ -138,6 +140,20 @@ async fn waiting_players_get_no_push_while_others_come_and_go() {
     assert_eq!(last_pushes(), before);
     let waited = crowd[0].queue.now().unwrap() - Duration::from_millis(crowd[0].status().entered_at_ms);
     assert!((24..=25).contains(&waited.as_secs()), "{waited:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_tickets_of_an_idle_queue_age_and_end_with_their_players() {
+    let site = Site::new(app).await;
+    let ann = Player::new(&site, "Queue.wait", "ann", None).await;
+    let bob = Player::new(&site, "Queue.wait", "bob", None).await;
+    pause(30.0).await;
+    bob.client.close().await;
+
+    pause(29.5).await;
+    assert_eq!(ann.status().stage, Stage::Waiting);
+    pause(2.0).await;
+    assert_eq!((ann.status().stage, site.rooms("Duel").len()), (Stage::Found, 1));
 }
 
 #[tokio::test(start_paused = true)]

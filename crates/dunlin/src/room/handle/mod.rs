@@ -268,7 +268,7 @@ impl Room {
 
     /// Returns a number that changes with the members, and with their users, claims and connections. Read it
     /// before you copy those.
-    #[doc(hidden)] // Hidden because only `dunlin-scripts` keeps a copy of the members.
+    #[doc(hidden)] // Hidden because only scripts and queues keep a copy of the members.
     #[must_use]
     pub fn members_version(&self) -> u64 {
         self.lock().state.members_version
