@@ -73,11 +73,19 @@ export const toShown = (value, name) => convertRoot(value, SHOWN, name);
 /** Returns what another handler receives, as a JSON value. @param {unknown} value @param {string} name */
 export const toExact = (value, name) => convertRoot(value, EXACT, name);
 
+/** @type {((value: unknown) => string | undefined) | undefined} */
+let writePlain;
+
+/** Lets an engine write the values that need no conversion. @param {typeof writePlain} write Returns nothing for others. */
+export function setPlainWriter(write) {
+  writePlain = write;
+}
+
 /** Returns the text of a response or an event. @param {unknown} value @param {string} name */
-export const encodeShown = (value, name) => wellFormed(JSON.stringify(toShown(value, name)));
+export const encodeShown = (value, name) => writePlain?.(value) ?? wellFormed(JSON.stringify(toShown(value, name)));
 
 /** Returns the text of a payload for another handler. @param {unknown} value @param {string} name */
-export const encodeExact = (value, name) => toJson(toExact(value, name));
+export const encodeExact = (value, name) => writePlain?.(value) ?? toJson(toExact(value, name));
 
 /** @param {string} text */
 export function decodePayload(text) {

@@ -87,6 +87,32 @@ export function pack(state, ids = new Map()) {
   return JSON.stringify(convert(state, 0));
 }
 
+/**
+ * Returns the stored form of a value that JSON lacks, for src/quickjs/json.rs: a text, the values in it, and the text
+ * after those. For any other value, that leaves the whole state to `pack`.
+ * @param {any} value
+ * @returns {[string, unknown[], string] | undefined}
+ */
+export function unfold(value) {
+  if (value === undefined || typeof value === "number") return [JSON.stringify(primitive(value)), [], ""];
+
+  switch (Object.getPrototypeOf(value)) {
+    case Map.prototype: {
+      const items = [];
+      for (const key of value.keys()) items.push(key, value.get(key));
+      return ['{"$":"Map","v":[', items, "]}"];
+    }
+    case Set.prototype:
+      return ['{"$":"Set","v":[', [...value], "]}"];
+    case ArrayBuffer.prototype:
+      return value.resizable ? undefined : ['{"$":"Custom","c":"$ArrayBuffer","v":', [toBase64(new Uint8Array(value))], "}"];
+    case Uint8Array.prototype:
+      return ['{"$":"Custom","c":"$Uint8Array","v":', [[value.buffer, value.byteOffset, value.length]], "}"];
+    default:
+      return undefined;
+  }
+}
+
 /** @param {unknown} value */
 function primitive(value) {
   if (typeof value === "string" || typeof value === "boolean") return value;
@@ -100,16 +126,18 @@ function primitive(value) {
 export function unpack(text) {
   /** @type {object[]} */
   const objects = [];
+  // A reference leads only backward, so all that follows the last tag is ready as it is parsed.
+  let tagsLeft = countTags(text);
 
   /** @param {any} value @returns {any} */
   function revive(value) {
-    if (typeof value !== "object" || value === null) return value;
-    const { $: kind = "Object", v: content } = "$" in value ? value : { v: value };
-    if (kind === "Object" || kind === "Bare") {
-      objects.push(content);
-      for (const key in content) content[key] = revive(content[key]);
-      return kind === "Bare" ? Object.setPrototypeOf(content, null) : content;
-    }
+    if (tagsLeft === 0 || typeof value !== "object" || value === null) return value;
+    if (!("$" in value)) return reviveFields(value);
+
+    const { $: kind, v: content } = value;
+    tagsLeft--;
+    if (kind === "Object") return reviveFields(content);
+    if (kind === "Bare") return Object.setPrototypeOf(reviveFields(content), null);
     if (kind === "Map") {
       const map = new Map();
       objects.push(map);
@@ -133,5 +161,27 @@ export function unpack(text) {
     throw new TypeError(`the state has a value of the unknown kind ${kind}`);
   }
 
+  /** @param {any} object It may be an array. */
+  function reviveFields(object) {
+    objects.push(object);
+    if (Array.isArray(object)) {
+      for (let at = 0; at < object.length && tagsLeft > 0; at++) {
+        if (typeof object[at] === "object") object[at] = revive(object[at]);
+      }
+    } else if (tagsLeft > 0) {
+      for (const key in object) {
+        if (typeof object[key] === "object") object[key] = revive(object[key]);
+      }
+    }
+    return object;
+  }
+
   return revive(JSON.parse(text));
+}
+
+/** Counts the keys `$`. A string can only look like one, which does no harm. @param {string} text */
+function countTags(text) {
+  let count = 0;
+  for (let at = text.indexOf('$"'); at >= 0; at = text.indexOf('$"', at + 1)) count++;
+  return count;
 }

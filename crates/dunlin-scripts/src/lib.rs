@@ -86,6 +86,8 @@ pub struct ScriptOptions {
     /// A temporary directory in which Node records all files that it reads, for development. With it,
     /// [`Scripts::reload`] also notices changes of the [`dependencies`](Scripts::dependencies).
     pub trace_directory: Option<PathBuf>,
+    /// A directory that keeps tsc's output for later loads on QuickJS. See [`Stripper::with_cache`].
+    pub cache_directory: Option<PathBuf>,
     /// How long a Node process has for the project's cleanup, once its rooms have left. The default is 5 s.
     pub shutdown_timeout: Option<Duration>,
     /// The bytes of memory that a Node process may use, if it can't see its container's limit. Its rooms
@@ -117,6 +119,7 @@ impl fmt::Debug for ScriptOptions {
             node,
             hidden_env,
             trace_directory,
+            cache_directory,
             shutdown_timeout,
             memory,
             web,
@@ -129,6 +132,7 @@ impl fmt::Debug for ScriptOptions {
             .field("node", node)
             .field("hidden_env", hidden_env)
             .field("trace_directory", trace_directory)
+            .field("cache_directory", cache_directory)
             .field("shutdown_timeout", shutdown_timeout)
             .field("memory", memory)
             .field("web", web)

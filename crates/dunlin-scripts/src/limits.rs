@@ -15,6 +15,8 @@ pub(crate) const OVERRUNS_MAX: usize = 3;
 pub(crate) const OVERRUN_WINDOW: Duration = Duration::from_secs(60);
 /// A runtime's heap. It must also hold a save's copies of the state, so a larger state needs Node.
 pub(crate) const MEMORY_MAX: usize = 64 << 20;
+/// A new runtime's heap, as a multiple of its bytecode. The first garbage collection waits until then.
+pub(crate) const HEAP_PER_BYTECODE: usize = 8;
 /// A script's stack, and the most that rquickjs accepts. 5,000 calls through `forEach` need about half of it.
 pub(crate) const STACK_MAX: usize = 16 << 20;
 /// The free stack that QuickJS is entered with. A script at its limit can still call Rust.
@@ -46,7 +48,7 @@ pub(crate) const LIST_PAGE_LEN: usize = 100;
 pub(crate) const LOG_LEN_MAX: usize = 8192;
 /// A service's concurrent `onAuth` calls. Each occupies a runtime, and further calls wait.
 pub(crate) const AUTH_CALLS_MAX: usize = 128;
-/// The runtimes that are kept for later `onAuth` calls. Starting another takes a few milliseconds.
+/// The runtimes that are kept for later `onAuth` calls. Starting another takes about a millisecond.
 pub(crate) const AUTH_IDLE_MAX: usize = 8;
 /// The length of a class's, message's, part's or timer's name, so that each route fits in a message.
 pub(crate) const NAME_LEN_MAX: usize = 64;

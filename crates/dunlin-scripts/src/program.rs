@@ -77,7 +77,7 @@ impl Program {
         files: &mut BTreeSet<PathBuf>,
     ) -> Result<Self, ScriptError> {
         if options.node.is_empty() {
-            return Self::on_quickjs(Sources::read(entry, options.root.as_deref(), None, files)?, options);
+            return Self::on_quickjs(Sources::read(entry, options, None, files)?, options);
         }
 
         let project = Project::load(entry, options, files)?;
@@ -100,7 +100,7 @@ impl Program {
     ) -> Result<Option<Self>, ScriptError> {
         match &self.code {
             Code::QuickJs(running) => {
-                let sources = Sources::read(entry, options.root.as_deref(), Some(running), files)?;
+                let sources = Sources::read(entry, options, Some(running), files)?;
                 if sources == **running { Ok(None) } else { Self::on_quickjs(sources, options).map(Some) }
             }
             Code::Node(project) if project.is_current() => Ok(None),

@@ -42,7 +42,7 @@ pub(crate) struct Service {
     pub(crate) programs: watch::Receiver<Arc<Program>>,
     pub(crate) http: Http,
     pub(crate) is_dev: bool,
-    /// The runtime that checks samples, because starting one for each would compile the program each time.
+    /// The runtime that checks samples, because starting one for each would load the program each time.
     pub(crate) checker: Mutex<Option<(Arc<Program>, Script)>>,
     /// The calls that its rooms have made.
     pub(crate) calls: Unfinished,

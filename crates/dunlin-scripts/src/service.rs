@@ -132,7 +132,7 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
         ReadPurpose::Check => shared.check(stored, version).map(|()| ScriptRoom::new(shared.clone())),
         _ => ScriptRoom::read(shared.clone(), stored, version),
     };
-    mount = mount.codec_with(class.version(), ScriptRoom::write, read);
+    mount = mount.codec_with(class.version(), ScriptRoom::write, read).always_readable();
 
     if let Some(time) = options.save_every {
         mount = mount.saved(time.0);

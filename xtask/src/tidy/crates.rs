@@ -510,9 +510,9 @@ fn unlinted(metadata: &Metadata) -> Vec<Finding> {
     findings
 }
 
-/// Whether a manifest inherits the lints. The two crates with unsafe code lower `forbid` to `deny`.
+/// Whether a manifest inherits the lints. The three crates with unsafe code lower `forbid` to `deny`.
 fn takes_lints(name: &str, manifest: &str) -> bool {
-    let has_unsafe_code = matches!(name, "dunlin-poll" | "dunlin-sim-stack");
+    let has_unsafe_code = matches!(name, "dunlin-poll" | "dunlin-scripts" | "dunlin-sim-stack");
     let denies = has_unsafe_code && manifest.contains("unsafe_code = \"deny\"");
     denies || manifest.contains("[lints]\nworkspace = true")
 }

@@ -9,8 +9,12 @@ mod tests;
 /// Longer files need a reason in the list of allowances.
 const LINES_MAX: usize = 800;
 
-/// The only files with `unsafe` code: one of the product, and one of a simulation that is not published.
-const UNSAFE_HOMES: [&str; 2] = ["crates/dunlin-poll/src/register.rs", "sim/stack/src/system.rs"];
+/// The only files with `unsafe` code: two of the product, and one of a simulation that is not published.
+const UNSAFE_HOMES: [&str; 3] = [
+    "crates/dunlin-poll/src/register.rs",
+    "crates/dunlin-scripts/src/quickjs/bytecode.rs",
+    "sim/stack/src/system.rs",
+];
 
 /// The only file of the crate `dunlin` that may name the routes of channels, apart from tests.
 const CHANNEL_HOME: &str = "crates/dunlin/src/service/channel_names.rs";

@@ -9,6 +9,8 @@ mod public;
 mod watch;
 mod web_app;
 
+use std::path::PathBuf;
+
 use dunlin::App;
 use dunlin_files::chain;
 use dunlin_scripts::{ScriptOptions, Scripts};
@@ -65,9 +67,9 @@ impl Scripted {
     pub(crate) fn room_cost(&self) -> Option<String> {
         let cost = self.rooms.as_ref()?.room_cost()?;
         Some(format!(
-            "each room runs its own copy of the script, which takes {} kB and starts in {} ms of CPU time",
+            "each room runs its own copy of the script, which takes {} kB and starts in {:.1} ms of CPU time",
             cost.memory / 1000,
-            cost.start_time.as_millis()
+            cost.start_time.as_secs_f64() * 1000.0
         ))
     }
 
@@ -114,11 +116,19 @@ fn hide_secrets(config: &Config, options: &mut ScriptOptions, problems: &mut Vec
     }
 }
 
+/// Returns the directory for tsc's output, by the XDG convention.
+fn cache_directory() -> Option<PathBuf> {
+    let path_in = |variable| std::env::var_os(variable).map(PathBuf::from).filter(|path| path.is_absolute());
+    let base = path_in("XDG_CACHE_HOME").or_else(|| Some(path_in("HOME")?.join(".cache")))?;
+    Some(base.join("dunlin/typescript"))
+}
+
 fn options(section: &ScriptsSection) -> ScriptOptions {
     let mut options = ScriptOptions::from_env();
     options.node.clone_from(&section.node);
     options.authority.clone_from(&section.authority);
     options.shutdown_timeout = section.shutdown_timeout.map(|time| time.0);
+    options.cache_directory = cache_directory();
     options.web = web_app::options(section);
     #[cfg(feature = "dev")]
     if let Some(child) = crate::playground::Child::of_this_process() {

@@ -69,7 +69,7 @@ impl Public {
                 problems.push(Problem::error("scripts.content_types", message));
             }
         }
-        let mut stripper = Stripper::default();
+        let mut stripper = Stripper::with_cache(super::cache_directory());
         let mut public = match Self::read(Directory::of(config)?, &mut stripper) {
             Ok(public) => public,
             Err(error) => {

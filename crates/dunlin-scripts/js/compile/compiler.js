@@ -39,6 +39,11 @@ export class Compiler {
     this.#settings = new Settings(ts, files);
   }
 
+  /** @param {string} path That of a TypeScript file. */
+  settingsOf(path) {
+    return this.#settings.of(path);
+  }
+
   /**
    * Returns a file's JavaScript, or throws a `CompileError`.
    * @param {string} path An absolute one, from which the search for tsconfig.json starts.

@@ -26,8 +26,8 @@ use crate::embedder::Embedder;
 use crate::fault::Thrown;
 use crate::handler::Handler;
 use crate::limits::{
-    FAILED_MICROTASKS_MAX, HANDLER_TIME, MEMORY_MAX, OPERATIONS_MAX, OVERRUN_WINDOW, OVERRUNS_MAX,
-    REJECTIONS_MAX, SETUP_TIME, STACK_MAX, STACK_NEEDED, THREAD_STACK,
+    FAILED_MICROTASKS_MAX, HANDLER_TIME, HEAP_PER_BYTECODE, MEMORY_MAX, OPERATIONS_MAX, OVERRUN_WINDOW,
+    OVERRUNS_MAX, REJECTIONS_MAX, SETUP_TIME, STACK_MAX, STACK_NEEDED, THREAD_STACK,
 };
 
 // JavaScript values can't leave their runtime, which stores these and the runner's exports by their types.
@@ -158,6 +158,8 @@ impl Engine {
         let runtime = Runtime::new_with_alloc(RustAllocator).map_err(Thrown::new)?;
         runtime.set_memory_limit(MEMORY_MAX);
         runtime.set_max_stack_size(STACK_MAX);
+        // Loading makes no garbage, and each collection would visit all that is loaded so far.
+        runtime.set_gc_threshold((HEAP_PER_BYTECODE * sources.bytecode_len()).min(MEMORY_MAX / 2));
         runtime.set_loader(Imports(sources.clone()), Imports(sources.clone()));
         runtime.set_host_promise_rejection_tracker(Some(Box::new(track_rejection)));
 

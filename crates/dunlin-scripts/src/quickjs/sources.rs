@@ -1,4 +1,4 @@
-//! Reads a script and its imports, and serves them to runtimes.
+//! Reads a script and its imports, compiles each module once, and serves the bytecode to runtimes.
 //!
 //! Invariants: only modules inside the project's folder are read, and only before any of them runs. Their
 //! `tsconfig.json` may be outside it.
@@ -8,12 +8,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use dunlin_files::decode_text;
-use parking_lot::Mutex;
 use rquickjs::loader::{ImportAttributes, Loader, Resolver};
-use rquickjs::{Context, Ctx, Error, Module, Runtime};
+use rquickjs::{Ctx, Error, Module};
 
+use super::bytecode::{Bytecode, Text};
+use super::compiler::{Compiled, Compiler};
 use super::strip::{Configs, Stripper, are_current};
 use super::unsupported::USE_NODE;
+use crate::ScriptOptions;
 use crate::fault::ScriptError;
 
 pub(crate) const NATIVES: &str = "dunlin:natives.js";
@@ -47,6 +49,7 @@ const BUILT_IN: [(&str, &str); 19] = [
 pub(crate) struct Sources {
     pub(crate) entry: String,
     modules: BTreeMap<String, Source>,
+    built_in: BTreeMap<&'static str, Bytecode>,
     configs: Configs,
 }
 
@@ -54,67 +57,45 @@ pub(crate) struct Sources {
 struct Source {
     text: String,
     code: String,
+    compiled: Compiled,
     /// The module that each import's specifier names.
     imports: BTreeMap<String, String>,
 }
 
 impl Sources {
-    /// Reuses the stripped code of `previous`, and adds each path that it tries to `files`.
+    /// Compiles what differs from `previous`, and adds each path that it tries to `files`.
     pub(crate) fn read(
         entry: &Path,
-        root: Option<&Path>,
+        options: &ScriptOptions,
         previous: Option<&Self>,
         files: &mut BTreeSet<PathBuf>,
     ) -> Result<Self, ScriptError> {
-        let unreadable = |path: &Path, source| ScriptError::Read { path: path.to_owned(), source };
         let canonical = |path: &Path| path.canonicalize().map_err(|source| unreadable(path, source));
         let path = canonical(entry)?;
-        let root = canonical(root.or(path.parent()).unwrap_or(&path))?;
+        let root = canonical(options.root.as_deref().or(path.parent()).unwrap_or(&path))?;
         let entry =
             name_of(&path, &root).map_err(|problem| ScriptError::at(&entry.to_string_lossy(), problem))?;
+
+        let compiler = Compiler::new().map_err(|error| ScriptError::at(&entry, error))?;
+        let built_in = match previous {
+            Some(previous) => previous.built_in.clone(),
+            None => compile_built_in(&compiler)?,
+        };
         let previous = previous.filter(|previous| are_current(&previous.configs));
+        let stripper = Stripper::with_cache(options.cache_directory.clone());
+        let mut reader = Reader { root, previous, stripper, compiler };
+        let modules = reader.read_all(&entry, files);
 
-        let mut modules = BTreeMap::new();
-        let mut unread = vec![entry.clone()];
-        let mut stripper = Stripper::default();
-        while let Some(name) = unread.pop() {
-            if name == API || modules.contains_key(&name) {
-                continue;
-            }
-            let path = root.join(&name);
-            files.insert(path.clone());
-            let bytes = std::fs::read(&path).map_err(|source| unreadable(&path, source))?;
-            let text = decode_text(&bytes).ok_or_else(|| ScriptError::at(&name, "save it as UTF-8"))?;
-            let code = match previous.and_then(|previous| previous.modules.get(&name)) {
-                Some(known) if known.text == text => known.code.clone(),
-                _ if name.ends_with("ts") => {
-                    let code = stripper.strip(&name, &path, &text);
-                    files.extend(existing(stripper.configs()));
-                    code?
-                }
-                _ => text.clone(),
-            };
-            let mut imports = BTreeMap::new();
-            for specifier in specifiers(&name, &code)? {
-                let imported = resolve(&specifier, &path, &root, files).map_err(|problem| {
-                    let place = format!("{name}:{}", line_of(&specifier, &code));
-                    ScriptError::at(
-                        &place,
-                        format_args!("cannot import `{specifier}`: {problem}; for other imports, {USE_NODE}"),
-                    )
-                })?;
-                unread.push(imported.clone());
-                imports.insert(specifier, imported);
-            }
-            modules.insert(name, Source { text, code, imports });
-        }
+        let mut configs = reader.stripper.configs();
+        configs.extend(previous.into_iter().flat_map(|previous| previous.configs.clone()));
+        files.extend(configs.iter().filter(|(_, text)| text.is_some()).map(|(path, _)| path.clone()));
+        Ok(Self { entry, modules: modules?, built_in, configs })
+    }
 
-        let mut configs = stripper.configs();
-        if let Some(previous) = previous {
-            configs.extend(previous.configs.clone());
-            files.extend(existing(previous.configs.clone()));
-        }
-        Ok(Self { entry, modules, configs })
+    /// The size of all modules. A runtime that has loaded them is a few times as large.
+    pub(crate) fn bytecode_len(&self) -> usize {
+        let own = self.modules.values().map(|source| &source.compiled.bytecode);
+        own.chain(self.built_in.values()).map(Bytecode::len).sum()
     }
 
     pub(crate) fn code(&self, name: &str) -> Option<&str> {
@@ -126,11 +107,10 @@ impl Sources {
         self.modules.iter().map(|(name, source)| (name.as_str(), source.text.as_str()))
     }
 
-    /// Compiles a module and its imports.
+    /// Loads a module and its imports.
     pub(crate) fn declare<'js>(&self, ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Module<'js>> {
-        let built_in = BUILT_IN.iter().find(|module| module.0 == name).map(|module| module.1);
-        let code = built_in.or_else(|| self.code(name));
-        Module::declare(ctx.clone(), name, code.ok_or_else(|| Error::new_loading(name))?)
+        let own = self.modules.get(name).map(|source| &source.compiled.bytecode);
+        self.built_in.get(name).or(own).ok_or_else(|| Error::new_loading(name))?.load(ctx)
     }
 
     /// Finds the import that a link error is about. The engine only quotes the export and its module.
@@ -155,6 +135,80 @@ impl Sources {
     }
 }
 
+/// Turns a project's files into modules.
+struct Reader<'a> {
+    root: PathBuf,
+    previous: Option<&'a Sources>,
+    stripper: Stripper,
+    compiler: Compiler,
+}
+
+impl Reader<'_> {
+    fn read_all(
+        &mut self,
+        entry: &str,
+        files: &mut BTreeSet<PathBuf>,
+    ) -> Result<BTreeMap<String, Source>, ScriptError> {
+        let mut modules = BTreeMap::new();
+        let mut unread = vec![entry.to_owned()];
+        while let Some(name) = unread.pop() {
+            if name == API || modules.contains_key(&name) {
+                continue;
+            }
+
+            let source = self.read(&name, files)?;
+            unread.extend(source.imports.values().cloned());
+            modules.insert(name, source);
+        }
+        Ok(modules)
+    }
+
+    fn read(&mut self, name: &str, files: &mut BTreeSet<PathBuf>) -> Result<Source, ScriptError> {
+        let path = self.root.join(name);
+        files.insert(path.clone());
+        let bytes = std::fs::read(&path).map_err(|source| unreadable(&path, source))?;
+        let text = decode_text(&bytes).ok_or_else(|| ScriptError::at(name, "save it as UTF-8"))?;
+
+        let (code, compiled) = match self.previous.and_then(|previous| previous.modules.get(name)) {
+            Some(known) if known.text == text => (known.code.clone(), known.compiled.clone()),
+            _ => {
+                let code = if name.ends_with("ts") {
+                    self.stripper.strip(name, &path, &text)?
+                } else {
+                    text.clone()
+                };
+                let compiled = self.compiler.compile(name, &code, Text::Kept)?;
+                (code, compiled)
+            }
+        };
+
+        let mut imports = BTreeMap::new();
+        for specifier in &compiled.specifiers {
+            let imported = resolve(specifier, &path, &self.root, files).map_err(|problem| {
+                let place = format!("{name}:{}", line_of(specifier, &code));
+                ScriptError::at(
+                    &place,
+                    format_args!("cannot import `{specifier}`: {problem}; for other imports, {USE_NODE}"),
+                )
+            })?;
+            imports.insert(specifier.clone(), imported);
+        }
+        Ok(Source { text, code, compiled, imports })
+    }
+}
+
+fn compile_built_in(compiler: &Compiler) -> Result<BTreeMap<&'static str, Bytecode>, ScriptError> {
+    let mut modules = BTreeMap::new();
+    for (name, code) in BUILT_IN {
+        modules.insert(name, compiler.compile(name, code, Text::Dropped)?.bytecode);
+    }
+    Ok(modules)
+}
+
+fn unreadable(path: &Path, source: std::io::Error) -> ScriptError {
+    ScriptError::Read { path: path.to_owned(), source }
+}
+
 /// Returns the line of `export` in a statement that ends with `{ … } from "specifier"`.
 fn line_of_name(export: &str, specifier: &str, code: &str) -> Option<usize> {
     let offset = code.match_indices(specifier).find_map(|(at, _)| {
@@ -172,10 +226,6 @@ fn line_of_name(export: &str, specifier: &str, code: &str) -> Option<usize> {
         None
     })?;
     Some(code[..offset].split('\n').count())
-}
-
-fn existing(configs: Configs) -> impl Iterator<Item = PathBuf> {
-    configs.into_iter().filter(|(_, text)| text.is_some()).map(|(path, _)| path)
 }
 
 fn line_of(specifier: &str, code: &str) -> usize {
@@ -216,52 +266,6 @@ fn name_of(path: &Path, root: &Path) -> Result<String, String> {
     }
 }
 
-/// Compiles a module without running it, and returns what it imports.
-fn specifiers(name: &str, code: &str) -> Result<Vec<String>, ScriptError> {
-    let context = Runtime::new().and_then(|runtime| Context::full(&runtime));
-    let context = context.map_err(|error| ScriptError::at(name, error))?;
-    let found = Arc::default();
-    context.runtime().set_loader(Recorder(Arc::clone(&found)), EmptyModules);
-    context.with(|ctx| {
-        let Err(error) = Module::declare(ctx.clone(), name, code) else { return Ok(found.lock().clone()) };
-        let exception = ctx.catch().into_exception().ok_or_else(|| ScriptError::at(name, error))?;
-        let message = exception.message().unwrap_or_default();
-        let stack = exception.stack().unwrap_or_default();
-        let frame = stack.lines().next().and_then(|line| line.trim().strip_prefix("at ")?.rsplit_once(':'));
-        Err(ScriptError::at(frame.map_or(name, |(place, _)| place), format_args!("SyntaxError: {message}")))
-    })
-}
-
-/// Records each specifier, and resolves it to an empty module.
-struct Recorder(Arc<Mutex<Vec<String>>>);
-
-impl Resolver for Recorder {
-    fn resolve<'js>(
-        &mut self,
-        _: &Ctx<'js>,
-        _: &str,
-        name: &str,
-        _: Option<ImportAttributes<'js>>,
-    ) -> rquickjs::Result<String> {
-        self.0.lock().push(name.to_owned());
-        Ok(API.to_owned())
-    }
-}
-
-/// Ignores attributes such as `type: "json"`, so that [`resolve`] can explain what is wrong with an import.
-struct EmptyModules;
-
-impl Loader for EmptyModules {
-    fn load<'js>(
-        &mut self,
-        ctx: &Ctx<'js>,
-        name: &str,
-        _: Option<ImportAttributes<'js>>,
-    ) -> rquickjs::Result<Module<'js>> {
-        Module::declare(ctx.clone(), name, "")
-    }
-}
-
 /// Serves a running script's imports from memory.
 pub(crate) struct Imports(pub(crate) Arc<Sources>);
 
@@ -273,7 +277,7 @@ impl Resolver for Imports {
         name: &str,
         _: Option<ImportAttributes<'js>>,
     ) -> rquickjs::Result<String> {
-        if BUILT_IN.iter().any(|module| module.0 == base) {
+        if self.0.built_in.contains_key(base) {
             return Ok(format!("dunlin:{}", name.rsplit('/').next().unwrap_or(name)));
         }
         let imported = self.0.modules.get(base).and_then(|source| source.imports.get(name));
@@ -289,5 +293,56 @@ impl Loader for Imports {
         _: Option<ImportAttributes<'js>>,
     ) -> rquickjs::Result<Module<'js>> {
         self.0.declare(ctx, name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::SETUP_TIME;
+    use crate::quickjs::engine::Engine;
+    use crate::quickjs::fetch::Http;
+
+    fn read(folder: &Path, previous: Option<&Sources>) -> Sources {
+        Sources::read(&folder.join("a.js"), &ScriptOptions::default(), previous, &mut BTreeSet::new())
+            .unwrap()
+    }
+
+    fn cyclic_project() -> tempfile::TempDir {
+        let project = tempfile::tempdir().unwrap();
+        let main = "import { b } from './b.js'; export function a() { return 7 } globalThis.result = b();";
+        std::fs::write(project.path().join("a.js"), main).unwrap();
+        std::fs::write(project.path().join("b.js"), "import { a } from './a.js'; export const b = a;")
+            .unwrap();
+        project
+    }
+
+    #[test]
+    fn a_runtime_starts_without_compiling_any_source() {
+        let mut sources = read(cyclic_project().path(), None);
+        for source in sources.modules.values_mut() {
+            source.text.clear();
+            source.code.clear();
+        }
+
+        let mut engine = Engine::start(&Arc::new(sources), &BTreeMap::new(), Http::default()).unwrap();
+        assert_eq!(
+            engine.enter(SETUP_TIME, |runner| runner.ctx().globals().get::<_, i32>("result")).unwrap(),
+            7
+        );
+    }
+
+    #[test]
+    fn a_reload_compiles_only_the_edited_module() {
+        let project = cyclic_project();
+        let before = read(project.path(), None);
+        std::fs::write(project.path().join("b.js"), "export const b = () => 8;").unwrap();
+        let after = read(project.path(), Some(&before));
+
+        let is_shared = |name: &str| {
+            before.modules[name].compiled.bytecode.is_shared_with(&after.modules[name].compiled.bytecode)
+        };
+        assert_eq!(["a.js", "b.js"].map(is_shared), [true, false]);
+        assert!(before.built_in[RUNNER].is_shared_with(&after.built_in[RUNNER]));
     }
 }

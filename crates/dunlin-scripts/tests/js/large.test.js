@@ -7,6 +7,7 @@ import { StateCodec } from "../../js/node/state/codec.js";
 import { JsonReader } from "../../js/node/state/json.js";
 import { finish } from "../../js/node/state/slices.js";
 import { Witness } from "../../js/node/state/witness.js";
+import { pack } from "../../js/state.js";
 
 const codec = new StateCodec(new (class {})(), (_, text) => assert.fail(text));
 const state = {
@@ -76,7 +77,7 @@ const CHANGES = {
 for (const [name, change] of Object.entries(CHANGES)) {
   test(`a save knows whether ${name} has changed between its slices`, () => {
     const first = { piece: { x: 0 }, list: [NaN], map: new Map([["a", 1]]), set: new Set([1]), date: new Date(0), bytes: new Uint8Array(1) };
-    const changing = { first, numbers: [...state.numbers] };
+    const changing = { first, numbers: [...state.numbers, ...state.numbers] };
     const witness = new Witness();
     const slices = codec.saveInSlices(changing, Infinity, witness);
 
@@ -86,6 +87,30 @@ for (const [name, change] of Object.entries(CHANGES)) {
     assert.equal(finish(witness.isUnchanged()), name === "nothing");
   });
 }
+
+test("plain JSON is written in runs, and loaded without a copy", (t) => {
+  const lines = state.inputs.slice(0, 20_000);
+  const stringify = t.mock.method(JSON, "stringify");
+  const text = codec.save({ lines });
+  assert.ok(stringify.mock.callCount() > 0 && stringify.mock.callCount() < 50, `${stringify.mock.callCount()} calls`);
+
+  const parsed = JSON.parse(text);
+  const loaded = finish(codec.restoreInSlices(parsed));
+  assert.ok(lines.every((_, at) => loaded.lines[at] === parsed.lines[at]));
+});
+
+test("a value that isn't plain keeps its form and its number anywhere among plain ones", () => {
+  const first = { list: [1] };
+  for (const odd of [first.list, undefined, -0, NaN, { $: 1 }, new Map([[first, {}]]), ["x".repeat(20_000)]]) {
+    for (const at of [0, 1, 2999, 5999]) {
+      const lines = Array.from({ length: 6000 }, (_, index) => ({ before: [index], item: index === at ? odd : 0, after: {} }));
+      const mixed = { first, lines, picked: [lines[at].before, lines[at].after, lines[5999]] };
+      const text = codec.save(mixed);
+      assert.ok(text === pack(mixed));
+      assert.ok(pack(codec.restore(text)) === text);
+    }
+  }
+});
 
 test("a long string has the same text wherever its chunks end", () => {
   for (const start of ["", "a", "ab", "abc", "abcd"]) {

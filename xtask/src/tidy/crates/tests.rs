@@ -70,6 +70,13 @@ fn banned_dependency_is_found_at_any_depth() {
 }
 
 #[test]
+fn the_lints_that_dunlin_scripts_copies_are_those_of_the_workspace() {
+    let warnings = |manifest: &'static str| manifest.lines().filter(|line| line.ends_with("= \"warn\""));
+    let copied = warnings(include_str!("../../../../crates/dunlin-scripts/Cargo.toml"));
+    assert!(copied.eq(warnings(include_str!("../../../../Cargo.toml"))));
+}
+
+#[test]
 fn crate_without_the_lints_of_the_workspace_is_found() {
     assert!(takes_lints("dunlin", "[package]\n[lints]\nworkspace = true\n"));
     assert!(!takes_lints("dunlin", "[package]\n"));

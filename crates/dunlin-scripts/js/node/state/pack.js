@@ -6,6 +6,7 @@
 import { types } from "node:util";
 import { allowTimeFor } from "../pulse.js";
 import { classOf, hiddenKeys, hidesData, isOrdinary, kindOf } from "./classes.js";
+import { PLAIN_LEVELS_MAX, PlainSearch } from "./plain.js";
 import { finish } from "./slices.js";
 
 /** js/state.js can't save a deeper state, so it must not load one. */
@@ -14,8 +15,10 @@ const PLAIN_DEPTH_MAX = 200;
 const NESTED_SAVES_MAX = 50_000;
 /** A long text is built in chunks of about this length. */
 const CHUNK_LEN = 64 << 10;
-/** About 15 ms of small objects. */
-const CHUNKS_PER_SLICE = 8;
+/** In characters. That is about 15 ms of small instances. */
+const SLICE_WORK = 8 * CHUNK_LEN;
+/** Plain JSON is written this many times as fast. */
+const PLAIN_SPEEDUP = 4;
 /** Beyond this, the keys are probably IDs, which don't repeat. */
 const LABELS_MAX = 4096;
 /** A `Map` grows by copying all its entries, which takes over 100 ms for a million. */
@@ -91,6 +94,12 @@ class Ids {
     if (this.size % IDS_PER_MAP === 0) this.#maps.push(new Map());
     this.#maps[this.#maps.length - 1].set(object, this.size++);
   }
+
+  /** Takes back the latest number. @param {object} object The one that has it. */
+  removeLast(object) {
+    this.#maps[this.#maps.length - 1].delete(object);
+    if (--this.size % IDS_PER_MAP === 0) this.#maps.pop();
+  }
 }
 
 class Writer {
@@ -114,6 +123,11 @@ class Writer {
   /** The IDs of the objects whose `save` result is being written, innermost last. @type {number[]} */
   #saving = [];
   #isDeep = false;
+  /** How much of the text `JSON.stringify` has written. */
+  #plainLen = 0;
+  /** The objects of the plain values that are about to be written. @type {object[]} */
+  #plainObjects = [];
+  #search = new PlainSearch((object) => this.#addPlain(object));
 
   /** @param {Options} options */
   constructor(options) {
@@ -127,8 +141,11 @@ class Writer {
    */
   *run(state) {
     const chunks = [this.#completeChunk(this.#begin(state))];
+    let pauseAt = SLICE_WORK;
     while (this.#stack.length > 0 && this.#len <= this.#lenMax) {
-      if (chunks.length % CHUNKS_PER_SLICE === 0) {
+      const work = this.#len - this.#plainLen + this.#plainLen / PLAIN_SPEEDUP;
+      if (work >= pauseAt) {
+        pauseAt = work + SLICE_WORK;
         this.#options.witness?.handlePause();
         yield;
       }
@@ -162,6 +179,9 @@ class Writer {
   #continue(frame) {
     const { content, keys, length } = frame;
     const depth = this.#stack.length;
+    // A check has to see each object.
+    const takesPlain = !this.#options.visit && !this.#options.isThorough && depth + PLAIN_LEVELS_MAX < PLAIN_DEPTH_MAX;
+    const hasItems = frame.kind === "list" || frame.kind === "map";
     let text = "";
 
     while (frame.next < length) {
@@ -170,7 +190,9 @@ class Writer {
       if (keys) text += this.#label(keys[index]);
 
       try {
-        text += this.#begin(keys ? content[keys[index]] : content[index]);
+        const value = keys ? content[keys[index]] : content[index];
+        const mayBePlain = takesPlain && (hasItems || (keys !== undefined && typeof value === "object"));
+        text += (mayBePlain && this.#writePlain(value, hasItems ? frame : undefined)) || this.#begin(value);
       } catch (error) {
         text += this.#lose(`threw while it was saved: ${error}`);
       }
@@ -180,6 +202,52 @@ class Writer {
     this.#stack.pop();
     if (frame.kind === "custom") this.#saving.pop();
     return text + frame.end;
+  }
+
+  /**
+   * Returns a value's whole text if it is plain JSON, or else nothing.
+   * @param {unknown} value
+   * @param {Frame} [list] Its next items are written too, as far as they are plain.
+   */
+  #writePlain(value, list) {
+    const objects = this.#plainObjects;
+    const values = [];
+    let size = 0;
+    let objectCount = 0;
+    let text = "";
+
+    try {
+      for (let item = value; size <= CHUNK_LEN; item = list.content[list.next + values.length - 1]) {
+        const itemSize = this.#search.measure(item);
+        if (itemSize < 0) break;
+
+        size += itemSize;
+        values.push(item);
+        objectCount = objects.length;
+        if (!list || list.next + values.length > list.length) break;
+      }
+      if (values.length > 0) text = list ? JSON.stringify(values).slice(1, -1) : JSON.stringify(value);
+    } catch {
+      // A getter has thrown. The slow way finds its path.
+      objectCount = 0;
+    }
+
+    while (objects.length > objectCount) this.#ids.removeLast(/** @type {object} */ (objects.pop()));
+    for (const object of objects) this.#options.witness?.add(object);
+    objects.length = 0;
+
+    if (list && text) list.next += values.length - 1;
+    this.#plainLen += text.length;
+    return text;
+  }
+
+  /** @param {object} object */
+  #addPlain(object) {
+    if (this.#options.known.paths.has(object) || this.#ids.get(object) !== undefined) return false;
+
+    this.#ids.add(object);
+    this.#plainObjects.push(object);
+    return true;
   }
 
   /** @param {Frame} frame */

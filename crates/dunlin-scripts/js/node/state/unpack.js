@@ -6,6 +6,7 @@
 
 import { allowTimeFor } from "../pulse.js";
 import { hidesData, isObject } from "./classes.js";
+import { PlainSearch } from "./plain.js";
 import { finish } from "./slices.js";
 
 /**
@@ -30,6 +31,8 @@ import { finish } from "./slices.js";
 const PENDING = Symbol("pending");
 /** About 10 ms. A value takes one step, and an object another at its end. */
 const STEPS_PER_SLICE = 100_000;
+/** Plain JSON is only searched, which takes one step for this many characters. */
+const PLAIN_SIZE_PER_STEP = 32;
 
 /** @param {string} text @param {Options} options @returns {any} */
 export const unpack = (text, options) => finish(unpackInSlices(parse(text), options));
@@ -60,6 +63,9 @@ class Reader {
   #stack = [];
   /** By ID. @type {unknown[]} */
   #objects = [];
+  /** Those of the current slice. */
+  #steps = 0;
+  #search = new PlainSearch((object) => this.#objects.push(object) > 0);
 
   /** @param {Options} options @param {Record<string, string[]>} oldFields */
   constructor(options, oldFields) {
@@ -82,7 +88,7 @@ class Reader {
     const stack = this.#stack;
     let value = latest;
 
-    for (let count = 0; count < STEPS_PER_SLICE && stack.length > 0; count++) {
+    for (this.#steps = 0; this.#steps < STEPS_PER_SLICE && stack.length > 0; this.#steps++) {
       const frame = stack[stack.length - 1];
       if (value !== PENDING) frame.add(value, frame.next++);
 
@@ -99,7 +105,7 @@ class Reader {
 
   /** Returns a value, or pushes its frame and returns `PENDING`. @param {unknown} stored @returns {unknown} */
   #begin(stored) {
-    if (!isObject(stored)) return stored;
+    if (!isObject(stored) || this.#adopt(stored)) return stored;
     if (Array.isArray(stored)) return this.#beginArray(stored);
 
     switch (storedKind(stored)) {
@@ -137,6 +143,18 @@ class Reader {
       default:
         throw unloadable(`it has a value of the unknown kind ${stored.$}`);
     }
+  }
+
+  /** Returns whether the state can use a parsed value as it is, and then numbers its objects. @param {object} stored */
+  #adopt(stored) {
+    // The runner reads the parsed root again, after `migrate` may have changed the state.
+    if (this.#stack.length === 0) return false;
+
+    const count = this.#objects.length;
+    const size = this.#search.measure(stored);
+    if (size >= 0) this.#steps += Math.floor(size / PLAIN_SIZE_PER_STEP);
+    else if (this.#objects.length > count) this.#objects.length = count;
+    return size >= 0;
   }
 
   /**
