@@ -3,9 +3,11 @@
 
 mod prepare;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use crate::shape::{Defs, Reader, Shape, for_each_object};
@@ -23,6 +25,8 @@ pub struct Document {
     pub(crate) rooms: BTreeMap<String, Room<Shape>>,
     pub(crate) channels: BTreeMap<String, Channel<Shape>>,
     pub(crate) defs: Defs,
+    /// Whether its schemas may have a keyword that the shapes leave out, other than a limit.
+    pub(crate) may_lose_rules: bool,
     json: Value,
 }
 
@@ -65,8 +69,9 @@ struct Written {
     events: Map<String, Value>,
     rooms: BTreeMap<String, Room<Value>>,
     channels: BTreeMap<String, Channel<Value>>,
+    /// They are the bulk of a document, so they are read in place.
     #[serde(rename = "$defs")]
-    defs: Map<String, Value>,
+    _defs: BTreeMap<String, IgnoredAny>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -179,12 +184,14 @@ impl Document {
     }
 
     fn read(json: Value, is_exact: bool) -> Result<Self, DocumentError> {
-        let mut prepared = json.clone();
-        prepare::prepare(&mut prepared);
-        let written: Written = serde_path_to_error::deserialize(&prepared)
+        let prepared = prepare::prepared(&json);
+        let written: Written = serde_path_to_error::deserialize(&*prepared)
             .map_err(|error| invalid(error.path(), error.inner()))?;
 
-        let reader = Reader::new(&written.defs, is_exact);
+        let no_defs = Map::new();
+        let may_lose_rules = Cell::new(false);
+        let schemas = prepared.get("$defs").and_then(Value::as_object).unwrap_or(&no_defs);
+        let reader = Reader::new(schemas, is_exact, &may_lose_rules);
         let defs = reader.defs().map_err(|(name, error)| invalid(format!("$defs.{name}"), error))?;
         let read =
             |place: String, schema: &Value| reader.shape(schema).map_err(|error| invalid(place, error));
@@ -210,7 +217,9 @@ impl Document {
             route.read(|key, schema| read(format!("routes.{name}.{key}"), schema))
         })?;
 
-        Ok(Self { name: written.name, routes, events, rooms, channels, defs, json })
+        let may_lose_rules = may_lose_rules.get();
+        drop(prepared);
+        Ok(Self { name: written.name, routes, events, rooms, channels, defs, may_lose_rules, json })
     }
 
     /// Serializes the document for writing to a file.
@@ -222,16 +231,18 @@ impl Document {
     /// Whether both have the same content, apart from the application's name and version.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
-        self.content() == other.content()
+        self.content().eq(other.content())
     }
 
     /// The ID that clients send as `sys.api`: the first 8 hex digits of the SHA-256 of the content, without
     /// its documentation.
+    #[expect(clippy::missing_panics_doc, reason = "writing JSON to memory can't fail")]
     #[must_use]
     pub fn id(&self) -> String {
-        let mut content = self.content();
-        remove_docs(&mut content);
-        crate::fingerprint(content.to_string().as_bytes(), 4)
+        let mut text = Vec::new();
+        serialize_fields(self.content(), &mut serde_json::Serializer::new(&mut text))
+            .expect("a JSON value is JSON");
+        crate::fingerprint(&text, 4)
     }
 
     /// The routes without `in`, and the requests without `out`, such as "the payload of Chat.join".
@@ -267,10 +278,9 @@ impl Document {
         all.map(|(name, shape)| (name.as_str(), shape)).collect()
     }
 
-    fn content(&self) -> Value {
+    fn content(&self) -> impl Iterator<Item = (&String, &Value)> {
         let fields = self.json.as_object().into_iter().flatten();
-        let content = fields.filter(|(key, _)| !["name", "version"].contains(&key.as_str()));
-        content.map(|(key, value)| (key.clone(), value.clone())).collect::<Map<_, _>>().into()
+        fields.filter(|(key, _)| !["name", "version"].contains(&key.as_str()))
     }
 }
 
@@ -309,16 +319,39 @@ fn invalid(place: impl std::fmt::Display, problem: impl std::fmt::Display) -> Do
 }
 
 pub(crate) fn remove_docs(value: &mut Value) {
-    // A property with one of these names has a schema as its value, not a string.
-    for_each_object(value, &mut |fields| {
-        fields.retain(|key, value| {
-            !(value.is_string() && ["description", "docs", "title"].contains(&key.as_str()))
-        });
-    });
+    for_each_object(value, &mut |fields| fields.retain(|key, value| !is_docs(key, value)));
+}
+
+/// A property with one of these names has a schema as its value, not a string.
+fn is_docs(key: &str, value: &Value) -> bool {
+    value.is_string() && ["description", "docs", "title"].contains(&key)
+}
+
+/// Serializes as a value would after [`remove_docs`], without a copy of it.
+struct WithoutDocs<'a>(&'a Value);
+
+impl Serialize for WithoutDocs<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        match self.0 {
+            Value::Object(fields) => serialize_fields(fields.iter(), serializer),
+            Value::Array(items) => serializer.collect_seq(items.iter().map(WithoutDocs)),
+            scalar => scalar.serialize(serializer),
+        }
+    }
+}
+
+fn serialize_fields<'a, S: Serializer>(
+    fields: impl Iterator<Item = (&'a String, &'a Value)>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    let kept = fields.filter(|(key, value)| !is_docs(key, value));
+    serializer.collect_map(kept.map(|(key, value)| (key, WithoutDocs(value))))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::borrow::Cow;
+
     use serde_json::json;
 
     use super::*;
@@ -361,6 +394,18 @@ mod tests {
             let error = Document::from_json(document).unwrap_err().to_string();
             assert!(error.starts_with(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_document_of_plain_schemas_is_neither_copied_nor_read_twice() {
+        let document = |schema: Value| json!({ "dunlin_api": 1, "$defs": { "A": schema }, "events": { "on": { "$ref": "#/$defs/A" } } });
+        let plain = document(json!({ "type": "array", "items": { "type": "string" }, "uniqueItems": true }));
+        assert!(matches!(prepare::prepared(&plain), Cow::Borrowed(_)));
+        assert!(!Document::from_json(plain).unwrap().may_lose_rules);
+
+        let unusual = document(json!({ "type": "array", "items": { "$ref": "#" }, "not": { "const": [] } }));
+        assert!(matches!(prepare::prepared(&unusual), Cow::Owned(_)));
+        assert!(Document::from_json(unusual).unwrap().may_lose_rules);
     }
 
     #[test]

@@ -241,18 +241,20 @@ impl Writer<'_> {
             writer.shape(&one.shape) + &required.collect::<String>()
         };
 
-        let is_short = |variant: &Variant| variant.docs.is_empty() && !write(self, variant).contains('\n');
+        // The indentation only shows in a variant with several lines.
+        let inner = self.inner().inner();
+        let texts: Vec<_> = variants.iter().map(|one| write(&inner, one)).collect();
         if variants.is_empty() {
             return "never".to_owned();
-        } else if variants.iter().all(is_short) {
-            return variants.iter().map(|variant| write(self, variant)).collect::<Vec<_>>().join(" | ");
+        } else if variants.iter().zip(&texts).all(|(one, text)| one.docs.is_empty() && !text.contains('\n')) {
+            return texts.join(" | ");
         }
 
         let bar = self.inner();
-        let inner = self.inner().inner();
         let lines = variants
             .iter()
-            .map(|one| format!("\n{}{}| {}", bar.docs(&one.docs), bar.margin(), write(&inner, one)));
+            .zip(texts)
+            .map(|(one, text)| format!("\n{}{}| {text}", bar.docs(&one.docs), bar.margin()));
         lines.collect()
     }
 
@@ -273,6 +275,10 @@ impl Writer<'_> {
     }
 
     fn docs(&self, docs: &str) -> String {
+        if docs.is_empty() {
+            return String::new();
+        }
+
         // The compiler obeys comments such as `@ts-ignore`.
         let lines = comment_lines(&docs.replace("*/", "*\\/").replace("@ts-", "\\@ts-"));
         let margin = self.margin();
@@ -302,11 +308,9 @@ impl Writer<'_> {
 
 /// Assigns each named type a unique identifier.
 fn names(document: &Document) -> BTreeMap<&str, String> {
-    let is_valid = |name: &str| {
-        key(name) == name
-            && !name.starts_with(char::is_numeric)
-            && !RESERVED.split(' ').any(|word| word == name)
-    };
+    let reserved: BTreeSet<_> = RESERVED.split(' ').collect();
+    let is_valid =
+        |name: &str| key(name) == name && !name.starts_with(char::is_numeric) && !reserved.contains(name);
 
     let mut taken: BTreeSet<_> = document.defs.keys().cloned().collect();
     let names = document.defs.keys().map(|name| {
@@ -336,8 +340,13 @@ fn key(name: &str) -> String {
 
 /// Formats JSON with extra escapes. Special characters can only occur inside its strings.
 fn literal(value: &Value) -> String {
-    let escaped = |letter: char| {
-        if is_special(letter) { format!("\\u{:04x}", u32::from(letter)) } else { letter.to_string() }
-    };
-    value.to_string().chars().map(escaped).collect()
+    let mut text = String::new();
+    for letter in value.to_string().chars() {
+        if is_special(letter) {
+            text += &format!("\\u{:04x}", u32::from(letter));
+        } else {
+            text.push(letter);
+        }
+    }
+    text
 }

@@ -22,6 +22,11 @@ const QUANTITIES: &str = "age at bytes count counter deadline duration epoch fra
 /// Returns a warning for each keyword that no language's generated types express, except value limits.
 #[must_use]
 pub fn warnings(document: &Document) -> Vec<String> {
+    // Reading the exact shapes takes as long as reading the document did.
+    if !document.may_lose_rules {
+        return Vec::new();
+    }
+
     let exact = match document.exact() {
         Ok(exact) => exact,
         Err(error) => return vec![format!("cannot check the schemas for unsupported keywords: {error}")],

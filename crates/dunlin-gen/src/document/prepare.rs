@@ -4,6 +4,7 @@
 //! These libraries write each schema as a standalone file: it has its own `$defs`, and `#` refers to the
 //! schema itself.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
@@ -17,7 +18,28 @@ const UNION_DEPTH_MAX: u8 = 4;
 type Defs = Map<String, Value>;
 
 /// Moves all named types to the `$defs` of the document, and marks the fields that a `discriminator` names.
-pub(super) fn prepare(document: &mut Value) {
+pub(super) fn prepared(document: &Value) -> Cow<'_, Value> {
+    let mut document = Cow::Borrowed(document);
+    // A copy takes many times the memory of the text, and most documents need none.
+    if document.as_object().into_iter().flat_map(Map::values).any(needs_preparing) {
+        prepare(document.to_mut());
+    }
+    document
+}
+
+fn needs_preparing(value: &Value) -> bool {
+    match value {
+        Value::Array(items) => items.iter().any(needs_preparing),
+        Value::Object(fields) => fields.iter().any(|(key, field)| match key.as_str() {
+            "$defs" | "discriminator" => true,
+            "$ref" if field == "#" => true,
+            _ => needs_preparing(field),
+        }),
+        _ => false,
+    }
+}
+
+fn prepare(document: &mut Value) {
     let Value::Object(mut defs) = document.get("$defs").cloned().unwrap_or_else(|| json!({})) else { return };
     hoist_all(document, &mut Vec::new(), &mut defs);
     defs.extend(document.get("$defs").and_then(Value::as_object).cloned().unwrap_or_default());
@@ -88,6 +110,10 @@ fn hoist_all(value: &mut Value, path: &mut Vec<String>, defs: &mut Defs) {
 fn hoist(schema: &mut Value, path: &[&str], defs: &mut Defs) {
     let mut is_recursive = false;
     for_each_object(schema, &mut |inner| is_recursive |= inner.get("$ref").is_some_and(|to| to == "#"));
+
+    if !is_recursive && schema.get("$defs").is_none() {
+        return;
+    }
 
     let mut own = BTreeMap::new();
     if let Some(Value::Object(local)) = schema.as_object_mut().and_then(|schema| schema.remove("$defs")) {

@@ -1,6 +1,7 @@
 //! Reads JSON Schema as schemars, Pydantic and zod write it. `rules.rs` handles the keywords that client
 //! types cannot express.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
@@ -34,11 +35,17 @@ pub(crate) struct Reader<'a> {
     /// Whether to preserve every schema constraint, for checks. Otherwise, shapes are just the types that
     /// generators need.
     is_exact: bool,
+    /// Set once the exact shapes may have a rule that is no limit, or fail where the types don't.
+    may_lose_rules: &'a Cell<bool>,
 }
 
 impl<'a> Reader<'a> {
-    pub(crate) const fn new(defs: &'a Map<String, Value>, is_exact: bool) -> Self {
-        Self { defs, depth: 0, is_exact }
+    pub(crate) const fn new(
+        defs: &'a Map<String, Value>,
+        is_exact: bool,
+        may_lose_rules: &'a Cell<bool>,
+    ) -> Self {
+        Self { defs, depth: 0, is_exact, may_lose_rules }
     }
 
     /// All named types, or the name of the first invalid one with its error.
@@ -113,6 +120,9 @@ impl<'a> Reader<'a> {
     }
 
     fn ruled(self, shape: Shape, rules: BTreeSet<Rule>) -> Shape {
+        if rules.iter().any(|rule| !rule.is_limit()) {
+            self.may_lose_rules.set(true);
+        }
         if self.is_exact && !rules.is_empty() { Shape::Ruled(Box::new(shape), rules) } else { shape }
     }
 
@@ -210,10 +220,11 @@ impl<'a> Reader<'a> {
 
     fn object(self, schema: &Map<String, Value>) -> Result<Shape> {
         let entries = |key| schema.get(key).and_then(Value::as_object).into_iter().flatten();
+        let required: BTreeSet<_> = list(schema, "required").iter().filter_map(Value::as_str).collect();
         let mut fields = BTreeMap::new();
         for (name, field) in entries("properties") {
             let Variant { shape, docs } = self.variant(field)?;
-            let is_required = list(schema, "required").iter().any(|required| required == name);
+            let is_required = required.contains(name.as_str());
             let is_tag = field.get(TAG_KEYWORD).is_some();
             let default = match field.get("default") {
                 Some(value) if !is_required && !value.is_null() => Some(value.clone()),
@@ -232,6 +243,9 @@ impl<'a> Reader<'a> {
         let patterns =
             entries("patternProperties").map(|(pattern, _)| Shape::Text(Text::any([pattern.clone()])));
         let patterns: Vec<_> = patterns.collect();
+        if schema.contains_key("propertyNames") {
+            self.may_lose_rules.set(true);
+        }
         let keys = match schema.get("propertyNames") {
             _ if !self.is_exact => None,
             Some(keys) => Some(self.shape(keys)?),
@@ -290,6 +304,10 @@ impl<'a> Reader<'a> {
             }
             object.fields.insert(name, field);
         }
+        if object.others.is_some() && other.others.is_some() {
+            self.may_lose_rules.set(true);
+        }
+
         let either = |first: Option<Box<Shape>>, second: Option<Box<Shape>>| match (first, second) {
             (Some(first), Some(second)) if self.is_exact => {
                 self.both(*first, *second).map(|both| Some(Box::new(both)))

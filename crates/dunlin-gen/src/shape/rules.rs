@@ -9,19 +9,52 @@ use super::for_each_object;
 use crate::document::remove_docs;
 
 /// Keywords that do not constrain values.
-const ANNOTATIONS: &str =
-    "$comment $id $schema default deprecated description example examples id readOnly title writeOnly";
+const ANNOTATIONS: &[&str] = &[
+    "$comment",
+    "$id",
+    "$schema",
+    "default",
+    "deprecated",
+    "description",
+    "example",
+    "examples",
+    "id",
+    "readOnly",
+    "title",
+    "writeOnly",
+];
 
 /// Keywords that `read.rs` reads in every schema.
-const COMBINING: &str = "$ref allOf anyOf const enum nullable oneOf type";
+const COMBINING: &[&str] = &["$ref", "allOf", "anyOf", "const", "enum", "nullable", "oneOf", "type"];
 
 /// Structural and limit keywords that `read.rs` reads alongside a `type`.
-const OF_STRUCTURE: &str = "additionalItems additionalProperties items patternProperties prefixItems properties unevaluatedProperties";
-const READ_LIMITS: &str = "exclusiveMaximum exclusiveMinimum format maxItems maxLength maximum minItems minLength minimum pattern propertyNames required";
+const OF_STRUCTURE: &[&str] = &[
+    "additionalItems",
+    "additionalProperties",
+    "items",
+    "patternProperties",
+    "prefixItems",
+    "properties",
+    "unevaluatedProperties",
+];
+const READ_LIMITS: &[&str] = &[
+    "exclusiveMaximum",
+    "exclusiveMinimum",
+    "format",
+    "maxItems",
+    "maxLength",
+    "maximum",
+    "minItems",
+    "minLength",
+    "minimum",
+    "pattern",
+    "propertyNames",
+    "required",
+];
 
 /// Limits that it never reads.
-const OTHER_LIMITS: &str =
-    "contentEncoding contentMediaType maxProperties minProperties multipleOf uniqueItems";
+const OTHER_LIMITS: &[&str] =
+    &["contentEncoding", "contentMediaType", "maxProperties", "minProperties", "multipleOf", "uniqueItems"];
 
 /// A keyword with its value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,6 +117,6 @@ fn content(value: Value, defs: &Map<String, Value>) -> String {
     content
 }
 
-fn is_in(lists: &[&str], keyword: &str) -> bool {
-    lists.iter().flat_map(|list| list.split(' ')).any(|word| word == keyword)
+fn is_in(lists: &[&[&str]], keyword: &str) -> bool {
+    lists.iter().any(|list| list.contains(&keyword))
 }
