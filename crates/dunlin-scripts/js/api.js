@@ -35,8 +35,7 @@ export class Room {
   }
 
   get clients() {
-    const link = linkOf(this);
-    return link.embedder.members().map((slot) => link.clientAt(slot));
+    return linkOf(this).members();
   }
 
   /**

@@ -12,7 +12,7 @@ export { toJson } from "./payloads.js";
  * @property {(name: string, fields: any, body: string) => any} command Runs a variant of `Command`.
  * @property {(level: string, text: string) => void} log
  * @property {() => number} time
- * @property {() => number[]} members
+ * @property {() => number[]} members An array that it returns again must not have changed.
  * @property {(slot: number) => boolean} isConnected
  * @property {Codec} codec
  * @property {import("./errors.js").Places} [places]
@@ -131,6 +131,8 @@ export class Client {
 export class Link {
   /** @type {Map<number, Client>} */
   #clients = new Map();
+  /** The clients of the slots that the embedder has listed last. @type {{ slots: number[], clients: Client[] } | undefined} */
+  #members;
   /** The running operations, by ID. @type {Map<number, (outcome: any) => void>} */
   waiting = new Map();
 
@@ -213,6 +215,13 @@ export class Link {
     return client;
   }
 
+  /** Returns a new array, which the script may sort or shorten. */
+  members() {
+    const slots = this.embedder.members();
+    if (this.#members?.slots !== slots) this.#members = { slots, clients: slots.map((slot) => this.clientAt(slot)) };
+    return this.#members.clients.slice();
+  }
+
   /** Those of the clients that the script has seen, and that are still there. */
   sessionIds() {
     // A guest without a secret has its session's ID as its user ID.
@@ -223,6 +232,7 @@ export class Link {
   /** @param {number} slot */
   release(slot) {
     this.#clients.delete(slot);
+    this.#members = undefined;
   }
 }
 

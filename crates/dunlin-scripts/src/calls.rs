@@ -130,10 +130,16 @@ impl Calls {
 
     fn take_ticket(&self, target: Target) -> Result<(Ticket, Vec<Counted>), Rejection> {
         let mut queues = self.queues.lock();
-        // A receiver can't be awaited once it has reported its end, so only an idle queue's is asked.
-        queues.retain(|_, queue| {
-            queue.unfinished.count() > 0 || queue.latest.try_recv() == Err(TryRecvError::Empty)
-        });
+        // Only a full table is swept, and then has space for as many again, so a request's share is constant.
+        if queues.len() == queues.capacity() {
+            // A receiver can't be awaited once it has reported its end, so only an idle queue's is asked.
+            queues.retain(|_, queue| {
+                queue.unfinished.count() > 0 || queue.latest.try_recv() == Err(TryRecvError::Empty)
+            });
+            let len = queues.len();
+            queues.shrink_to(2 * len);
+            queues.reserve(len);
+        }
         self.check_space(queues.get(&target).map_or(0, |queue| queue.unfinished.count()))?;
 
         let (previous, unfinished) =

@@ -43,6 +43,7 @@ enum Command {
     Schedule { kind: TimerKind, name: String, handler: String, ms: u64 },
     DueTime { name: String },
     CancelTimer { name: String },
+    Timers {},
     SetInfo { info: Box<RawValue> },
     SetListed { is_listed: bool },
     SetMaxClients { count: usize },
@@ -103,6 +104,7 @@ struct Clients {
     sessions: HashMap<Slot, Session>,
     /// The slots whose objects the script has yet to drop. Until then, a posted handler can use them.
     released: Vec<Slot>,
+    release_count: u64,
     last_slot: Slot,
     /// The client whose `onJoin` is running, if broadcasts include it.
     joiner: Option<Slot>,
@@ -128,6 +130,7 @@ impl Clients {
     fn release(&mut self, id: SessionId) {
         if let Some((slot, _)) = self.slots.remove(&id) {
             self.released.push(slot);
+            self.release_count += 1;
         }
     }
 }
@@ -140,6 +143,12 @@ pub(crate) fn is_server(session: &Session) -> bool {
 /// Returns the fixed fields of a `Client`.
 pub(crate) fn identity(session: &Session) -> Value {
     json!([session.id().to_string(), session.uid().as_deref(), is_server(session)])
+}
+
+/// Returns a `Snapshot` of `js/node/schedule.js`.
+fn timers_json(room: &Room) -> Value {
+    let (free_count, free_len) = room.schedule_space();
+    json!({ "time": room.time(), "dueTimes": room.due_times(), "freeCount": free_count, "freeLen": free_len })
 }
 
 impl Embedder {
@@ -254,6 +263,12 @@ impl Embedder {
         self.attached().map_or(0, |handles| handles.room.outside_changes())
     }
 
+    /// Changes with the members' slots, claims and connections. Returns `None` without a room.
+    pub(crate) fn members_version(&self) -> Option<u64> {
+        let room_version = self.attached()?.room.members_version();
+        Some(room_version + self.clients.lock().release_count)
+    }
+
     pub(crate) fn members(&self) -> Result<Vec<Slot>, BoxError> {
         Ok(self.room()?.members().iter().map(|member| self.slot_of(member)).collect())
     }
@@ -320,6 +335,7 @@ impl Embedder {
             }
             Command::DueTime { name } => self.room()?.due_time(&name).into(),
             Command::CancelTimer { name } => self.room()?.cancel_timer(&name).into(),
+            Command::Timers {} => timers_json(self.room()?),
             Command::SetInfo { info } => self.set_info(info.get()).map(nothing)?,
             Command::SetListed { is_listed } => {
                 self.room()?.set_listed(is_listed);
@@ -403,7 +419,8 @@ impl Embedder {
             );
         }
 
-        operations.last_id = operations.last_id.wrapping_add(1);
+        // Negative IDs are those that Node chooses.
+        operations.last_id = operations.last_id.checked_add(1).unwrap_or(1);
         let id = operations.last_id;
         operations.started.push(Box::pin(async move { (id, outcome_json(work.await)) }));
         Ok(id.into())

@@ -5,10 +5,14 @@ import { toJson } from "../embedder.js";
 import { Handler } from "../runner.js";
 import { lastUse, usedByCallbacks } from "./context.js";
 import { places } from "./project.js";
+import { Schedule } from "./schedule.js";
 import { codec } from "./values.js";
-import { Frame, notify, request, send } from "./wire.js";
+import { Frame, Kind, notify, request, send } from "./wire.js";
 
 /** @typedef {{ identity: unknown[], claims: string, isConnected: boolean }} ClientFacts */
+
+/** The number of the last operation that was posted. Its ID is negative, unlike those that the node chooses. */
+let lastPosted = 0;
 
 export class NodeEmbedder {
   codec = codec;
@@ -22,13 +26,17 @@ export class NodeEmbedder {
   /** By slot. They are current for the job's caller. @type {Map<number, ClientFacts>} */
   clients = new Map();
   /** @type {number[]} */
-  memberSlots = [];
-  /** Whether `memberSlots` and all members' facts are current for the job. */
+  #memberSlots = [];
+  /** The same, once they have been searched. @type {Set<number> | undefined} */
+  #memberSet;
+  /** Whether the members' slots and facts are current for the job. */
   knowsMembers = false;
   /** The clients that the room has removed, until `onLeave` runs. @type {Set<number>} */
   removed = new Set();
   /** The commands of callbacks that wait for the next job. @type {{ name: string, fields: any, body: string, due?: number }[]} */
   #deferred = [];
+  /** The last job that has used a timer, and its copy of them. @type {{ job: object, schedule?: Schedule } | undefined} */
+  #timers;
   /** @type {string | undefined} */
   #key;
   #id;
@@ -58,10 +66,16 @@ export class NodeEmbedder {
     return this.job && this.job.time >= 0 ? this.job.time : this.#request("Time", {});
   }
 
+  /** @param {number[]} slots */
+  setMembers(slots) {
+    this.#memberSlots = slots;
+    this.#memberSet = undefined;
+  }
+
   /** @returns {number[]} */
   members() {
     if (!this.#expectMembers()) return this.#request("Members", {});
-    return this.removed.size > 0 ? this.memberSlots.filter((slot) => !this.removed.has(slot)) : this.memberSlots;
+    return this.removed.size > 0 ? this.#memberSlots.filter((slot) => !this.removed.has(slot)) : this.#memberSlots;
   }
 
   /** @param {number} slot @returns {boolean} */
@@ -84,7 +98,10 @@ export class NodeEmbedder {
       case "Schedule":
       case "CancelTimer":
       case "DueTime":
-        if (isCallback) return this.#deferTimer(name, fields, body);
+        return isCallback ? this.#deferTimer(name, fields, body) : this.#useTimer(name, fields, body);
+      case "Outside":
+        // A handler's reply follows its commands. Other code must learn at once that its room isn't running.
+        if (this.job && this.job.kind < Kind.CONSTRUCT) return this.#postOperation(name, fields, body);
         break;
       case "Identify":
         return this.clients.get(fields.slot)?.identity ?? this.#request(name, fields);
@@ -117,6 +134,37 @@ export class NodeEmbedder {
   }
 
   /**
+   * A job's first use of a timer asks the node. The second copies all timers, so that further ones needn't.
+   * @param {string} name
+   * @param {any} fields
+   * @param {string} body
+   */
+  #useTimer(name, fields, body) {
+    const { job } = this;
+    if (!job || this.#timers?.job !== job || this.hasEnded) {
+      this.#timers = job && { job };
+      return this.#request(name, fields, body);
+    }
+
+    this.#timers.schedule ??= new Schedule(this.#request("Timers", {}));
+    const result = this.#timers.schedule.apply(name, fields, body);
+    if (result === undefined) {
+      this.#timers = undefined;
+      return this.#request(name, fields, body);
+    }
+
+    if (name !== "DueTime") this.#post(name, fields, body);
+    return result;
+  }
+
+  /** Returns the operation's ID without waiting for the node. @param {string} name @param {object} fields @param {string} body */
+  #postOperation(name, fields, body) {
+    lastPosted = (lastPosted % (2 ** 31 - 1)) + 1;
+    this.#post(name, fields, body, -lastPosted >>> 0);
+    return -lastPosted;
+  }
+
+  /**
    * The node may be saving a state from before the callback. Changing a timer only in the next job keeps the
    * saved timers and the saved state consistent.
    * @param {string} name
@@ -143,8 +191,11 @@ export class NodeEmbedder {
 
   /** @param {number} slot */
   #factsOf(slot) {
-    const areCurrent = slot === this.job?.slot || (this.#expectMembers() && this.memberSlots.includes(slot));
-    return areCurrent ? this.clients.get(slot) : undefined;
+    if (slot === this.job?.slot) return this.clients.get(slot);
+    if (!this.#expectMembers()) return undefined;
+
+    this.#memberSet ??= new Set(this.#memberSlots);
+    return this.#memberSet.has(slot) ? this.clients.get(slot) : undefined;
   }
 
   /** Returns whether the members came with the job. If not, they will with the next one of its kind. */
@@ -157,9 +208,9 @@ export class NodeEmbedder {
     return false;
   }
 
-  /** @param {string} name @param {object} fields @param {string} body */
-  #post(name, fields, body) {
-    send(Frame.COMMAND, this.#id, 0, `${toJson({ [name]: fields })}\n${body}`);
+  /** @param {string} name @param {object} fields @param {string} body @param {number} operation The ID of one that it starts. */
+  #post(name, fields, body, operation = 0) {
+    send(Frame.COMMAND, this.#id, operation, `${toJson({ [name]: fields })}\n${body}`);
   }
 
   /** @param {string} name @param {object} fields */

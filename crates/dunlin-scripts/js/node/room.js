@@ -152,7 +152,7 @@ export class NodeRoom {
     if (kind === Kind.CLIENT) {
       embedder.clients.set(slot, { identity: JSON.parse(detail), claims: payload, isConnected: number === 1 });
     } else if (kind === Kind.MEMBERS) {
-      if (payload) embedder.memberSlots = JSON.parse(payload);
+      if (payload) embedder.setMembers(JSON.parse(payload));
       embedder.knowsMembers = true;
     } else if (kind === Kind.RELEASE) {
       embedder.clients.delete(slot);

@@ -3,25 +3,30 @@
 import { reviveBytes } from "../bytes.js";
 import { setEnv, setSoleLink, toJson } from "../embedder.js";
 import { setEngine, suspendHandles } from "../handles.js";
-import { cureForInstance, encodeShown, hasJsonForm } from "../payloads.js";
+import { cureForInstance, encodeShown, hasJsonForm, setPlainWriter } from "../payloads.js";
 import { classesOf, Runner, servicesOf } from "../runner.js";
-import { kindOf, pack, unpack } from "../state.js";
+import { kindOf, pack, unfold, unpack } from "../state.js";
 import { rejectApp } from "../web.js";
 import { embedder } from "./natives.js";
 
 /** @type {import("../embedder.js").StateCodec} */
-const stateCodec = { save: (state) => pack(state), restore: restoreState, check: checkState };
+const stateCodec = { save: (state) => embedder.writeState(state, unfold) ?? pack(state), restore: restoreState, check: checkState };
+
+/** @type {number[]} */
+let memberSlots = [];
 
 const runner = new Runner(
   {
     ...embedder,
     command: (name, fields, body) => JSON.parse(embedder.command(toJson({ [name]: fields }), body)),
+    members: () => (memberSlots = embedder.changedMembers() ?? memberSlots),
     codec: { open: () => stateCodec, pack: (value) => pack(value), unpack },
     places: { framesOf, placeOf },
   },
   new Map(),
 );
 setEnv(embedder.env);
+setPlainWriter(embedder.writePayload);
 setSoleLink(runner.link);
 suspendHandles();
 

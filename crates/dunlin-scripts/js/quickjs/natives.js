@@ -8,8 +8,10 @@
  *   code(module: string): string,
  *   log(level: string, text: string): void,
  *   time(): number,
- *   members(): number[],
+ *   changedMembers(): number[] | undefined,
  *   isConnected(slot: number): boolean,
+ *   writePayload(value: unknown): string | undefined,
+ *   writeState(state: object, unfold: Function): string | undefined,
  * }}
  */
 export const embedder = Object.create(null);

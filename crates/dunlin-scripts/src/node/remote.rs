@@ -185,7 +185,7 @@ impl Remote {
         if let Some(room) = tenant.room()
             && tenant.reading_members.contains(&job)
         {
-            roster.list(&tenant.embedder, &room.members(), |job| line.stage(job));
+            roster.list(&tenant.embedder, room, |job| line.stage(job));
         }
 
         self.outstanding += 1;

@@ -1,7 +1,7 @@
 //! [`Roster`]: tells the process about a room's clients ahead of the jobs that need them. Asking would block
 //! the process, and a posted handler would see its caller as it is later, perhaps after a logout.
 
-use dunlin::{Claims, Session};
+use dunlin::{Claims, Room, Session};
 use foldhash::HashMap;
 use serde_json::json;
 
@@ -14,6 +14,8 @@ use crate::payload::claims_json;
 pub(super) struct Roster {
     clients: HashMap<Slot, Facts>,
     members: Vec<Slot>,
+    /// The embedder's, from just before the members were listed.
+    members_version: Option<u64>,
 }
 
 #[derive(PartialEq)]
@@ -47,7 +49,13 @@ impl Roster {
     }
 
     /// Makes the members current for the next job.
-    pub(super) fn list(&mut self, embedder: &Embedder, members: &[Session], send: impl Fn(&Job<'_>)) {
+    pub(super) fn list(&mut self, embedder: &Embedder, room: &Room, send: impl Fn(&Job<'_>)) {
+        let version = embedder.members_version();
+        if std::mem::replace(&mut self.members_version, version) == version && version.is_some() {
+            return send(&Job::new(Kind::Members));
+        }
+
+        let members = room.members();
         let slots: Vec<_> = members.iter().map(|member| self.introduce(embedder, member, &send)).collect();
         let changed = if slots == self.members { String::new() } else { json!(slots).to_string() };
         send(&Job { payload: changed.as_bytes(), ..Job::new(Kind::Members) });

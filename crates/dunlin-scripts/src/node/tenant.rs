@@ -22,7 +22,7 @@ use super::reports::Report;
 use super::wire::{Frame, FrameKind, Job, Kind};
 use crate::calls::Unfinished;
 use crate::embedder::{Embedder, Handles};
-use crate::fault::Thrown;
+use crate::fault::{Rejection, Thrown, outcome_json};
 use crate::quickjs::fetch::Http;
 
 pub(super) type Reply = Result<Vec<u8>, Thrown>;
@@ -220,15 +220,29 @@ impl Tenant {
     }
 
     fn handle_command(self: &Arc<Self>, process: &Arc<Process>, body: &[u8]) {
-        if let Err(error) = self.perform(process, body) {
+        if let Err(error) = self.perform(process, body, None) {
             self.log.in_scope(|| {
                 self.embedder.log("mistake", &format!("cannot send an event or set a timer: {error}"));
             });
         }
     }
 
+    /// Starts an operation whose ID the process has chosen. If that fails, so does the operation.
+    fn handle_operation(self: &Arc<Self>, process: &Arc<Process>, body: &[u8], id: i32) {
+        if let Err(error) = self.log.in_scope(|| self.perform(process, body, Some(id))) {
+            // A room that leaves then waits for the rejection's callbacks.
+            self.operation_count.fetch_add(1, Ordering::Release);
+            self.settle(process, id, &outcome_json(Err(Rejection::mistake(error))));
+        }
+    }
+
     /// Performs a command: a line of JSON, followed by its body.
-    fn perform(self: &Arc<Self>, process: &Arc<Process>, text: &[u8]) -> Result<Value, String> {
+    fn perform(
+        self: &Arc<Self>,
+        process: &Arc<Process>,
+        text: &[u8],
+        chosen_id: Option<i32>,
+    ) -> Result<Value, String> {
         let _runtime = self.running.get().map(|(_, runtime)| runtime.enter());
         let text = std::str::from_utf8(text).map_err(|error| error.to_string())?;
         let (command, body) = text.split_once('\n').unwrap_or((text, ""));
@@ -238,18 +252,19 @@ impl Tenant {
         for operation in self.embedder.take_operations() {
             let counted = self.unsettled.add();
             self.operation_count.fetch_add(1, Ordering::Release);
-            let settling = self.clone().settle(process.clone(), operation);
+            let tenant = self.clone();
+            let process = process.clone();
             // It runs outside the room, so it holds no job, and completes even if the room ends.
             tokio::spawn(async move {
-                settling.await;
+                let (id, outcome) = operation.await;
+                tenant.settle(&process, chosen_id.unwrap_or(id), &outcome);
                 drop(counted);
             });
         }
         result.map_err(|error| chain(&*error))
     }
 
-    async fn settle(self: Arc<Self>, process: Arc<Process>, operation: impl Future<Output = (i32, String)>) {
-        let (id, outcome) = operation.await;
+    fn settle(&self, process: &Process, id: i32, outcome: &str) {
         if process.tenant(self.id).is_some() {
             let job =
                 Job { number: id.cast_unsigned(), payload: outcome.as_bytes(), ..Job::new(Kind::Settle) };
@@ -275,12 +290,13 @@ impl Recipient for Tenant {
                 access.start(process, reply, &body);
             }
             FrameKind::Command if is_gone => {}
+            FrameKind::Command if reply != 0 => self.handle_operation(process, &body, reply.cast_signed()),
             FrameKind::Command => self.handle_command(process, &body),
             FrameKind::Request if is_gone => {
                 return Some(json!({ "Err": "the room has ended or moved" }).to_string());
             }
             FrameKind::Request => {
-                let result = self.log.in_scope(|| self.perform(process, &body));
+                let result = self.log.in_scope(|| self.perform(process, &body, None));
                 return Some(json!(result).to_string());
             }
         }

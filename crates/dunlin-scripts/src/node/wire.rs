@@ -91,6 +91,7 @@ pub(super) enum FrameKind {
     Reply,
     Failure,
     Notice,
+    /// If it starts an operation, `reply` is the ID that the process has chosen for that.
     Command,
     /// A command whose response the process is waiting for.
     Request,

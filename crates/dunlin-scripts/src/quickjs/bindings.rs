@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use dunlin_files::chain;
 use dunlin_http::BoxError;
+use parking_lot::Mutex;
 use rquickjs::function::Func;
 use rquickjs::{Ctx, Exception, Object};
 
+use super::json::{write_payload, write_state};
 use super::unsupported::add_hint;
 use crate::embedder::Embedder;
 
@@ -36,7 +38,14 @@ pub(crate) fn bind<'js>(
     let time =
         move |ctx: Ctx<'js>| embedder.time().map(|time| time as f64).map_err(|error| throw(&ctx, error));
     let embedder = shared.clone();
-    let members = move |ctx: Ctx<'js>| embedder.members().map_err(|error| throw(&ctx, error));
+    let listed = Mutex::new(None);
+    let changed_members = move |ctx: Ctx<'js>| {
+        let version = embedder.members_version();
+        if std::mem::replace(&mut *listed.lock(), version) == version && version.is_some() {
+            return Ok(None);
+        }
+        embedder.members().map(Some).map_err(|error| throw(&ctx, error))
+    };
     let embedder = shared.clone();
     let is_connected = move |slot| embedder.is_connected(slot);
 
@@ -44,6 +53,8 @@ pub(crate) fn bind<'js>(
     object.set("command", Func::new(command))?;
     object.set("log", Func::new(log))?;
     object.set("time", Func::new(time))?;
-    object.set("members", Func::new(members))?;
+    object.set("changedMembers", Func::new(changed_members))?;
+    object.set("writePayload", Func::new(write_payload))?;
+    object.set("writeState", Func::new(write_state))?;
     object.set("isConnected", Func::new(is_connected))
 }

@@ -3,6 +3,7 @@
 
 mod api;
 mod closures;
+mod copies;
 mod entry_points;
 mod events;
 mod external;

@@ -359,3 +359,20 @@ async fn a_large_room_moves_from_quickjs_to_node_and_back() {
     }
     assert_eq!(ask(&ann, "join", "a").await, json!([["undefined", "object", "undefined"], 400_000]));
 }
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn sixty_timers_block_node_twice_and_a_call_never() {
+    // Each response is read in two parts.
+    let app = app("timers = { t() {} };
+        roundTrips(work) {
+            const fs = process.getBuiltinModule('fs'), { readSync } = fs;
+            let count = 0;
+            fs.readSync = (...values) => (count++, readSync(...values));
+            try { work() } finally { fs.readSync = readSync }
+            return count / 2 }
+        messages = { count: () => [
+            this.roundTrips(() => { for (let at = 0; at < 60; at++) this.setTimer(`t:${at}`, 1000) }),
+            this.roundTrips(() => this.call('Game.join', 'other')) ] }");
+    assert_eq!(ask(&join(&app, "ann", "a").await, "count", ()).await, json!([2, 0]));
+}
