@@ -7,7 +7,11 @@ import { AsyncLocalStorage } from "node:async_hooks";
 /** It holds an ID, so that a long-lived socket doesn't keep its room alive. @type {AsyncLocalStorage<number>} */
 const storage = new AsyncLocalStorage();
 
-/** Unlike `run`, this needs no `finally`, which an interruption would skip. @param {number} id 0 for no room. */
+/**
+ * Unlike `run` and `runInAsyncScope`, this needs no `finally`, which an interruption would skip. The latter would stay
+ * on Node's stack of async resources for good.
+ * @param {number} id 0 for no room.
+ */
 export const enterRoom = (id) => storage.enterWith(id);
 
 /** Returns the room's ID, or 0. */

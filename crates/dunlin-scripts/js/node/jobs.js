@@ -7,6 +7,7 @@ import { Garbage } from "./garbage.js";
 import { settleOutside } from "./outside.js";
 import { places } from "./project.js";
 import { beat, pulse } from "./pulse.js";
+import { QuietMessages } from "./quiet.js";
 import { NodeRoom } from "./room.js";
 import { Usage } from "./usage.js";
 import { endBatch, flush, Kind, workOf } from "./wire.js";
@@ -37,6 +38,8 @@ export class Jobs {
   #next = 0;
   /** The rooms whose callbacks have lately used another room. @type {Set<number>} */
   #sharers = new Set();
+  /** By service. @type {Map<string, QuietMessages>} */
+  #quiet = new Map();
 
   /** @param {import("./boot.cjs").Setup} setup */
   constructor({ isDev, memory }) {
@@ -52,6 +55,13 @@ export class Jobs {
   /** @param {number} id */
   roomWith(id) {
     return this.#rooms.get(id);
+  }
+
+  /** @param {string} service */
+  quietMessagesOf(service) {
+    const quiet = this.#quiet.get(service) ?? new QuietMessages();
+    this.#quiet.set(service, quiet);
+    return quiet;
   }
 
   /** Returns the description of the classes, or their first mistake. */
@@ -172,8 +182,10 @@ export class Jobs {
   /** @param {NodeRoom} room @param {Job} job @param {number} ms */
   #measure(room, job, ms) {
     if (this.usage.timesJobs) this.usage.countJob(room.id, ms);
+    if (job.kind === Handler.MESSAGE) room.quiet?.handleRun(job.number, ms);
     if (ms < NOTABLE_MS) return;
 
+    if (job.kind === Kind.HELD) room.quiet?.handleSlowBatch();
     this.usage.checkSpace();
     room.reportIfSlow(job, ms);
   }

@@ -13,7 +13,7 @@ import { SlicedJob } from "./sliced.js";
 import { JsonReader } from "./state/json.js";
 import { Parts } from "./sync/parts.js";
 import { PendingTimers } from "./timers.js";
-import { Frame, FRAME_LEN_MAX, Kind, notify, send, workOf } from "./wire.js";
+import { effects, Frame, FRAME_LEN_MAX, heldMessages, Kind, notify, send, workOf } from "./wire.js";
 
 /** @typedef {import("./wire.js").Job} Job */
 /** @typedef {import("./sliced.js").Work} Work */
@@ -35,6 +35,7 @@ const WORK = new Map([
   [Kind.RESTORE, "restore"],
   [Kind.RESUME, "restore"],
   [Kind.PIECE, "restore"],
+  [Kind.HELD, "messages"],
   [Kind.PARTS, "sync"],
   [Kind.SAVE, "save"],
   [Kind.CHECK, "save"],
@@ -74,6 +75,10 @@ export class NodeRoom {
   #isLeaving = false;
   /** Whether the room stays in the store when it idles out. */
   #isStored = false;
+  /** That of the room's class, if it ticks. @type {import("./quiet.js").QuietMessages | undefined} */
+  quiet;
+  /** The messages that the node may hold for this room's tick. */
+  #quietMask = 0;
   #changes = new Changes(this);
   #parts;
   #jobs;
@@ -85,7 +90,7 @@ export class NodeRoom {
     this.embedder = new NodeEmbedder(id, () => {
       jobs.handleCallback(id);
       this.#disturbSlices();
-      if (!this.embedder.isAwaiting) this.#changes.handleCallback();
+      if (!this.embedder.isAwaiting) this.#handleCallback();
     });
     this.runner = new Runner(this.embedder, jobs.classes);
     this.#parts = new Parts(this.runner, (text) => this.embedder.log("warn", text));
@@ -108,11 +113,26 @@ export class NodeRoom {
 
   /** @param {Job} job */
   receive(job) {
-    if (job.kind === Kind.SETTLE && this.#sliced) this.#sliced.heldJobs.push(job);
+    if (job.kind === Kind.HELD) this.#receiveHeld(job);
+    else if (job.kind === Kind.SETTLE && this.#sliced) this.#sliced.heldJobs.push(job);
     else if (job.kind === Kind.SETTLE) this.#settle(job);
     else if (job.kind === Kind.ABANDON && this.#pending?.job.reply === job.number) this.#abandon();
     else if (this.#pending && job.kind !== Kind.DROP) this.#queue.push(job);
     else if (!this.#learn(job)) this.#enter(job);
+  }
+
+  /** @param {Job} job */
+  #receiveHeld(job) {
+    for (const message of heldMessages(job)) {
+      // Each handler has its own timeout.
+      beat();
+      this.receive(message);
+    }
+  }
+
+  #handleCallback() {
+    this.#changes.handleCallback();
+    this.quiet?.handleCallback();
   }
 
   /** Gives up a room whose code was cut short, because its state may be half updated. @param {object} thrown */
@@ -327,6 +347,7 @@ export class NodeRoom {
     const { runner } = this;
     runner.construct(service);
     this.ticks = Boolean(runner.room.onTick ?? runner.room.onInput);
+    if (this.ticks) this.quiet = this.#jobs.quietMessagesOf(service);
 
     for (const [index, handler] of runner.messages.entries()) {
       if (handler.constructor.name === "AsyncFunction") notify(this.id, { Awaits: { index } });
@@ -350,12 +371,35 @@ export class NodeRoom {
     }
 
     this.#changes.handleJob();
+    const value = job.value === undefined ? decodePayload(job.payload) : job.value;
+    if (kind === Handler.TICK) this.#announceQuiet(value[0]);
     /** @type {any} */
-    const result = runner.run(kind, decodePayload(job.payload), slot, kind === Handler.MESSAGE ? job.number : job.detail);
+    const result = kind === Handler.MESSAGE ? this.#runMessage(job, value) : runner.run(kind, value, slot, job.detail);
 
     // Query builders return objects with `then` that aren't promises.
     if (typeof result?.then === "function") this.#await(job, result);
     else this.#finish(job, result);
+  }
+
+  /** @param {Job} job @param {unknown} value */
+  #runMessage({ slot, number }, value) {
+    const effectCount = effects.count;
+    /** @type {any} */
+    let result;
+    try {
+      result = this.runner.run(Handler.MESSAGE, value, slot, number);
+      return result;
+    } finally {
+      // A handler may send something, and then throw.
+      if (effects.count !== effectCount || typeof result?.then === "function") this.quiet?.handleEffect(number);
+    }
+  }
+
+  /** Tells the node which messages can wait for the next tick. @param {number} periodMs */
+  #announceQuiet(periodMs) {
+    const mask = this.quiet?.maskFor(periodMs) ?? 0;
+    if (mask !== this.#quietMask) notify(this.id, { Quiet: { mask } });
+    this.#quietMask = mask;
   }
 
   /** @param {Job} job @param {unknown} result */

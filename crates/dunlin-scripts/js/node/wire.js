@@ -4,6 +4,7 @@
 import fs from "node:fs";
 import net from "node:net";
 import { toJson } from "../embedder.js";
+import { Handler } from "../runner.js";
 import { beginExchange, endExchange } from "./pulse.js";
 
 /** The kinds of jobs that follow those of `Handler`. */
@@ -27,6 +28,7 @@ export const Kind = Object.freeze({
   SHUTDOWN: 32,
   PIECE: 33,
   CONTINUE: 34,
+  HELD: 40,
 });
 export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3, REQUEST: 4, CALL: 5 });
 
@@ -40,6 +42,7 @@ export const Frame = Object.freeze({ REPLY: 0, FAILURE: 1, NOTICE: 2, COMMAND: 3
  * @property {number} time The room's clock, or -1 if the room isn't running.
  * @property {string} detail
  * @property {string} payload
+ * @property {unknown} value The payload of a held message, which is already decoded.
  */
 
 /** Returns a job's kind, or the kind of the job that it continues. @param {Job} job */
@@ -127,12 +130,34 @@ function readJobs(bytes, len) {
       time: view.getFloat64(at + 28, true),
       detail: bytes.toString(undefined, detailAt, payloadAt),
       payload: bytes.toString(undefined, payloadAt, end),
+      value: undefined,
     });
     at = end;
   }
 
   keepRest(bytes, view, at, len);
   return batch;
+}
+
+/** Returns the messages in a job of the kind `HELD`. src/node/held.rs defines it. @param {Job} job */
+export function heldMessages({ room, payload }) {
+  const list = JSON.parse(payload);
+  /** @type {Job[]} */
+  const messages = [];
+  for (let at = 0; at < list.length; at += 4) {
+    messages.push({
+      kind: Handler.MESSAGE,
+      room,
+      reply: 0,
+      slot: list[at + 1],
+      number: list[at],
+      time: list[at + 2],
+      detail: "",
+      payload: "",
+      value: list[at + 3],
+    });
+  }
+  return messages;
 }
 
 /**
@@ -158,8 +183,17 @@ function keepRest(bytes, view, at, len) {
   bytes.copy(unread, 0, at, len);
 }
 
+/** Counts what scripts do beyond changing their state. */
+export const effects = { count: 0 };
+
+export function countEffect() {
+  effects.count++;
+}
+
 /** Queues a frame. @param {number} kind @param {number} room @param {number} reply @param {string | Buffer} body */
 export function send(kind, room, reply, body) {
+  if (kind >= Frame.COMMAND) countEffect();
+
   const len = Buffer.byteLength(body);
   if (len > FRAME_LEN_MAX) throw new RangeError(`a value can have at most ${FRAME_LEN_MAX} bytes`);
   const total = FRAME_HEAD_LEN + len;

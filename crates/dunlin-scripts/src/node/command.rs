@@ -63,6 +63,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/package.js",
     "js/node/project.js",
     "js/node/pulse.js",
+    "js/node/quiet.js",
     "js/node/random.js",
     "js/node/room.js",
     "js/node/schedule.js",

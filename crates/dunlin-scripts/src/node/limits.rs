@@ -9,8 +9,12 @@ pub(super) const BATCH_TIME: Duration = Duration::from_millis(5);
 pub(super) const BEAT_JITTER: Duration = Duration::from_millis(2);
 /// A room's posted jobs between two replies. The next one waits, so that a slow script slows its senders.
 pub(super) const POSTED_MAX: u32 = 64;
+/// A longer message never waits for a tick. With the previous limit, this bounds what a room holds.
+pub(super) const HELD_PAYLOAD_LEN_MAX: usize = 512;
 /// The unsent bytes from which no room posts. Each can then add only the one job that it awaits.
 pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
+/// A longer batch is left to the writer thread. The socket would take only a part of it anyway.
+pub(super) const DIRECT_LEN_MAX: usize = 64 << 10;
 /// A frame from the process. It also stops packing a state at this length, which is more than dunlin saves.
 pub(super) const FRAME_LEN_MAX: usize = 128 << 20;
 /// The period of the watchdog's heartbeats. The next two limits count such periods instead of reading a

@@ -5,9 +5,9 @@
 //! with it, `keeper` watches it, and `supervisor` replaces it. `leak` decides when to do that early, and
 //! `blame` which room has ended it. `arrivals` reserves space in the next process.
 //! `outside` runs the requests of code outside all rooms.
-//! `tenant` performs a room's commands, `remote` sends its jobs, and `script` keeps its parts and
-//! its packed state. `script/transfer.rs` takes a room to the next process. `upstream` connects to its web
-//! app.
+//! `tenant` performs a room's commands, `remote` sends its jobs, and `held` keeps those that can wait for its
+//! tick. `script` keeps its parts and its packed state. `script/transfer.rs` takes a room to the next
+//! process. `upstream` connects to its web app.
 //!
 //! Invariants: a room's jobs run in the order in which they were sent; its commands are performed before
 //! their job's reply is delivered; the threads here never wait for a room.
@@ -16,6 +16,7 @@ mod arrivals;
 mod blame;
 mod cells;
 mod command;
+mod held;
 mod keeper;
 mod launch;
 mod leak;

@@ -1,12 +1,17 @@
 //! [`Outbox`]: collects all rooms' jobs into batches, which a thread writes to the process.
+//!
+//! Waking that thread costs about as much as writing. So while the process has nothing else to reply to, the
+//! sender of an awaited job writes the batch itself, as far as the socket takes it without blocking.
 
-use std::io::{self, Write};
+use std::io::{self, Write as _};
 use std::mem::{swap, take};
+use std::os::unix::net::UnixStream;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::limits::{BATCH_TIME, BEAT_JITTER, OUTBOX_LEN_MAX};
+use super::limits::{BATCH_TIME, BEAT_JITTER, DIRECT_LEN_MAX, OUTBOX_LEN_MAX};
 use super::wire::{Job, Kind};
 
 /// When a job leaves, together with all earlier ones.
@@ -19,11 +24,16 @@ pub(super) enum Due {
     Now,
 }
 
-#[derive(Default)]
 pub(super) struct Outbox {
+    /// It blocks only while the writer waits for space.
+    socket: UnixStream,
     batch: Mutex<Batch>,
     changes: Condvar,
+    exchange_count: AtomicUsize,
 }
+
+/// A job whose reply is awaited, until this is dropped.
+pub(super) struct Exchange<'a>(&'a Outbox);
 
 #[derive(Default)]
 struct Batch {
@@ -34,13 +44,38 @@ struct Batch {
     has_tick: bool,
     /// Whether the writer is waiting without a timeout, so that even a posted job has to wake it.
     is_writer_idle: bool,
+    /// Whether the writer has taken a batch that it hasn't written completely.
+    is_writing: bool,
+    /// When the pause after the last posted jobs ends.
+    posts_from: Option<Instant>,
     is_closed: bool,
     is_closed_to_rooms: bool,
     /// The jobs of all batches so far.
     job_count: u64,
 }
 
+impl Batch {
+    /// Records that the queued jobs are leaving.
+    fn handle_departure(&mut self) {
+        self.due = Due::WithNext;
+        let jitter = if take(&mut self.has_tick) { BEAT_JITTER } else { Duration::ZERO };
+        if take(&mut self.has_posted) {
+            self.posts_from = Some(Instant::now() + BATCH_TIME + jitter);
+        }
+    }
+}
+
 impl Outbox {
+    pub(super) fn new(socket: UnixStream) -> io::Result<Self> {
+        socket.set_nonblocking(true)?;
+        Ok(Self {
+            socket,
+            batch: Mutex::default(),
+            changes: Condvar::new(),
+            exchange_count: AtomicUsize::new(0),
+        })
+    }
+
     /// Queues a job, and returns whether there is space for more.
     pub(super) fn push(&self, room: u32, job: &Job<'_>, due: Due) -> bool {
         let mut batch = self.batch.lock();
@@ -63,13 +98,30 @@ impl Outbox {
         has_space
     }
 
-    pub(super) fn flush(&self) {
+    /// Sends the queued jobs, because the caller awaits one of them.
+    pub(super) fn flush(&self) -> Exchange<'_> {
+        // While the process is busy, the writer's delay collects the jobs of many rooms.
+        let is_lone = self.exchange_count.fetch_add(1, Ordering::Relaxed) == 0;
+        let exchange = Exchange(self);
         let mut batch = self.batch.lock();
-        if !batch.bytes.is_empty() && batch.due != Due::Now {
+        if batch.bytes.is_empty() || batch.due == Due::Now {
+            return exchange;
+        }
+
+        if is_lone && !batch.is_writing && batch.bytes.len() <= DIRECT_LEN_MAX {
+            // After an error, the writer meets the same one, and ends the connection.
+            let len = (&self.socket).write(&batch.bytes).unwrap_or(0);
+            batch.bytes.drain(..len);
+        }
+
+        if batch.bytes.is_empty() {
+            batch.handle_departure();
+        } else {
             batch.due = Due::Now;
             drop(batch);
             self.changes.notify_one();
         }
+        exchange
     }
 
     /// Accepts only the process's own jobs from now on. Its cleanup may still await responses.
@@ -90,28 +142,20 @@ impl Outbox {
     }
 
     /// Writes batches until the outbox is closed.
-    pub(super) fn write_to(&self, mut socket: impl Write) -> io::Result<()> {
+    pub(super) fn write_batches(&self) -> io::Result<()> {
         let mut bytes = Vec::new();
-        let mut posts_from = Instant::now();
         loop {
-            let pause = posts_from.saturating_duration_since(Instant::now());
             let mut batch = self.batch.lock();
-            self.changes.wait_while_for(&mut batch, |batch| batch.due != Due::Now, pause);
-
-            batch.is_writer_idle = true;
-            self.changes.wait_while(&mut batch, |batch| batch.due == Due::WithNext);
-            batch.is_writer_idle = false;
+            batch.is_writing = false;
+            self.wait_until_due(&mut batch);
 
             swap(&mut bytes, &mut batch.bytes);
-            batch.due = Due::WithNext;
-            let jitter = if take(&mut batch.has_tick) { BEAT_JITTER } else { Duration::ZERO };
-            if take(&mut batch.has_posted) {
-                posts_from = Instant::now() + BATCH_TIME + jitter;
-            }
+            batch.handle_departure();
+            batch.is_writing = true;
             let is_last = batch.is_closed;
             drop(batch);
 
-            socket.write_all(&bytes)?;
+            self.write_all(&bytes)?;
             if is_last {
                 return Ok(());
             }
@@ -119,12 +163,43 @@ impl Outbox {
             bytes.shrink_to(OUTBOX_LEN_MAX);
         }
     }
+
+    fn wait_until_due(&self, batch: &mut MutexGuard<'_, Batch>) {
+        while batch.due != Due::Now {
+            if let Some(pause_end) = batch.posts_from.filter(|from| *from > Instant::now()) {
+                self.changes.wait_until(batch, pause_end);
+            } else if batch.due == Due::Soon {
+                return;
+            } else {
+                batch.is_writer_idle = true;
+                self.changes.wait(batch);
+                batch.is_writer_idle = false;
+            }
+        }
+    }
+
+    fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
+        let mut socket = &self.socket;
+        // A lasting error returns below.
+        let len = socket.write(bytes).unwrap_or(0);
+        if len < bytes.len() {
+            socket.set_nonblocking(false)?;
+            socket.write_all(&bytes[len..])?;
+            socket.set_nonblocking(true)?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Exchange<'_> {
+    fn drop(&mut self) {
+        self.0.exchange_count.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
-    use std::os::unix::net::UnixStream;
     use std::sync::Arc;
     use std::thread;
 
@@ -134,9 +209,9 @@ mod tests {
     fn a_posted_job_leaves_without_a_flush_whether_the_writer_pauses_or_idles() {
         let (ours, mut theirs) = UnixStream::pair().unwrap();
         theirs.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let outbox = Arc::new(Outbox::default());
+        let outbox = Arc::new(Outbox::new(ours).unwrap());
         let shared = outbox.clone();
-        let writer = thread::spawn(move || shared.write_to(ours));
+        let writer = thread::spawn(move || shared.write_batches());
 
         let job = Job::new(Kind::Message);
         for room in 0..20 {
@@ -152,6 +227,33 @@ mod tests {
             theirs.read_exact(&mut written).unwrap();
             assert_eq!(written, expected);
         }
+
+        outbox.close();
+        writer.join().unwrap().unwrap();
+    }
+
+    #[test]
+    fn a_lone_awaited_job_needs_no_writer_and_a_full_socket_neither_blocks_nor_reorders() {
+        let (ours, mut theirs) = UnixStream::pair().unwrap();
+        theirs.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        let outbox = Arc::new(Outbox::new(ours).unwrap());
+        let job = Job { payload: &[7; DIRECT_LEN_MAX / 3], ..Job::new(Kind::Message) };
+
+        let mut expected = Vec::new();
+        for room in 0..100 {
+            outbox.push(room, &job, Due::WithNext);
+            drop(outbox.flush());
+            job.write(room, &mut expected);
+            if room == 0 {
+                assert!(outbox.batch.lock().bytes.len() < expected.len());
+            }
+        }
+
+        let shared = outbox.clone();
+        let writer = thread::spawn(move || shared.write_batches());
+        let mut written = vec![0; expected.len()];
+        theirs.read_exact(&mut written).unwrap();
+        assert!(written == expected);
 
         outbox.close();
         writer.join().unwrap().unwrap();

@@ -112,7 +112,7 @@ impl Process {
     /// Starts the threads, which run until [`close`](Self::close) or until the process ends.
     pub(super) fn connect(sockets: Sockets, outsider: Arc<dyn Recipient>) -> io::Result<Arc<Self>> {
         let process = Arc::new(Self {
-            outbox: Outbox::default(),
+            outbox: Outbox::new(sockets.jobs.try_clone()?)?,
             reports: Mutex::default(),
             access: Mutex::default(),
             arrivals: Mutex::default(),
@@ -136,7 +136,7 @@ impl Process {
         })?;
         let writer = process.clone();
         thread::Builder::new().name("dunlin-js-write".to_owned()).spawn(move || {
-            writer.outbox.write_to(&writer.sockets.jobs).ok();
+            writer.outbox.write_batches().ok();
             writer.sockets.jobs.shutdown(Shutdown::Both).ok();
         })?;
         Ok(process)

@@ -5,8 +5,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin::{Room, Session};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::held::HeldMessages;
 use super::limits::{
     CONCURRENT_SLICES_MAX, OVERSIZED_HEAP_PARTS, PIECE_LEN_MAX, POSTED_MAX, SLICES_PER_JOB_MAX,
     SLICING_PATIENCE, STATE_LEN_MAX,
@@ -30,11 +32,20 @@ pub(super) struct Remote {
 struct Line {
     process: Arc<Process>,
     tenant: Arc<Tenant>,
+    held: Mutex<HeldMessages>,
 }
 
 impl Line {
     fn push(&self, job: &Job<'_>, due: Due) -> bool {
+        self.release_held();
         self.process.outbox.push(self.tenant.id, job, due)
+    }
+
+    /// Queues the held messages, which no later job may overtake.
+    fn release_held(&self) {
+        self.held.lock().release(|job| {
+            self.process.outbox.push(self.tenant.id, job, Due::WithNext);
+        });
     }
 
     fn stage(&self, job: &Job<'_>) {
@@ -59,7 +70,7 @@ impl Drop for Awaited<'_> {
 impl Remote {
     pub(super) fn open(process: Arc<Process>, embedder: Arc<Embedder>) -> Result<Self, Thrown> {
         let tenant = process.add_tenant(|id| Tenant::new(id, embedder)).ok_or_else(Thrown::unavailable)?;
-        let line = Line { process, tenant };
+        let line = Line { process, tenant, held: Mutex::default() };
         line.stage(&Job::new(Kind::Open));
         Ok(Self { line, roster: Roster::default(), last_reply: 0, outstanding: 0 })
     }
@@ -80,6 +91,7 @@ impl Remote {
 
     /// Drops the room's object. From then on, the room no longer depends on the process.
     pub(super) fn close(&self) {
+        self.line.release_held();
         self.line.process.remove_tenant(self.tenant().id);
     }
 
@@ -98,7 +110,10 @@ impl Remote {
             return false;
         }
 
-        if !self.send(job, Due::Soon) {
+        let job = self.prepare(job);
+        if HeldMessages::accepts(&job, self.tenant().quiet.load(Ordering::Relaxed)) {
+            self.line.held.get_mut().push(&job);
+        } else if !self.line.push(&job, Due::Soon) {
             self.outstanding = POSTED_MAX;
         }
         true
@@ -113,15 +128,17 @@ impl Remote {
         if job.kind != Kind::Continue {
             self.tenant().has_changed.store(false, Ordering::Relaxed);
         }
-        self.send(Job { reply, ..job }, Due::WithNext);
+        let job = self.prepare(Job { reply, ..job });
+        self.line.stage(&job);
 
         let mut awaited = Awaited { line: &self.line, reply: Some(reply) };
         if job.kind == Kind::Tick {
             // Rooms tick on common beats, so this lets the others join the batch.
             tokio::task::yield_now().await;
         }
-        self.line.process.outbox.flush();
+        let exchange = self.line.process.outbox.flush();
         let result = receiver.await;
+        drop(exchange);
         awaited.reply = None;
 
         self.outstanding = 0;
@@ -175,8 +192,8 @@ impl Remote {
         }
     }
 
-    /// Returns whether the outbox has space for more.
-    fn send(&mut self, job: Job<'_>, due: Due) -> bool {
+    /// Queues the facts that a job needs, and returns it with the room's time. It must be sent next.
+    fn prepare<'a>(&mut self, job: Job<'a>) -> Job<'a> {
         let Self { line, roster, .. } = self;
         let tenant = &line.tenant;
         if self.outstanding == 0 {
@@ -189,7 +206,7 @@ impl Remote {
         }
 
         self.outstanding += 1;
-        line.push(&Job { time: tenant.room().map(Room::time), ..job }, due)
+        Job { time: tenant.room().map(Room::time), ..job }
     }
 }
 

@@ -1,7 +1,7 @@
 //! [`Tenant`]: one room, as the thread that reads the process's frames sees it.
 
 use std::io::{self, Write as _};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use dunlin::Room;
@@ -44,6 +44,10 @@ enum Notice {
         kind: u32,
         number: u32,
     },
+    /// From now on, the messages with a bit in `mask` can wait for the room's tick.
+    Quiet {
+        mask: u32,
+    },
     /// The room continues without `count` of its timers, the first of which was set at `place`.
     DroppedTimers {
         service: String,
@@ -60,6 +64,8 @@ pub(super) struct Tenant {
     /// The messages that must not be posted.
     pub(super) awaiting: JobSet,
     pub(super) reading_members: JobSet,
+    /// One bit for each message that can wait for the tick.
+    pub(super) quiet: AtomicU32,
     /// Whether a callback has used the room since its last job was sent.
     pub(super) has_changed: AtomicBool,
     /// Whether its state was too large for a save when it was last packed.
@@ -128,6 +134,7 @@ impl Tenant {
             is_oversized: AtomicBool::new(false),
             awaiting: JobSet::default(),
             reading_members: JobSet::default(),
+            quiet: AtomicU32::new(0),
             has_changed: AtomicBool::new(false),
             operation_count: AtomicU64::new(0),
             unsettled: Unfinished::default(),
@@ -188,6 +195,7 @@ impl Tenant {
             }
             Ok(Notice::Awaits { index }) => self.awaiting.insert(Kind::Message as u32, index),
             Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
+            Ok(Notice::Quiet { mask }) => self.quiet.store(mask, Ordering::Relaxed),
             Ok(Notice::DroppedTimers { service, place, count }) => {
                 self.report_dropped_timers(service, &place, count);
             }

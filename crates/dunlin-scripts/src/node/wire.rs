@@ -53,6 +53,8 @@ pub(super) enum Kind {
     Piece,
     /// Runs the next slices of a save or load, whose kind is `number`. `detail` says how many.
     Continue,
+    /// The messages that have waited for the job that follows. `held.rs` defines the payload.
+    Held = 40,
 }
 
 #[derive(Clone, Copy)]

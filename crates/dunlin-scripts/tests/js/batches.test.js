@@ -1,0 +1,145 @@
+// Which messages wait for their room's tick on Node, and what running many jobs costs V8.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { QuietMessages } from "../../js/node/quiet.js";
+import { Project } from "./project.js";
+import { eventually } from "./real-node.js";
+
+/** Messages that arrive at any time don't meet a tick this often in a row. */
+const STREAK = 60;
+
+/** It counts the latest messages that have shared their batch with a tick. Promises continue only after a batch. */
+const ROOMS = `import { Room } from "dunlin";
+  let ticks = 0;
+  let streak = 0;
+  function observe() {
+    const before = ticks;
+    queueMicrotask(() => (streak = ticks > before ? streak + 1 : 0));
+  }
+  export class Game extends Room {
+    state = { numbers: [], bytes: 0 };
+    messages = {
+      steer(client, { number, code, bytes }) {
+        observe();
+        this.state.numbers.push(number);
+        this.state.bytes += bytes?.byteLength ?? 0;
+        if (code) eval(code);
+      },
+      say: () => this.broadcast("said", observe() ?? null),
+      read: () => ({ ...this.state, streak }),
+    };
+    onTick() {
+      ticks++;
+    }
+  }`;
+
+/** @param {import("node:test").TestContext} t @param {string[]} flags of Node */
+function serve(t, flags = []) {
+  const project = new Project({ "rooms.mjs": ROOMS });
+  t.after(() => project.remove());
+  const scripts = { main: "rooms.mjs", node: [process.execPath, ...flags] };
+  return { project, server: project.dunlin("serve --set=clients.messages_per_second_max=none", scripts) };
+}
+
+/** Returns a player whose `steer` has become quiet. @param {import("node:test").TestContext} t */
+async function quietPlayer(t) {
+  const { project, server } = serve(t);
+  const client = await project.join(server);
+  let count = 0;
+  const steer = (fields = {}) => client.notify("Game.steer", { number: count++, ...fields });
+
+  /** Sends messages for several ticks, and returns how many of the last ones have met one. */
+  async function streakOf(send = steer) {
+    for (let index = 0; index < STREAK; index++) {
+      send();
+      await sleep(3);
+    }
+    // The request would take the held messages along.
+    await sleep(100);
+    return (await client.request("Game.read")).streak;
+  }
+
+  const untilHeld = () => eventually(async () => assert((await streakOf()) >= STREAK));
+  await untilHeld();
+  return { server, client, steer, streakOf, untilHeld, sent: () => [...Array(count).keys()] };
+}
+
+test("messages that only change the state travel with the tick, and nothing overtakes them", async (t) => {
+  const { client, steer, sent } = await quietPlayer(t);
+
+  for (let round = 0; round < 20; round++) {
+    steer();
+    steer({ bytes: new Uint8Array(3) });
+    steer({ code: "throw new Error('on purpose')" });
+    for (let index = 0; index < 10 * round; index++) steer();
+    assert.deepEqual((await client.request("Game.read")).numbers, sent());
+  }
+  assert.equal((await client.request("Game.read")).bytes, 60);
+});
+
+test("a message that sends something never waits for the tick, although another one does", async (t) => {
+  const { client, streakOf, untilHeld } = await quietPlayer(t);
+  const say = () => client.notify("Game.say");
+
+  for (let round = 0; round < 4; round++) await streakOf(say);
+  await eventually(async () => assert((await streakOf(say)) < STREAK));
+  await untilHeld();
+});
+
+for (const code of [
+  "client.send('hit', 1)",
+  "client.send('hit', 1); throw new Error('on purpose')",
+  "setTimeout(() => this.broadcast('hit', 1))",
+]) {
+  test(`a message stops waiting for the tick once it has run \`${code}\``, async (t) => {
+    const { steer, streakOf } = await quietPlayer(t);
+
+    steer({ code });
+    for (let round = 0; round < 4; round++) await streakOf();
+    await eventually(async () => assert((await streakOf()) < STREAK));
+  });
+}
+
+test("a loop in a held message costs only its room", async (t) => {
+  const { server, client, steer } = await quietPlayer(t);
+
+  steer({ code: "for (;;);" });
+  await assert.rejects(client.request("Game.read"));
+  const rejoin = () => client.request("Game.join", "a").then(() => client.request("Game.read"));
+  assert.deepEqual((await eventually(rejoin)).numbers, []);
+  assert.doesNotMatch(server.output, /restarted the Node process|fresh Node process/);
+});
+
+test("slow handlers, slow ticks and messages beyond the mask are never held", () => {
+  const quiet = new QuietMessages();
+  for (let run = 0; run < 1000; run++) {
+    quiet.handleRun(0, run % 50 === 0 ? 5 : 0.01);
+    quiet.handleRun(1, run % 2 === 0 ? 5 : 0.01);
+    quiet.handleRun(34, 0.01);
+  }
+  assert.deepEqual([quiet.maskFor(50), quiet.maskFor(100)], [0b1, 0]);
+
+  quiet.handleSlowBatch();
+  assert.equal(quiet.maskFor(50), 0);
+});
+
+test("switching between rooms doesn't make V8 abandon its compilations", async (t) => {
+  const { project, server } = serve(t, ["--trace-opt"]);
+  const clients = [];
+  for (const key of ["a", "b", "c", "d"]) {
+    const client = await project.join(server);
+    await client.request("Game.join", key);
+    clients.push(client);
+  }
+
+  for (let round = 0; round < 200; round++) {
+    for (let index = 0; index < 200; index++) clients[index % clients.length].notify("Game.say");
+    await Promise.all(clients.map((client) => client.request("Game.read")));
+  }
+
+  await server.printed(/completed .*JSFunction #run /);
+  const abandoned = server.output.match(/aborted optimizing.*/g) ?? [];
+  assert(abandoned.length <= 20, abandoned.join("\n"));
+});
