@@ -166,8 +166,10 @@ mod tests {
     fn each_goal_of_the_game_has_a_figure_in_a_trial_with_bun() {
         let trials = Game::trials(false);
         // The Bun peer has neither a cluster nor these rooms.
-        let rows =
-            ["arena", "capacity", "remote", "switch", "idle", "restart", "crash", "saved", "open", "relay"];
+        let rows = [
+            "arena", "capacity", "cost", "remote", "switch", "idle", "restart", "crash", "saved", "open",
+            "relay",
+        ];
         let is_of_cluster = |name: &str| rows.iter().any(|row| name.starts_with(&format!("game/{row}")));
         assert!(trials.iter().all(|trial| trial.sides.contains(&Side::Bun) || is_of_cluster(&trial.name)));
         for bar in Game::BARS {

@@ -3,10 +3,12 @@
 //!
 //! `game/arena.rs` has the game with synchronized state and the real clients, also on clusters.
 //! `game/capacity.rs` finds how many of its players a core holds. `game/on_node.rs` has the rooms on Node.
+//! `game/cost.rs` compares warm servers with Colyseus on Bun.
 
 mod arena;
 mod capacity;
 mod cores;
+mod cost;
 pub(super) mod counts;
 mod on_node;
 mod servers;
@@ -85,15 +87,18 @@ impl Area for Game {
         bar(("game/arena/on-node/10-entities", ""), COST.0, Bound::Ratio(Colyseus, 1.0)),
         bar(("game/arena/on-node/100-entities", ""), COST.0, Bound::Ratio(Colyseus, 1.0)),
         bar(("game/arena/on-node/1000-entities", ""), COST.0, Bound::Ratio(Colyseus, 0.8)),
-        bar(("game/arena/on-node/1000-entities", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 1.3)),
         bar(("game/arena/on-node/matter-js", ""), COST.0, Bound::Ratio(Colyseus, 1.05)),
         bar(("game/open/", ""), P50.0, Bound::Ours(3_000.0)),
         bar(("game/open/", ""), on_node::ROOM_MEMORY.0, Bound::Ours(50_000.0)),
         bar(("game/relay/", ""), P50.0, Bound::Excess(Colyseus, 1_000.0)),
         bar(("game/capacity/on-node", ""), PLAYERS.0, Bound::RatioAtLeast(Colyseus, 1.25)),
-        bar(("game/capacity/on-node", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 1.1)),
+        bar(("game/capacity/on-node", ""), PLAYERS.0, Bound::RatioAtLeast(Side::ColyseusBun, 1.0)),
         bar(("game/capacity/", "-core"), PLAYERS.0, Bound::RatioAtLeast(Colyseus, 2.0)),
-        bar(("game/capacity/1-core", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 0.7)),
+        bar(("game/cost/rust/800-players", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 0.5)),
+        bar(("game/cost/rust/2400-players", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 0.65)),
+        bar(("game/cost/on-node/800-players", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 0.7)),
+        bar(("game/cost/on-node/2400-players", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 0.85)),
+        bar(("game/cost/on-node/1000-entities", ""), COST.0, Bound::Ratio(Side::ColyseusBun, 1.0)),
         bar(("game/capacity/", ""), capacity::LOAD_LIMITED.0, Bound::Ours(0.0)),
         bar(("game/idle/postgres", ""), IDLE_COST.0, Bound::Ours(35_000.0)),
         bar(("game/switch/", ""), PAUSE_P99.0, Bound::Ours(200.0)),
@@ -158,6 +163,7 @@ impl Area for Game {
             .chain(tls)
             .chain(arena::trials(is_quick))
             .chain(capacity::trials(is_quick))
+            .chain(cost::trials(is_quick))
             .chain(on_node::trials(is_quick))
             .collect()
     }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 use super::on_node::{self, Load};
 use super::servers::Setup;
-use super::{COST, Setting, capacity};
+use super::{COST, Setting, capacity, cost};
 use crate::bench::haproxy;
 use crate::bench::nodes::{self, Node};
 use crate::bench::postgres::Postgres;
@@ -170,7 +170,7 @@ pub(super) fn metrics(layout: Layout) -> Vec<Metric> {
 /// Gives the trials that measure the cost of players this many, in full rooms.
 pub(super) fn set_players(trials: &mut [Trial<Setting>], players: usize) {
     let rooms = players.div_ceil(ROOM_SIZE);
-    for trial in trials {
+    for trial in trials.iter_mut().filter(|trial| !trial.name.starts_with(cost::PREFIX)) {
         match trial.setting.arena {
             Some(
                 Layout::Steady(_)
@@ -389,6 +389,7 @@ mod tests {
     fn the_number_of_players_changes_only_rows_that_report_it() {
         let mut trials: Vec<_> =
             trials(false).into_iter().chain(capacity::trials(false)).chain(on_node::trials(false)).collect();
+        trials.extend(cost::trials(false));
         set_players(&mut trials, 595);
         for Trial { name, load, figures, .. } in trials {
             let is_changed = load.last().is_some_and(|argument| argument == "--rooms=60");

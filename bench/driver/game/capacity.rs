@@ -51,7 +51,7 @@ pub(super) fn search(is_quick: bool, options: &str) -> String {
 
 /// The arguments of one load that lasts long enough for a profile.
 pub(super) fn fixed_load(rooms: usize) -> Vec<String> {
-    words(&format!("--warm-up-ms 2000 --duration-ms 20000 capacity --fixed --spins --rooms={rooms}"))
+    words(&format!("--warm-up-ms 15000 --duration-ms 20000 capacity --fixed --spins --rooms={rooms}"))
 }
 
 /// Fails unless this user may give a process real-time priority.

@@ -63,7 +63,7 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 8] {
             load: words(&format!("{options} {shorter}")),
             figures: figures(&name, load.metrics()),
             name,
-            runs: 3,
+            runs: if load == Load::Capacity { 5 } else { 3 },
             limit: Duration::from_secs(300),
         }
     };
