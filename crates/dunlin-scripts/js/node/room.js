@@ -25,6 +25,8 @@ const OVERTIME_MS = 5000;
 /** A job that takes this long is reported, and so is a tick that exceeds both its period and the second time. */
 const SLOW_MS = 100;
 const SLOW_TICK_MS_MIN = 20;
+/** A response waits for parts that take this long. A second exchange with the node would take longer. */
+const QUICK_PARTS_MS = 0.1;
 /** A large state leaves in pieces of about 2 MiB, because all rooms wait while one is written. */
 const CHUNKS_PER_PIECE = 32;
 /** At the end of a reply, this makes the node send the job for the next slice. */
@@ -79,6 +81,7 @@ export class NodeRoom {
   quiet;
   /** The messages that the node may hold for this room's tick. */
   #quietMask = 0;
+  #hasQuickParts = false;
   #changes = new Changes(this);
   #parts;
   #jobs;
@@ -213,7 +216,7 @@ export class NodeRoom {
     const { runner } = this;
     switch (kind) {
       case Kind.PARTS:
-        return this.#parts.encode(JSON.parse(detail));
+        return this.#encodeTimed(detail);
       case Kind.SAVE:
         this.#sliced = new SlicedJob(job, (sliced) => this.#save(sliced));
         return this.#runSlices(1);
@@ -408,8 +411,32 @@ export class NodeRoom {
     if (job.reply === 0) return;
     if (kind === Handler.TICK && detail) return this.#reply(job, Frame.REPLY, this.#parts.encode(JSON.parse(detail)));
 
+    if (kind === Handler.MESSAGE && detail) return this.#replyWithParts(job, encodeShown(result, "result"));
+
     const hasResult = kind === Handler.MESSAGE || kind === Handler.JOIN || kind === Handler.AUTH;
     this.#reply(job, Frame.REPLY, hasResult ? encodeShown(result, "result") : "null");
+  }
+
+  /** @param {Job} job @param {string} result */
+  #replyWithParts(job, result) {
+    try {
+      this.#reply(job, Frame.REPLY, Buffer.concat([Buffer.from(`${result}\n`), this.#encodeTimed(job.detail)]));
+    } catch (error) {
+      // After a failure, the node keeps the values that it had.
+      this.#parts.forgetAll();
+      throw error;
+    }
+  }
+
+  /** Reads the parts, and tells the node whether a response can wait for that. @param {string} request */
+  #encodeTimed(request) {
+    const began = performance.now();
+    const parts = this.#parts.encode(JSON.parse(request));
+
+    const areQuick = performance.now() - began <= QUICK_PARTS_MS;
+    if (areQuick !== this.#hasQuickParts) notify(this.id, { QuickParts: areQuick });
+    this.#hasQuickParts = areQuick;
+    return parts;
   }
 
   /**

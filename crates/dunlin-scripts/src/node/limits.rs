@@ -11,6 +11,8 @@ pub(super) const BEAT_JITTER: Duration = Duration::from_millis(2);
 pub(super) const POSTED_MAX: u32 = 64;
 /// A longer message never waits for a tick. With the previous limit, this bounds what a room holds.
 pub(super) const HELD_PAYLOAD_LEN_MAX: usize = 512;
+/// A request's reply brings the parts if a round can run within this time. Rounds count whole milliseconds.
+pub(super) const ROUND_LEAD: Duration = Duration::from_millis(1);
 /// The unsent bytes from which no room posts. Each can then add only the one job that it awaits.
 pub(super) const OUTBOX_LEN_MAX: usize = 4 << 20;
 /// A longer batch is left to the writer thread. The socket would take only a part of it anyway.

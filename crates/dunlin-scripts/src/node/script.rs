@@ -73,6 +73,7 @@ impl NodeScript {
     ) -> Result<(), Thrown> {
         self.parts.shared_count = class.sync.len();
         self.parts.count = class.sync.len() + class.sync_private.len();
+        self.parts.round_gap = Some(class.sync_every()).filter(|gap| class.tick_period() != Some(*gap));
 
         if let Some((state, version)) = saved {
             let job = Job { number: version, detail: &class.name, ..Job::new(Kind::Restore) };
@@ -127,7 +128,34 @@ impl NodeScript {
     pub(crate) async fn run(&mut self, handler: Handler<'_>, payload: &[u8]) -> Result<String, Thrown> {
         self.follow_process().await?;
         let job = self.job_of(handler, payload);
+        let has_quick_parts = self.remote.tenant().has_quick_parts.load(Ordering::Relaxed);
+        if job.kind == Kind::Message && has_quick_parts && self.parts.take_due_round() {
+            // Boxed to keep the enclosing future small, since every call allocates it.
+            return Box::pin(self.run_before_round(job)).await;
+        }
         self.ask(job).await
+    }
+
+    /// Runs a message whose reply also carries the parts, which saves the round its own exchange.
+    async fn run_before_round(&mut self, job: Job<'_>) -> Result<String, Thrown> {
+        let request = self.prefetch_request();
+        let reply = self.remote.run(Job { detail: &request.json, ..job }).await;
+        let mut result = reply.inspect_err(|_| self.parts.cancel_request())?;
+
+        // The result is one line of JSON.
+        let result_len = result.iter().position(|byte| *byte == b'\n').map_or(result.len(), |at| at + 1);
+        let parts = result.split_off(result_len);
+        result.pop();
+
+        self.parts.are_fresh = self.parts.update(&request, &Ok(parts));
+        String::from_utf8(result).map_err(Thrown::new)
+    }
+
+    /// Returns the request for parts that a handler's reply brings ahead of their round.
+    fn prefetch_request(&mut self) -> Request {
+        self.parts.are_fresh = false;
+        self.parts.outside_changes = self.embedder().outside_changes();
+        self.request_parts(&[])
     }
 
     /// Sends a handler's job without waiting for it. Returns `false` if it has to [`run`](Self::run)
@@ -150,9 +178,7 @@ impl NodeScript {
             return self.ask(job).await.map(drop);
         }
 
-        self.parts.are_fresh = false;
-        self.parts.outside_changes = self.embedder().outside_changes();
-        let request = self.request_parts(&[]);
+        let request = self.prefetch_request();
         let reply = self.remote.run(Job { detail: &request.json, ..job }).await?;
         self.parts.are_fresh = self.parts.update(&request, &Ok(reply));
         Ok(())
@@ -169,7 +195,7 @@ impl NodeScript {
     fn drain_here<'a>(&'a mut self, drain: Drain<'a>) -> Option<BoxFuture<'a, ()>> {
         match drain {
             Drain::Parts(leavers) if self.parts.count > 0 => {
-                self.parts.are_wanted = true;
+                self.parts.handle_round();
                 let are_fresh = take(&mut self.parts.are_fresh)
                     && self.parts.outside_changes == self.embedder().outside_changes();
                 if are_fresh && leavers.is_empty() && !self.remote.is_behind() {

@@ -48,6 +48,8 @@ enum Notice {
     Quiet {
         mask: u32,
     },
+    /// Whether reading the parts has last taken so little time that a response can wait for it.
+    QuickParts(bool),
     /// The room continues without `count` of its timers, the first of which was set at `place`.
     DroppedTimers {
         service: String,
@@ -66,6 +68,7 @@ pub(super) struct Tenant {
     pub(super) reading_members: JobSet,
     /// One bit for each message that can wait for the tick.
     pub(super) quiet: AtomicU32,
+    pub(super) has_quick_parts: AtomicBool,
     /// Whether a callback has used the room since its last job was sent.
     pub(super) has_changed: AtomicBool,
     /// Whether its state was too large for a save when it was last packed.
@@ -135,6 +138,7 @@ impl Tenant {
             awaiting: JobSet::default(),
             reading_members: JobSet::default(),
             quiet: AtomicU32::new(0),
+            has_quick_parts: AtomicBool::new(false),
             has_changed: AtomicBool::new(false),
             operation_count: AtomicU64::new(0),
             unsettled: Unfinished::default(),
@@ -196,6 +200,7 @@ impl Tenant {
             Ok(Notice::Awaits { index }) => self.awaiting.insert(Kind::Message as u32, index),
             Ok(Notice::ReadsMembers { kind, number }) => self.reading_members.insert(kind, number),
             Ok(Notice::Quiet { mask }) => self.quiet.store(mask, Ordering::Relaxed),
+            Ok(Notice::QuickParts(are_quick)) => self.has_quick_parts.store(are_quick, Ordering::Relaxed),
             Ok(Notice::DroppedTimers { service, place, count }) => {
                 self.report_dropped_timers(service, &place, count);
             }

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { sync } from "../../../../clients/web/sync.js";
 import { QuietMessages } from "../../js/node/quiet.js";
 import { Project } from "./project.js";
 import { eventually } from "./real-node.js";
@@ -123,6 +124,35 @@ test("slow handlers, slow ticks and messages beyond the mask are never held", ()
 
   quiet.handleSlowBatch();
   assert.equal(quiet.maskFor(50), 0);
+});
+
+test("each request's change is synchronized, also after rejections and from a promise", async (t) => {
+  const rooms = `import { ApiError, Room } from "dunlin";
+    export class Game extends Room {
+      static options = { syncEvery: 1 };
+      state = { count: 0 };
+      sync = { count: () => this.state.count };
+      syncPrivate = { twice: () => 2 * this.state.count };
+      messages = {
+        add(_, how) {
+          if (how === "later") return Promise.resolve().then(() => this.messages.add.call(this, _, "now"));
+          this.state.count++;
+          if (how === "reject") throw new ApiError(400, "on purpose");
+          return "two\\nlines";
+        },
+      };
+    }`;
+  const project = new Project({ "rooms.mjs": rooms });
+  t.after(() => project.remove());
+  const client = await project.join(project.dunlin("serve", { main: "rooms.mjs", node: [process.execPath] }));
+  const room = sync(client, "Game.join", "a");
+
+  for (let count = 1; count <= 150; count++) {
+    const how = ["now", "now", "later", "now", "reject"][count % 5];
+    const response = await client.request("Game.add", how).catch((error) => error.code);
+    assert.equal(response, how === "reject" ? 400 : "two\nlines");
+    await eventually(() => assert.deepEqual({ ...room.value }, { count, twice: 2 * count }));
+  }
 });
 
 test("switching between rooms doesn't make V8 abandon its compilations", async (t) => {

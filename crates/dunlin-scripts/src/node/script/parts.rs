@@ -5,13 +5,16 @@
 //! missing, and after a lost reply that is every part.
 
 use std::mem::take;
+use std::time::Duration;
 
 use dunlin::SessionId;
 use dunlin_wire::sync::{Encoded, SerializeError};
 use foldhash::{HashMap, HashSet};
+use tokio::time::Instant;
 
 use crate::embedder::Slot;
 use crate::node::cells::Cells;
+use crate::node::limits::ROUND_LEAD;
 use crate::node::tenant::Reply;
 
 /// The member of a private part, and the part's index.
@@ -26,12 +29,16 @@ pub(super) struct Parts {
     doubted: HashSet<Key>,
     /// Whether the last request's reply has arrived.
     has_last_reply: bool,
-    /// Whether the last job was a tick that has brought the values, and no round has used them.
+    /// Whether the last job was a handler that has brought the values, and no round has used them.
     pub(super) are_fresh: bool,
-    /// The room's count of outside changes before that tick.
+    /// The room's count of outside changes before that handler.
     pub(super) outside_changes: u64,
     /// Whether a round has run since the last tick.
     pub(super) are_wanted: bool,
+    /// The minimum time between two rounds, unless they follow the ticks.
+    pub(super) round_gap: Option<Duration>,
+    /// When the next round can run. `None` if no round has run since a request brought the values.
+    next_round: Option<Instant>,
 }
 
 /// The parts that a job fetches.
@@ -43,6 +50,21 @@ pub(super) struct Request {
 }
 
 impl Parts {
+    pub(super) fn handle_round(&mut self) {
+        self.are_wanted = true;
+        self.next_round = self.round_gap.and_then(|gap| Instant::now().checked_add(gap));
+    }
+
+    /// Whether a round would follow a change at once. It is true only once between two rounds.
+    pub(super) fn take_due_round(&mut self) -> bool {
+        self.next_round.take_if(|round| *round <= Instant::now() + ROUND_LEAD).is_some()
+    }
+
+    /// Records that the last request's job has failed before it changed the process's copies.
+    pub(super) const fn cancel_request(&mut self) {
+        self.has_last_reply = true;
+    }
+
     /// Until [`update`](Self::update), the request's reply counts as lost.
     pub(super) fn request(&mut self, viewers: Vec<SessionId>, slots: &[Slot]) -> Request {
         if !take(&mut self.has_last_reply) {
