@@ -9,6 +9,7 @@ import { sample } from "./interruptions.js";
 import { announceStray, logMistake } from "./output.js";
 import { finishOutside } from "./outside.js";
 import { places } from "./project.js";
+import { pulse } from "./pulse.js";
 import { RESTART } from "./room.js";
 import { report, stopBatching, unrefSocket } from "./wire.js";
 
@@ -85,6 +86,8 @@ export class Ending {
 
   #killAll() {
     this.#watchdog.postMessage({ type: "kill" });
+    Atomics.store(pulse.isEnding, 0, 1);
+    Atomics.notify(pulse.isEnding, 0);
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, KILL_MS);
     process.kill(-this.#group, "SIGKILL");
   }

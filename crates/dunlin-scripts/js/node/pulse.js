@@ -26,6 +26,8 @@ export const pulse = {
   /** Those from which the thread has yet to recover. No job runs meanwhile. */
   interruptions: cell(),
   isDebugged: cell(),
+  /** Set once the thread waits for the watchdog to kill the process. */
+  isEnding: cell(),
 };
 
 /** Waits until the watchdog has either interrupted this code or decided against it. */

@@ -113,8 +113,14 @@ function openThreadClock() {
     };
   } catch {
     // Other systems only tell the whole process's time. `Block` counts no more of it than has passed.
-    return () => (process.cpuUsage().user + process.cpuUsage().system) / 1000;
+    return processTime;
   }
+}
+
+/** Includes all threads, but costs a fraction of the thread's own clock. */
+function processTime() {
+  const { user, system } = process.cpuUsage();
+  return (user + system) / 1000;
 }
 
 const threadTime = openThreadClock();
@@ -124,30 +130,33 @@ async function watch() {
   let block;
   let lastBeats = beats();
   let pingedBeats = -1;
-  let lastCpuMs = threadTime();
-  let checked = { at: performance.now(), cpuMs: lastCpuMs, resident: process.memoryUsage.rss(), isActive: true };
+  /** The process's time when the thread was last known to be free. */
+  let freeAtCpuMs = processTime();
+  let checked = { at: performance.now(), cpuMs: threadTime(), resident: process.memoryUsage.rss(), isActive: true };
+  /** A timer costs several times as much as a plain wait, so the event loop runs only after a check or a block. */
+  let needsEvents = true;
 
   for (;;) {
-    await (checked.isActive || block ? sleep(POLL_MS) : doze(checked));
+    if (!checked.isActive && !block) await doze(checked);
+    else if (needsEvents || block || Atomics.load(pulse.isEnding, 0)) await sleep(POLL_MS);
+    else Atomics.wait(pulse.isEnding, 0, 0, POLL_MS);
+    needsEvents = block !== undefined;
 
     const hasBeaten = beats() !== lastBeats || Atomics.load(pulse.isDebugged, 0) === 1;
     lastBeats = beats();
     if (hasBeaten) {
       block?.end();
       block = undefined;
+      freeAtCpuMs = processTime();
     } else if (block) {
       await block.advance();
     } else if (pingedBeats === lastBeats || Atomics.load(pulse.room, 0) !== 0) {
       block = new Block(lastBeats, checked.resident);
       await block.advance();
-    } else {
+    } else if (processTime() - freeAtCpuMs >= WORKING_MS) {
       // Outside jobs, only a missing response tells a blocked thread from an idle one.
-      const cpuMs = threadTime();
-      if (cpuMs - lastCpuMs >= WORKING_MS) {
-        pingedBeats = lastBeats;
-        tell({ type: "ping" });
-      }
-      lastCpuMs = cpuMs;
+      pingedBeats = lastBeats;
+      tell({ type: "ping" });
     }
 
     if (performance.now() - checked.at < CHECK_MS) continue;
@@ -159,6 +168,7 @@ async function watch() {
     checked = { at: performance.now(), cpuMs, resident: process.memoryUsage.rss(), isActive };
     pingedBeats = lastBeats;
     tell({ type: "check" });
+    needsEvents = true;
   }
 }
 
