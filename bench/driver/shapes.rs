@@ -13,6 +13,7 @@ use crate::lab::{Program, build_optimized, install_npm, root, target_dir};
 pub(super) fn run(selection: &Selection) -> Result<()> {
     let root = root()?;
     let dunlin = build_optimized(Program::new("dunlin-cli", "dunlin"))?;
+    build_optimized(Program::new("dunlin-bench", "edge"))?;
     install_npm(&root.join("bench/peers/colyseus-server"))?;
     install_npm(&root.join("bench/web"))?;
     nginx::install()?;

@@ -19,6 +19,7 @@ import { startMeter } from "../arena/kernel.mjs";
  * @property {string} [unit] by default µs of CPU time
  * @property {Goal[]} goals
  * @property {boolean} [isCold] whether it runs once and without a warm-up, because each run takes seconds
+ * @property {boolean} [isLong] whether `--quick` skips it, because even its smaller size takes seconds
  * @property {(lab: Lab, size: number) => Promise<Record<string, Side>>} prepare returns `ours` and the baselines
  */
 

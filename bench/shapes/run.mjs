@@ -12,6 +12,7 @@ import { FEATURES } from "./features.mjs";
 import { HTTP } from "./http.mjs";
 import { Lab } from "./lab.mjs";
 import { LOGINS } from "./logins.mjs";
+import { REPLICATED } from "./replicated.mjs";
 import { SAVES } from "./saves.mjs";
 import { STARTS } from "./starts.mjs";
 import { STORES } from "./stores.mjs";
@@ -21,7 +22,7 @@ import { HEAD, jsonLines, tableLines } from "./table.mjs";
 /** @import { Row } from "./lab.mjs" */
 /** @import { Readings } from "./table.mjs" */
 
-const FAMILIES = [SYNC, CALLS, SAVES, STARTS, API, QUEUES, LOGINS, HTTP, STORES, FEATURES];
+const FAMILIES = [SYNC, CALLS, SAVES, STARTS, API, QUEUES, LOGINS, HTTP, STORES, REPLICATED, FEATURES];
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
@@ -60,7 +61,9 @@ async function runRow(lab, row) {
   appendFileSync(resultsFile, jsonLines(row, results).join(""));
 }
 
-const families = FAMILIES.map((rows) => rows.filter(({ name }) => options.only.some((part) => name.includes(part))));
+/** @param {Row} row */
+const isSelected = ({ name, isLong }) => options.only.some((part) => name.includes(part)) && !(options.quick && isLong);
+const families = FAMILIES.map((rows) => rows.filter(isSelected));
 assert(families.flat().length > 0, "no row has such a name");
 
 const resultsFile = join(options.out, "shapes.jsonl");
