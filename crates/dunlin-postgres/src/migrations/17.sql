@@ -523,6 +523,64 @@ BEGIN
     VALUES (channel, number, time_us, previous_us, is_json, event, body, uid, id);
 END $$;
 
+-- Same as `append`, for items that each have their own channel. It needs two statements in all, not three per item.
+CREATE FUNCTION dunlin.append_to_each(channels text[], events text[], bodies bytea[], are_json boolean[], uids bytea[], ids text[],
+    wait_ms integer, authors bytea[])
+RETURNS TABLE (number bigint, time_us bigint, previous_us bigint) LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+SET enable_seqscan = off SET enable_bitmapscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET enable_sort = off
+SET enable_incremental_sort = off SET jit = off SET plan_cache_mode = force_generic_plan AS $$
+#variable_conflict use_column
+DECLARE
+    -- The address of each channel's row, or null if another transaction has locked it.
+    addresses tid[];
+    missing integer;
+    now_us bigint;
+BEGIN
+    SELECT array_agg((SELECT c.ctid FROM dunlin.channels c WHERE c.name = n FOR NO KEY UPDATE SKIP LOCKED)) INTO addresses
+    FROM unnest(channels) n;
+    FOREACH missing IN ARRAY array_positions(addresses, NULL) LOOP
+        IF dunlin.lock_channel(channels[missing], wait_ms) THEN
+            addresses[missing] := (SELECT c.ctid FROM dunlin.channels c WHERE c.name = channels[missing]);
+        END IF;
+    END LOOP;
+
+    now_us := dunlin.microseconds(clock_timestamp());
+    RETURN QUERY WITH item AS MATERIALIZED (
+        SELECT i.*, coalesce(o.number, c.last + 1) AS number, coalesce(o.time_us, c.time_us) AS time_us,
+            CASE WHEN o.number IS NULL THEN c.previous_us END AS previous_us
+        FROM unnest(addresses, channels, events, bodies, are_json, uids, ids, authors)
+            WITH ORDINALITY i (address, channel, event, body, is_json, uid, id, author, place)
+        LEFT JOIN LATERAL (
+            SELECT h.last, greatest(now_us, h.time_us + 1) AS time_us, h.time_us AS previous_us
+            FROM dunlin.channels h WHERE h.ctid = i.address OFFSET 0
+        ) c ON true
+        LEFT JOIN LATERAL (
+            SELECT s.number, s.time_us FROM dunlin.items s
+            WHERE i.address IS NOT NULL AND i.id IS NOT NULL AND s.channel = i.channel AND s.id BETWEEN i.id AND i.id
+            ORDER BY s.id LIMIT 1
+        ) o ON true
+    ), advanced AS (
+        UPDATE dunlin.channels c SET last = c.last + 1, time_us = greatest(now_us, c.time_us + 1)
+        WHERE c.ctid = ANY (ARRAY(SELECT i.address FROM item i WHERE i.previous_us IS NOT NULL))
+    ), added AS (
+        INSERT INTO dunlin.items (channel, number, time_us, previous_us, is_json, event, body, uid, id, author)
+        SELECT i.channel, i.number, i.time_us, i.previous_us, i.is_json, i.event, i.body, i.uid, i.id, i.author
+        FROM item i WHERE i.previous_us IS NOT NULL
+    )
+    SELECT i.number, i.time_us, i.previous_us FROM item i ORDER BY i.place;
+END $$;
+
+EXECUTE replace(pg_get_functiondef('dunlin.append(text[], text[], bytea[], boolean[], bytea[], text[], integer, bytea[])'::regprocedure),
+    'FOR item IN SELECT * FROM unnest(', $new$-- That function's statements take longer to start.
+    IF cardinality(channels) >= 8 THEN
+        IF (SELECT count(DISTINCT n COLLATE "C") FROM unnest(channels) n) = cardinality(channels) THEN
+            RETURN QUERY SELECT * FROM dunlin.append_to_each(channels, events, bodies, are_json, uids, ids, wait_ms, authors);
+            RETURN;
+        END IF;
+    END IF;
+
+    FOR item IN SELECT * FROM unnest($new$);
+
 -- A pass over a table's channels reads only the names that start like theirs.
 DECLARE
     definition text := pg_get_functiondef('dunlin.expand_truncate'::regproc);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use super::server::Server;
+use super::server::{Server, Way};
 use super::support::eventually;
 use super::triggers::run_script;
 
@@ -206,4 +206,32 @@ async fn a_role_that_may_create_triggers_but_not_lock_can_watch() {
     )
     .await;
     assert_eq!(server.sql("SELECT dunlin.live_tables('o:a')"), "{lists}");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn a_batch_for_many_channels_skips_the_locked_ones_and_finds_a_used_id() {
+    const APPEND: &str = "SELECT string_agg(concat(number, CASE WHEN previous_us < time_us THEN '+' END), ',')
+        FROM dunlin.append(
+            ARRAY(SELECT 'c:' || generate_series(1, 8)), array_fill('e'::text, '{8}'), array_fill('1'::bytea, '{8}'),
+            array_fill(true, '{8}'), '{}', '{x,x,x,x,x,x,x,NULL}', 0, '{ann}'
+        )";
+    let server = Server::new(Way::Direct);
+    drop(server.store().await);
+    server.sql(
+        "SELECT dunlin.publish('c:1', 'e', '1'), dunlin.publish('c:2', 'e', '1', 'x'), dunlin.publish('c:2', 'e', '2'),
+            dunlin.publish('c:3', 'e', '1')",
+    );
+    let writer = server.connect("postgres").await;
+    let lock = "BEGIN; SELECT dunlin.publish('c:3', 'e', '2'), dunlin.publish('c:4', 'e', '1')";
+    writer.batch_execute(lock).await.unwrap();
+    assert_eq!(server.sql(APPEND), "2+,1,,,1+,1+,1+,1+");
+
+    writer.batch_execute("COMMIT").await.unwrap();
+    assert_eq!(server.sql(APPEND), "2,1,3+,2+,1,1,1,2+");
+    let chains = "SELECT count(*) FILTER (WHERE (i.number, i.time_us) = (c.last, c.time_us)), count(i.author),
+            count(*) FILTER (WHERE i.number > 1 AND p.number IS NULL)
+        FROM dunlin.channels c JOIN dunlin.items i ON i.channel = c.name
+        LEFT JOIN dunlin.items p ON (p.channel, p.number + 1, p.time_us) = (i.channel, i.number, i.previous_us)";
+    assert_eq!(server.sql(chains), "8|1|0");
 }

@@ -40,6 +40,8 @@ INSERT INTO calls VALUES
     ('READ_AFTER', 60, $${'c:1', 9000, 20, 1000}$$),
     ('ERASE', 60, $${'c:2', 'user', '7', 50}$$),
     ('APPEND', 60, $${"'{e}'", "'{1}'", "'{t}'", "'{a}'", "'{new}'", "'{a}'", "'{c:1}'", 0}$$),
+    ('APPEND', 300, ARRAY(SELECT quote_literal(array_fill(v, '{8}')) FROM unnest('{e,1,t,a,new,a}'::text[]) v)
+        || $${"'{c:1,c:2,c:3,c:4,c:5,c:6,c:7,c:8}'", 0}$$),
     ('CLAIM', 450, $${"'{Table}'", 100000, 200000, 20}$$),
     ('SAVE', 60, $${"'{Table}'", "'{999}'", "'{a}'", "'{1}'", "'{1}'", "'{NULL}'", false}$$),
     ('STATE', 60, $${'Table', '999'}$$),
