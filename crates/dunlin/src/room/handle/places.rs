@@ -123,6 +123,7 @@ impl Room {
                 self.lock().state.promise_place(session.id().get());
             }
         }
+        self.lock().state.take_over_hold(session, Instant::now());
         Ok(())
     }
 }

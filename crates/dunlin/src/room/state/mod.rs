@@ -165,6 +165,15 @@ struct Entrant<M> {
     removal: Option<Parting>,
 }
 
+/// A place for a session that will enter once it has left its previous room.
+#[derive(Debug, Clone)]
+struct Hold {
+    session: u64,
+    /// Unknown for a spectator, and after a move.
+    user: Option<Arc<str>>,
+    role: Role,
+}
+
 #[derive(Debug, Clone)]
 #[repr(C)] // Keeps the first three fields, which every call reads, in adjacent cache lines.
 pub(super) struct RoomState<M> {
@@ -183,8 +192,7 @@ pub(super) struct RoomState<M> {
     reentrant: Option<u64>,
     pub(super) members_max: usize,
     seats: Reservations,
-    /// The IDs of the sessions that will enter once they have left their previous rooms.
-    held: Vec<(u64, Role)>,
+    held: Vec<Hold>,
     /// The session that has replaced a member, and will be admitted next.
     successor: Option<u64>,
     /// Whether a spectator has left or a reservation has expired since the last `occupancy`.
@@ -281,7 +289,11 @@ impl<M: Member> RoomState<M> {
     }
 
     fn count_held(&self, role: Role) -> usize {
-        self.held.iter().filter(|(_, held_as)| *held_as == role).count()
+        self.held.iter().filter(|hold| hold.role == role).count()
+    }
+
+    fn is_held_for(&self, id: u64, role: Role) -> bool {
+        self.held.iter().any(|hold| hold.session == id && hold.role == role)
     }
 
     /// Whether a seat is available to the session. That is always true for members and users with a
@@ -294,13 +306,13 @@ impl<M: Member> RoomState<M> {
     /// Whether [`taken`](Self::taken) already counts a seat for the session.
     fn has_own_place(&self, member: &M) -> bool {
         self.contains(member.id())
-            || self.held.contains(&(member.id(), Role::Member))
+            || self.is_held_for(member.id(), Role::Member)
             || member.user().is_some_and(|user| self.seats.is_vacant(&user))
     }
 
     fn has_spectator_place(&self, id: u64, spectators_max: usize) -> bool {
         self.includes(id)
-            || self.held.contains(&(id, Role::Spectator))
+            || self.is_held_for(id, Role::Spectator)
             || self.spectators.len() + self.count_held(Role::Spectator) < spectators_max
     }
 
@@ -315,7 +327,7 @@ impl<M: Member> RoomState<M> {
             return Err(Full);
         }
         if !self.has_own_place(member) {
-            self.held.push((member.id(), Role::Member));
+            self.held.push(Hold { session: member.id(), user: member.user(), role: Role::Member });
         }
         Ok(())
     }
@@ -325,23 +337,37 @@ impl<M: Member> RoomState<M> {
         if !self.has_spectator_place(id, spectators_max) {
             return Err(Full);
         }
-        self.held.push((id, Role::Spectator));
+        self.held.push(Hold { session: id, user: None, role: Role::Spectator });
         Ok(())
     }
 
     /// The IDs of the sessions for which a seat is held.
     pub(super) fn held_seats(&self) -> impl Iterator<Item = u64> {
-        self.held.iter().filter(|(_, role)| *role == Role::Member).map(|(id, _)| *id)
+        self.held.iter().filter(|hold| hold.role == Role::Member).map(|hold| hold.session)
     }
 
     /// Holds a seat that the room has held on its previous host.
     pub(super) fn restore_held(&mut self, id: u64) {
-        self.held.push((id, Role::Member));
+        self.held.push(Hold { session: id, user: None, role: Role::Member });
+    }
+
+    /// If the room has no other place for `member`, gives it a seat that is held for another session of its
+    /// user. That session may have been replaced long before its call gives up.
+    pub(super) fn take_over_hold(&mut self, member: &M, now: Instant) {
+        let Some(user) = member.user() else { return };
+        if self.successor == Some(member.id()) || self.has_place(member, now) {
+            return;
+        }
+
+        if let Some(index) = self.held.iter().position(|hold| hold.user.as_ref() == Some(&user)) {
+            self.held.remove(index);
+            self.promise_place(member.id());
+        }
     }
 
     /// Frees whatever is held for a session.
     pub(super) fn release(&mut self, id: u64) {
-        self.held.retain(|(session, _)| *session != id);
+        self.held.retain(|hold| hold.session != id);
         self.held.shrink_to_fit();
     }
 
@@ -454,7 +480,7 @@ impl<M: Member> RoomState<M> {
         let taken_before = self.taken();
 
         // These sessions come first, because they are already leaving their previous rooms.
-        self.held.retain(|(_, role)| {
+        self.held.retain(|Hold { role, .. }| {
             let is_kept = *role == Role::Spectator || free > 0;
             free = free.saturating_sub(usize::from(*role == Role::Member));
             is_kept

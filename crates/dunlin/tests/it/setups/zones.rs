@@ -157,6 +157,11 @@ impl Zone {
     }
 }
 
+async fn log_in(session: Session, Msg(user): Msg<String>) -> Result<()> {
+    session.bind(user).await?;
+    Ok(())
+}
+
 async fn travel(session: Session, Msg(to): Msg<Value>) -> Result<u32> {
     session.leave_room("Zone").await?;
     session.call("Zone.enter", &to).await
@@ -180,6 +185,7 @@ async fn travel_later(session: Session, Msg(to): Msg<Value>) -> Result<()> {
 
 fn with_world(app: App, bank: &Bank) -> App {
     app.state(bank.clone())
+        .route("World.log_in", log_in)
         .route("World.travel", travel)
         .route("World.travel_or_go_home", travel_or_go_home)
         .route("World.travel_later", travel_later)
@@ -403,6 +409,33 @@ async fn a_leave_follows_a_room_that_moves_first() {
 
     let (entries, ()) = tokio::join!(leaving, cluster.stop("old"));
     assert_eq!(entries[2..], ["moved", "Released 1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_users_next_device_gets_the_seat_that_is_held_for_the_previous_one() {
+    for setup in Setup::all() {
+        let (site, laptop, _bank) = start(setup).await;
+        let connect = async || site.gate.connect_with(ClientConfig::default()).await.unwrap();
+        let [phone, bob, cid] = [connect().await, connect().await, connect().await];
+        laptop.request::<()>("World.log_in", "ann").await.unwrap();
+        for (client, id) in [(&laptop, 1), (&bob, 1), (&cid, 2)] {
+            client.request::<u32>("Duo.enter", zone(id)).await.unwrap();
+        }
+
+        // The laptop's leave waits for this call, and meanwhile it holds the last seat of zone 2.
+        bob.notify("Duo.nap", ()).await.unwrap();
+        sleep(SAVE_TIME).await;
+        let changing_devices = async {
+            sleep(Duration::from_secs(1)).await;
+            phone.request::<()>("World.log_in", "ann").await.unwrap();
+            phone.request::<u32>("Duo.enter", zone(2)).await.unwrap();
+            phone.request::<()>("Duo.loot", ()).await.unwrap();
+        };
+
+        // Without `App::logins`, the laptop's session lives on, and replaces the phone's once it enters.
+        let (entered, ()) = tokio::join!(laptop.request::<u32>("Duo.enter", zone(2)), changing_devices);
+        entered.unwrap();
+    }
 }
 
 #[tokio::test(start_paused = true)]
