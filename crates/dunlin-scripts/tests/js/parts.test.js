@@ -61,6 +61,7 @@ const REARRANGEMENTS = {
   "a long removal": (items) => items.splice(100, 1500) && 0,
   "a long insertion": (items, make) => items.splice(100, 0, ...Array.from({ length: 200 }, (_, id) => make(10_000 + id))) && 200,
   "a move": (items) => items.splice(1500, 0, ...items.splice(200, 1)) && 1,
+  "a short move": (items) => items.splice(330, 0, ...items.splice(300, 1)) && 1,
   "a rotation": (items) => items.push(...items.splice(0, 900)) && 0,
   "scattered removals": (items) => [2000, 1500, 700, 300, 0].map((at) => items.splice(at, 2)) && 0,
 };
@@ -82,28 +83,34 @@ for (const [kind, [make, show]] of Object.entries(LISTS)) {
   });
 }
 
-test("each kind of change is found in entities that have a compiled walker", (t) => {
-  const changes = {
-    "a value": (entity) => (entity.x = 2),
-    "a type": (entity) => (entity.x = "1"),
-    "a new key": (entity) => (entity.z = 1),
-    "a replaced key": (entity) => delete entity.y && (entity.z = 1),
-    "a key that is only inherited": (entity) => delete entity.x && Object.setPrototypeOf(entity, { __proto__: null, x: 1 }),
-    "toJSON": (entity) => Object.defineProperty(entity, "toJSON", { value: () => 5 }),
-  };
-  const entities = Array.from({ length: 3000 }, () => ({ x: 1, y: undefined }));
-  const { replyLen } = partsOf(t, entities);
-  replyLen();
-  const same = replyLen();
-  const { bytes } = shadowMemory;
-  assert.deepEqual([replyLen(), shadowMemory.bytes], [same, bytes]);
+for (const y of [undefined, 2]) {
+  test(`each kind of change is found in entities that have a compiled walker, beside ${y}`, (t) => {
+    const changes = {
+      "a value": (entity) => (entity.x = 2),
+      "a type": (entity) => (entity.x = "1"),
+      "a new key": (entity) => (entity.z = 1),
+      "a replaced key": (entity) => delete entity.y && (entity.z = 1),
+      "a key that is only inherited": (entity) => delete entity.x && Object.setPrototypeOf(entity, { __proto__: null, x: 1 }),
+      "a new integer key, which comes first": (entity) => (entity[0] = 1),
+      "a first key that an integer key replaces": (entity) => delete entity.x && (entity[0] = 1),
+      "a key that is hidden": (entity) => Object.defineProperty(entity, "x", { enumerable: false }),
+      "NaN": (entity) => (entity.x = NaN),
+      "toJSON": (entity) => Object.defineProperty(entity, "toJSON", { value: () => 5 }),
+    };
+    const entities = Array.from({ length: 3000 }, () => ({ x: 1, y }));
+    const { replyLen } = partsOf(t, entities);
+    replyLen();
+    const same = replyLen();
+    const { bytes } = shadowMemory;
+    assert.deepEqual([replyLen(), shadowMemory.bytes], [same, bytes]);
 
-  for (const [index, [name, change]] of Object.entries(changes).entries()) {
-    change(entities[index]);
-    assert.ok(replyLen() > same, name);
-    assert.equal(replyLen(), same, name);
-  }
-});
+    for (const [index, [name, change]] of Object.entries(changes).entries()) {
+      change(entities[index]);
+      assert.ok(replyLen() > same, name);
+      assert.equal(replyLen(), same, name);
+    }
+  });
+}
 
 test("a compiled walker follows the results of `toJSON`, and lets no instance with the same keys pass", (t) => {
   class Bare {
@@ -128,6 +135,31 @@ test("a compiled walker follows the results of `toJSON`, and lets no instance wi
   entities[8] = new Bare();
   replyLen();
   assert.match(errors.join("\n"), /^an instance of Bare can't be synchronized: give its class a `toJSON`/);
+});
+
+test("a compiled walker sends no hidden field that has the name of a former one", (t) => {
+  const entities = Array.from({ length: 3000 }, () => ({ role: "none", x: 1 }));
+  const { parts, replyLen } = partsOf(t, entities);
+  replyLen();
+  replyLen();
+
+  entities[7] = Object.defineProperty({ name: "ann", x: 1 }, "role", { value: "werewolf" });
+  const reply = parts.encode({ slots: [1], missing: [] }).toString("latin1");
+  assert.ok(reply.includes("ann") && !reply.includes("werewolf"));
+});
+
+test("a map's shadow takes as much memory after its keys have changed as a new one", (t) => {
+  const entities = world(1000);
+  const edited = partsOf(t, entities);
+  edited.replyLen();
+
+  for (let id = 0; id < 30; id++) entities.delete(`e${id * 7}`);
+  entities.set("a longer name", { x: 1 });
+  edited.replyLen();
+  const { bytes } = shadowMemory;
+
+  partsOf(t, entities).replyLen();
+  assert.equal(shadowMemory.bytes, 2 * bytes);
 });
 
 test("a getter runs once in a round, however many entities share its shape", (t) => {

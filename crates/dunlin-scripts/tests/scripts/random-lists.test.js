@@ -41,12 +41,22 @@ function change(list, make) {
   pick(actions)();
 }
 
+/** An entity whose last field changes its type and, at times, its name. */
+function fields(count, x, index) {
+  const last = [x, `${x}`, null, undefined, x > 4, [x]][(x + (clock >> 2)) % 6];
+  return Object.fromEntries([...range(count - 1, (_, at) => [`f${at}`, at === 3 ? x : at]), [index === clock % 40 ? "y" : "z", last], ["end", 0]]);
+}
+
 const KINDS = [Uint8Array, Int16Array, Float32Array, Float64Array];
 const world = () => ({
   ...lists,
   views: lists.entities.map(({ id, x }) => ({ x, name: `e${id}` })),
   someViews: lists.entities.map((item) => (item.id % 8 === 0 ? item : { ...item })),
   typed: KINDS[(clock >> 3) % KINDS.length].from([0, ...lists.numbers]).subarray(1),
+  vectors: lists.rows.map((row, index) => ({ at: index % 9 === clock % 9 ? row : Int16Array.from(row) })),
+  // Only the narrow entities can mark their fields as bits.
+  narrow: lists.entities.slice(0, 40).map(({ x }, index) => fields(29, x, index)),
+  wide: lists.entities.slice(0, 40).map(({ x }, index) => fields(32, x, index)),
   set: new Set(lists.texts),
   table: Object.fromEntries(lists.entities.map((item) => [item.id % 3 === 0 ? item.id : `e${item.id}`, item])),
   map: new Map(lists.entities.map((item) => [item.id, item])),

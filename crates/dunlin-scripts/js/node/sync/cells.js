@@ -181,19 +181,32 @@ function putKey(keysAt, position, key) {
   precision = partPrecision;
 }
 
-/** Writes the entries that have changed, as an object. @param {number} at @param {Container} container @param {Edit} edit */
+/** Writes the entries that have changed, as an object. @param {number} at @param {Container} container @param {Edit | number} edit */
 function putEdit(at, container, edit) {
   const { shape, values } = container;
   const { ranks } = shape;
-  if (ranks === undefined || edit.removed !== undefined) {
-    putEditWithKeys(at, container, edit);
-  } else {
-    // Entities share their keys' cells, and leave out the fields that are the same.
-    const first = openObject(at, shape);
-    for (let rank = 0; rank < ranks.length; rank++) set(first + rank * CELL_LEN, UNDEFINED, 0, 0);
-    for (const index of edit.changed) putChange(first + ranks[index] * CELL_LEN, values[index]);
-  }
   container.edit = undefined;
+  if (typeof edit === "number") return putFields(at, container, edit);
+  if (ranks === undefined || edit.removed !== undefined) return putEditWithKeys(at, container, edit);
+
+  // Entities share their keys' cells, and leave out the fields that are the same.
+  const first = openObject(at, shape);
+  for (let rank = 0; rank < ranks.length; rank++) set(first + rank * CELL_LEN, UNDEFINED, 0, 0);
+  for (const index of edit.changed) putChange(first + ranks[index] * CELL_LEN, values[index]);
+}
+
+/** Writes the fields that a walker has marked. @param {number} at @param {Container} container @param {number} bits */
+function putFields(at, { shape, values }, bits) {
+  const ranks = /** @type {number[]} */ (shape.ranks);
+  const first = openObject(at, shape);
+  for (let index = 0; index < ranks.length; index++) {
+    const cellAt = first + ranks[index] * CELL_LEN;
+    const value = values[index];
+    if ((bits & (1 << index)) === 0) set(cellAt, UNDEFINED, 0, 0);
+    else if (typeof value !== "number") putChange(cellAt, value);
+    else if (precision === undefined) putNumber(cellAt, value);
+    else putRounded(cellAt, value, precision);
+  }
 }
 
 /** @param {number} at @param {Container} container @param {Edit} edit */

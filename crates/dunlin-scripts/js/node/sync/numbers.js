@@ -8,7 +8,7 @@ import { types } from "node:util";
  */
 
 /** A shorter list of numbers isn't worth a typed array. */
-const NUMBERS_MIN = 32;
+export const NUMBERS_MIN = 32;
 /** In a grid of two kinds of tiles, shorter runs often match by chance. */
 const PROOF = 16;
 /** A loop compares this many numbers in the time of one native call. */
@@ -22,7 +22,7 @@ const kinds = new Map([...KINDS.map((kind) => /** @type {[unknown, any]} */ ([ki
 let scratch = new Float64Array(0);
 
 /** @param {any} value @param {unknown} prototype @returns {value is Numbers} */
-export const isLongTypedArray = (value, prototype) => kinds.has(prototype) && types.isTypedArray(value) && value.length >= NUMBERS_MIN;
+export const isTypedArray = (value, prototype) => kinds.has(prototype) && types.isTypedArray(value);
 
 /** Returns the items as a typed array if all are numbers. The next call reuses the memory. @param {unknown[]} items */
 export function asNumbers(items) {

@@ -3,7 +3,7 @@
 //
 // Invariant: no getter of an item and no `toJSON` runs here.
 
-import { byIdentity, findRuns } from "./runs.js";
+import { areSame, byIdentity, findRuns } from "./runs.js";
 
 /**
  * @typedef {import("./shadow.js").Container} Container
@@ -21,6 +21,8 @@ const SAMPLE_COUNT = 8;
 const FIELDS_MAX = 8;
 /** Within a run, only one of this many IDs is read. */
 const STRIDE = 16;
+/** The rounds after which a list without an ID is searched for one again. */
+const RETRY_ROUNDS = 8;
 
 /** @param {unknown} value @returns {value is object} */
 const isReference = (value) => typeof value === "object" && value !== null;
@@ -30,6 +32,9 @@ export class Origins {
   /** Only the first and the last one if the objects are new in each round, so that the others die young. @type {unknown[]} */
   #items;
   #isComplete = true;
+  /** The ID field of the last round. @type {unknown} */
+  #idKey;
+  #roundsToRetry = 0;
 
   /** @param {unknown[]} items */
   constructor(items) {
@@ -54,19 +59,18 @@ export class Origins {
     const keptCount = runs?.reduce((sum, { count }) => sum + count, 0) ?? 0;
     if (!hasObjects || 2 * keptCount >= Math.min(items.length, shadows.length)) return runs;
 
-    const sequences = Math.min(items.length, shadows.length) >= ITEMS_MIN ? byId(shadows, items) : undefined;
-    return sequences ? findRuns(sequences) : runs;
+    return Math.min(items.length, shadows.length) >= ITEMS_MIN ? this.#traceById(items, shadows, runs) : runs;
   }
-}
 
-/** @param {unknown[]} old @param {unknown[]} items */
-function areSame(old, items) {
-  if (old.length !== items.length) return false;
+  /** @param {unknown[]} items @param {unknown[]} shadows @param {Run[] | undefined} runs The result without an ID. */
+  #traceById(items, shadows, runs) {
+    if (this.#idKey !== undefined && isInPlace(shadows, items, this.#idKey)) return undefined;
+    if (this.#roundsToRetry-- > 0) return runs;
 
-  for (let index = 0; index < old.length; index++) {
-    if (old[index] !== items[index]) return false;
+    this.#idKey = findIdKey(shadows, items);
+    this.#roundsToRetry = this.#idKey === undefined ? RETRY_ROUNDS : 0;
+    return this.#idKey === undefined ? runs : findRuns(byId(shadows, items, this.#idKey));
   }
-  return true;
 }
 
 /** @param {unknown} item @param {any} key */
@@ -82,34 +86,42 @@ function fieldOfShadow(shadow, key) {
   return index < 0 ? undefined : values[index];
 }
 
-/**
- * Compares by a field that tells items apart, unless there is none or it shows that they are in place.
- * @param {any[]} shadows
- * @param {unknown[]} items
- * @returns {Sequences | undefined}
- */
-function byId(shadows, items) {
+/** Whether the lists agree as far as both go, judging by a few IDs. @param {unknown[]} shadows @param {unknown[]} items @param {unknown} key */
+function isInPlace(shadows, items, key) {
+  for (let index = Math.min(shadows.length, items.length) - 1; index >= 0; index -= STRIDE) {
+    const id = fieldOfShadow(shadows[index], key);
+    if (id === undefined || id !== fieldOfItem(items[index], key)) return false;
+  }
+  return true;
+}
+
+/** Returns the key of a field that tells the items apart, and that they keep. @param {any[]} shadows @param {unknown[]} items */
+function findIdKey(shadows, items) {
   const last = Math.min(items.length, shadows.length) - 1;
   const samples = Array.from({ length: SAMPLE_COUNT }, (_, index) => Math.floor((last * index) / (SAMPLE_COUNT - 1)));
-  const keys = (shadows[0]?.shape?.keys ?? []).slice(0, FIELDS_MAX).filter((/** @type {unknown} */ key) => {
+  /** @type {unknown[]} */
+  const firstKeys = (shadows[0]?.shape?.keys ?? []).slice(0, FIELDS_MAX);
+  const keys = [...new Set(["id", ...firstKeys])].filter((key) => {
     const ids = samples.map((index) => fieldOfShadow(shadows[index], key));
     return ids.every((id) => typeof id === "string" || Number.isInteger(id)) && new Set(ids).size === SAMPLE_COUNT;
   });
 
-  const isSame = (/** @type {unknown} */ key, /** @type {number} */ from, /** @type {number} */ to) =>
-    fieldOfShadow(shadows[from], key) === fieldOfItem(items[to], key);
-  if (keys.some((/** @type {unknown} */ key) => samples.every((index) => isSame(key, index, index)))) return undefined;
+  if (keys[0] === "id") return "id";
+  // The middle of the list may be new.
+  return keys.find((key) => [SAMPLE_COUNT / 2, 1, SAMPLE_COUNT - 2].some((at) => isKept(shadows, items, key, samples[at])));
+}
 
-  const key = keys.includes("id") ? "id" : keys.find((/** @type {unknown} */ key) => isKept(shadows, items, key, samples));
-  if (key === undefined) return undefined;
+/** @param {unknown[]} shadows @param {unknown[]} items @param {unknown} key @returns {Sequences} */
+function byId(shadows, items, key) {
+  const isSame = (/** @type {number} */ from, /** @type {number} */ to) => fieldOfShadow(shadows[from], key) === fieldOfItem(items[to], key);
 
   /** @type {import("./runs.js").CountEqual} */
   const countEqual = (from, to, countMax) => {
-    if (!isSame(key, from, to)) return 0;
+    if (!isSame(from, to)) return 0;
 
     let count = 1;
-    while (count + STRIDE <= countMax && isSame(key, from + count + STRIDE - 1, to + count + STRIDE - 1)) count += STRIDE;
-    while (count < countMax && isSame(key, from + count, to + count)) count++;
+    while (count + STRIDE <= countMax && isSame(from + count + STRIDE - 1, to + count + STRIDE - 1)) count += STRIDE;
+    while (count < countMax && isSame(from + count, to + count)) count++;
     return count;
   };
   return { oldCount: shadows.length, count: items.length, countEqual, proof: 1 };
@@ -120,10 +132,9 @@ function byId(shadows, items) {
  * @param {unknown[]} shadows
  * @param {unknown[]} items
  * @param {unknown} key
- * @param {number[]} samples
+ * @param {number} index That of the first item.
  */
-function isKept(shadows, items, key, samples) {
-  const index = samples[SAMPLE_COUNT / 2];
+function isKept(shadows, items, key, index) {
   const [id, nextId] = [fieldOfItem(items[index], key), fieldOfItem(items[index + 1], key)];
   return shadows.some((shadow, at) => fieldOfShadow(shadow, key) === id && fieldOfShadow(shadows[at + 1], key) === nextId);
 }

@@ -24,6 +24,8 @@ const REACH = 16;
 const SCAN_SPEEDUP = 16;
 /** A search takes a run of this many times the proof without looking for a longer one. */
 const CERTAINTY = 4;
+/** Copying this many runs as memory is faster than a loop over their items. */
+const SLICES_MAX = 16;
 
 /**
  * Returns the runs in their new order. They may overlap in the old sequence.
@@ -131,6 +133,53 @@ export function byIdentity(old, items, proof) {
   };
   return { oldCount: old.length, count: items.length, countEqual, isKnown: (to) => old.includes(items[to]), proof };
 }
+
+/** @param {unknown[]} old @param {unknown[]} items */
+export function areSame(old, items) {
+  if (old.length !== items.length) return false;
+
+  for (let index = 0; index < old.length; index++) {
+    if (old[index] !== items[index]) return false;
+  }
+  return true;
+}
+
+/**
+ * Returns the items of `old` in their new positions, and may clear `old`. All others are `undefined`, and so is the
+ * second copy of an item if runs overlap.
+ * @param {unknown[]} old
+ * @param {Run[]} runs
+ * @param {number} itemCount
+ * @returns {unknown[]}
+ */
+export function rearranged(old, runs, itemCount) {
+  const overlaps = (/** @type {Run} */ one) =>
+    runs.some((other) => other !== one && other.from < one.from + one.count && one.from < other.from + other.count);
+  if (runs.length <= SLICES_MAX && !runs.some(overlaps)) return joined(old, runs, itemCount);
+
+  const items = blanks(itemCount);
+  for (const { from, to, count } of runs) {
+    for (let index = 0; index < count; index++) {
+      items[to + index] = old[from + index];
+      old[from + index] = undefined;
+    }
+  }
+  return items;
+}
+
+/** @param {unknown[]} old @param {Run[]} runs @param {number} itemCount */
+function joined(old, runs, itemCount) {
+  const pieces = [];
+  let end = 0;
+  for (const { from, to, count } of runs) {
+    pieces.push(blanks(to - end), old.slice(from, from + count));
+    end = to + count;
+  }
+  return blanks(0).concat(...pieces, blanks(itemCount - end));
+}
+
+/** @param {number} count @returns {unknown[]} */
+const blanks = (count) => new Array(count).fill(undefined);
 
 /** Whether any run has moved. @param {Run[]} runs */
 export const hasShift = (runs) => runs.some(({ from, to }) => from !== to);

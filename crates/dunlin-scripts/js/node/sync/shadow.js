@@ -7,10 +7,11 @@
 
 import { isObject } from "../state/classes.js";
 import { shown } from "../state/shown.js";
-import { asNumbers, byMemory, copyOf, isLongTypedArray, isSameKind } from "./numbers.js";
+import { asNumbers, byMemory, copyOf, isSameKind, isTypedArray, NUMBERS_MIN } from "./numbers.js";
 import { Origins } from "./origins.js";
-import { byIdentity, findRuns, forEachGap, hasShift } from "./runs.js";
-import { countUse, ownShape, shapeOf, SHARED_KEYS_MAX } from "./shapes.js";
+import { areSame, byIdentity, findRuns, forEachGap, hasShift, rearranged } from "./runs.js";
+import { countUse, editedShape, ownShape, shapeOf, SHARED_KEYS_MAX } from "./shapes.js";
+import { MISFIT } from "./walkers.js";
 
 /**
  * @typedef {import("./numbers.js").Numbers} Numbers
@@ -61,7 +62,7 @@ export class Container {
   prototype = null;
   /** Only a list has them. @type {Origins | undefined} */
   origins;
-  /** cells.js clears it. @type {Edit | undefined} */
+  /** cells.js clears it. A walker, which is the last to mark its entity, may set a bit for each changed value instead. @type {any} */
   edit = WHOLE;
 
   /** @param {symbol} kind `LIST`, `MAP` or `OBJECT`. */
@@ -118,16 +119,14 @@ function follow(old, value, depth) {
   if (typeof value === "number" || typeof value === "boolean" || value === null || value === undefined) return value;
   if (depth > DEPTH_MAX) throw new TooDeep(`the value is nested more than ${DEPTH_MAX} levels deep`);
 
-  // Most values skip `shown`, which copies a collection.
+  // Most values skip `shown`, which copies a collection. Getting an unknown value's prototype is a slow call too.
+  if (Array.isArray(value) && value.constructor === Array) return followList(reuse(old, LIST), value, depth + 1);
   const prototype = Object.getPrototypeOf(value);
   if (prototype === Array.prototype) return followList(reuse(old, LIST), value, depth + 1);
   if (prototype === Map.prototype) return followMap(reuse(old, MAP), value, depth + 1);
   const hasOnlyFields = (prototype === Object.prototype || prototype === null) && typeof value.toJSON !== "function";
   if (hasOnlyFields) return followObject(reuse(old, OBJECT), value, depth + 1);
-  if (isLongTypedArray(value, prototype)) {
-    countContainer(value.length);
-    return followNumbers(reuse(old, LIST), value);
-  }
+  if (isTypedArray(value, prototype)) return followTypedArray(reuse(old, LIST), value);
 
   const form = shown(value);
   if (!isObject(form) || Array.isArray(form) || form instanceof Map) return follow(old, form, depth);
@@ -138,31 +137,51 @@ function follow(old, value, depth) {
 /** @param {unknown} old @param {symbol} kind */
 const reuse = (old, kind) => (isContainer(old) && old.kind === kind ? old : new Container(kind));
 
-/** @type {import("./walkers.js").Visit} */
+/** The caller marks the child if it has changed. @type {import("./walkers.js").Visit} */
 function followChild(container, index, value, depth) {
   const old = container.values[index];
-  if (isContainer(old) && followEntity(old, value, depth)) {
-    if (old.edit !== undefined) container.markChanged(index);
-    return;
-  }
+  if (isContainer(old) && followEntity(old, value, depth)) return old.edit !== undefined;
+  return replaceChild(container, index, follow(old, value, depth));
+}
 
-  let next = follow(old, value, depth);
+/** Stores what `follow` has returned, and returns whether it has changed. @param {Container} container @param {number} index @param {unknown} next */
+function replaceChild(container, index, next) {
   // Even `toJSON` can return this, and a list has no gaps.
   if (next === undefined && container.kind === LIST) next = null;
   if (next === undefined) tally.absent += 1;
-  if (!hasChanged(old, next)) return;
+  if (!hasChanged(container.values[index], next)) return false;
 
   container.values[index] = next;
-  container.markChanged(index);
+  return true;
+}
+
+/** The loop over a collection. @param {Container} container @param {unknown[]} items @param {number} depth */
+function followItems(container, items, depth) {
+  const { values } = container;
+  const blank = container.kind === OBJECT ? undefined : null;
+  for (let index = 0; index < values.length; index++) {
+    const item = items[index];
+    const old = values[index];
+    if (isContainer(old) && followEntity(old, item, depth)) {
+      if (old.edit !== undefined) container.markChanged(index);
+    } else if (typeof item === "string" && item === old) {
+      tally.bytes += item.length;
+    } else if (!isSameNumber(item, old) && replaceChild(container, index, follow(old, item === undefined ? blank : item, depth))) {
+      container.markChanged(index);
+    }
+  }
 }
 
 /** The fast path for most values of a large world. Returns whether it applies. @param {Container} container @param {unknown} value @param {number} depth */
 function followEntity(container, value, depth) {
-  const { walker } = container.shape;
+  const { walker, keys } = container.shape;
   if (walker === undefined || typeof value !== "object" || value === null || depth > DEPTH_MAX) return false;
-  if (!walker(value, container, depth + 1)) return false;
 
-  countContainer(container.values.length);
+  const textLen = walker(value, container, depth + 1);
+  if (textLen === MISFIT) return false;
+
+  tally.bytes += textLen;
+  countContainer(keys.length);
   return true;
 }
 
@@ -183,19 +202,10 @@ function followList(container, items, depth) {
 
   if (!Array.isArray(container.values)) container.values = Array.from(container.values);
   if (container.origins !== undefined) moveShadows(container, container.origins.trace(items, container.values), count);
-
-  const { values } = container;
-  if (values.length > count) {
-    container.markRemoved([count]);
-    values.length = count;
-  }
-  while (values.length < count) values.push(undefined);
+  resize(container, count);
 
   const bytesBefore = tallyBytes() - count * VALUE_BYTES;
-  for (let index = 0; index < count; index++) {
-    const item = items[index];
-    if (!isSameNumber(item, values[index])) followChild(container, index, item, depth);
-  }
+  followItems(container, items, depth);
 
   if (count > 1 && tallyBytes() - bytesBefore >= TRACED_BYTES_MIN) {
     container.origins ??= new Origins(items);
@@ -206,21 +216,39 @@ function followList(container, items, depth) {
   return container;
 }
 
+/** Cuts or extends a list's end. @param {Container} container @param {number} count */
+function resize(container, count) {
+  const { values } = container;
+  if (values.length > count) {
+    container.markRemoved([count]);
+    values.length = count;
+  }
+  while (values.length < count) values.push(undefined);
+}
+
 /** Moves each shadow to where its item is now. @param {Container} container @param {Run[] | undefined} runs @param {number} itemCount */
 function moveShadows(container, runs, itemCount) {
   if (runs === undefined || !hasShift(runs)) return;
 
-  const old = container.values;
-  const values = new Array(itemCount).fill(undefined);
-  for (const { from, to, count } of runs) {
-    for (let index = 0; index < count; index++) {
-      values[to + index] = old[from + index];
-      // If runs overlap, the later item gets a new shadow.
-      old[from + index] = undefined;
-    }
-  }
-  container.values = values;
+  container.values = rearranged(container.values, runs, itemCount);
   container.markMoved(runs);
+}
+
+/** @param {Container} container @param {Numbers} numbers */
+function followTypedArray(container, numbers) {
+  const count = numbers.length;
+  countContainer(count);
+  if (count >= NUMBERS_MIN) return followNumbers(container, numbers);
+
+  // A vector has a loop of its own, because each further type of array would slow down that of `followItems`.
+  if (!Array.isArray(container.values)) container.values = Array.from(container.values);
+  container.origins = undefined;
+  resize(container, count);
+  for (let index = 0; index < count; index++) {
+    const number = numbers[index];
+    if (!isSameNumber(number, container.values[index]) && replaceChild(container, index, number)) container.markChanged(index);
+  }
+  return container;
 }
 
 /** In a typed array, a changed number allocates nothing. @param {Container} container @param {Numbers} numbers */
@@ -247,16 +275,11 @@ function followNumbers(container, numbers) {
 function followMap(container, map, depth) {
   const count = map.size;
   countContainer(count);
-  if (!hasKeys(map, container.shape.keys)) reshape(container, ownShape([...map.keys()]));
+  followKeys(container, [...map.keys()]);
+  followItems(container, [...map.values()], depth);
+  if (map.size !== count) throw changedError();
 
   const { keys, isEditable } = container.shape;
-  let index = 0;
-  for (const [key, value] of map) {
-    if (index === count || (key !== keys[index] && !Object.is(key, keys[index]))) throw changedError();
-    followChild(container, index++, value ?? null, depth);
-  }
-  if (index !== count) throw changedError();
-
   tally.bytes += container.shape.bytes;
   if (!isEditable) {
     container.shape.keys = keys.map((key) => follow(undefined, key, depth));
@@ -265,15 +288,14 @@ function followMap(container, map, depth) {
   return container;
 }
 
-/** @param {Map<unknown, unknown>} map @param {unknown[]} keys */
-function hasKeys(map, keys) {
-  if (map.size !== keys.length) return false;
+/** Gives a map or a table its current keys. @param {Container} container @param {unknown[]} keys */
+function followKeys(container, keys) {
+  const old = container.shape;
+  if (areSame(old.keys, keys)) return;
 
-  let index = 0;
-  for (const key of map.keys()) {
-    if (key !== keys[index++]) return false;
-  }
-  return true;
+  const { added, removed } = moveValues(container, keys);
+  const isShared = container.kind === OBJECT && keys.length <= SHARED_KEYS_MAX;
+  setShape(container, isShared ? shapeOf(/** @type {string[]} */ (keys)) : editedShape(old, keys, { added, removed }));
 }
 
 /** @param {Container} container @param {Record<string, unknown>} object @param {number} depth */
@@ -289,7 +311,8 @@ function followObject(container, object, depth) {
       if (shape.keys[index] !== oldKeys[index]) throw changedError();
     }
 
-    reshape(container, shape);
+    moveValues(container, shape.keys);
+    setShape(container, shape);
     if (followFields(container, object, matched, depth) >= 0) throw changedError();
   }
 
@@ -310,17 +333,8 @@ function followObject(container, object, depth) {
  */
 function followTable(container, object, depth) {
   const keys = Object.keys(object);
-  const oldKeys = container.shape.keys;
-  if (keys.length !== oldKeys.length || keys.some((key, index) => key !== oldKeys[index])) reshape(container, shapeOf(keys));
-
-  const { values } = container;
-  for (let index = 0; index < keys.length; index++) {
-    const key = keys[index];
-    if (!Object.hasOwn(object, key)) throw changedError();
-
-    const value = object[key];
-    if (!isSameNumber(value, values[index])) followChild(container, index, value, depth);
-  }
+  followKeys(container, keys);
+  followItems(container, keys.map((key) => object[key]), depth);
 }
 
 /**
@@ -341,39 +355,53 @@ function followFields(container, object, from, depth) {
 
     if (index >= from) {
       const value = object[key];
-      if (!isSameNumber(value, values[index])) followChild(container, index, value, depth);
+      if (!isSameNumber(value, values[index]) && followChild(container, index, value, depth)) container.markChanged(index);
     }
     index++;
   }
   return index === keys.length ? -1 : index;
 }
 
-/** Moves each value to its key's new position, and marks the keys that are gone. @param {Container} container @param {Shape} shape */
-function reshape(container, shape) {
+/**
+ * Moves each value to its key's new position, and marks the keys that are gone.
+ * @param {Container} container
+ * @param {unknown[]} keys
+ * @returns {import("./shapes.js").KeyChanges}
+ */
+function moveValues(container, keys) {
+  const { values, shape } = container;
+  if (values.length === 0) {
+    container.values = keys.map(() => undefined);
+    return { added: keys, removed: [] };
+  }
+
+  // Most keys keep their neighbors, so only the others need a lookup.
+  const runs = findRuns(byIdentity(shape.keys, keys, 1)) ?? [];
+  const others = new Map();
+  const inOldOrder = runs.toSorted((one, other) => one.from - other.from);
+  forEachGap(inOldOrder, "from", values.length, (index) => others.set(shape.keys[index], values[index]));
+
+  const moved = rearranged(values, runs, keys.length);
+  /** @type {unknown[]} */
+  const added = [];
+  forEachGap(runs, "to", keys.length, (index) => {
+    moved[index] = others.get(keys[index]);
+    if (!others.delete(keys[index])) added.push(keys[index]);
+  });
+
+  const removed = [...others.keys()];
+  container.values = moved;
+  container.markRemoved(removed);
+  return { added, removed };
+}
+
+/** @param {Container} container @param {Shape} shape */
+function setShape(container, shape) {
   const { keys, isEditable } = container.shape;
-  const { values } = container;
-  container.shape = shape;
   // An edit can't both remove `1` and set `"1"`.
   const hasOtherKeyType = keys.length > 0 && shape.keys.length > 0 && typeof keys[0] !== typeof shape.keys[0];
   if (!isEditable || hasOtherKeyType) container.edit = WHOLE;
-
-  container.values = shape.keys.map(() => undefined);
-  if (keys.length === 0) return;
-
-  // Most keys keep their neighbors, so only the others need a lookup.
-  const runs = findRuns(byIdentity(keys, shape.keys, 1)) ?? [];
-  const moved = container.values;
-  for (const { from, to, count } of runs) {
-    for (let index = 0; index < count; index++) moved[to + index] = values[from + index];
-  }
-
-  const others = new Map();
-  forEachGap(runs.toSorted((one, other) => one.from - other.from), "from", keys.length, (index) => others.set(keys[index], values[index]));
-  forEachGap(runs, "to", moved.length, (index) => {
-    moved[index] = others.get(shape.keys[index]);
-    others.delete(shape.keys[index]);
-  });
-  container.markRemoved([...others.keys()]);
+  container.shape = shape;
 }
 
 /** Stops at a part that the node would reject, before its shadow fills the heap. @param {number} count Its values. */

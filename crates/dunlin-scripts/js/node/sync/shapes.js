@@ -18,6 +18,8 @@ import { compileWalker } from "./walkers.js";
  * @property {number} generation `at` is valid while this is the current one.
  */
 
+/** @typedef {{ added: unknown[], removed: unknown[] }} KeyChanges */
+
 /** The shape that ends with a key, and the keys that can follow. @typedef {{ shape?: Shape, next?: Map<string, Branch> }} Branch */
 
 /** A larger object serves as a map, and has other keys after most changes. */
@@ -35,16 +37,39 @@ const WALKERS_MAX = 64;
 const emptyCache = () => ({ root: /** @type {Branch} */ ({}), shapes: /** @type {Shape[]} */ ([]), bytes: 0, walkerCount: 0 });
 let cache = emptyCache();
 
-/** @param {unknown[]} keys @returns {Shape} */
+/** @param {unknown} key */
+const bytesOfKey = (key) => KEY_BYTES + (typeof key === "string" ? key.length : 0);
+
+/** @param {unknown} key @param {string} type That of the first key. */
+const isEditableKey = (key, type) =>
+  typeof key === "string" ? type === "string" && key.isWellFormed() : type === "number" && Number.isFinite(key);
+
+/** @param {unknown[]} keys @param {boolean} isEditable @param {number} bytes @returns {Shape} */
+function newShape(keys, isEditable, bytes) {
+  return { keys, ranks: undefined, isEditable, isCached: false, bytes, lastWalk: 0, repeats: 0, walker: undefined, at: 0, generation: 0 };
+}
+
+/** @param {unknown[]} keys */
 export function ownShape(keys) {
   const type = typeof keys[0];
   let bytes = SHAPE_BYTES;
   let isEditable = true;
   for (const key of keys) {
-    bytes += KEY_BYTES + (typeof key === "string" ? key.length : 0);
-    isEditable &&= typeof key === "string" ? type === "string" && key.isWellFormed() : type === "number" && Number.isFinite(key);
+    bytes += bytesOfKey(key);
+    isEditable &&= isEditableKey(key, type);
   }
-  return { keys, ranks: undefined, isEditable, isCached: false, bytes, lastWalk: 0, repeats: 0, walker: undefined, at: 0, generation: 0 };
+  return newShape(keys, isEditable, bytes);
+}
+
+/** Like `ownShape`, but only visits the keys that have changed. @param {Shape} old @param {unknown[]} keys @param {KeyChanges} changes */
+export function editedShape(old, keys, { added, removed }) {
+  const type = typeof old.keys[0];
+  if (!old.isEditable || !added.every((key) => isEditableKey(key, type))) return ownShape(keys);
+
+  let { bytes } = old;
+  for (const key of added) bytes += bytesOfKey(key);
+  for (const key of removed) bytes -= bytesOfKey(key);
+  return newShape(keys, true, bytes);
 }
 
 /** @param {string[]} keys An object's. @returns {Shape} */
