@@ -6,9 +6,12 @@
 use super::encoded::Encoded;
 use super::format::{append_text, append_uint, is_small, op, tag, zigzag};
 use super::in_place;
-use super::layout::{self, HEADER_LEN, Key, RECORD, SHORT_INT, after, common_len, first, value_end};
-use super::lists::{Alignment, Glance, Step};
+use super::layout::{self, HEADER_LEN, Key, RECORD, SHORT_INT, after, common_len, first, value_len};
+use super::lists::{self, Line, Lookahead, Step, Verdict};
 use super::output::{Ops, Output};
+
+/// The fast paths read whole windows, so they need this many bytes after a value.
+const OVERRUN_LEN: usize = 128;
 
 /// Appends a part to a push: its name, and the op that turns `base` into `current`. Without a base the op
 /// sets the whole value, as a snapshot needs. Returns `false` and appends nothing if both are equal.
@@ -22,7 +25,7 @@ pub fn encode_part(name: &str, base: Option<&Encoded>, current: &Encoded, out: &
     append_text(name.as_bytes(), out);
     let old = base.map_or(&[][..], Encoded::bytes);
     let new = current.bytes();
-    let mut walk = Walk { old, new, output: Output::new(out), spare_alignments: Vec::new() };
+    let mut walk = Walk { old, new, output: Output::new(out) };
     let mut ops = Ops::default();
     if base.is_some() {
         walk.change(&mut ops, Position { old: 0, new: 0, equal_end: 0 });
@@ -37,7 +40,6 @@ struct Walk<'a> {
     old: &'a [u8],
     new: &'a [u8],
     output: Output<'a>,
-    spare_alignments: Vec<Alignment>,
 }
 
 /// Offsets in both values.
@@ -206,53 +208,92 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Writes the ops for the elements from `at` to their ends. Most changes in place and those at the end
-    /// need no alignment.
+    /// Writes the ops for the elements from `at` to their ends.
     #[inline(never)]
-    fn edit_list(&mut self, mut at: Position, (old_end, new_end): (usize, usize)) -> Position {
+    fn edit_list(&mut self, mut at: Position, ends: (usize, usize)) -> Position {
         let mut ops = Ops::default();
-        let mut glance = Glance::default();
-        while let Some(equal_end) = equal_end_within(at, old_end, new_end) {
-            let mut start = at.new;
-            let mut end = value_end(self.new, start);
-            while end <= equal_end {
-                (start, end) = (end, value_end(self.new, end));
-                ops.skip += 1;
-            }
+        let mut lookahead = Lookahead::new(self.line(at, ends));
+        while let Some(equal_end) = equal_end_within(at, ends.0, ends.1) {
+            let (equal_count, start) = layout::values_within(self.new, at.new, equal_end);
+            ops.skip += equal_count;
             at = at.pass(start);
 
-            let (old, new) = self.children(at, (old_end, new_end));
-            if old.is_empty() || new.is_empty() {
-                layout::values(old).for_each(|_| self.output.op(&mut ops, op::REMOVE));
-                layout::values(new).for_each(|child| self.insert(&mut ops, child));
-            } else if glance.is_in_place(old, new) {
-                let output_len = self.output.bytes.len();
-                at = self.change(&mut ops, at);
-                glance.note(self.output.bytes.len() - output_len);
-                continue;
+            let line = self.line(at, ends);
+            let trusted_len = lookahead.trusted_len(line);
+            if trusted_len == 0 {
+                at = self.carry_out(&mut ops, at, line, lookahead.decide(line));
+            } else if in_place::are_numbers(line.old, line.new) {
+                let (len, count) =
+                    in_place::edit_numbers((line.old, line.new), trusted_len, &mut ops, &mut self.output);
+                lookahead.count(count);
+                at = self.position(at.old + len, at.new + len);
             } else {
-                self.edit_aligned(&mut ops, at, (old, new));
+                let (ops_before, mark) = (ops, self.output.mark());
+                let next = self.change(&mut ops, at);
+                let verdict = lookahead.review(line, self.output.bytes.len() - mark.len);
+                if verdict == Verdict::Change {
+                    at = next;
+                } else {
+                    ops = ops_before;
+                    self.output.rewind(mark);
+                    at = self.carry_out(&mut ops, at, line, verdict);
+                }
             }
-            self.output.end(&ops);
-            return self.position(old_end, new_end);
         }
 
         self.output.end(&ops);
-        at.pass(new_end)
+        at.pass(ends.1)
     }
 
-    /// Writes the ops for the remaining elements of two lists, which start at `at`.
+    /// Writes the ops of a verdict on the `line` at `at`.
     #[inline(never)]
-    fn edit_aligned(&mut self, ops: &mut Ops, at: Position, (old, new): (&'a [u8], &'a [u8])) {
-        let mut alignment = self.spare_alignments.pop().unwrap_or_default();
-        alignment.align(old, new);
-        alignment.for_each_step(|step| match step {
-            Step::Keep => ops.skip += 1,
-            Step::Change { old, new } => _ = self.change(ops, self.position(at.old + old, at.new + new)),
-            Step::Remove => self.output.op(ops, op::REMOVE),
-            Step::Insert { new: offset } => self.insert(ops, first(after(new, offset))),
-        });
-        self.spare_alignments.push(alignment);
+    fn carry_out(&mut self, ops: &mut Ops, at: Position, line: Line<'a>, verdict: Verdict) -> Position {
+        match verdict {
+            Verdict::Change => self.change(ops, at),
+            Verdict::Remove(len) => {
+                layout::values(line.old.split_at(len).0).for_each(|_| self.output.op(ops, op::REMOVE));
+                self.position(at.old + len, at.new)
+            }
+            Verdict::Insert(len) => {
+                layout::values(line.new.split_at(len).0).for_each(|child| self.insert(ops, child));
+                self.position(at.old, at.new + len)
+            }
+            Verdict::Align => {
+                self.edit_aligned(ops, line);
+                self.position(at.old + line.old.len(), at.new + line.new.len())
+            }
+        }
+    }
+
+    /// Writes the ops for all remaining elements of two lists.
+    #[inline(never)]
+    fn edit_aligned(&mut self, ops: &mut Ops, line: Line<'a>) {
+        let whole = (self.old, self.new);
+        let (mut old, mut new) = (line.old, line.new);
+        for step in lists::align(old, new) {
+            let (old_len, new_len) = (value_len(old), value_len(new));
+            match step {
+                Step::Pair if old.get(..old_len) == new.get(..new_len) => ops.skip += 1,
+                Step::Pair => {
+                    // A comparison must not run on through the next children, which may pair up otherwise.
+                    self.old = old.get(..old_len + OVERRUN_LEN).unwrap_or(old);
+                    self.new = new.get(..new_len + OVERRUN_LEN).unwrap_or(new);
+                    self.change(ops, self.position(0, 0));
+                }
+                Step::Remove => self.output.op(ops, op::REMOVE),
+                Step::Insert => self.insert(ops, first(new)),
+            }
+
+            old = after(old, if step == Step::Insert { 0 } else { old_len });
+            new = after(new, if step == Step::Remove { 0 } else { new_len });
+        }
+        (self.old, self.new) = whole;
+    }
+
+    #[inline(always)]
+    fn line(&self, at: Position, ends: (usize, usize)) -> Line<'a> {
+        let (old, new) = self.children(at, ends);
+        Line { old, new }
     }
 
     fn insert(&mut self, ops: &mut Ops, element: &'a [u8]) {

@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use super::encoded::SerializeError;
 use super::format::tag;
+use super::keys;
 use super::layout::{self, HEADER_LEN, Key, after};
 
 /// The encoded key of a list's runs.
@@ -193,10 +194,16 @@ fn offsets_of(content: &[u8], indexes: impl Iterator<Item = u64>) -> Option<BTre
 /// Returns the length of the entries that come before a key, and that key's value if it has one.
 fn find_entry<'a>(content: &'a [u8], key: &[u8]) -> (usize, Option<&'a [u8]>) {
     let wanted = Key::of(key);
+    let wanted_rank = keys::rank(wanted);
+
     let mut start = 0;
     while start < content.len() {
         let (key_end, end) = layout::entry_ends(content, start);
-        let order = Key::of(after(content, start)).cmp(&wanted);
+        let entry = after(content, start);
+        let order = match keys::rank_if_final(entry) {
+            Some(rank) if rank != wanted_rank => rank.cmp(&wanted_rank),
+            _ => Key::of(entry).cmp(&wanted),
+        };
         if order.is_eq() {
             return (start, content.get(key_end..end));
         }

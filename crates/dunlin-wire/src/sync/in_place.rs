@@ -1,22 +1,70 @@
-//! A fast path that halves the diff time for the most common game state: a map of small structs or objects
-//! in which only floats and four-byte integers change.
+//! Fast paths that halve the diff time for the most common game state: a list of numbers, and a map of small
+//! structs or objects in which only floats and four-byte integers change.
 //!
-//! Such entries keep their layout, so one offset serves both values. An entry is compared while the next
+//! Such children keep their layout, so one offset serves both values. An entry is compared while the next
 //! one's length is still loading, and a fixed-size window avoids bounds checks. The ops are identical to
 //! those that `difference` would write.
 
 use super::format::{append_uint, op, tag, zigzag};
-use super::layout::{HEADER_LEN, RECORD, SHORT_INT, after, equal_bytes, value_end};
+use super::layout::{F64_LEN, HEADER_LEN, RECORD, SHORT_INT, after, equal_bytes, value_end};
 use super::output::{Ops, Output};
 
 /// Bytes that are compared in one step.
 const CHUNK: usize = 32;
 
-/// The length of a 64-bit float, with its tag.
-const F64_LEN: usize = 1 + size_of::<f64>();
-
 /// Large enough for a chunk at any one-byte offset.
 type Window = [u8; 256 + CHUNK];
+
+/// Whether [`edit_numbers`] takes the first elements of these lists.
+#[inline(always)]
+pub(super) const fn are_numbers(old: &[u8], new: &[u8]) -> bool {
+    matches!((old, new), ([was, ..], [kind @ (SHORT_INT | tag::F32 | tag::F64), ..]) if *was == *kind)
+}
+
+/// Skips or edits the numbers that start in the first `len_max` bytes of both lists, while they are of the
+/// first one's type. Returns their length, and the count of the changed ones.
+#[inline(never)]
+pub(super) fn edit_numbers(
+    lists: (&[u8], &[u8]),
+    len_max: usize,
+    ops: &mut Ops,
+    output: &mut Output<'_>,
+) -> (usize, usize) {
+    match lists.1 {
+        [SHORT_INT, ..] => edit_numbers_of::<SHORT_INT, HEADER_LEN>(lists, len_max, ops, output),
+        [tag::F32, ..] => edit_numbers_of::<{ tag::F32 }, HEADER_LEN>(lists, len_max, ops, output),
+        _ => edit_numbers_of::<{ tag::F64 }, F64_LEN>(lists, len_max, ops, output),
+    }
+}
+
+#[inline(always)]
+fn edit_numbers_of<const KIND: u8, const LEN: usize>(
+    (old, new): (&[u8], &[u8]),
+    len_max: usize,
+    ops: &mut Ops,
+    output: &mut Output<'_>,
+) -> (usize, usize) {
+    let pairs = old.as_chunks::<LEN>().0.iter().zip(new.as_chunks::<LEN>().0).take(len_max.div_ceil(LEN));
+    let (mut len, mut change_count) = (0, 0);
+    for (old, new) in pairs.take_while(|(old, new)| old.starts_with(&[KIND]) && new.starts_with(&[KIND])) {
+        len += LEN;
+        if old == new {
+            ops.skip += 1;
+            continue;
+        }
+
+        change_count += 1;
+        if let (SHORT_INT, Some(old), Some(new)) = (KIND, old.last_chunk(), new.last_chunk()) {
+            let step = i64::from(i32::from_le_bytes(*new)) - i64::from(i32::from_le_bytes(*old));
+            output.op(ops, op::ADD);
+            append_uint(zigzag(step), output.bytes);
+        } else {
+            output.op(ops, if KIND == tag::F32 { op::SET_F32 } else { op::SET_F64 });
+            output.bytes.extend_from_slice(after(new, 1));
+        }
+    }
+    (len, change_count)
+}
 
 /// Skips or edits the entries in the first `len_max` bytes of both maps, until one doesn't fit the fast path.
 /// Returns their length.

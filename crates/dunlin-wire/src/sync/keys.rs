@@ -102,7 +102,7 @@ pub(super) fn rank_if_final(bytes: &[u8]) -> Option<u64> {
 
 /// A nonzero sort key. Names that share their first eight bytes tie.
 #[inline(always)]
-fn rank(key: Key<'_>) -> u64 {
+pub(super) fn rank(key: Key<'_>) -> u64 {
     match key {
         Key::Integer(integer) => integer + 1,
         Key::Name(name) => {

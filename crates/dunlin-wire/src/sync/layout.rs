@@ -27,6 +27,9 @@ pub(super) const SHORT_INTS: Range<i64> = -(1 << 27)..1 << 27;
 /// Length of a tag and four bytes: the start of a container, or a whole `F32` or [`SHORT_INT`].
 pub(super) const HEADER_LEN: usize = 5;
 
+/// The length of a 64-bit float, with its tag.
+pub(super) const F64_LEN: usize = 1 + size_of::<f64>();
+
 /// An entry's key, ordered as in maps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key<'a> {
@@ -42,9 +45,29 @@ impl<'a> Key<'a> {
     }
 }
 
+#[cfg(test)]
+thread_local! {
+    /// The values that this thread has passed, the blocks that it has compared, and similar small steps.
+    pub(super) static STEP_COUNT: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+/// Lets this crate's tests bound the work of a diff. Other builds count nothing.
+#[inline(always)]
+#[cfg_attr(not(test), expect(unused_variables, reason = "only tests count"))]
+pub(super) fn count_steps(count: usize) {
+    #[cfg(test)]
+    STEP_COUNT.set(STEP_COUNT.get() + count);
+}
+
+#[inline(always)]
+pub(super) const fn is_container(value: &[u8]) -> bool {
+    matches!(value, [tag::LIST | tag::OBJECT | RECORD, ..])
+}
+
 /// The tag at `offset`, and the four bytes after it.
 #[inline(always)]
 pub(super) fn head(bytes: &[u8], offset: usize) -> Option<(u8, u32)> {
+    count_steps(1);
     let (tag, word) = bytes.get(offset..)?.first_chunk::<HEADER_LEN>()?.split_first()?;
     Some((*tag, u32::from_le_bytes(*word.first_chunk()?)))
 }
@@ -53,6 +76,29 @@ pub(super) fn head(bytes: &[u8], offset: usize) -> Option<(u8, u32)> {
 #[inline(always)]
 pub(super) fn value_end(bytes: &[u8], offset: usize) -> usize {
     offset + head(bytes, offset).and_then(common_value_len).unwrap_or_else(|| other_len(after(bytes, offset)))
+}
+
+/// Returns the count of the values from `start` on that end by `end`, and the offset after them.
+#[inline(always)]
+pub(super) fn values_within(bytes: &[u8], mut start: usize, end: usize) -> (u64, usize) {
+    /// The numbers that one branch passes in a grid.
+    const GROUP: usize = 8;
+
+    let mut count = 0;
+    while let Some(group) = bytes.get(start..end).and_then(<[u8]>::first_chunk::<{ GROUP * HEADER_LEN }>)
+        && group[0] == SHORT_INT
+        && group.iter().step_by(HEADER_LEN).fold(0, |bits, tag| bits | (tag ^ SHORT_INT)) == 0
+    {
+        count_steps(1);
+        (count, start) = (count + GROUP as u64, start + group.len());
+    }
+
+    let mut next = value_end(bytes, start);
+    while next <= end {
+        (count, start) = (count + 1, next);
+        next = value_end(bytes, start);
+    }
+    (count, start)
 }
 
 /// Ends of the key and of the value of the entry at `offset`.
@@ -99,6 +145,8 @@ const fn common_value_len((kind, word): (u8, u32)) -> Option<usize> {
         Some(HEADER_LEN)
     } else if kind == tag::TEXT && word & 0x80 == 0 {
         Some(2 + (word & 0x7f) as usize)
+    } else if kind == tag::F64 {
+        Some(F64_LEN)
     } else {
         None
     }
@@ -112,7 +160,6 @@ pub(super) fn value_len(bytes: &[u8]) -> usize {
 #[inline(never)]
 fn other_len(bytes: &[u8]) -> usize {
     match *bytes {
-        [tag::F64, ..] => 9,
         [tag::INT | tag::UINT, ..] => bytes.len() - operand(bytes).1.len(),
         [tag::TEXT, ..] => bytes.len() - operand(bytes).1.len() + text(bytes).len(),
         _ => 1,
@@ -192,6 +239,7 @@ fn long_common_len(a: &[u8], b: &[u8]) -> usize {
             break;
         }
         len += BLOCK;
+        count_steps(1);
     }
 
     let a = after(a, len);

@@ -7,7 +7,7 @@ use super::layout::{self, HEADER_LEN, Key, RECORD, SHORT_INT, after};
 use super::limits::REPEATED_NAME_LEN_MAX;
 
 /// The ops for the children of one container, or the one op of a part.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Ops {
     /// Unchanged children since the last op.
     pub(super) skip: u64,
@@ -20,12 +20,33 @@ pub(super) struct Ops {
 pub(super) struct Output<'a> {
     pub(super) bytes: &'a mut Vec<u8>,
     numbers: HashMap<&'a [u8], u64>,
-    name_count: u64,
+    /// By number.
+    names: Vec<&'a [u8]>,
+}
+
+/// A state of the output that it can return to.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Mark {
+    pub(super) len: usize,
+    name_count: usize,
 }
 
 impl<'a> Output<'a> {
     pub(super) fn new(bytes: &'a mut Vec<u8>) -> Self {
-        Self { bytes, numbers: HashMap::new(), name_count: 0 }
+        Self { bytes, numbers: HashMap::new(), names: Vec::new() }
+    }
+
+    #[inline(always)]
+    pub(super) const fn mark(&self) -> Mark {
+        Mark { len: self.bytes.len(), name_count: self.names.len() }
+    }
+
+    /// Discards all that was written after `mark`, with the names that it has introduced.
+    pub(super) fn rewind(&mut self, mark: Mark) {
+        self.bytes.truncate(mark.len);
+        for name in self.names.drain(mark.name_count..) {
+            self.numbers.remove(name);
+        }
     }
 
     /// Writes an op. Its operand has to follow.
@@ -75,12 +96,13 @@ impl<'a> Output<'a> {
     fn name(&mut self, name: &'a [u8]) {
         // An index can be longer than the empty name.
         if (1..=REPEATED_NAME_LEN_MAX).contains(&name.len()) {
-            let number = *self.numbers.entry(name).or_insert(self.name_count);
-            if number < self.name_count {
+            let name_count = self.names.len() as u64;
+            let number = *self.numbers.entry(name).or_insert(name_count);
+            if number < name_count {
                 return append_uint(number * key::KINDS + key::KNOWN_NAME, self.bytes);
             }
         }
-        self.name_count += 1;
+        self.names.push(name);
         append_uint(name.len() as u64 * key::KINDS + key::NEW_NAME, self.bytes);
         self.bytes.extend_from_slice(name);
     }

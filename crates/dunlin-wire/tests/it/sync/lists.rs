@@ -1,6 +1,5 @@
-//! Seeded edits of lists: a patch is about as long as the edits that were made, and takes linear time.
-
-use std::time::Instant;
+//! Seeded edits of lists: a patch is about as long as the edits that were made. The crate's unit tests
+//! bound the work.
 
 use dunlin_wire::sync::{Encoded, encode_part};
 use serde_json::{Value, json};
@@ -16,6 +15,8 @@ enum Kind {
     Movers,
     /// Moving entities in which no field is unique.
     Particles,
+    /// Moving entities whose ID is nested, and whose other fields repeat in short cycles.
+    Units,
     Names,
     Numbers,
     Bits,
@@ -25,10 +26,11 @@ enum Kind {
     Rows,
 }
 
-const KINDS: [Kind; 9] = [
+const KINDS: [Kind; 10] = [
     Kind::Lines,
     Kind::Movers,
     Kind::Particles,
+    Kind::Units,
     Kind::Names,
     Kind::Numbers,
     Kind::Bits,
@@ -49,6 +51,11 @@ impl Kind {
             Self::Particles => {
                 json!({ "color": (["red", "green", "blue"][dice.below(3)]), "x": dice.below(5000) })
             }
+            Self::Units => json!({
+                "card": { "id": dice.below(1 << 20), "kind": format!("kind{}", index % 9) },
+                "team": format!("team{}", index % 2),
+                "x": dice.below(5000),
+            }),
             Self::Names => json!(format!("name {}", dice.below(1 << 30))),
             Self::Numbers => json!(dice.below(1 << 20)),
             Self::Bits => json!(dice.below(2)),
@@ -64,7 +71,7 @@ impl Kind {
 
     /// Changes the items as each step does, and returns the length of those ops.
     fn advance(self, items: &mut [Value]) -> usize {
-        if !matches!(self, Self::Movers | Self::Particles) {
+        if !matches!(self, Self::Movers | Self::Particles | Self::Units) {
             return 0;
         }
         items.iter_mut().for_each(|item| item["x"] = json!(item["x"].as_u64().unwrap() + 1));
@@ -182,21 +189,49 @@ fn a_long_shift_is_found_among_dense_edits() {
 
 #[test]
 fn a_rotation_sends_its_shorter_side() {
-    for kind in [Kind::Lines, Kind::Names, Kind::Numbers, Kind::Bits] {
+    for kind in KINDS {
         let old = kind.list(1000, &mut Dice(0));
-        for count in [1, 17, 300, 700, 983, 999] {
+        for count in [1, 17, 50, 300, 450, 500, 700, 983, 999] {
             let mut new = old.clone();
             new.rotate_left(count);
             let shorter = if count < 500 { &old[..count] } else { &old[count..] };
+            let edits_len = shorter.len() + snapshot_len(shorter) + kind.advance(&mut new);
             let len = patch_len(&old, &new);
-            assert!(len <= shorter.len() + snapshot_len(shorter) + 64, "{kind:?} by {count}: {len}");
+            assert!(len <= edits_len + 64, "{kind:?} by {count}: {len} for {edits_len}");
         }
     }
 }
 
 #[test]
+fn a_removal_of_any_length_costs_about_a_byte_for_each_item() {
+    for kind in KINDS {
+        let old = kind.list(1000, &mut Dice(0));
+        for range in [0..50, 0..450, 0..500, 0..900, 0..990, 100..190, 100..600, 5..995, 500..1000] {
+            let mut new = old.clone();
+            let edits_len = new.drain(range.clone()).count() + kind.advance(&mut new);
+            let len = patch_len(&old, &new);
+            assert!(len <= edits_len * 3 / 2 + 64, "{kind:?} without {range:?}: {len} for {edits_len}");
+        }
+    }
+}
+
+#[test]
+fn an_op_that_a_shift_replaces_leaves_no_name_behind() {
+    let mut new: Vec<_> =
+        (0..20).map(|id| json!({ "id": id, "name": format!("ship {id}"), "x": 0 })).collect();
+    new[11]["cargo"] = json!({ "rare": 1 });
+    let old = new.clone();
+
+    // The removal first looks like an edit that inserts `cargo`.
+    new.remove(10);
+    Kind::Movers.advance(&mut new);
+    new.push(json!({ "other": 1, "rare": 2, "cargo": 3 }));
+    assert!(patch_len(&old, &new) < 100);
+}
+
+#[test]
 fn a_filter_costs_about_a_byte_for_each_removal() {
-    for kind in [Kind::Lines, Kind::Movers, Kind::Names] {
+    for kind in [Kind::Lines, Kind::Movers, Kind::Units, Kind::Names, Kind::Numbers, Kind::Rows] {
         for percent in [1, 10, 50, 90] {
             let mut dice = Dice(percent as u64);
             let old = kind.list(1000, &mut dice);
@@ -240,33 +275,5 @@ fn any_two_short_lists_are_patched_correctly() {
     let (mut dice, mut pair) = (Dice(0), Pair::new());
     for _ in 0..3000 {
         pair.check(&(0..dice.below(14)).map(|_| value(2, &mut dice)).collect::<Vec<_>>());
-    }
-}
-
-#[test]
-#[ignore = "measures: runs alone"]
-fn the_worst_of_several_hard_changes_takes_linear_time() {
-    for kind in KINDS {
-        let times = [500, 8000].map(|len| {
-            let mut dice = Dice(0);
-            let old = kind.list(len, &mut dice);
-            let mut edited = old.clone();
-            (0..len / 10).for_each(|_| _ = edit(kind, &mut edited, 3, &mut dice));
-            let reversed = old.iter().rev().cloned().collect();
-            let base = Encoded::new(&old, None).unwrap();
-
-            [edited, reversed, kind.list(len / 2, &mut dice), shuffled(old, &mut dice)].map(|new| {
-                let new = Encoded::new(&new, None).unwrap();
-                let time = |_| {
-                    let start = Instant::now();
-                    part(Some(&base), &new);
-                    start.elapsed()
-                };
-                (0..2).map(time).min().unwrap()
-            })
-        });
-        // A quadratic search would take 256 times as long.
-        let [short, long] = times.map(|times| times.into_iter().max().unwrap());
-        assert!(long < 80 * short, "{kind:?}: {times:?}");
     }
 }
