@@ -17,6 +17,10 @@ pub(crate) struct Validity {
 impl Validity {
     /// `now_secs` is in Unix time.
     pub(crate) fn check(&self, claims: &Map<String, Value>, now_secs: u64) -> Result<(), Refused> {
+        if claims.get("sub").is_some_and(|subject| subject.is_object() || subject.is_array()) {
+            return Err(Refused::Invalid);
+        }
+
         let lacks = |claim: &str| Refused::Claim { claim: claim.to_owned() };
         let expires_at = claims.get("exp").and_then(seconds).ok_or_else(|| lacks("exp"))?;
         let issuers = claims.get("iss").and_then(names);
