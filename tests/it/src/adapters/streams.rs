@@ -48,7 +48,11 @@ async fn a_stream_has_the_headers_for_proxies_and_each_kind_of_body_as_text() {
         channels(&node).position("news:a").await.unwrap(),
         channels(&node).position("news:b").await.unwrap(),
     );
-    assert_eq!(source.last_id, format!("{},{}", positions.0, positions.1));
+    // A stream that starts at these positions opens with the same ID.
+    let query = format!("channel=news:a&channel=news:b&since={},{}", positions.0, positions.1);
+    let started = Source::of(&get(&node, &query).await.text().await);
+    assert_eq!(started.events, [("$open".into(), "{}".into())]);
+    assert_eq!(source.last_id, started.last_id);
 
     pause(15.5).await;
     assert!(wire.text().await.ends_with("\n:\n\n"), "a comment after 15 s of silence");

@@ -224,7 +224,10 @@ async fn a_decline_frees_the_other_player_at_once_and_the_next_search_is_a_new_o
         assert_eq!((ann.status().stage, site.rooms("Duel").len()), (Stage::Waiting, 0));
 
         let bob = Tab::search(client, "duel").await;
-        assert_eq!(bob.status(), Status::default());
+        let mut fresh = Status::default();
+        fresh.entered_at_ms = bob.status().entered_at_ms;
+        assert_eq!(bob.status(), fresh);
+        assert!(fresh.entered_at_ms > ann.status().entered_at_ms);
         pause(1.5).await;
         assert!(bob.status().room.is_some() && bob.status().room != declined);
     }

@@ -212,7 +212,7 @@ async fn a_player_who_leaves_gets_no_match_and_cancels_a_found_one_early() {
     last.client.close().await;
     pause(6.5).await;
     assert_eq!(stages(&waiting), [Stage::Waiting; 3]);
-    assert!(waiting.iter().all(|player| player.status().waited_secs >= 10));
+    assert!(waiting.iter().all(|player| player.waited().as_secs() >= 10));
 }
 
 #[tokio::test(start_paused = true)]
