@@ -227,6 +227,53 @@ async fn messages_do_not_pile_up_while_ticks_overrun_their_period() {
     assert!(sent.elapsed() < Duration::from_millis(400), "{:?}", sent.elapsed());
 }
 
+/// Sends five messages between two ticks, and returns how many have run when another room looks.
+async fn runs_before_tick(player: &LocalClient, observer: &LocalClient, method: &str, sends: bool) -> u64 {
+    let runs = async || ask(observer, "runs", ()).await.as_u64().unwrap();
+    let tick_count = ask(player, "ticks", ()).await;
+    while ask(player, "ticks", ()).await == tick_count {
+        sleep(Duration::from_millis(10)).await;
+    }
+
+    let before = runs().await;
+    for _ in 0..5 {
+        player.notify(&format!("Game.{method}"), sends).await.unwrap();
+    }
+    sleep(Duration::from_millis(10)).await;
+    let early = runs().await - before;
+
+    sleep(Duration::from_millis(50)).await;
+    assert_eq!(runs().await, before + 5, "the tick takes the rest");
+    early
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "needs Node: runs in CI"]
+async fn a_message_waits_for_the_tick_only_as_long_as_it_has_never_sent_anything() {
+    let members = "state = { ticks: 0 }; onTick() { this.state.ticks++ }
+        messages = { steer: (client, sends) => { runs++; if (sends) client.send('onHit', 1) },
+            say: () => { runs++; this.broadcast('onSaid') }, runs: () => runs, ticks: () => this.state.ticks }";
+    let source = format!("let runs = 0; {}", game(members));
+    let app = Project::new(&source).load(false).unwrap().mount(gate());
+    let ann = join(&app, "ann", "a").await;
+    let bob = join(&app, "bob", "b").await;
+
+    // A run that the machine has delayed doesn't count as quick.
+    let mut rounds = 0;
+    while runs_before_tick(&ann, &bob, "steer", false).await > 0 {
+        assert_eq!(runs_before_tick(&ann, &bob, "say", false).await, 5);
+        rounds += 1;
+        assert!(rounds < 1000, "no message was held");
+    }
+    assert!(rounds >= 19, "held after {rounds} rounds");
+    assert_eq!(runs_before_tick(&ann, &bob, "say", false).await, 5);
+
+    runs_before_tick(&ann, &bob, "steer", true).await;
+    for _ in 0..30 {
+        assert_eq!(runs_before_tick(&ann, &bob, "steer", false).await, 5);
+    }
+}
+
 /// Node's timers run on real time, so each of the clock's seconds takes some too.
 async fn eventually(check: impl Fn() -> bool) {
     for _ in 0..3000 {
