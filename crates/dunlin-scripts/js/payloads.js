@@ -73,10 +73,11 @@ export const toShown = (value, name) => convertRoot(value, SHOWN, name);
 /** Returns what another handler receives, as a JSON value. @param {unknown} value @param {string} name */
 export const toExact = (value, name) => convertRoot(value, EXACT, name);
 
-/** @type {((value: unknown) => string | undefined) | undefined} */
+/** @typedef {(value: unknown) => string | undefined} PlainWriter */
+/** @type {PlainWriter | undefined} */
 let writePlain;
 
-/** Lets an engine write the values that need no conversion. @param {typeof writePlain} write Returns nothing for others. */
+/** Lets an engine write the values that need no conversion. @param {PlainWriter} write Returns nothing for others. */
 export function setPlainWriter(write) {
   writePlain = write;
 }

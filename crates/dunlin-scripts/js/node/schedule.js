@@ -33,7 +33,7 @@ export class Schedule {
    * @param {string} body
    */
   apply(command, { kind, name, ms }, body) {
-    if (typeof name !== "string" || !name.isWellFormed()) return undefined;
+    if (typeof name !== "string") return undefined;
     if (command === "DueTime") return this.#dueTimes.get(name) ?? null;
     if (command === "CancelTimer") return this.#cancel(name);
 

@@ -1,7 +1,7 @@
-//! Writes ordinary states and payloads as JSON, several times as fast as the interpreter checks and writes them.
+//! Writes ordinary states and payloads as JSON, which is much faster than doing it in the interpreter.
 //!
-//! Invariant: the text is that of `js/state.js` or `js/payloads.js`. For a value that is unusual or wrong, this
-//! gives up, and those convert it or explain the mistake.
+//! Invariant: the text is that of `js/state.js` or `js/payloads.js`. For a value that is unusual or wrong,
+//! this gives up, and those convert it or explain the mistake.
 
 use std::io::Write as _;
 
@@ -12,8 +12,8 @@ use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
 
 /// Within the limits of both files.
 const DEPTH_MAX: usize = 200;
-/// The text is outside the runtime's heap, and no interruption stops its writing. Near its memory limit, a room
-/// must also prove that it has space for the copies that a load makes.
+/// The text is outside the runtime's heap, and no interruption stops its writing. Near its memory limit, a
+/// room must also prove that it has space for the copies that a load makes.
 const LEN_MAX: usize = 4 << 20;
 /// Beyond this, the keys are probably IDs, which don't repeat.
 const LABELS_MAX: usize = 256;

@@ -1,8 +1,8 @@
 //! The engine that needs no installation: one QuickJS runtime per room.
 //!
 //! `sources` reads a script, `strip` and `compiler` turn it into `bytecode`, and `unsupported` finds what it
-//! needs Node for. `engine` runs it, `bindings`, `fetch`, `json` and `random` serve its calls, and `parts` and
-//! `encode` read its synchronized parts.
+//! needs Node for. `engine` runs it, `bindings`, `fetch`, `json` and `random` serve its calls, and `parts`
+//! and `encode` read its synchronized parts.
 
 mod bindings;
 mod bytecode;

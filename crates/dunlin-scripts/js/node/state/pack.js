@@ -217,7 +217,8 @@ class Writer {
     let text = "";
 
     try {
-      for (let item = value; size <= CHUNK_LEN; item = list.content[list.next + values.length - 1]) {
+      let item = value;
+      while (size <= CHUNK_LEN) {
         const itemSize = this.#search.measure(item);
         if (itemSize < 0) break;
 
@@ -225,6 +226,7 @@ class Writer {
         values.push(item);
         objectCount = objects.length;
         if (!list || list.next + values.length > list.length) break;
+        item = list.content[list.next + values.length - 1];
       }
       if (values.length > 0) text = list ? JSON.stringify(values).slice(1, -1) : JSON.stringify(value);
     } catch {

@@ -1,7 +1,8 @@
 //! [`Cache`]: tsc's results on disk, in files that are named by a hash of the compiler and its input.
 //!
-//! An entry is the hexadecimal SHA-256 hash of the result, followed by the result. Another compiler uses other
-//! names, so no release has to read it. Invariant: a missing, damaged or unusable entry only costs time.
+//! An entry is the hexadecimal SHA-256 hash of the result, followed by the result. Another compiler uses
+//! other names, so no release has to read it. Invariant: a missing, damaged or unusable entry only costs
+//! time.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, Read as _};

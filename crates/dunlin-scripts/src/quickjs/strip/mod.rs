@@ -21,8 +21,8 @@ use crate::fault::ScriptError;
 /// Compiles TypeScript modules as tsc does, without checking their types. Line numbers and import paths stay
 /// the same.
 ///
-/// It starts the compiler for the first file that isn't cached, which takes about 0.2 s, so use one for all of
-/// your files. It compiles a file again only if it has changed, and reads each `tsconfig.json` once per
+/// It starts the compiler for the first file that isn't cached, which takes about 0.2 s, so use one for all
+/// of your files. It compiles a file again only if it has changed, and reads each `tsconfig.json` once per
 /// [`refresh`](Self::refresh).
 #[derive(Default)]
 pub struct Stripper {
@@ -47,8 +47,8 @@ impl Stripper {
         Self { cache: directory.map(Cache::new), ..Self::default() }
     }
 
-    /// Returns the JavaScript for `source`. The `tsconfig.json` nearest to `path` applies. Unless the result is
-    /// cached, this blocks for about half a millisecond per line.
+    /// Returns the JavaScript for `source`. The `tsconfig.json` nearest to `path` applies. Unless the result
+    /// is cached, this blocks for about half a millisecond per line.
     ///
     /// # Errors
     ///
