@@ -291,8 +291,8 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         checked.and(self.open_matches(room, rooms, opening, matches).await)
     }
 
-    /// Brings the entries up to date with the members and the matches. An error doesn't interrupt that, so that
-    /// one unreachable room doesn't stall the whole queue.
+    /// Brings the entries up to date with the members and the matches. An error doesn't interrupt that, so
+    /// that one unreachable room doesn't stall the whole queue.
     async fn update_entries(
         &mut self,
         room: &Room,
