@@ -82,7 +82,7 @@ impl Entry {
 /// Creates the directory, and deletes the entries that are too many.
 fn prepare(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    // Whoever can write an entry can run code in the rooms.
+    // A user who can write an entry can run code in the rooms.
     let metadata = directory.metadata()?;
     if metadata.uid() != geteuid().as_raw() || metadata.mode() & 0o022 != 0 {
         return Err(io::ErrorKind::PermissionDenied.into());
