@@ -18,6 +18,7 @@ import { Settings } from "./settings.js";
  * @typedef {{ generatedLine: number, generatedCharacter: number, sourceLine?: number, sourceCharacter?: number }} Mapping
  *
  * @typedef {object} Internals Functions that TypeScript exports without declaring them.
+ * @property {(file: SourceFile, options: Options) => void} bindSourceFile
  * @property {(text: string) => number[]} computeLineStarts
  * @property {(mappings: string) => Iterable<Mapping>} decodeMappings
  * @property {(path: string) => string} getDirectoryPath
@@ -29,9 +30,16 @@ import { Settings } from "./settings.js";
  * @typedef {"module" | "node-module" | "commonjs" | "either"} Format
  */
 
+/** A shared program keeps the trees of its files alive, so it is replaced after this many characters. */
+const SHARED_LEN_MAX = 32 << 10;
+/** A program merges these declarations into its globals and modules when it is created. */
+const AUGMENTS = /\b(global|module)\s*[{"'/]/;
+
 export class Compiler {
   #ts;
   #settings;
+  /** @type {{ program: import("typescript").Program, key: string, len: number } | undefined} */
+  #shared;
 
   /** @param {TypeScript} ts @param {import("./settings.js").Files} files */
   constructor(ts, files) {
@@ -60,7 +68,7 @@ export class Compiler {
     const hasCommonJs = file.statements.some((statement) => isExportEquals(ts, statement) || isImportRequire(ts, statement));
     const format = wanted === "either" && hasCommonJs ? "commonjs" : wanted;
     file.impliedNodeFormat = format === "commonjs" ? ts.ModuleKind.CommonJS : ts.ModuleKind.ESNext;
-    const program = programOf(ts, file, optionsOf(ts, text, format, settings));
+    const program = this.#programFor(file, optionsOf(ts, text, format, settings));
 
     const [mistake] = program.getSyntacticDiagnostics(file);
     if (mistake) {
@@ -73,6 +81,28 @@ export class Compiler {
     const before = settings.verbatimModuleSyntax ? [keepImports(ts)] : [];
     const { code, mappings } = emit(program, file, { before, after: completeEnums(ts, file) });
     return restoreLines(ts, text, code, mappings);
+  }
+
+  /**
+   * Creating a program's type checker takes as long as compiling ten lines. Most files therefore borrow that of an
+   * empty program, and since they never become part of it, they can't see each other.
+   * @param {SourceFile} file
+   * @param {Options} options
+   */
+  #programFor(file, options) {
+    const ts = this.#ts;
+    if (!options.isolatedModules || AUGMENTS.test(file.text)) return programOf(ts, file, options);
+
+    const key = JSON.stringify([options, file.impliedNodeFormat]);
+    if (this.#shared?.key !== key || this.#shared.len > SHARED_LEN_MAX) {
+      this.#shared = { program: programOf(ts, parse(ts, ""), options), key, len: 0 };
+    }
+    this.#shared.len += file.text.length;
+
+    // A program does this for its own files.
+    Object.assign(file, { path: file.fileName, resolvedPath: file.fileName, originalFileName: file.fileName, imports: [] });
+    ts.bindSourceFile(file, options);
+    return this.#shared.program;
   }
 }
 
