@@ -192,6 +192,7 @@ impl Postgres {
         let mut parts = vec![batch];
         while let Some(part) = parts.pop() {
             let Some(first) = part.first() else { continue };
+
             match statement::add(&self.pool, part).await {
                 Ok(outcomes) => {
                     for (saved, outcome) in part.iter().zip(outcomes) {
