@@ -7,4 +7,6 @@ export class Duel extends Room {
   static ratingOf() {
     return Math.random() * 1e12;
   }
+
+  onMatchStart() {}
 }
