@@ -39,6 +39,8 @@ export const ENGINES = { node: { "scripts.node": process.execPath }, quickjs: {}
 const RUN_MS = 100;
 /** This many calls make V8 optimize a new server's common paths. */
 const WARM_UP_CALLS = 1500;
+/** On a busy machine, the warm-up ends sooner. */
+const WARM_UP_MS = 8000;
 const CONCURRENCY = 50;
 const API_KEY = randomUUID();
 
@@ -164,7 +166,8 @@ export class Lab {
 
   /** @param {() => Promise<unknown>} call */
   async warmUp(call) {
-    for (let count = this.#isQuick ? 1 : WARM_UP_CALLS; count > 0; count--) await call();
+    const deadline = performance.now() + (this.#isQuick ? 0 : WARM_UP_MS);
+    for (let count = 0; count < WARM_UP_CALLS && performance.now() < deadline; count++) await call();
   }
 
   /** Repeats a step for one run, and returns the mean of its results. @param {() => Promise<number>} step @returns {Side} */

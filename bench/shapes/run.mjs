@@ -5,6 +5,7 @@
 import assert from "node:assert/strict";
 import { appendFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { parseArgs } from "node:util";
 import { API, QUEUES } from "./api.mjs";
 import { CALLS } from "./calls.mjs";
@@ -23,6 +24,8 @@ import { HEAD, jsonLines, tableLines } from "./table.mjs";
 /** @import { Readings } from "./table.mjs" */
 
 const FAMILIES = [SYNC, CALLS, SAVES, STARTS, API, QUEUES, LOGINS, HTTP, STORES, REPLICATED, FEATURES];
+
+const ROW_TIMEOUT_MS = 300_000;
 
 const { values: options, positionals } = parseArgs({
   allowPositionals: true,
@@ -75,7 +78,8 @@ let hasFailed = false;
 for (const rows of families) {
   const lab = new Lab(positionals[0], join(options.out, "shapes"), options.quick);
   for (const row of rows) {
-    await runRow(lab, row).catch((error) => {
+    const timeout = sleep(ROW_TIMEOUT_MS).then(() => assert.fail("the row has timed out"));
+    await Promise.race([runRow(lab, row), timeout]).catch((error) => {
       hasFailed = true;
       console.error(`failed: ${row.name}:`, error);
     });

@@ -5,7 +5,7 @@ import { Room, Server, matchMaker } from "@colyseus/core";
 import { ArraySchema, Encoder, MapSchema, schema, t } from "@colyseus/schema";
 import { WebSocketTransport } from "@colyseus/ws-transport";
 
-import { BURST, line, range, scatter, unit } from "../../shapes/rooms/samples.mjs";
+import { BURST, range, scatter, shortLine, unit } from "../../shapes/rooms/samples.mjs";
 
 // The default can't hold the largest states.
 Encoder.BUFFER_SIZE = 2 << 20;
@@ -19,7 +19,7 @@ const State = schema(
 );
 
 /** @param {number} id */
-const newLine = (id) => new Line(line(id));
+const newLine = (id) => new Line(shortLine(id));
 /** @param {number} id */
 const newUnit = (id) => new Unit({ ...unit(id), position: new Position(unit(id).position) });
 

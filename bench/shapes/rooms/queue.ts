@@ -5,7 +5,7 @@ export class Duel extends Room {
   static options = { queues: { ranked: { range: 0, rangePerSecond: 0 } } };
 
   static ratingOf() {
-    return Math.random() * 1e12;
+    return Math.random() * 1e9;
   }
 
   onMatchStart() {}

@@ -2,12 +2,12 @@
 // bench/peers/colyseus-server/shapes.mjs has Colyseus' side.
 import { Room } from "dunlin";
 
-import { BURST, line, range, scatter, unit } from "./samples.mjs";
+import { BURST, range, scatter, shortLine, unit } from "./samples.mjs";
 
 /** `next` counts up from the size, so `next - size` is the oldest entry. */
 type Shape = [make: (size: number) => any, change: (data: any, next: number, size: number) => unknown];
 
-const lines = (size: number) => range(size, line);
+const lines = (size: number) => range(size, shortLine);
 const units = (size: number) => range(size, unit);
 const entries = (size: number) => range(size, (id): [string, number] => [`key-${id}`, id]);
 const names = (size: number) => range(size, (id) => `key-${id}`);
@@ -18,14 +18,14 @@ const SHAPES: Record<string, Shape> = {
   "nested": [units, (list, next, size) => list[scatter(next) % size].position.x++],
   "strings": [names, (list, next, size) => (list[scatter(next) % size] = `key-${next}`)],
   "lines": [lines, (list, next, size) => list[scatter(next) % size].at++],
-  "push": [lines, (list, next) => list.push(line(next))],
+  "push": [lines, (list, next) => list.push(shortLine(next))],
   "capped": [lines, (list, next) => {
     list.shift();
-    list.push(line(next));
+    list.push(shortLine(next));
   }],
   "burst": [lines, (list, next) => {
     list.splice(0, BURST);
-    list.push(...range(BURST, (index) => line(BURST * next + index)));
+    list.push(...range(BURST, (index) => shortLine(BURST * next + index)));
   }],
   "moved": [lines, (list, next, size) => list.push(...list.splice(scatter(next) % (size - 1), 1))],
   "movers": [units, march],
