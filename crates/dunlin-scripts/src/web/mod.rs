@@ -104,7 +104,19 @@ impl Extension for Mounting {
         start_thread(Proxy::new(upstreams, options, running.clone()), programs, loans)
             .map_err(|error| format!("cannot start the web app's thread: {error}"))?;
         tracing::info!(has_login = web.has_login, "serving the exported web app on the client port");
-        Ok(app.service(running).web_app(move |loan| drop(sender.send(loan))))
+        let app = app.extend(|LastService(service): &mut LastService| *service = Some(running));
+        Ok(app.web_app(move |loan| drop(sender.send(loan))))
+    }
+}
+
+/// An extension that another one adds is installed last. So [`Running`] also follows the channels.
+#[derive(Default)]
+struct LastService(Option<Running>);
+
+impl Extension for LastService {
+    fn install(self, app: App) -> Result<App, Box<dyn Error + Send + Sync>> {
+        let running = self.0.expect("`Mounting` sets the service when it adds this extension");
+        Ok(app.service(running))
     }
 }
 

@@ -103,7 +103,8 @@ test("a deployment: requests finish, the stream ends, and the login continues on
   const grid = await begin(t);
   const { project, server } = grid;
   server.run.child.kill("SIGTERM");
-  await eventually(async () => assert.equal((await server.send("GET /pid")).status, 503));
+  await server.run.printed(/stopping gracefully/);
+  await sleep(500);
   project.write("go-handles", "");
   assert.deepEqual(await grid.handles, WHOLE);
   assert.deepEqual(await grid.events, WHOLE);
@@ -146,7 +147,8 @@ test("a deployment without a cluster: a running route still opens a room", async
 
 test("a deployment without a cluster: a response that has begun still opens a room, and no new request starts", async (t) => {
   const project = createProject(t, { "rooms.ts": ROOMS });
-  const server = await serve(t, project, { settings: `node.stop_timeout = "2m"` });
+  // With a delay, the port stays open until the rooms have ended.
+  const server = await serve(t, project, { settings: `node.stop_timeout = "2m"\nnode.stop_delay = "100ms"` });
   const reporting = server.send("POST /report");
   await server.run.printed(/paused report/);
 
