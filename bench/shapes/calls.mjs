@@ -61,7 +61,8 @@ export const CALLS = [
   },
   {
     name: "timers/one",
-    sizes: [10, 1000],
+    // A room can have 64.
+    sizes: [1, 60],
     counts: "pending",
     goals: [FLAT],
     async prepare(lab, size) {

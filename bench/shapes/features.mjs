@@ -43,8 +43,10 @@ async function populate(lab, site, size) {
     const client = await site.connect({}, index % 2);
     const key = await client.request("Table.find", null);
     const user = await client.request("Table.joinExisting", key);
-    await site.api("join", { user, group: `inbox-${user}` });
-    if (index < FEW) await site.api("join", { user, group: "team" });
+    // On a busy machine, the other node can respond too late.
+    const join = (/** @type {string} */ group) => eventually(() => site.api("join", { user, group }));
+    await join(`inbox-${user}`);
+    if (index < FEW) await join("team");
     return { client, key, user };
   });
   await eventually(async () => {
