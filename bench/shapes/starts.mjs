@@ -18,6 +18,7 @@ const FUNCTION_LINES = 10;
 const FILE_LINES = 100;
 /** The rooms that one run opens. Each stays in memory. */
 const ROOMS = 10;
+const MEMORY_BATCHES = 10;
 
 /** @param {string} name @param {number} bonus */
 const typedFunction = (name, bonus) => `export function ${name}(hand: { rank: number; suit: string }[], trump: string): number {
@@ -168,12 +169,14 @@ export const STARTS = [
     counts: "lines",
     unit: "bytes",
     goals: [FLAT],
+    isCold: true,
     async prepare(lab, size) {
       const { pids, open } = await opener(lab, "quickjs", size);
       async function ours() {
         const before = residentBytes(pids);
-        await open();
-        return (residentBytes(pids) - before) / ROOMS;
+        // A few small rooms fit into memory that the allocator has already.
+        for (let batch = 0; batch < MEMORY_BATCHES; batch++) await open();
+        return (residentBytes(pids) - before) / (MEMORY_BATCHES * ROOMS);
       }
       return { ours };
     },

@@ -114,6 +114,8 @@ class Callee extends Room {
   }
 }
 
-const server = new Server({ transport: new WebSocketTransport({ maxPayload: 1 << 20 }), greet: false });
+// On a busy machine, the load can be too late for the pings of 1,000 connections.
+const transport = new WebSocketTransport({ maxPayload: 1 << 20, pingInterval: 0 });
+const server = new Server({ transport, greet: false });
 for (const [name, room] of Object.entries({ World, Desk, Callee })) server.define(name, room).filterBy(["key"]);
 await server.listen(Number(process.argv[3]), process.argv[2]);
