@@ -19,7 +19,8 @@ const { values: options } = parseArgs({
     rate: { type: "string", default: "0" },
     /** The address of the room's server. */
     ticks: { type: "string" },
-    "warm-up-ms": { type: "string", default: "3000" },
+    /** V8 keeps compiling Express for about 30,000 requests. */
+    "warm-up-ms": { type: "string", default: "8000" },
     "duration-ms": { type: "string", default: "4000" },
   },
 });
