@@ -292,9 +292,8 @@ BEGIN
     RETURN arguments[1] ~ '^[^:]+:.' AND (cardinality(arguments) < 4 OR (cardinality(arguments) = 4 AND arguments[2] <> ''));
 END $$;
 
--- What a table's triggers read, in one character for each place: `j` for a built-in type, `t` for one that is sent as
--- text, and a capital if the old row's value is needed too. After the last one come a space and a hash of the table's
--- columns. The result is null if no `read_columns` fits the table.
+-- What a table's triggers read, in one character for each place: `N` for the new row's value, and `B` for both rows'.
+-- After the last one come a space and a hash of the table's columns. The result is null if no `read_columns` fits the table.
 --
 -- It is volatile, because the snapshot of the write may predate a change of the table.
 CREATE FUNCTION dunlin.column_readers(relation oid) RETURNS text LANGUAGE plpgsql
@@ -303,7 +302,6 @@ DECLARE
     arguments text[];
     entry record;
     codes text[] := '{}';
-    code text;
     columns text;
 BEGIN
     FOR arguments IN
@@ -318,22 +316,32 @@ BEGIN
                 RETURN NULL;
             END IF;
 
-            code := CASE WHEN entry.type < 16384 THEN 'j' ELSE 't' END;
-            codes[entry.place] := CASE WHEN entry.identifies THEN translate(code, 'jt', 'JT')
-                ELSE coalesce(codes[entry.place], CASE WHEN entry.is_read THEN code END) END;
+            codes[entry.place] := CASE WHEN entry.identifies THEN 'B'
+                ELSE coalesce(codes[entry.place], CASE WHEN entry.is_read THEN 'N' END) END;
             columns := concat_ws(' ', columns, entry.number, entry.type);
         END LOOP;
     END LOOP;
     RETURN rtrim(array_to_string(codes, '', '-'), '-') || ' ' || hashtextextended(columns, 0);
 END $$;
 
-CREATE FUNCTION dunlin.cached_readers() RETURNS text LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp AS $$
-    SELECT dunlin.column_readers(split_part(current_setting('dunlin.trigger'), ' ', 1)::oid)
+-- If planning is canceled, the session keeps the parsed query, and a later transaction could plan it for other columns.
+CREATE FUNCTION dunlin.cached_readers(parsed_at timestamptz) RETURNS text LANGUAGE sql IMMUTABLE
+SET search_path = pg_catalog, pg_temp AS $$
+    SELECT dunlin.column_readers(split_part(current_setting('dunlin.trigger'), ' ', 1)::oid) WHERE parsed_at = now()
 $$;
+
+CREATE FUNCTION dunlin.has_built_in_type(value anyelement) RETURNS boolean LANGUAGE plpgsql IMMUTABLE
+SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    RETURN pg_typeof(value)::oid < 16384;
+END $$;
 
 -- `read_columns_8` and its wider siblings return the array of `row_plan` without planning a query, or null if the
 -- session's plan is for other `readers`. The planner removes the branches that a table doesn't need, but each place still
 -- takes some time. The zeros stand in for the columns that the table lacks.
+--
+-- A caller can have the query parsed before it alters its table, so only the parsed type may select `to_json`, which runs
+-- casts. `CASE WHEN false` turns the column into a constant of that type, so the planner decides it.
 DECLARE
     header CONSTANT text := 'CREATE FUNCTION dunlin.read_columns_%s(readers text, old_row anyelement, new_row anyelement,
         OUT fields json[]) LANGUAGE plpgsql STABLE AS %L';
@@ -341,20 +349,21 @@ DECLARE
 BEGIN
     SELECT ARRAY[%s,%s
     ] INTO fields
-    FROM dunlin.cached_readers() r (codes),
+    FROM dunlin.cached_readers('now') r (codes),
         (SELECT (new_row).*, %s) n (%s),
         (SELECT (old_row).*, %3$s) o (%4$s)
     WHERE r.codes = readers;
 END $body$;
-    reader CONSTANT text := E'\n        CASE %1$s WHEN %2$L THEN coalesce(to_json(%4$s), ''null'')'
-        ' WHEN %3$L THEN coalesce(dunlin.json_of(coalesce(%4$s, NULL)), ''null'')::json END';
+    reader CONSTANT text := E'\n        CASE WHEN %1$s IN (%2$s) THEN coalesce(CASE'
+        ' WHEN dunlin.has_built_in_type(CASE WHEN false THEN %3$s END) THEN to_json(%3$s)'
+        ' ELSE dunlin.json_of(coalesce(%3$s, NULL))::json END, ''null'') END';
     width integer;
 BEGIN
     FOREACH width IN ARRAY '{8,24,64,128}'::integer[] LOOP
         EXECUTE format(header, width, (
             SELECT format(body,
-                string_agg(format(reader, format('lower(%s COLLATE "C")', code), 'j', 't', 'n.' || alias), ',' ORDER BY place),
-                string_agg(format(reader, code, 'J', 'T', 'o.' || alias), ',' ORDER BY place),
+                string_agg(format(reader, code, '''N'', ''B''', 'n.' || alias), ',' ORDER BY place),
+                string_agg(format(reader, code, '''B''', 'o.' || alias), ',' ORDER BY place),
                 string_agg('0', ', '), string_agg(alias, ', ' ORDER BY place))
             FROM generate_series(1, width) place, format('substr(r.codes, %s, 1)', place) code, quote_ident(place::text) alias
         ));

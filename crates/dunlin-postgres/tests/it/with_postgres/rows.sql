@@ -49,6 +49,25 @@ END $$;
 CALL expect_cached(:'edit', 2);
 DROP TABLE issues;
 
+-- A query that was parsed but not planned before its table changed runs no cast, and a later transaction discards it.
+CREATE FUNCTION parse_only(sample anyelement) RETURNS void LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    PERFORM set_config('dunlin.trigger', 'none', true);
+    PERFORM dunlin.read_columns_8('', sample, sample);
+    ASSERT false, 'the query was planned';
+EXCEPTION WHEN invalid_text_representation THEN
+END $$;
+DELETE FROM dunlin.queue;
+CALL expect($$CREATE TABLE notes (id int PRIMARY KEY, first text, mood mood DEFAULT 'ok', title text DEFAULT 't');
+    CREATE TABLE memos (LIKE notes INCLUDING ALL);
+    SELECT dunlin.watch_table('notes', 'n:a', 'title'), dunlin.watch_table('memos', 'm:a', 'title')$$);
+-- Only a direct call does all this in one transaction. It then gets its own previous column, but as text.
+CALL expect($$SELECT parse_only(NULL::notes); ALTER TABLE notes DROP first; INSERT INTO notes (id) VALUES (1)$$,
+    whole('n:a', '{"id":1,"title":"ok"}', source => 'notes'));
+CALL expect($$SELECT parse_only(NULL::memos)$$);
+CALL expect($$ALTER TABLE memos DROP first; INSERT INTO memos (id) VALUES (1)$$,
+    whole('m:a', '{"id":1,"title":"t"}', source => 'memos'));
+
 -- Tables of each width publish what `queue_row` of schema 16 did, whatever the session's settings.
 CREATE DOMAIN score AS int;
 CREATE TYPE pair AS (mood mood, at timestamptz);
@@ -95,7 +114,7 @@ BEGIN
     UPDATE wide SET org = 'b';
     DROP TRIGGER second ON wide;
     IF width <= 128 THEN
-        CALL expect_cached('UPDATE wide SET id = id', CASE WHEN has_own_types AND listed = '*' THEN 4 ELSE 0 END);
+        CALL expect_cached('UPDATE wide SET id = id', CASE WHEN has_own_types AND listed = '*' THEN 3 ELSE 0 END);
     END IF;
     DROP TABLE wide;
 END $$;
