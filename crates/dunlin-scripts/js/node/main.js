@@ -4,6 +4,7 @@ import { explain } from "../errors.js";
 import { setEnv, toJson } from "../embedder.js";
 import { suspendHandles } from "../handles.js";
 import { classesOf } from "../runner.js";
+import { followClocks } from "./clocks.js";
 import { currentRoom } from "./context.js";
 import { Ending } from "./ending.js";
 import { startWatchdog } from "./interruptions.js";
@@ -35,6 +36,7 @@ export async function main(setup) {
   connect(setup.sockets, receive, (isFatal) => ending.handleClosedSocket(isFatal));
   captureConsole();
   captureErrors(jobs);
+  followClocks();
   followTimers(() => jobs.roomWith(currentRoom()));
   setEnv(setup.env);
   suspendHandles();

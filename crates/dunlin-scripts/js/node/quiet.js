@@ -35,7 +35,7 @@ export class QuietMessages {
     if (runs >= PROOF_RUNS) this.#proven |= 1 << index;
   }
 
-  /** Records that a handler has sent, scheduled or awaited something. @param {number} index */
+  /** Records that a handler has read a clock, or has sent, scheduled or awaited something. @param {number} index */
   handleEffect(index) {
     if (index < MESSAGES_MAX) this.#excluded |= 1 << index;
   }

@@ -183,7 +183,7 @@ function keepRest(bytes, view, at, len) {
   bytes.copy(unread, 0, at, len);
 }
 
-/** Counts what scripts do beyond changing their state. */
+/** Counts what scripts do beyond changing their state, including what clocks.js sees. */
 export const effects = { count: 0 };
 
 export function countEffect() {

@@ -49,6 +49,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/synced.js",
     "js/web.js",
     "js/node/changes.js",
+    "js/node/clocks.js",
     "js/node/context.js",
     "js/node/debugger.js",
     "js/node/formats.js",

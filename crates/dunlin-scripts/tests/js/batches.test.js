@@ -4,7 +4,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { sync } from "../../../../clients/web/sync.js";
+import { followClocks } from "../../js/node/clocks.js";
 import { QuietMessages } from "../../js/node/quiet.js";
+import { Known } from "../../js/node/state/known.js";
+import { effects } from "../../js/node/wire.js";
 import { Project } from "./project.js";
 import { eventually } from "./real-node.js";
 
@@ -93,6 +96,7 @@ for (const code of [
   "client.send('hit', 1)",
   "client.send('hit', 1); throw new Error('on purpose')",
   "setTimeout(() => this.broadcast('hit', 1))",
+  "Date.now()",
 ]) {
   test(`a message stops waiting for the tick once it has run \`${code}\``, async (t) => {
     const { steer, streakOf } = await quietPlayer(t);
@@ -124,6 +128,29 @@ test("slow handlers, slow ticks and messages beyond the mask are never held", ()
 
   quiet.handleSlowBatch();
   assert.equal(quiet.maskFor(50), 0);
+});
+
+test("reading any clock is an effect, and dates work as before", () => {
+  followClocks();
+  class Deadline extends Date {}
+
+  /** @param {() => unknown} work */
+  function hasEffect(work) {
+    const before = effects.count;
+    work();
+    return effects.count > before;
+  }
+
+  const { hrtime, uptime } = process;
+  for (const read of [Date.now, () => new Date(), () => new Deadline(), () => performance.now(), hrtime, hrtime.bigint, uptime]) {
+    assert(hasEffect(read), String(read));
+  }
+  assert(!hasEffect(() => new Date(7)));
+
+  assert.doesNotThrow(() => new Known({ Date }));
+  assert.equal(structuredClone(new Date()).constructor, Date);
+  assert(new Deadline() instanceof Deadline && new Deadline() instanceof Date);
+  assert.deepEqual(new Date(7), new Date("1970-01-01T00:00:00.007Z"));
 });
 
 test("each request's change is synchronized, also after rejections and from a promise", async (t) => {

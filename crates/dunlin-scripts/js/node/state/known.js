@@ -15,8 +15,10 @@ import { hidesData, initialFields, isObject } from "./classes.js";
 
 /** @typedef {(string | number)[]} Path A key in `known`, followed by the keys that lead to a constant. */
 
-/** Listing these classes is unnecessary, but no mistake. @type {Set<Function>} */
-const SUPPORTED = new Set([Object, Array, Map, Set, BigInt, ...Object.values(BUILT_INS).map((type) => type.class)]);
+/** Listing their classes is unnecessary, but no mistake. ../clocks.js replaces `Date`, but not its prototype. @type {Set<object>} */
+const SUPPORTED = new Set(
+  [Object, Array, Map, Set, BigInt, ...Object.values(BUILT_INS).map((type) => type.class)].map((Class) => Class.prototype),
+);
 
 export class Known {
   /** @type {Map<string, Type>} */
@@ -74,7 +76,7 @@ export class Known {
     }
 
     this.#addConstant([name], entry);
-    if (typeof entry !== "function" || !entry.prototype || SUPPORTED.has(entry)) return;
+    if (typeof entry !== "function" || !entry.prototype || SUPPORTED.has(entry.prototype)) return;
     if (hidesData(entry.prototype)) {
       throw new TypeError(`\`known.${name}\` has #private members or a built-in base: list it as { class, save, load }`);
     }
