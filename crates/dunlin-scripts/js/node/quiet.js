@@ -13,6 +13,8 @@ const SLOW_RUN_PENALTY = 10;
 const MESSAGES_MAX = 31;
 /** The default tick period. Messages never wait for a longer one. */
 const PERIOD_MS_MAX = 50;
+/** A message stays recent for between one and two such windows. */
+const RECENT_MS = 250;
 
 export class QuietMessages {
   /** Each message's quick runs, up to `PROOF_RUNS`. */
@@ -49,5 +51,35 @@ export class QuietMessages {
   handleSlowBatch() {
     this.#runs.fill(0);
     this.#proven = 0;
+  }
+}
+
+/**
+ * The messages that one room has received lately. Only those are held, because a lone one saves next to nothing by
+ * waiting, and its handler may have an effect that dunlin can't see, such as a write to a socket.
+ */
+export class RecentMessages {
+  /** The masks of this window and of the previous one. */
+  #current = 0;
+  #previous = 0;
+  #windowMs = 0;
+
+  get mask() {
+    return this.#current | this.#previous;
+  }
+
+  /** @param {number} index */
+  add(index) {
+    if (index < MESSAGES_MAX) this.#current |= 1 << index;
+  }
+
+  /** @param {number} periodMs */
+  handleTick(periodMs) {
+    this.#windowMs += periodMs;
+    if (this.#windowMs < RECENT_MS) return;
+
+    this.#previous = this.#current;
+    this.#current = 0;
+    this.#windowMs = 0;
   }
 }

@@ -9,6 +9,7 @@ import { Handler, Runner } from "../runner.js";
 import { Changes } from "./changes.js";
 import { NodeEmbedder } from "./embedder.js";
 import { allowTimeFor, beat } from "./pulse.js";
+import { RecentMessages } from "./quiet.js";
 import { SlicedJob } from "./sliced.js";
 import { JsonReader } from "./state/json.js";
 import { Parts } from "./sync/parts.js";
@@ -81,6 +82,7 @@ export class NodeRoom {
   quiet;
   /** The messages that the node may hold for this room's tick. */
   #quietMask = 0;
+  #recent = new RecentMessages();
   #hasQuickParts = false;
   #changes = new Changes(this);
   #parts;
@@ -386,6 +388,7 @@ export class NodeRoom {
 
   /** @param {Job} job @param {unknown} value */
   #runMessage({ slot, number }, value) {
+    this.#recent.add(number);
     const effectCount = effects.count;
     /** @type {any} */
     let result;
@@ -400,7 +403,8 @@ export class NodeRoom {
 
   /** Tells the node which messages can wait for the next tick. @param {number} periodMs */
   #announceQuiet(periodMs) {
-    const mask = this.quiet?.maskFor(periodMs) ?? 0;
+    this.#recent.handleTick(periodMs);
+    const mask = (this.quiet?.maskFor(periodMs) ?? 0) & this.#recent.mask;
     if (mask !== this.#quietMask) notify(this.id, { Quiet: { mask } });
     this.#quietMask = mask;
   }

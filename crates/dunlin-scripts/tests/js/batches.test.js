@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { sync } from "../../../../clients/web/sync.js";
 import { followClocks } from "../../js/node/clocks.js";
-import { QuietMessages } from "../../js/node/quiet.js";
+import { QuietMessages, RecentMessages } from "../../js/node/quiet.js";
 import { Known } from "../../js/node/state/known.js";
 import { effects } from "../../js/node/wire.js";
 import { Project } from "./project.js";
@@ -128,6 +128,19 @@ test("slow handlers, slow ticks and messages beyond the mask are never held", ()
 
   quiet.handleSlowBatch();
   assert.equal(quiet.maskFor(50), 0);
+});
+
+test("a message that arrives less than twice a second is never held", () => {
+  const recent = new RecentMessages();
+  for (let tick = 0; tick < 110; tick++) {
+    assert.equal(recent.mask & 0b1, tick === 0 ? 0 : 0b1);
+    if (tick % 4 === 0) recent.add(0);
+    if (tick % 11 === 0) {
+      assert.equal(recent.mask & 0b10, 0);
+      recent.add(1);
+    }
+    recent.handleTick(50);
+  }
 });
 
 test("reading any clock is an effect, and dates work as before", () => {
