@@ -351,8 +351,10 @@ impl<M: Member> RoomState<M> {
         self.held.push(Hold { session: id, user: None, role: Role::Member });
     }
 
-    /// If the room has no other place for `member`, gives it a seat that is held for another session of its
+    /// If the room has no other place for `member`, frees a seat that is held for another session of its
     /// user. That session may have been replaced long before its call gives up.
+    ///
+    /// `member` doesn't become a successor, because a successor doesn't wait for the user's previous room.
     pub(super) fn take_over_hold(&mut self, member: &M, now: Instant) {
         let Some(user) = member.user() else { return };
         if self.successor == Some(member.id()) || self.has_place(member, now) {
@@ -361,7 +363,6 @@ impl<M: Member> RoomState<M> {
 
         if let Some(index) = self.held.iter().position(|hold| hold.user.as_ref() == Some(&user)) {
             self.held.remove(index);
-            self.promise_place(member.id());
         }
     }
 

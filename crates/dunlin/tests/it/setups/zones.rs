@@ -439,6 +439,28 @@ async fn a_users_next_device_gets_the_seat_that_is_held_for_the_previous_one() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_device_that_gets_a_held_seat_waits_for_the_hook_of_the_previous_zone() {
+    let bank = Bank::default();
+    let server = with_world(App::for_tests(), &bank).local().await.unwrap();
+    let connect = async || server.connect_with(ClientConfig::default()).await.unwrap();
+    let [laptop, phone, cid] = [connect().await, connect().await, connect().await];
+    for device in [&laptop, &phone] {
+        device.request::<()>("World.log_in", "ann").await.unwrap();
+    }
+    for (client, id) in [(&laptop, 1), (&cid, 2)] {
+        client.request::<u32>("Duo.enter", zone(id)).await.unwrap();
+    }
+    laptop.request::<()>("Duo.loot", ()).await.unwrap();
+
+    let during_hook = async {
+        sleep(SAVE_TIME / 2).await;
+        phone.request::<u32>("Duo.enter", zone(2)).await.unwrap()
+    };
+    let (_, gold) = tokio::join!(laptop.request::<u32>("Duo.enter", zone(2)), during_hook);
+    assert_eq!(gold, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_next_seat_moves_with_its_room() {
     let bank = Bank::default();
     let mut cluster = TestCluster::new();
