@@ -78,7 +78,7 @@ impl MountedService {
                     Err(error) => error,
                 };
                 self.table.handle_unreadable(room, &error.to_string()).await;
-                rejection::not_loaded(error)
+                rejection::unreadable(error)
             }
             // The directory already has a newer room, and the calls will go there.
             Err(RoomStoreError::Superseded) if room.is_ending() => return Err(NotLoaded::Outdated),

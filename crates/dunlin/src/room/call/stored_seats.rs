@@ -93,7 +93,7 @@ impl<'a> StoredSeats<'a> {
             // The room has ended, or its host's release of the service has no hook.
             Err(error) if error.code() == Error::NOT_FOUND => Ok(Some(false)),
             // It waits for an operator, which its players must not have to.
-            Err(error) if error.has_reason(&["parked"]) => Ok(Some(true)),
+            Err(error) if rejection::needs_operator(&error) => Ok(Some(true)),
             Err(error) if error.code() == Error::UNAVAILABLE && !error.has_reason(&["not_loaded"]) => {
                 Ok(None)
             }

@@ -80,6 +80,16 @@ pub(in crate::room) fn not_loaded(cause: impl Into<Box<dyn std::error::Error + S
     rejected(Error::UNAVAILABLE, "the room cannot be loaded from its store", "not_loaded").with_cause(cause)
 }
 
+/// Like [`not_loaded`], but the store works, and this release can't read the room.
+pub(in crate::room) fn unreadable(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    not_loaded(cause).with_details(json!({ "reason": "not_loaded", "unreadable": true }))
+}
+
+/// Whether the error is [`parked`] or [`unreadable`], on any node.
+pub(in crate::room) fn needs_operator(error: &Error) -> bool {
+    error.has_reason(&["parked"]) || error.details().is_some_and(|details| details["unreadable"] == true)
+}
+
 /// Like [`not_loaded`], but the store has failed to read or write the list of the user's rooms.
 pub(in crate::room) fn not_listed(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
     rejected(Error::UNAVAILABLE, "the store cannot record the user's seat", "not_loaded").with_cause(cause)

@@ -150,6 +150,22 @@ async fn an_entry_does_not_reopen_a_previous_room_whose_save_has_no_seat() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unreadable_zone_keeps_its_player_out_of_no_other() {
+    let (bank, shelf) = (Bank::default(), Shelf::default());
+    let server = start_server(&bank, &shelf).await;
+    let _before = loot_first_zone(&server).await;
+    server.abort();
+    let first_zone = ("Zone".to_owned(), "0".to_owned());
+    shelf.lock().rooms.get_mut(&first_zone).unwrap().1 = "{}".into();
+
+    let server = start_server(&bank, &shelf).await;
+    let after = server.connect_with(ClientConfig::default()).await.unwrap();
+    log_in_as(&after, "bob").await;
+    assert_eq!(enter(&after, 1).await, 0);
+    assert_eq!(rejected(&after, "Zone.enter", zone(0)).await, because(503, "not_loaded"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_store_that_is_down_rejects_a_switch_and_leaves_the_player_its_seat() {
     let (bank, shelf) = (Bank::default(), Shelf::default());
     let server = start_server(&bank, &shelf).await;
