@@ -13,6 +13,10 @@ use super::output::{Ops, Output};
 /// The fast paths read whole windows, so they need this many bytes after a value.
 const OVERRUN_LEN: usize = 128;
 
+/// The children whose ops are discarded add up to about this many times the new value. Without a bound, each
+/// level of nested lists could diff the next one twice, which takes exponential time.
+const DISCARDED_FACTOR_MAX: usize = 4;
+
 /// Appends a part to a push: its name, and the op that turns `base` into `current`. Without a base the op
 /// sets the whole value, as a snapshot needs. Returns `false` and appends nothing if both are equal.
 ///
@@ -25,7 +29,8 @@ pub fn encode_part(name: &str, base: Option<&Encoded>, current: &Encoded, out: &
     append_text(name.as_bytes(), out);
     let old = base.map_or(&[][..], Encoded::bytes);
     let new = current.bytes();
-    let mut walk = Walk { old, new, output: Output::new(out) };
+    let discardable_len = DISCARDED_FACTOR_MAX * new.len();
+    let mut walk = Walk { old, new, output: Output::new(out), discardable_len };
     let mut ops = Ops::default();
     if base.is_some() {
         walk.change(&mut ops, Position { old: 0, new: 0, equal_end: 0 });
@@ -40,6 +45,8 @@ struct Walk<'a> {
     old: &'a [u8],
     new: &'a [u8],
     output: Output<'a>,
+    /// The bytes of new children whose ops may still be discarded.
+    discardable_len: usize,
 }
 
 /// Offsets in both values.
@@ -231,9 +238,10 @@ impl<'a> Walk<'a> {
                 let (ops_before, mark) = (ops, self.output.mark());
                 let next = self.change(&mut ops, at);
                 let verdict = lookahead.review(line, self.output.bytes.len() - mark.len);
-                if verdict == Verdict::Change {
+                if verdict == Verdict::Change || self.discardable_len == 0 {
                     at = next;
                 } else {
+                    self.discardable_len = self.discardable_len.saturating_sub(next.new - at.new);
                     ops = ops_before;
                     self.output.rewind(mark);
                     at = self.carry_out(&mut ops, at, line, verdict);

@@ -95,3 +95,18 @@ fn common_changes_take_a_few_steps_for_each_item() {
         assert!(steps <= steps_max, "{name}: {steps}");
     }
 }
+
+#[test]
+fn a_level_of_nested_lists_does_not_double_the_steps() {
+    // Each level trusts its second child after the cheap first one, and then finds its op too long.
+    let nested = |text: &str| {
+        let value = (0..20).fold(json!(text), |inner, _| json!([[text], inner, text]));
+        Encoded::new(&value, None).unwrap()
+    };
+    let old = nested("a");
+    let new = nested("b");
+
+    STEP_COUNT.set(0);
+    encode_part("", Some(&old), &new, &mut Vec::new());
+    assert!(STEP_COUNT.get() < 500_000, "{}", STEP_COUNT.get());
+}
