@@ -1,6 +1,7 @@
 //! Starts a room service's background tasks with the application, and ends its rooms at shutdown.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use crate::error::Result;
 use crate::room::actor::mounted::MountedService;
@@ -20,11 +21,13 @@ impl RoomComponent {
 
         let ends_rooms =
             storage.can_wake && table.options.wakes && !table.options.survival.outlives_members();
-        if table.orders_switches() && ends_rooms {
+        let room_time = if ends_rooms { Some(Duration::ZERO) } else { table.options.expires };
+        if let Some(room_time) = room_time
+            && table.orders_switches()
+        {
             let service: Arc<str> = service_of_lists(&table.name).into();
-            parts
-                .timers()
-                .every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), SEAT_LIST_TIME))?;
+            let time = SEAT_LIST_TIME.saturating_add(room_time);
+            parts.timers().every(EXPIRE_EVERY, move || storage.clone().expire(service.clone(), time))?;
         }
         Ok(())
     }
