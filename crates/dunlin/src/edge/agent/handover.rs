@@ -224,6 +224,8 @@ impl Agent {
             return session.finish(&CloseReason::GateLost, || {});
         };
 
+        // Responses to the calls that have moved are encoded before the client's next handshake.
+        self.protocol.set_abilities(session.abilities());
         session.put_back(queue);
         self.session = Some(session.clone());
         self.state = ConnState::Detached;

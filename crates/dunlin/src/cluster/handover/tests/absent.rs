@@ -43,6 +43,40 @@ async fn an_absent_client_keeps_its_session_and_pushes_through_two_deployments_w
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_call_that_fails_on_the_next_gate_before_its_client_returns_is_still_an_error() {
+    let shop = |name: &'static str| {
+        let wait = async |Raw(body): Raw| {
+            sleep(Duration::from_secs(5)).await;
+            Ok(Raw(body))
+        };
+        let buy = move || async move { Err::<(), _>(crate::Error::forbidden(format!("sold out at {name}"))) };
+        undelayed_gate().route("Shop.wait", wait).route("Shop.buy", buy)
+    };
+    let mut cluster = TestCluster::new();
+    cluster.start("one", shop("one")).await.unwrap();
+    cluster.start("two", shop("two")).await.unwrap();
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.ask("Shop.wait", "done");
+    player.ask("Shop.buy", "null");
+    player.flush().await;
+    sleep(Duration::from_millis(100)).await;
+
+    go_offline(&mut player, cluster.node("two")).await;
+    cluster.node("one").stop().await;
+    sleep(Duration::from_secs(1)).await;
+
+    player.resume_at(cluster.node("two")).await;
+    assert_eq!(player.response().await, "done");
+    match player.event().await {
+        ClientEvent::Response { result: Err(error), .. } => {
+            let body = String::from_utf8(error.payload).unwrap();
+            assert!(body.contains("sold out at two"), "{body}");
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_session_that_has_moved_without_its_client_ends_with_its_first_grace_period() {
     let (cluster, kept) = two_gates().await;
     let mut player = Player::connect(cluster.node("one")).await;
