@@ -402,7 +402,6 @@ impl Embedder {
         };
         match calls.queue(request) {
             Ok(call) => self.start(call),
-            Err(Rejection { code: 0, message, .. }) => Err(message.into()),
             Err(rejection) => self.start(std::future::ready(Err(rejection))),
         }
     }

@@ -116,7 +116,7 @@ async fn a_failed_handler_fails_only_its_call() {
                 // The other room can't respond while this handler occupies Node, so all calls stay
                 // unanswered.
                 "() => Promise.all(Array(1025).fill('b').map((key) => this.call('Game.join', key)))",
-                "Error: a room can have",
+                "TypeError: a room can have",
             ),
         ],
     );
