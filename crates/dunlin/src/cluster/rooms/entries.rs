@@ -4,9 +4,7 @@
 //! `$room.leave` is still on its way or waiting. The host numbers each address that it sends, and the gate
 //! names the latest number that it knows. If they differ, the gate is about to learn of the new entry.
 
-use std::sync::Arc;
-
-use dunlin_cluster_proto::rooms::RoomToken;
+use dunlin_cluster_proto::rooms::RoomId;
 
 use crate::session::Session;
 
@@ -15,14 +13,23 @@ use crate::session::Session;
 struct Entries(Vec<Entry>);
 
 struct Entry {
-    service: Arc<str>,
-    room: RoomToken,
+    /// A token alone names no room, because the owners of different keys issue the same ones.
+    room: RoomId,
     number: u64,
 }
 
 impl Entries {
     fn of(&self, service: &str) -> Option<&Entry> {
-        self.0.iter().find(|entry| *entry.service == *service)
+        self.0.iter().find(|entry| *entry.room.key.service == *service)
+    }
+
+    fn record(&mut self, room: RoomId, number: u64) {
+        self.0.retain(|entry| entry.room.key.service != room.key.service);
+        self.0.push(Entry { room, number });
+    }
+
+    fn number_in(&self, room: &RoomId) -> Option<u64> {
+        self.0.iter().find(|entry| entry.room == *room).map(|entry| entry.number)
     }
 }
 
@@ -33,22 +40,36 @@ pub(super) fn next_number(session: &Session, service: &str) -> u64 {
 }
 
 /// `number` is 0 if the session has followed the room to its host, without entering it there.
-pub(super) fn record(session: &Session, service: &Arc<str>, room: RoomToken, number: u64) {
-    session.with_scratch(Entries::default, |entries| {
-        entries.0.retain(|entry| entry.service != *service);
-        entries.0.push(Entry { service: service.clone(), room, number });
-    });
+pub(super) fn record(session: &Session, room: RoomId, number: u64) {
+    session.with_scratch(Entries::default, |entries| entries.record(room, number));
 }
 
 /// Returns the number of the latest entry in a service, if it led into this room.
-pub(super) fn number_in(session: &Session, service: &str, room: RoomToken) -> Option<u64> {
-    session.read_scratch(|entries: &Entries| {
-        let entry = entries.of(service)?;
-        if entry.room == room { Some(entry.number) } else { None }
-    })?
+pub(super) fn number_in(session: &Session, room: &RoomId) -> Option<u64> {
+    session.read_scratch(|entries: &Entries| entries.number_in(room))?
 }
 
 /// Call this when the session leaves this gate, which won't hear of its next entries.
 pub(super) fn forget(session: &Session) {
     session.take_scratch::<Entries>();
+}
+
+#[cfg(test)]
+mod tests {
+    use dunlin_cluster_proto::rooms::{RoomKey, RoomToken};
+
+    use super::*;
+
+    #[test]
+    fn an_entry_does_not_count_for_another_room_with_the_same_token() {
+        let zone = |key| RoomId { key: RoomKey::new("Zone", key), token: RoomToken::new(3, 4) };
+        let mut entries = Entries::default();
+
+        entries.record(zone("town"), 1);
+        assert_eq!(entries.number_in(&zone("town")), Some(1));
+        assert_eq!(entries.number_in(&zone("crypt")), None);
+
+        entries.record(zone("crypt"), 2);
+        assert_eq!(entries.number_in(&zone("town")), None);
+    }
 }

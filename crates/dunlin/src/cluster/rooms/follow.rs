@@ -122,7 +122,7 @@ impl DistributedRooms {
             return;
         }
 
-        entries::record(session, &next.service, next.token, 0);
+        entries::record(session, next.id(), 0);
         // The entry only supplies the route's name. Its handler never runs.
         let entry = self.mesh.router.built_in(FOLLOW, route_fn(|_| async { Err(Error::unknown_route()) }));
         let call = Call::new(CallOrigin::Client, session.clone(), entry, CallKind::Request, call_body(next));

@@ -119,7 +119,7 @@ impl DistributedRooms {
             number
         };
 
-        let entry = entries::number_in(session, &room.service, room.token);
+        let entry = entries::number_in(session, &room.id());
         let call = self.leave_call(
             session,
             room,
@@ -175,7 +175,8 @@ impl DistributedRooms {
 }
 
 pub(super) async fn leave(call: Call) -> Result<Reply> {
-    let RoomId { key: RoomKey { service, key, .. }, token } = named_room(call.body())?;
+    let id = named_room(call.body())?;
+    let RoomId { key: RoomKey { service, key, .. }, token } = id.clone();
     let cause = Cause::decode(call.body().clone()).unwrap_or_default();
     let why = if cause.is_released { Left::Released } else { Left::Changed };
 
@@ -194,7 +195,7 @@ pub(super) async fn leave(call: Call) -> Result<Reply> {
         room.wait_for_reentry(call.session()).await;
     }
 
-    let latest = entries::number_in(call.session(), &service, token);
+    let latest = entries::number_in(call.session(), &id);
     if cause.entry.zip(latest).is_some_and(|(ended, latest)| ended != latest) {
         return Ok(Reply::empty());
     }

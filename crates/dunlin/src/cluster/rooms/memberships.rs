@@ -63,7 +63,7 @@ impl GateLink {
             ..state_of(session, room, StayState::Here)
         };
         if self.send(state).is_ok() && !keeps_others {
-            entries::record(session, room.service(), room.token(), entry);
+            entries::record(session, room.id(), entry);
         }
     }
 }
@@ -175,7 +175,7 @@ impl DistributedRooms {
 
         // This follows the order to leave, which names the previous entry.
         if !state.keeps_others {
-            entries::record(session, &room.service, room.token, state.entry);
+            entries::record(session, room.id(), state.entry);
         }
         self.buffer_until_response(session, peer, state);
     }

@@ -5,6 +5,8 @@ pub(in crate::room) mod logout;
 use std::sync::Arc;
 
 use dunlin_cluster_proto::rooms::RoomToken;
+#[cfg(feature = "cluster")]
+use dunlin_cluster_proto::rooms::{RoomId, RoomKey};
 use dunlin_ids::NodeId;
 
 use super::Room;
@@ -29,6 +31,13 @@ pub(crate) struct RemoteRoom {
     pub(crate) service: Arc<str>,
     pub(crate) key: Arc<str>,
     pub(crate) host: NodeId,
+}
+
+#[cfg(feature = "cluster")]
+impl RemoteRoom {
+    pub(crate) fn id(&self) -> RoomId {
+        RoomId { key: RoomKey::new(self.service.clone(), self.key.clone()), token: self.token }
+    }
 }
 
 impl Membership {
