@@ -47,7 +47,8 @@ for (const page of ["capacity.md", "clusters.md", "failures.md"]) settings.push(
 
 /** Each JavaScript block of these pages must run here, except those that match the page's pattern. */
 const SKIPPED = {
-  "javascript.md": /joinRoom|Chat\.say|\$too_large|retryDenied|defineStore|watchRows|minigame/,
+  // web-logins.test.js of dunlin-scripts runs the block with `SignedIn`, which needs a mounted app.
+  "javascript.md": /joinRoom|Chat\.say|\$too_large|retryDenied|defineStore|watchRows|minigame|SignedIn/,
   "react.md": /typeof window/,
   "rooms.md": /onScored|showTable|turn_ends_at|leaveRoom/,
   "state.md": /showHand|showNotice|tied: true|inPlace/,

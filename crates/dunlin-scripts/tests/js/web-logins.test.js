@@ -4,6 +4,8 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { test } from "node:test";
+import { compileFunction } from "node:vm";
+import { connect } from "../../../../clients/web/dunlin.js";
 import { blocksOf } from "../../../../interop/manual/blocks.mjs";
 import { eventually } from "./real-node.js";
 import { createProject, serve, serveCluster, userOf } from "./web-server.js";
@@ -40,6 +42,16 @@ test("the guide's Express app logs clients in and out with express-session", asy
   await server.send("POST /sign-out", { headers: { cookie: ann.cookie } });
   await eventually(() => assert.deepEqual([annsClient.state, annsClient.reason?.details.code], ["closed", 401]));
   assert.equal(await bobsClient.request("Game.me"), bob.userId);
+});
+
+test("a client on Node signs in with the code of docs/javascript.md", async (t) => {
+  const server = await serve(t, createProject(t, { "rooms.ts": GUIDE }));
+  const code = blocksOf("javascript.md", "js").find((block) => block.includes("class SignedIn"));
+  const body = `${code.replaceAll(":3250", `:${server.port}`)}\nreturn { client, response };`;
+
+  const { client, response } = await compileFunction(`return (async () => { ${body} })();`, ["connect"])(connect);
+  t.after(() => client.close());
+  assert.equal(await userOf(client), (await response.json()).userId);
 });
 
 test("a client's own request to the login's path is an ordinary one", async (t) => {
