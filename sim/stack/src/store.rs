@@ -115,8 +115,13 @@ impl Store {
 
     /// Duration of a statement that begins now.
     fn statement_time(&self) -> Duration {
+        self.latency + self.slowness()
+    }
+
+    /// What faults add to that.
+    fn slowness(&self) -> Duration {
         let delay = |obstacle| if let Obstacle::Slow(delay) = obstacle { delay } else { Duration::ZERO };
-        self.latency + self.state.lock().obstacles(self.node).map(delay).sum::<Duration>()
+        self.state.lock().obstacles(self.node).map(delay).sum()
     }
 
     pub(crate) fn delay_next_save(&self, delay: Duration) {

@@ -38,7 +38,7 @@ struct Member {
     /// The lines that the user has published or sent.
     own_lines: BTreeSet<u64>,
     /// When the user's delayed line reaches the store. A session's calls are handled in order, so an
-    /// `unsubscribe` can wait until then.
+    /// `unsubscribe` or the first request for the presence can wait until then.
     blocked_until: Duration,
     /// The position that the next item has to follow; `None` after a reset.
     last: Option<ChannelPosition>,
@@ -306,7 +306,8 @@ impl ChannelHistory {
         let expires_at = abandoned_at.map(|at| at.max(calm_at).saturating_add(HALF_OPEN + GRACE));
         let leaves_at =
             if other.membership == Membership::Out { other.blocked_until } else { Duration::ZERO };
-        let changed_at = member.changed_at.max(other.changed_at).max(leaves_at);
+        let syncs_at = if member.present.is_empty() { member.blocked_until } else { Duration::ZERO };
+        let changed_at = member.changed_at.max(other.changed_at).max(leaves_at).max(syncs_at);
         let quiet_at = calm_at.max(changed_at).max(expires_at.unwrap_or_default());
         member.membership == Membership::Live
             && other.membership != Membership::Entering

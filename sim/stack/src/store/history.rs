@@ -81,8 +81,9 @@ impl HistoryStore for Histories {
     fn append<'a>(&'a self, channel: &'a str, item: &'a Item) -> StoreFuture<'a, Appended> {
         let item = item.clone();
         let delay = std::mem::take(&mut self.store.state.lock().next_append_delay);
-        if channel == CHANNEL && !delay.is_zero() {
-            trace::observe(Observation::AppendDelayed { line: line_of(&item), delay });
+        let lateness = delay + self.store.slowness();
+        if channel == CHANNEL && !lateness.is_zero() {
+            trace::observe(Observation::AppendDelayed { line: line_of(&item), delay: lateness });
         }
         Box::pin(async move {
             let channel = channel.to_owned();
