@@ -38,7 +38,7 @@ use self::saving::Saver;
 pub(super) use self::saving::{follow_store, keep_holding};
 use super::handle::{Instance, OWN_ROOM, Room, own_room};
 use super::state::Left;
-use super::state::life::{Beginning, Effect};
+use super::state::life::{Beginning, Effect, Event};
 use super::state::packed::{Finished, PackedRoom};
 use super::sync::Syncer;
 use super::utilization::Ticket;
@@ -260,6 +260,9 @@ impl Actor {
             log_hook(&self.mounted.table.name, outcome.and_then(|outcome| outcome));
         }
         room.forget_seat(leaver.session.id());
+        if room.table().orders_switches() && leaver.session.uid().is_some() {
+            room.record(Event::UserLeft);
+        }
         self.mark_changed();
     }
 

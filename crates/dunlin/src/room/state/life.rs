@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 pub(in crate::room) use self::interface::{Beginning, Content, Effect, Event, Facts, Rules};
 use super::EndReason;
-use super::saves::{Saved, Saves, pause_after};
+use super::saves::{Saved, Saves};
 use super::turns::Turns;
 use crate::room::limits::DEADLINE_NEAR;
 
@@ -172,13 +172,16 @@ impl Life {
                 self.idle_since = now;
                 self.with_saves(Saves::handle_change);
             }
+            Event::UserLeft => self.with_saves(|saves| saves.hasten(now)),
             Event::Outage => self.turns.handle_outage(),
             Event::GatesChecked { are_reachable } => self.turns.handle_gates(are_reachable),
             Event::PlayersCounted(attendance) => self.turns.handle_attendance(now, attendance),
             Event::Resumed => self.pending.must_check_store = self.rules.is_strict,
-            // The interval of a room with `saved` is its author's choice.
-            Event::Serialized(_) if self.rules.outlives_members => {}
-            Event::Serialized(len) => self.with_saves(|saves| saves.postpone(now + pause_after(len))),
+            Event::Serialized(len) => {
+                // The interval of a room with `saved` is its author's choice.
+                let may_postpone = !self.rules.outlives_members;
+                self.with_saves(|saves| saves.rest(len, may_postpone, now));
+            }
             Event::SaveSkipped => self.with_saves(Saves::skip),
             Event::Saved(result) => self.handle_saved(now, result),
             Event::Committed(result) => self.handle_committed(now, result),

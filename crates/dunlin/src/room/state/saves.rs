@@ -1,7 +1,8 @@
 //! Save scheduling for one room: a state machine without a store or clock, driven by `life.rs`.
 //!
-//! Invariants: a room's saves never overlap; at most one starts per interval, unless it is urgent; while the
-//! store works, each change is saved within one interval; a failed save is retried after a delay.
+//! Invariants: a room's saves never overlap; at most one starts per interval, unless it is urgent or
+//! hastened; while the store works, each change is saved within one interval; a failed save is retried after
+//! a delay.
 //!
 //! Rooms in one [group](SaveGroups) align their intervals, so a database can commit their saves together.
 
@@ -50,6 +51,8 @@ pub(in crate::room) struct Saves {
     origin: Option<Instant>,
     /// Whether the store has the current value.
     is_stored: bool,
+    /// Whether the store may have any value of the room.
+    may_be_stored: bool,
     /// Whether there are changes since the last save began.
     has_changes: bool,
     /// Whether the next save must reach the store, even if the room is just as it was at the last one.
@@ -65,6 +68,8 @@ pub(in crate::room) struct Saves {
     next: Instant,
     /// The earliest start of an urgent save. It is in the past unless a save has just failed.
     retry: Instant,
+    /// The end of the [pause](pause_after) that follows the last save.
+    rested: Instant,
 }
 
 impl Saves {
@@ -74,6 +79,7 @@ impl Saves {
             interval,
             origin: None,
             is_stored,
+            may_be_stored: is_stored,
             has_changes: false,
             must_write: false,
             is_optional: false,
@@ -82,13 +88,14 @@ impl Saves {
             is_rejected: false,
             next: now + interval,
             retry: now,
+            rested: now,
         }
     }
 
     /// Continues the schedule of a room that moved here, whose next save was due in `wait`.
     pub(in crate::room) fn resume(interval: Duration, wait: Option<Duration>, now: Instant) -> Self {
         let next = now + wait.map_or(interval, |wait| wait.min(interval));
-        Self { has_changes: true, next, ..Self::new(interval, false, now) }
+        Self { may_be_stored: true, has_changes: true, next, ..Self::new(interval, false, now) }
     }
 
     /// Aligns the intervals to `origin`. This never delays a save.
@@ -121,6 +128,15 @@ impl Saves {
         self.is_requested = true;
     }
 
+    /// Brings the next regular save forward, because the stored value has become harmful. Unlike an urgent
+    /// save, it lets a large room rest.
+    pub(super) fn hasten(&mut self, now: Instant) {
+        self.handle_change();
+        if self.may_be_stored {
+            self.next = self.next.min(now.max(self.retry).max(self.rested));
+        }
+    }
+
     /// Forgets the running save and any retry delay, because a final state replaces the value.
     pub(super) fn restart(&mut self, now: Instant) {
         self.handle_change();
@@ -151,12 +167,18 @@ impl Saves {
         self.is_requested = false;
         self.has_changes = false;
         self.is_saving = true;
+        self.may_be_stored = true;
         self.next = self.end_of_interval(now);
     }
 
-    /// Delays the next regular save until at least `earliest`.
-    pub(super) fn postpone(&mut self, earliest: Instant) {
-        self.next = self.next.max(earliest);
+    /// Begins the pause after a save of `len` bytes. If it `may_postpone`, it can outlast the interval.
+    pub(super) fn rest(&mut self, len: usize, may_postpone: bool, now: Instant) {
+        // A hastened save has no interval, so fractions of a second count for it.
+        let pause_ms = u64::try_from(len / (SAVE_RATE / 1_000)).unwrap_or(u64::MAX);
+        self.rested = now + Duration::from_millis(pause_ms).min(SAVE_PAUSE_MAX);
+        if may_postpone {
+            self.next = self.next.max(now + pause_after(len));
+        }
     }
 
     /// Abandons a save whose value can't be serialized. The next change triggers another attempt.
@@ -232,6 +254,22 @@ mod tests {
         // After a quiet time the next change is saved at once.
         saves.handle_change();
         assert_eq!(saves.due(false, start + 9 * INTERVAL), Some(start + 3 * INTERVAL));
+    }
+
+    #[test]
+    fn a_hastened_save_waits_only_for_a_large_rooms_pause_and_needs_an_earlier_save() {
+        let start = Instant::now();
+        let mut saves = Saves::new(INTERVAL, false, start);
+        saves.hasten(start);
+        assert_eq!(saves.due(false, start), Some(start + INTERVAL), "the store has nothing");
+
+        for (len, pause) in [(100, Duration::ZERO), (SAVE_RATE / 2, Duration::from_millis(500))] {
+            saves.begin(start);
+            saves.rest(len, false, start);
+            saves.handle_result(Saved::Ok, start);
+            saves.hasten(start);
+            assert_eq!(saves.due(false, start), Some(start + pause));
+        }
     }
 
     #[test]

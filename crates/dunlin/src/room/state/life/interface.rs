@@ -75,6 +75,8 @@ pub(in crate::room) enum Event {
     ChangedOutside,
     /// `#[left]` runs for a member.
     Left,
+    /// That hook has run for a user. Until the next save, a crash would repeat it with older data.
+    UserLeft,
     /// A crash or a shutdown has disconnected a member.
     Outage,
     /// The result of [`TurnEffect::CheckGates`]: whether all gates are reachable.

@@ -70,6 +70,22 @@ async fn a_seat_from_before_a_restart_is_saved_before_the_next_zone_loads() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_crash_soon_after_a_leave_does_not_repeat_its_hook_with_older_data() {
+    let (bank, shelf) = (Bank::default(), Shelf::default());
+    let server = start_server(&bank, &shelf).await;
+    let ann = log_in(&server, "ann").await;
+    enter(&ann, 0).await;
+    let bob = loot_first_zone(&server).await;
+    loot_and_leave(&bob).await;
+    assert_eq!(bank.gold(), 2);
+    sleep(Duration::from_millis(10)).await;
+    server.abort();
+
+    let server = start_server(&bank, &shelf).await;
+    assert_eq!(enter(&log_in(&server, "bob").await, 1).await, 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_seat_on_a_crashed_host_is_saved_before_the_next_zone_loads() {
     for absence in [0, 10].map(Duration::from_secs) {
         let (bank, shelf) = (Bank::default(), Shelf::default());
