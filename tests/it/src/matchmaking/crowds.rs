@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::matchmaking::support::{Site, pause};
+use crate::matchmaking::support::{NODES, Site, pause};
 
 const CROWD_LEN: usize = 60;
 
@@ -158,7 +158,11 @@ async fn the_tickets_of_an_idle_queue_age_and_end_with_their_players() {
 
 #[tokio::test(start_paused = true)]
 async fn manual_sync_computes_only_the_marked_members() {
-    let site = Site::new(app).await;
+    // Other nodes could relieve the room's host, and a move recomputes all members.
+    let mut site = Site::new(app).await;
+    for name in &NODES[1..] {
+        site.stop(name).await;
+    }
     let mut crowd = crowd(&site, "Counted.wait").await;
     let computed = || COMPUTED.swap(0, Ordering::Relaxed);
     computed();
