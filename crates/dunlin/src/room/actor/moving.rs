@@ -94,7 +94,7 @@ impl Actor {
         write: Write,
         sync: Option<PackedSync>,
         clearances: Vec<(SessionId, Clearance)>,
-        held: Vec<SessionId>,
+        held: Vec<(SessionId, Option<String>)>,
     ) -> Result<Bytes, CodecError> {
         let codec = self.mounted.codec.as_ref().ok_or(CodecError::Ephemeral)?;
         let now = Instant::now();

@@ -78,18 +78,19 @@ impl Room {
         Ok(HeldSeat { room: self.clone(), session: session.id(), is_return })
     }
 
-    pub(in crate::room) fn pack_held_seats(&self) -> Vec<SessionId> {
-        self.lock().state.held_seats().map(SessionId::of).collect()
+    pub(in crate::room) fn pack_held_seats(&self) -> Vec<(SessionId, Option<String>)> {
+        let locked = self.lock();
+        locked.state.held_seats().map(|(id, user)| (SessionId::of(id), user.map(str::to_owned))).collect()
     }
 
     /// Holds the seats of a room that has moved here, until their calls have followed it or timed out.
-    pub(in crate::room) fn restore_held_seats(&self, sessions: &[SessionId]) {
+    pub(in crate::room) fn restore_held_seats(&self, held: &[(SessionId, Option<String>)]) {
         let Ok(app) = self.app() else { return };
         let timeout = app.gate.request_timeout;
 
-        for &session in sessions {
-            self.lock().state.restore_held(session.get());
-            let seat = HeldSeat { room: self.clone(), session, is_return: false };
+        for (session, user) in held {
+            self.lock().state.restore_held(session.get(), user.as_deref().map(Arc::from));
+            let seat = HeldSeat { room: self.clone(), session: *session, is_return: false };
             tokio::spawn(async move {
                 sleep(timeout).await;
                 drop(seat);

@@ -169,7 +169,7 @@ struct Entrant<M> {
 #[derive(Debug, Clone)]
 struct Hold {
     session: u64,
-    /// Unknown for a spectator, and after a move.
+    /// Unset for a guest or a spectator.
     user: Option<Arc<str>>,
     role: Role,
 }
@@ -341,14 +341,15 @@ impl<M: Member> RoomState<M> {
         Ok(())
     }
 
-    /// The IDs of the sessions for which a seat is held.
-    pub(super) fn held_seats(&self) -> impl Iterator<Item = u64> {
-        self.held.iter().filter(|hold| hold.role == Role::Member).map(|hold| hold.session)
+    /// The IDs of the sessions for which a seat is held, with their users.
+    pub(super) fn held_seats(&self) -> impl Iterator<Item = (u64, Option<&str>)> {
+        let seats = self.held.iter().filter(|hold| hold.role == Role::Member);
+        seats.map(|hold| (hold.session, hold.user.as_deref()))
     }
 
     /// Holds a seat that the room has held on its previous host.
-    pub(super) fn restore_held(&mut self, id: u64) {
-        self.held.push(Hold { session: id, user: None, role: Role::Member });
+    pub(super) fn restore_held(&mut self, id: u64, user: Option<Arc<str>>) {
+        self.held.push(Hold { session: id, user, role: Role::Member });
     }
 
     /// If the room has no other place for `member`, frees a seat that is held for another session of its

@@ -66,9 +66,10 @@ pub(in crate::room) struct PackedRoom<V> {
     /// Only set for a move, and never stored: the payloads may contain passwords.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(in crate::room) clearances: Vec<(SessionId, Clearance)>,
-    /// The sessions for which the room holds a seat during their switch. Only set for a move.
+    /// The sessions for which the room holds a seat during their switch, with their users. Only set for a
+    /// move.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::room) held: Vec<SessionId>,
+    pub(in crate::room) held: Vec<(SessionId, Option<String>)>,
     /// The whole room in format 2. Releases 0.1.x could save a room in both formats, and this is only read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(in crate::room) exact: Option<String>,

@@ -451,6 +451,22 @@ fn an_entering_call_keeps_its_own_place_when_it_reserves_seats() {
 }
 
 #[test]
+fn a_held_seat_keeps_its_user_through_a_move() {
+    let now = Instant::now();
+    let mut before = Model::new(1, IDLE, now);
+    before.hold(&2, now).unwrap();
+    assert_eq!(before.held_seats().collect::<Vec<_>>(), [(2, Some("2"))]);
+
+    // The session 7 was an earlier one of this user.
+    let mut after = Model::new(1, IDLE, now);
+    after.restore_held(7, Some("2".into()));
+    for (session, has_place) in [(3, false), (2, true)] {
+        after.take_over_hold(&session, now);
+        assert_eq!(after.has_place(&session, now), has_place, "session {session}");
+    }
+}
+
+#[test]
 fn a_lower_limit_cancels_the_held_seats_that_no_longer_fit() {
     let now = Instant::now();
     for (members_max, admitted) in [(0, [false, false]), (2, [true, false]), (3, [true, true])] {
