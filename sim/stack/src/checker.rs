@@ -117,6 +117,8 @@ pub(crate) struct Checker {
     bouts: BTreeMap<String, BoutHistory>,
     /// Until when each node that was isolated may keep the seats of absent members.
     keeps_seats_until: BTreeMap<&'static str, Duration>,
+    /// The nodes that were asked to stop, and haven't served since.
+    stopping: BTreeSet<&'static str>,
     track: TrackHistory,
     trouble: Option<TroubleHistory>,
     totals: Totals,
@@ -147,6 +149,7 @@ impl Checker {
             queue: QueueHistory::new(plan),
             bouts: BTreeMap::new(),
             keeps_seats_until: BTreeMap::new(),
+            stopping: BTreeSet::new(),
             track: TrackHistory::new(plan),
             trouble: TroubleHistory::new(plan),
             totals: Totals::default(),
@@ -240,20 +243,34 @@ impl Checker {
                 let trouble = self.trouble.as_mut().ok_or("the run has no trouble")?;
                 trouble.handle(now, observation, &mut self.totals)
             }
-            Observation::Stopped(stopped) => {
-                let is_excused = self.has_feeds && has_caused_only_gaps(stopped);
-                ensure!(
-                    stopped.is_clean || is_excused || !self.is_deployment(),
-                    "a stop in a deployment is not clean: {stopped}"
-                );
+            Observation::Serving(node) => {
+                self.stopping.remove(node);
                 Ok(())
             }
+            Observation::Stopping(node) => {
+                self.stopping.insert(node);
+                Ok(())
+            }
+            Observation::Stopped(stopped) => self.check_stop(stopped),
         }
+    }
+
+    fn check_stop(&self, stopped: &Stopped) -> Result<(), String> {
+        let is_excused = self.has_feeds && has_caused_only_gaps(stopped);
+        ensure!(
+            stopped.is_clean || is_excused || !self.is_deployment(),
+            "a stop in a deployment is not clean: {stopped}"
+        );
+        Ok(())
+    }
+
+    fn may_keep_seats(&self, node: &str, now: Duration) -> bool {
+        self.stopping.contains(node) || self.keeps_seats_until.get(node).is_some_and(|until| now <= *until)
     }
 
     fn handle_bout(&mut self, now: Duration, key: &str, seen: InBout) -> Result<(), String> {
         if let InBout::Absent { host, .. } = seen
-            && self.keeps_seats_until.get(host).is_some_and(|until| now <= *until)
+            && self.may_keep_seats(host, now)
         {
             return Ok(());
         }

@@ -114,8 +114,9 @@ impl SimulatedNode {
             if let Some(balancer) = &balancer {
                 balancer.add(name, node);
             }
-            trace::note("serves".to_owned());
+            trace::observe(Observation::Serving(name));
             asked.wait_for(|is_asked| *is_asked).await.ok();
+            trace::observe(Observation::Stopping(name));
 
             let leave_balancer = async {
                 sleep(CHECK_INTERVAL).await;

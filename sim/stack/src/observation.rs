@@ -41,6 +41,10 @@ pub(crate) enum Observation {
     Track(OnTrack),
     /// By the reader of Server-Sent Events.
     Reader(AtReader),
+    /// A node begins to serve.
+    Serving(&'static str),
+    /// A node was asked to stop. It keeps absent members' seats from now on, since they may have no gate.
+    Stopping(&'static str),
     /// A node has ended after it was asked to stop.
     Stopped(Stopped),
     /// The node of the channel reports that a user has joined or left.
