@@ -2,6 +2,13 @@
 
 use std::fmt;
 
+use dunlin_ids::NodeId;
+
+/// A counter's low bits come from its owner's random ID. Nodes that disagree about the members can own one key
+/// in the same view, and equal tokens wouldn't fence each other.
+const OWNER_BITS: u32 = 24;
+const OWNER_MASK: u128 = (1 << OWNER_BITS) - 1;
+
 /// Defines a token type.
 macro_rules! token {
     ($(#[$doc:meta])* $name:ident) => {
@@ -36,9 +43,11 @@ macro_rules! token {
                 u64::from_be_bytes([a, b, c, d, e, f, g, h])
             }
 
-            /// The smallest token greater than this one.
-            pub(crate) const fn next(self) -> Self {
-                Self(u128::from_be_bytes(self.0).saturating_add(1).to_be_bytes())
+            /// The next token of `owner` in `view`, which is greater than this one.
+            pub(crate) fn next(self, view: u64, owner: NodeId) -> Self {
+                let previous = u128::from_be_bytes(self.max(Self::new(view, 0)).0);
+                let next = (previous | OWNER_MASK).saturating_add(1);
+                Self((next | (u128::from(owner.0) & OWNER_MASK)).to_be_bytes())
             }
         }
 
@@ -73,6 +82,13 @@ token! {
     RoomToken
 }
 
+impl RoomToken {
+    /// The counter without its owner's bits.
+    pub(crate) const fn number(self) -> u64 {
+        u128::from_be_bytes(self.0) as u64 >> OWNER_BITS
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -83,8 +99,21 @@ mod tests {
         let tokens = tokens.map(|(view, counter)| RoomToken::new(view, counter));
         assert!(tokens.is_sorted() && tokens.map(RoomToken::to_bytes).is_sorted());
         assert!(tokens.map(|token| token.to_string()).is_sorted());
-        assert_eq!(tokens[2].next(), tokens[3]);
         assert_eq!(tokens[1].to_string(), "00000000000000020000000000000000");
         assert_eq!(tokens.map(RoomToken::view), [1, 2, 2, 2, 300]);
+    }
+
+    #[test]
+    fn two_owners_in_one_view_never_issue_the_same_token() {
+        let issue = |owner| {
+            let next = move |token: &RoomToken| Some(token.next(7, NodeId(owner)));
+            std::iter::successors(Some(RoomToken::new(0, 0)), next).skip(1).take(5).collect::<Vec<_>>()
+        };
+        let one = issue(1);
+        let other = issue(u64::MAX);
+
+        assert!(one.is_sorted_by(|earlier, later| earlier < later));
+        assert!(one.iter().all(|token| token.view() == 7 && !other.contains(token)));
+        assert!(other[4].next(7, NodeId(1)) > other[4], "after a token of the other owner");
     }
 }

@@ -521,7 +521,7 @@ impl Owner {
     }
 
     fn next_token(&mut self) -> LoginToken {
-        self.newest = self.newest.next().max(LoginToken::new(self.tenure.view(), 1));
+        self.newest = self.newest.next(self.tenure.view(), self.tenure.node());
         self.newest
     }
 

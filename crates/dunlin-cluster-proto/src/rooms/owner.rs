@@ -412,7 +412,7 @@ impl Owner {
 
     /// Returns a token greater than any that this node has issued or seen.
     fn next_token(&mut self) -> RoomToken {
-        self.newest = self.newest.next().max(RoomToken::new(self.tenure.view(), 1));
+        self.newest = self.newest.next(self.tenure.view(), self.tenure.node());
         self.newest
     }
 

@@ -35,7 +35,7 @@ impl Owner {
 
     /// The token counter varies this with each choice.
     fn random(&self) -> u64 {
-        mix(u128::from_be_bytes(self.newest.to_bytes()) as u64)
+        mix(self.newest.number())
     }
 
     /// Selects a further host after `full` has rejected an opening's retry, or `None` on the first attempt.

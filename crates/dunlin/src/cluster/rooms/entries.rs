@@ -13,7 +13,7 @@ use crate::session::Session;
 struct Entries(Vec<Entry>);
 
 struct Entry {
-    /// A token alone names no room, because the owners of different keys issue the same ones.
+    /// A token alone names no room, because it is only unique for one key.
     room: RoomId,
     number: u64,
 }
