@@ -212,8 +212,7 @@ impl Checker {
                 checked.map_err(|error| format!("user {user}: {error}"))
             }
             Observation::Isolated { node, until } => {
-                let latest = self.keeps_seats_until.entry(node).or_default();
-                *latest = (*until + SEAT_AFTER_ISOLATION).max(*latest);
+                self.handle_isolation(node, *until);
                 Ok(())
             }
             Observation::Bout(key, seen) => self.handle_bout(now, key, *seen),
@@ -262,6 +261,11 @@ impl Checker {
             "a stop in a deployment is not clean: {stopped}"
         );
         Ok(())
+    }
+
+    fn handle_isolation(&mut self, node: &'static str, until: Duration) {
+        let latest = self.keeps_seats_until.entry(node).or_default();
+        *latest = (until + SEAT_AFTER_ISOLATION).max(*latest);
     }
 
     fn may_keep_seats(&self, node: &str, now: Duration) -> bool {
