@@ -4,8 +4,8 @@ use std::fmt;
 
 use dunlin_ids::NodeId;
 
-/// A counter's low bits come from its owner's random ID. Nodes that disagree about the members can own one key
-/// in the same view, and equal tokens wouldn't fence each other.
+/// A counter's low bits come from its owner's random ID. Nodes that disagree about the members can own one
+/// key in the same view, and equal tokens wouldn't fence each other.
 const OWNER_BITS: u32 = 24;
 const OWNER_MASK: u128 = (1 << OWNER_BITS) - 1;
 
@@ -105,12 +105,12 @@ mod tests {
 
     #[test]
     fn two_owners_in_one_view_never_issue_the_same_token() {
-        let issue = |owner| {
+        let tokens_of = |owner| {
             let next = move |token: &RoomToken| Some(token.next(7, NodeId(owner)));
             std::iter::successors(Some(RoomToken::new(0, 0)), next).skip(1).take(5).collect::<Vec<_>>()
         };
-        let one = issue(1);
-        let other = issue(u64::MAX);
+        let one = tokens_of(1);
+        let other = tokens_of(u64::MAX);
 
         assert!(one.is_sorted_by(|earlier, later| earlier < later));
         assert!(one.iter().all(|token| token.view() == 7 && !other.contains(token)));
