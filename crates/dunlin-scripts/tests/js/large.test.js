@@ -134,8 +134,43 @@ test("any split of a JSON text gives the same data", () => {
   }
 });
 
+/** The members of long collections. In the last three, the last comma that looks like a member's often isn't one. */
+const MEMBERS = [
+  (id) => id * 7.5,
+  (id) => `line ${id}`,
+  (id) => [id, [id]],
+  (id) => ({ id, user: { name: "ann" } }),
+  (id) => ({ id, replies: [{ id }, { id }, { id }] }),
+  (id) => ['",",', "},{", "1,2", id][id % 4],
+  (id) => (id % 3 === 0 ? id : [id, id]),
+];
+
+test("a long collection gives the same data in any split, whatever its members look like", () => {
+  for (const member of MEMBERS) {
+    const list = Array.from({ length: 60 }, (_, id) => member(id));
+    const text = JSON.stringify({ list, table: { ...list }, lists: [list, list] });
+    for (let len = 1; len < 200; len++) assert.ok(JSON.stringify(readInPieces(text, len)) === text, `${member} in pieces of ${len}`);
+  }
+});
+
+test("most of a long collection is only parsed, and not scanned too", () => {
+  for (const member of MEMBERS.slice(0, 4)) {
+    const text = JSON.stringify({ list: Array.from({ length: 100_000 }, (_, id) => member(id)) });
+    const { charCodeAt } = String.prototype;
+    let count = 0;
+    Reflect.set(String.prototype, "charCodeAt", function counted(at) {
+      count++;
+      return charCodeAt.call(this, at);
+    });
+
+    readInPieces(text, 512 << 10);
+    Reflect.set(String.prototype, "charCodeAt", charCodeAt);
+    assert.ok(count < text.length / 8, `${member}: ${count} of ${text.length} characters`);
+  }
+});
+
 test("a damaged JSON text is rejected in any split", () => {
-  for (const text of ['{"a":[1,2]', '{"a":[1,2}]', '{"a":"b', '{"a":1}}', '{"a":1},{}', '{"a":[1,x]}', '{"a" [1]}', '{"a":[1 [2]]}', "[[1] 2]", "[1,,2]", "[1,]"]) {
+  for (const text of ['{"a":[1,2]', '{"a":[1,2}]', '{"a":"b', '{"a":1}}', '{"a":1},{}', '{"a":[1,x]}', '{"a" [1]}', '{"a":[1 [2]]}', "[[1] 2]", "[1,,2]", "[1,]", "[1,2,3,4,5,6,7,,8,9,10]"]) {
     for (let len = 1; len <= text.length; len++) {
       assert.throws(() => readInPieces(text, len), SyntaxError, `${text} in pieces of ${len}`);
     }

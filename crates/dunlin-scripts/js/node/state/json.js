@@ -1,7 +1,10 @@
 // `JsonReader`: parses a JSON text that arrives in pieces, because `JSON.parse` can't be paused.
 //
 // It only finds the objects, arrays and strings that span pieces, and assembles them. `JSON.parse` reads all that
-// lies within one piece. Invariants: any split gives the same data, and nothing recurses.
+// lies within one piece. Following the nesting costs twice as much as parsing, so in a long collection it guesses where
+// a piece's last member begins, and lets `JSON.parse` confirm that.
+//
+// Invariants: any split gives the same data, and nothing recurses.
 
 const QUOTE = 0x22;
 const COMMA = 0x2c;
@@ -12,6 +15,10 @@ const OPEN_OBJECT = 0x7b;
 const CLOSE_OBJECT = 0x7d;
 const UNICODE_ESCAPE = 0x75;
 const LEADING_COMMA = /^\s*,\s*\S/;
+/** A comma, with the start of the next member as far as its siblings are likely to share it. */
+const SEPARATOR = /,(?:\{"[^"]{0,32}"|["[])?/y;
+/** Longer pieces are split, because a collection counts as long only once it has lasted through a whole one. */
+const PIECE_LEN = 32 << 10;
 
 /**
  * @typedef {object} Level A value that has begun, and hasn't ended yet.
@@ -33,13 +40,21 @@ export class JsonReader {
   #levels = [{ ...newLevel(-1, 0), value: [] }];
   /** The end of the last piece, from the member that it has cut. */
   #rest = "";
+  /** The innermost level that has lasted through the last piece, until this one's guess. @type {Level | undefined} */
+  #longLevel;
 
   /** @param {string} piece */
   write(piece) {
-    const text = this.#rest + piece;
     this.len += piece.length;
-    this.#scan(text);
-    this.#parseOpenLevels(text);
+    for (let at = 0; at < piece.length; ) {
+      // The rest is scanned again, so a very long key needs growing pieces.
+      const end = at + Math.max(PIECE_LEN, this.#rest.length);
+      // V8 reads the result of `join` faster than that of `+`.
+      const text = [this.#rest, piece.slice(at, end)].join("");
+      this.#scan(text);
+      this.#parseOpenLevels(text);
+      at = end;
+    }
   }
 
   /** Reads the last piece, and returns the value. @param {string} piece @returns {any} */
@@ -68,13 +83,37 @@ export class JsonReader {
         levels.push(newLevel(QUOTE, at));
         at = this.#scanString(text, at);
       } else if (code === COMMA) {
-        levels[levels.length - 1].end = at - 1;
+        const level = levels[levels.length - 1];
+        if (level === this.#longLevel) at = this.#skipMembers(level, text, at - 1) + 1;
+        level.end = at - 1;
       } else if (code === OPEN_ARRAY || code === OPEN_OBJECT) {
         levels.push(newLevel(code === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT, at));
       } else if (code === CLOSE_ARRAY || code === CLOSE_OBJECT) {
         this.#close(text, at - 1);
       }
     }
+  }
+
+  /**
+   * Parses a level's members up to the last comma that looks like this one. Returns the position of that comma, or of
+   * this one if the guess was wrong.
+   * @param {Level} level
+   * @param {string} text
+   * @param {number} commaAt
+   */
+  #skipMembers(level, text, commaAt) {
+    this.#longLevel = undefined;
+    const lastAt = lastSimilarComma(text, commaAt);
+    if (lastAt === commaAt) return commaAt;
+
+    try {
+      addContent(level, text.slice(level.start, lastAt));
+    } catch {
+      // That comma is within a string or another level. If the text is invalid, the scan finds that too.
+      return commaAt;
+    }
+    level.start = lastAt;
+    return lastAt;
   }
 
   /** Returns the position after the innermost level, which is a string. @param {string} text @param {number} from */
@@ -120,6 +159,7 @@ export class JsonReader {
     if (endsInKey(levels, text)) levels.pop();
 
     const first = levels.findLastIndex((level) => level.value !== undefined);
+    this.#longLevel = levels[first];
     for (let depth = first; depth < levels.length; depth++) {
       const level = levels[depth];
       level.value ??= emptyValue(level.closer);
@@ -138,6 +178,14 @@ export class JsonReader {
     innermost.start = 0;
     innermost.end = -1;
   }
+}
+
+/** Returns the position of the last comma that has the same neighbors as this one. @param {string} text @param {number} commaAt */
+function lastSimilarComma(text, commaAt) {
+  SEPARATOR.lastIndex = commaAt;
+  const separator = SEPARATOR.exec(text)?.[0];
+  const closer = commaAt > 0 && '"]}'.includes(text[commaAt - 1]) ? text[commaAt - 1] : "";
+  return text.lastIndexOf(`${closer}${separator}`) + closer.length;
 }
 
 /** Whether the innermost level is a field's name, which is only parsed as a whole. @param {Level[]} levels @param {string} text */
