@@ -4,12 +4,11 @@
 import { Room } from "./api.js";
 import { explain, placeOf } from "./errors.js";
 import { addFieldLists, addNewFields, listsInJson, listsInText } from "./fields.js";
-import { adviceForField, checkClass, TABLES, unusedMembers } from "./foreign.js";
-import { closures, privateData } from "./hidden.js";
+import { adviceForField, TABLES } from "./foreign.js";
 import { announce } from "./hooks.js";
 import { Joins } from "./joins.js";
-import { ANONYMOUS, ApiError, constructRoom, Link, links, toJson } from "./embedder.js";
-import { checkedRating, queueHooksOf } from "./queues.js";
+import { ANONYMOUS, ApiError, constructRoom, Link, links } from "./embedder.js";
+import { checkedRating } from "./queues.js";
 import { optionsOf, versionText } from "./synced.js";
 
 /** The variants of `Handler` in src/handler.rs. */
@@ -101,36 +100,6 @@ export class Runner {
 
   get partCount() {
     return this.#parts.length;
-  }
-
-  /** Returns a `Described` of src/program.rs for each service. */
-  describe() {
-    return toJson([...this.classes.keys()].sort().map((service) => this.#describeClass(service)));
-  }
-
-  /** @param {string} service */
-  #describeClass(service) {
-    this.construct(service);
-    const { room } = this;
-    checkClass(room);
-    if (!this.isEphemeral) rejectLostFields(privateData(room, Room));
-    this.checkSavable();
-
-    const { options = {}, onAuth, migrate, name } = room.constructor;
-    const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
-    const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
-    const hasPresenceHooks = Boolean(room.onDrop || room.onReconnect);
-    const description = { name: service, options, ...tables, ...hooks, ...queueHooksOf(room), hasPresenceHooks, hasDispose: !!room.onDispose };
-    const known = this.codec.knownNames?.() ?? [];
-    return { service, className: String(name), description, known, warnings: this.#warnings(), ...unusedMembers(room, Room) };
-  }
-
-  /** A function that only caches or forwards looks the same, so a closure is no error. */
-  #warnings() {
-    if (this.isEphemeral) return [];
-
-    const names = closures(this.room, Room, (value) => this.codec.isConstant?.(value) ?? false);
-    return names.map((name) => `\`${name}\` is a closure, whose variables start over after a move: put them in \`state\``);
   }
 
   /** @param {string} service */
@@ -499,7 +468,7 @@ function freezeFunctions(room) {
 }
 
 /** @param {string[]} fields */
-function rejectLostFields(fields) {
+export function rejectLostFields(fields) {
   if (fields.length === 0) return;
 
   const [first, ...rest] = fields.map((field) => `\`${field}\``);

@@ -13,7 +13,6 @@ use crate::ScriptOptions;
 use crate::blocking::block_on;
 use crate::class::Class;
 use crate::fault::{ScriptError, Thrown};
-use crate::limits::SETUP_TIME;
 use crate::node::{NodeScript, Project, Supervisor};
 use crate::quickjs::engine::{Engine, thread_time};
 use crate::quickjs::fetch::Http;
@@ -130,7 +129,7 @@ impl Program {
 
         unsupported::check(&sources, &mut engine, &mut program.warnings)?;
 
-        let described: String = engine.enter(SETUP_TIME, |runner| runner.call("describe", ()))?;
+        let described = engine.describe(&sources)?;
         let script = Script::QuickJs { engine, parts: Parts::default() };
         program.with_classes(&sources.entry, &described, script)
     }

@@ -1,5 +1,6 @@
 // `Jobs`: passes the node's jobs to their rooms, in order. Read next: room.js.
 
+import { describe } from "../describe.js";
 import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
 import { currentRoom, enterRoom, lastUse, usedByCallbacks } from "./context.js";
@@ -68,7 +69,7 @@ export class Jobs {
   describe() {
     const { runner } = new NodeRoom(0, this);
     try {
-      return { Ok: runner.describe() };
+      return { Ok: describe(runner) };
     } catch (error) {
       return { Err: runner.explain(error) };
     }

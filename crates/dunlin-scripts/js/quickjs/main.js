@@ -15,7 +15,7 @@ const stateCodec = { save: (state) => embedder.writeState(state, unfold) ?? pack
 /** @type {number[]} */
 let memberSlots = [];
 
-const runner = new Runner(
+export const runner = new Runner(
   {
     ...embedder,
     command: (name, fields, body) => JSON.parse(embedder.command(toJson({ [name]: fields }), body)),
@@ -33,7 +33,6 @@ suspendHandles();
 /** The running handler's result. @type {{ value?: unknown, error?: unknown, isPending?: boolean, announce?: (error: unknown) => void }} */
 let outcome = {};
 
-export const describe = runner.describe.bind(runner);
 export const construct = announcing("constructor", runner.construct.bind(runner));
 export const restore = announcing("restore", runner.restore.bind(runner));
 export const save = announcing("save", runner.save.bind(runner));

@@ -1,5 +1,6 @@
 // `TestEmbedder`: runs one instance of a room with the real runner. Each move replaces it.
 
+import { describe } from "../describe.js";
 import { ANONYMOUS, ApiError, toJson } from "../embedder.js";
 import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";
@@ -66,7 +67,7 @@ export class TestEmbedder {
       context.failures.push(error);
     };
 
-    const [described] = JSON.parse(this.runner.describe());
+    const [described] = JSON.parse(describe(this.runner));
     this.#warnOfUnused(described);
     for (const warning of described.warnings) this.log("warn", warning);
     /** A `Class` of src/class.rs. */
@@ -82,7 +83,7 @@ export class TestEmbedder {
 
   /**
    * A server searches the whole project for a use of these members, but a test sees only the class.
-   * @param {ReturnType<typeof import("../foreign.js").unusedMembers>} described
+   * @param {ReturnType<typeof import("../unused.js").unusedMembers>} described
    */
   #warnOfUnused({ foreignHooks, foreignMembers, unknownHooks }) {
     const source = classesOf(this.Class.prototype).map(sourceOf).join();

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::bindings::bind;
 use super::fetch::Http;
 use super::random::replace_math_random;
-use super::sources::{GLOBALS, Imports, NATIVES, RUNNER, Sources};
+use super::sources::{DESCRIBE, GLOBALS, Imports, NATIVES, RUNNER, Sources};
 use super::unsupported::add_hint;
 use crate::embedder::Embedder;
 use crate::fault::Thrown;
@@ -184,6 +184,14 @@ impl Engine {
             runner.call::<()>("register", (evaluate(runner.ctx(), sources, &sources.entry)?,))
         });
         evaluated.map(|()| engine).map_err(|thrown| explain_start(sources, thrown))
+    }
+
+    /// Checks the script's classes, and returns their descriptions as JSON. Only this loads the code for that.
+    pub(crate) fn describe(&mut self, sources: &Sources) -> Result<String, Thrown> {
+        self.enter(SETUP_TIME, |runner| {
+            let describe: Function<'_> = evaluate(runner.ctx(), sources, DESCRIBE)?.get("describe")?;
+            describe.call((runner.0.get::<_, Object<'_>>("runner")?,))
+        })
     }
 
     /// Sets the CPU time that each handler may use.

@@ -21,13 +21,15 @@ use crate::fault::ScriptError;
 pub(crate) const NATIVES: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
+pub(crate) const DESCRIBE: &str = "dunlin:describe.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 19] = [
+const BUILT_IN: [(&str, &str); 21] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
     (API, include_str!("../../js/api.js")),
     (NATIVES, include_str!("../../js/quickjs/natives.js")),
     (RUNNER, include_str!("../../js/quickjs/main.js")),
+    (DESCRIBE, include_str!("../../js/describe.js")),
     ("dunlin:bytes.js", include_str!("../../js/bytes.js")),
     ("dunlin:errors.js", include_str!("../../js/errors.js")),
     ("dunlin:foreign.js", include_str!("../../js/foreign.js")),
@@ -41,6 +43,7 @@ const BUILT_IN: [(&str, &str); 19] = [
     ("dunlin:runner.js", include_str!("../../js/runner.js")),
     ("dunlin:state.js", include_str!("../../js/state.js")),
     ("dunlin:synced.js", include_str!("../../js/synced.js")),
+    ("dunlin:unused.js", include_str!("../../js/unused.js")),
     ("dunlin:web.js", include_str!("../../js/web.js")),
 ];
 
@@ -330,6 +333,21 @@ mod tests {
             engine.enter(SETUP_TIME, |runner| runner.ctx().globals().get::<_, i32>("result")).unwrap(),
             7
         );
+    }
+
+    #[test]
+    fn a_runtime_loads_the_checks_of_classes_only_to_describe_them() {
+        let project = cyclic_project();
+        let mut sources = read(project.path(), None);
+        for name in [DESCRIBE, "dunlin:hidden.js", "dunlin:unused.js"] {
+            assert!(sources.built_in.remove(name).is_some());
+        }
+
+        Engine::start(&Arc::new(sources), &BTreeMap::new(), Http::default()).unwrap();
+
+        let complete = Arc::new(read(project.path(), None));
+        let mut engine = Engine::start(&complete, &BTreeMap::new(), Http::default()).unwrap();
+        assert_eq!(engine.describe(&complete).unwrap(), "[]");
     }
 
     #[test]
