@@ -2,16 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Path, State};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Json;
-use dunlin::{Node, NodeRecord};
-use dunlin_registry::nodes::{ask_to_stop, named};
+use dunlin::{Node, NodeRecord, NodeTable};
+use dunlin_registry::nodes::{ask_to_stop, mark_stopping, named};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use crate::drain::DrainCost;
 use crate::events::{Event, EventKind};
+use crate::limits::OTHER_TIMEOUT;
 use crate::others::NodeResponse;
+use crate::reports::Reports;
+use crate::state::voter_lines;
+use crate::voters::group_of;
 use crate::{LABEL, PortState};
 
 /// Timeout for registry requests.
@@ -32,6 +37,9 @@ pub(crate) struct ActionArgs {
     /// Service and key of a room.
     service: String,
     key: String,
+    /// Whether to drain a node even if that loses the quorum. Older nodes reject the field.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    force: bool,
 }
 
 /// An action's human-readable result.
@@ -67,18 +75,64 @@ pub(crate) async fn act(
     (status, Json(Done { said: message }))
 }
 
-/// Drains a node of the cluster.
+/// Says what a drain would cost, and changes nothing.
+pub(crate) async fn preview_drain(
+    State(shared): State<Arc<PortState>>,
+    Query(args): Query<ActionArgs>,
+) -> Result<Json<DrainCost>, Rejection> {
+    if single_server(&shared, &args.node).is_some() {
+        return Ok(Json(DrainCost::of_single_server()));
+    }
+    let (node, record) = find(&shared, &args.node)?;
+    Ok(Json(drain_cost(&shared, &node, &record).await))
+}
+
+/// Returns the cost of draining the node with this record, as a `local` node of its cluster sees it.
+async fn drain_cost(shared: &PortState, local: &Node, record: &NodeRecord) -> DrainCost {
+    let Reports { statuses, dead, .. } = Reports::collect(shared).await;
+    let mut table = NodeTable::clone(&local.cluster().nodes());
+    let voters = group_of(&voter_lines(shared, &statuses, &table, &dead));
+
+    // The records lag behind deaths and behind drains that have just begun.
+    table.retain(|other| !dead.contains(&other.node_id()));
+    for (_, node) in shared.here() {
+        if let Some(own) = node.record()
+            && node.is_stopping()
+        {
+            table.set_draining(own.node_id());
+        }
+    }
+    if let Some(registry) = local.registry() {
+        // A node must be able to drain itself while the registry is down.
+        timeout(OTHER_TIMEOUT, mark_stopping(&registry, &mut table)).await.ok();
+    }
+    DrainCost::of(record, &table, &voters)
+}
+
+/// Returns this process's node with that name, if it isn't part of a cluster.
+fn single_server(shared: &PortState, name: &str) -> Option<Arc<Node>> {
+    let mut here = shared.here().into_iter();
+    here.find(|(own, node)| node.record().is_none() && **own == *name).map(|(_, node)| node)
+}
+
+/// Drains a node, unless that loses the quorum and isn't forced.
 async fn drain(shared: &PortState, args: &ActionArgs) -> Result<String, Rejection> {
-    let here = shared.here();
-    // A standalone node has no record.
-    if let Some((name, node)) =
-        here.iter().find(|(name, node)| node.record().is_none() && **name == *args.node)
-    {
+    if let Some(node) = single_server(shared, &args.node) {
         node.ask_to_stop();
-        return Ok(format!("{name} drains"));
+        return Ok(format!("{} drains", args.node));
     }
 
     let (node, record) = find(shared, &args.node)?;
+    if !args.force
+        && let Some(objection) = drain_cost(shared, &node, &record).await.objection
+    {
+        return Err((
+            StatusCode::CONFLICT,
+            format!("{objection} To drain {} anyway, set `force`.", record.name),
+        ));
+    }
+
+    let here = shared.here();
     let is_it = |node: &Arc<Node>| node.record().is_some_and(|own| own.id == record.id);
     if let Some((name, node)) = here.iter().find(|(_, node)| is_it(node)) {
         node.ask_to_stop();

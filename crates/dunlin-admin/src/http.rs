@@ -21,7 +21,8 @@ use crate::limits::{BODY_LEN_MAX, ECHO_TIMEOUT, LOOK_INTERVAL};
 use crate::reports::ProcessReport;
 use crate::state::ClusterState;
 use crate::{
-    PortState, actions, certificates, channels, content, inventory, page, process, rooms, sessions, state,
+    PortState, actions, certificates, channels, content, inventory, members, page, process, rooms, sessions,
+    state,
 };
 
 /// The reason why a process without a running node is not ready. The port opens before the node starts.
@@ -39,9 +40,12 @@ pub(crate) fn router(shared: Arc<PortState>) -> Router {
         .route("/admin/api/rooms/open", get(inventory::open))
         .route("/admin/api/rooms/failing", get(inventory::failing))
         .route("/admin/api/rooms/unreadable", get(inventory::unreadable))
+        .route("/admin/api/rooms/members", get(members::of_room))
+        .route("/admin/api/rooms/of-user", get(members::of_user))
         .route("/admin/api/channels", get(channels::list))
         .route("/admin/api/channels/items", get(content::items))
         .route("/admin/api/channels/users", get(content::users))
+        .route("/admin/api/drain", get(actions::preview_drain))
         .route("/admin/api/do/{action}", post(actions::act))
         .layer(middleware::from_fn_with_state(shared.clone(), guard));
 

@@ -31,16 +31,16 @@ pub(crate) async fn open(
     let here = shared.here();
     // A node can have a million rooms, counting its channels.
     let listing = spawn_blocking(move || {
-        here.iter().map(|(name, node)| (name.to_string(), open_on(node, service.as_deref()))).collect()
+        here.iter().map(|(name, node)| (name.to_string(), open_on(name, node, service.as_deref()))).collect()
     });
 
     let failed = |error| (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot list the rooms: {error}"));
     listing.await.map(Json).map_err(failed)
 }
 
-fn open_on(node: &Node, service: Option<&str>) -> Vec<RoomLine> {
+fn open_on(host: &str, node: &Node, service: Option<&str>) -> Vec<RoomLine> {
     let rooms = node.open_rooms_of(|name| service.is_none_or(|service| name == service));
-    rooms.iter().map(RoomLine::of).collect()
+    rooms.iter().map(|room| RoomLine::of(host, room)).collect()
 }
 
 pub(crate) async fn failing(State(shared): State<Arc<PortState>>) -> Json<RoomsByNode<FailingRoom>> {

@@ -19,11 +19,11 @@
 //! ```
 //!
 //! - Requests: `http.rs` defines the routes, and `access.rs` authorizes requests. `actions.rs` implements the
-//!   actions of the cluster page in `page/`.
+//!   actions of the cluster page in `page/`, and `drain.rs` decides what a drain costs.
 //! - State: `watcher.rs` observes the nodes and records events (`changes.rs`, `events.rs`). `state.rs`,
 //!   `sessions.rs`, `rooms.rs`, `channels.rs`, `voters.rs` and `unreached.rs` collect what the page shows,
 //!   with the reports of other nodes (`reports.rs`, `others.rs`). `polls.rs` tells a slow node from a dead
-//!   one. `content.rs` reads the items and users of a channel.
+//!   one. `content.rs` reads the items and users of a channel, and `members.rs` those of a room.
 //! - Metrics: `metrics.rs`, `links.rs`, `process.rs` and `certificates.rs` collect them. `families.rs` and
 //!   `samples.rs` write and parse the text format, `origin.rs` adds missing node labels, and `striped.rs`
 //!   stores the metrics that every call updates.
@@ -41,6 +41,7 @@ mod channels;
 mod commit;
 mod content;
 mod descriptions;
+mod drain;
 mod error;
 mod events;
 mod families;
@@ -48,6 +49,7 @@ mod http;
 mod inventory;
 mod limits;
 mod links;
+mod members;
 mod metrics;
 mod operator;
 mod origin;
@@ -80,11 +82,13 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::access::Token;
 pub use self::commit::{commit, set_commit};
+pub use self::drain::{DrainCost, VoterGroup};
 pub use self::error::AdminError;
 use self::events::EventLog;
 pub use self::events::{Event, EventKind};
 pub use self::inventory::RoomsByNode;
 use self::limits::CONNECTIONS_MAX;
+pub use self::members::RosterByHost;
 use self::metrics::Meters;
 pub use self::operator::AdminOperator;
 use self::others::OtherNodes;

@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::request::Builder;
 use axum::http::{Method, Request, Response, StatusCode};
-use dunlin::{FailingRoom, UnreadableRoom};
+use dunlin::{FailingRoom, UnreadableRoom, UserRoom};
 use dunlin_http::RequestBody;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -16,6 +16,7 @@ use serde_json::json;
 use crate::AdminConfig;
 use crate::actions::Done;
 use crate::inventory::RoomsByNode;
+use crate::members::{RosterByHost, roster_path};
 use crate::probe::ProbeError;
 
 /// A client for the rooms of a single server, which has no cluster port for `dunlin::internal::Operator`.
@@ -47,6 +48,25 @@ impl AdminOperator {
     ) -> Result<RoomsByNode<T>, ProbeError> {
         let query = service.map(|name| format!("?service={}", utf8_percent_encode(name, NON_ALPHANUMERIC)));
         self.list(&format!("open{}", query.unwrap_or_default())).await
+    }
+
+    /// Lists who is in a room.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`rooms`](Self::rooms).
+    pub async fn roster(&self, service: &str, key: &str) -> Result<RosterByHost, ProbeError> {
+        self.list(&roster_path(service, key)).await
+    }
+
+    /// Lists the rooms in which a user has a seat.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`rooms`](Self::rooms).
+    pub async fn rooms_of_user(&self, uid: &str) -> Result<Vec<UserRoom>, ProbeError> {
+        let path = format!("of-user?uid={}", utf8_percent_encode(uid, NON_ALPHANUMERIC));
+        self.list(&path).await
     }
 
     /// Lists the rooms that are parked, have strikes, or can't be saved.

@@ -32,16 +32,20 @@ pub(crate) struct RoomQuery {
 pub(crate) struct RoomLine {
     service: String,
     key: String,
+    /// The name of the host. A node of an older release omits it.
+    #[serde(default)]
+    node: String,
     members: usize,
     members_max: usize,
     age_s: u64,
 }
 
 impl RoomLine {
-    pub(crate) fn of(room: &Room) -> Self {
+    pub(crate) fn of(node: &str, room: &Room) -> Self {
         Self {
             service: room.service().to_string(),
             key: room.key().to_owned(),
+            node: node.to_owned(),
             members: room.count(),
             members_max: room.members_max(),
             age_s: room.age().as_secs(),
@@ -58,7 +62,7 @@ pub(crate) async fn list(
     let part = query.key.clone();
     let others = if query.here { Vec::new() } else { elsewhere(&here) };
     // A node can have a million rooms, counting its channels.
-    let own = spawn_blocking(move || first_of(here.iter().flat_map(|(_, node)| find(node, &part))));
+    let own = spawn_blocking(move || first_of(here.iter().flat_map(|(name, node)| find(name, node, &part))));
 
     let path =
         format!("/admin/api/rooms?here=true&key={}", utf8_percent_encode(&query.key, NON_ALPHANUMERIC));
@@ -74,10 +78,10 @@ pub(crate) async fn list(
 }
 
 /// Omits dunlin's own services, such as those of channels.
-fn find(node: &Node, part: &str) -> impl Iterator<Item = RoomLine> + use<> {
+fn find(name: &str, node: &Node, part: &str) -> Vec<RoomLine> {
     let mut rooms = node.open_rooms_of(|service| !service.starts_with('$'));
     rooms.retain(|room| room.key().contains(part));
-    rooms.into_iter().map(|room| RoomLine::of(&room))
+    rooms.iter().map(|room| RoomLine::of(name, room)).collect()
 }
 
 fn first_of(lines: impl IntoIterator<Item = RoomLine>) -> Vec<RoomLine> {

@@ -232,7 +232,7 @@ fn alone(status: Value) -> NodeLine {
 }
 
 /// The voters of the cluster, including those whose node has no record.
-fn voter_lines(
+pub(crate) fn voter_lines(
     shared: &PortState,
     statuses: &BTreeMap<String, Value>,
     table: &NodeTable,

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::drain::VoterGroup;
+
 /// A voter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct VoterLine {
@@ -79,6 +81,15 @@ pub(crate) fn to_spare(voters: &[VoterLine]) -> Option<usize> {
     let count = |state: &str| voters.iter().filter(|voter| voter.state == state).count();
     let quorum = voters.len() / 2 + 1;
     if !voters.is_empty() && count("unknown") == 0 { Some(count("up").saturating_sub(quorum)) } else { None }
+}
+
+/// Summarizes the voters for the cost of a drain.
+pub(crate) fn group_of(voters: &[VoterLine]) -> VoterGroup {
+    let is_idle = |voter: &&VoterLine| voter.is_learner || !matches!(voter.state, "up" | "unknown");
+    VoterGroup {
+        size: voters.iter().filter(|voter| !voter.is_learner).count(),
+        idle_urls: voters.iter().filter(is_idle).map(|voter| voter.url.clone()).collect(),
+    }
 }
 
 /// Extracts the state and its cause from a voter's report.

@@ -11,7 +11,7 @@ pub use dunlin_links::{
 pub use crate::app::LinkState;
 pub use crate::app::{Extension, Shards};
 #[cfg(feature = "cluster")]
-pub use crate::cluster::{LoadShare, MovedRooms, Operator, RunningRoom};
+pub use crate::cluster::{LoadShare, MovedRooms, Operator, RoomMember, RoomRoster, RunningRoom};
 pub use crate::edge::{LentConnection, LentRequest, LoanRecall, NextInput, ServerTls};
 pub use crate::login::LoginStats;
 

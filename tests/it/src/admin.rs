@@ -1,5 +1,6 @@
 //! Tests of the admin port over real sockets: access, state, metrics and actions.
 
+mod drain;
 mod prometheus;
 mod readiness;
 mod rooms;

@@ -205,12 +205,15 @@ pub(crate) struct NodesArgs {
   dunlin drain gate-1
 
 The node stops accepting new work, finishes its running requests, sends its
-clients to other gates, and exits.")]
+clients to other gates, and exits. The command prints what that costs.")]
 pub(crate) struct DrainArgs {
     #[command(flatten)]
     pub(crate) at: RegistryArgs,
     /// Node name as shown by `dunlin nodes`, or the node's ID if the name is not unique
     pub(crate) name: String,
+    /// Drain a voter even if the registry then loses its quorum
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// Flags of `rooms`.
@@ -219,6 +222,8 @@ pub(crate) struct DrainArgs {
   dunlin rooms                  list all rooms and channels
   dunlin rooms Table            list only one service or namespace
   dunlin rooms chat:pond        find the node that hosts a channel
+  dunlin rooms members Table a  list who is in the room a, and its host
+  dunlin rooms user ann         list the rooms in which a user has a seat
   dunlin rooms move backend-1   move a node's rooms to other nodes
   dunlin rooms end Table pond   end a room, or delete a parked one
   dunlin rooms --failing        list the rooms that are parked or cannot be saved
@@ -242,9 +247,21 @@ pub(crate) struct RoomsArgs {
     pub(crate) command: Option<RoomsCommand>,
 }
 
-/// Changes of rooms.
+/// Commands on rooms.
 #[derive(Debug, Clone, Subcommand)]
 pub(crate) enum RoomsCommand {
+    /// List a room's members and spectators, with their gates and its host
+    Members {
+        /// Service name
+        service: String,
+        /// Room key
+        key: String,
+    },
+    /// List the rooms in which a user has a seat, with their hosts
+    User {
+        /// User ID
+        uid: String,
+    },
     /// Move a node's rooms to other nodes, if their services support moving
     Move {
         /// Node name as shown by `dunlin nodes`, or the node's ID if the name is not unique

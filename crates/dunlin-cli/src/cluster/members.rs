@@ -1,4 +1,4 @@
-//! `dunlin members`, `leader`, `nodes` and `drain`.
+//! `dunlin members`, `leader` and `nodes`.
 
 use std::io::{Write, stderr};
 use std::process::ExitCode;
@@ -9,12 +9,12 @@ use dunlin::{NodeRecord, NodeRole, NodeTable};
 use dunlin_node::cli::escaped;
 use dunlin_registry::grpc::RemoteRegistry;
 use dunlin_registry::grpc::messages::StatusResponse;
-use dunlin_registry::nodes::{Nodes, ask_to_stop, missing_links, named};
+use dunlin_registry::nodes::{Nodes, missing_links, named};
 use dunlin_registry::store::Member;
 use dunlin_registry::{Consistency, Registry, RegistryError};
 use serde_json::{Value, json};
 
-use super::args::{DrainArgs, LeaderArgs, LeaderCommand, MembersArgs, MembersCommand, NodesArgs};
+use super::args::{LeaderArgs, LeaderCommand, MembersArgs, MembersCommand, NodesArgs};
 use super::columns::Columns;
 use super::missing::{Missing, MissingLinks, describe, since};
 use super::print_line;
@@ -168,13 +168,6 @@ pub(super) async fn read_nodes(
         }
     }
     Ok((Nodes::read(registry, Consistency::Stale).await?, true))
-}
-
-pub(super) async fn drain(registry: &impl Registry, args: &DrainArgs) -> Result<ExitCode> {
-    let table = Nodes::read(registry, Consistency::Linearizable).await.context("cannot list the nodes")?;
-    let node = one_node(&table, &args.name)?;
-    ask_to_stop(registry, node.node_id()).await.context("cannot ask the node to stop")?;
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Finds a node by name or ID.

@@ -2,7 +2,7 @@
 //!
 //! - `reach.rs` connects to the registry selected by the flags in `args.rs`.
 //! - `kv.rs` implements the key commands, and `members.rs` the voter and node commands. `missing.rs` groups
-//!   missing links, and `columns.rs` formats tables.
+//!   missing links, and `columns.rs` formats tables. `drain.rs` stops a node.
 //! - `rooms.rs` and `balance.rs` implement the room and load commands, which contact the nodes directly.
 //! - `copies.rs` keeps those two from reaching another cluster through a copy of its database.
 //! - `backup.rs` writes the registry to a file, and `restore.rs` creates a new group of voters from it.
@@ -12,6 +12,7 @@ mod backup;
 mod balance;
 mod columns;
 mod copies;
+mod drain;
 mod kv;
 mod members;
 mod missing;
@@ -112,7 +113,7 @@ async fn ask(
     match query {
         Query::Backup(args) => backup::run(voters("etcdctl snapshot save", "pg_dump")?, args, out).await,
         Query::Balance(args) => balance::run(registry, tls, args, out).await,
-        Query::Drain(args) => members::drain(registry, args).await,
+        Query::Drain(args) => drain::run(registry, group().ok(), args, out).await,
         Query::Kv(args) => kv::run(registry, args, out).await,
         Query::Leader(args) => members::transfer(group()?, args).await,
         Query::Members(args) => members::members(group()?, args, out).await,

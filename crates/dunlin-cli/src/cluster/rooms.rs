@@ -2,6 +2,7 @@
 
 mod failing;
 mod hosts;
+mod members;
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -57,6 +58,10 @@ async fn run_on(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result
         (Some(RoomsCommand::Release { service, key }), None) => {
             failing::release(hosts, service, key.as_deref(), out).await?;
         }
+        (Some(RoomsCommand::Members { service, key }), None) => {
+            members::of_room(hosts, service, key, args.at.json, out).await?;
+        }
+        (Some(RoomsCommand::User { uid }), None) => members::of_user(hosts, uid, args.at.json, out).await?,
         (None, _) if args.failing => failing::list(hosts, args, out).await?,
         (Some(RoomsCommand::Move { node }), None) => move_rooms(hosts, node, args.at.json, out).await?,
         (Some(RoomsCommand::End { service, key }), None) => end(hosts, service, key).await?,
@@ -274,6 +279,10 @@ mod tests {
             (Duration::from_secs(60), Duration::from_secs(30));
         let app = App::for_tests().rooms::<Table>().channels("chat", ChannelRules::anyone());
         let app = app.rooms::<Farm>().rooms::<Maze>().room_store(Damaged(true.into()));
+        let app = app.route("Login.as", |session: dunlin::Session, Msg(uid): Msg<String>| async move {
+            session.bind(uid).await?;
+            Ok(())
+        });
         app.cluster(config).listen("127.0.0.1:0").start().await.unwrap()
     }
 
@@ -319,6 +328,27 @@ mod tests {
         park().await;
         output(&registry, "rooms end Maze pond").await.unwrap();
         assert_eq!(output(&registry, "rooms --failing --json").await.unwrap(), "");
+    }
+
+    #[tokio::test]
+    async fn a_room_leads_to_its_members_and_host_and_a_user_to_their_rooms() {
+        let registry = MemoryRegistry::new();
+        let one = node("one", &registry).await;
+        let client = dunlin_client::Client::connect(&format!("ws://{}", one.addrs()[0])).await.unwrap();
+        client.request::<_, Value>("Login.as", &"ann").await.unwrap();
+        client.request::<_, Value>("Table.join", &"lake").await.unwrap();
+        let first_row = async |line: &str| {
+            let table = output(&registry, line).await.unwrap();
+            table.lines().nth(1).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
+        };
+
+        let member = first_row("rooms members Table lake").await;
+        assert!(member.starts_with("ann connected ") && member.ends_with(" one one"), "{member}");
+        assert_eq!(first_row("rooms user ann").await, "Table lake connected one");
+
+        assert_eq!(output(&registry, "rooms user bob --json").await.unwrap(), "");
+        let error = output(&registry, "rooms members Table pond").await.unwrap_err();
+        assert!(error.to_string().contains("no open room `pond`"), "{error}");
     }
 
     #[tokio::test]

@@ -6,7 +6,7 @@ use dunlin_files::chain;
 use dunlin_ids::NodeId;
 use tokio::time::sleep;
 
-use super::STOPS;
+use super::{NodeRecord, NodeTable, STOPS};
 use crate::error::RegistryError;
 use crate::registry::{Consistency, Registry, RegistryExt as _};
 use crate::store::{EventKind, KeyRange};
@@ -30,6 +30,26 @@ pub async fn ask_to_stop(registry: &impl Registry, id: impl Into<NodeId>) -> Res
     let key = key_of(id.into());
     let lease = registry.grant_lease(STAYS).await?;
     registry.put(key, Vec::new(), lease).await.map(drop)
+}
+
+/// Marks the nodes that have been asked to stop as draining, since their records may not show it yet.
+///
+/// # Errors
+///
+/// [`RegistryError`].
+///
+/// # Cancel safety
+///
+/// Dropping the future leaves the table unchanged.
+pub async fn mark_stopping(registry: &impl Registry, nodes: &mut NodeTable) -> Result<(), RegistryError> {
+    // A request expires after a minute, so one page holds all of them.
+    let (requests, _) = registry.range(KeyRange::prefix(STOPS), 0, Consistency::Linearizable).await?;
+    let is_asked = |id: &NodeId| requests.entries.iter().any(|entry| entry.key == key_of(*id));
+    let asked: Vec<NodeId> = nodes.iter().map(NodeRecord::node_id).filter(is_asked).collect();
+    for id in asked {
+        nodes.set_draining(id);
+    }
+    Ok(())
 }
 
 /// Waits until the given node is asked to stop. Returns immediately if it was asked within the last minute.

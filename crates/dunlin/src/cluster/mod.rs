@@ -47,6 +47,6 @@ pub(crate) use health::{other_peers, unreached_services};
 pub(crate) use hub::{ClusterHub, HubSettings, LinkEvents};
 pub(crate) use isolation::{isolation_rule, leave_when_isolated};
 pub(crate) use mesh::{dispatch::Dispatch, serializers::serializer_features};
-pub use operators::{MovedRooms, Operator, RunningRoom};
+pub use operators::{MovedRooms, Operator, RoomMember, RoomRoster, RunningRoom};
 pub(crate) use rooms::{logout_feature, order_feature, stored_feature};
 pub(crate) use threads::LinkThreads;

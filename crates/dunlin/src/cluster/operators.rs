@@ -1,6 +1,8 @@
 //! Operator requests: list, move, release and end a node's rooms, and rebalance its load. An operator's tool isn't a
 //! node, so these requests use no link.
 
+mod roster;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+pub use self::roster::{RoomMember, RoomRoster};
 use super::balance::{Balance, LoadShare};
 use super::mesh::{
     Mesh,
@@ -19,8 +22,9 @@ use super::mesh::{
 };
 use super::rooms::DistributedRooms;
 use crate::error::{Error, Result};
-use crate::room::{FailingRoom, Room, UnreadableRoom};
+use crate::room::{FailingRoom, Room, UnreadableRoom, UserRoom};
 use crate::service::Reply;
+use crate::session::Users;
 
 /// Route for all operator requests. The body is a [`Request`].
 const ROUTE: &str = "$operator.rooms";
@@ -34,6 +38,10 @@ const RESPONSE_TIME: Duration = Duration::from_millis(500);
 enum Request {
     /// Returns the page of rooms that follows `after`, sorted by service and key.
     List { service: Option<String>, after: Option<(String, String)> },
+    /// Returns a [`RoomRoster`] if the room is open on the node.
+    Roster { service: String, key: String },
+    /// Returns a list of [`UserRoom`]s.
+    OfUser { uid: String },
     /// Returns a list of [`UnreadableRoom`]s.
     Unreadable,
     /// Returns a list of [`FailingRoom`]s.
@@ -115,6 +123,32 @@ impl Operator {
                 return Ok(rooms);
             }
         }
+    }
+
+    /// Lists who is in a room. Returns `None` if the room isn't open on this node.
+    ///
+    /// # Errors
+    ///
+    /// Same as [`load`](Self::load).
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn roster(&self, url: &str, service: &str, key: &str) -> Result<Option<RoomRoster>> {
+        self.ask(url, &Request::Roster { service: service.to_owned(), key: key.to_owned() }).await
+    }
+
+    /// Lists a user's rooms on all nodes, like [`Users::rooms`].
+    ///
+    /// # Errors
+    ///
+    /// Same as [`load`](Self::load), and code 503 if another node doesn't respond.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future has no effect.
+    pub async fn rooms_of_user(&self, url: &str, uid: &str) -> Result<Vec<UserRoom>> {
+        self.ask(url, &Request::OfUser { uid: uid.to_owned() }).await
     }
 
     /// Lists a node's [unreadable rooms](crate::Node::unreadable_rooms).
@@ -255,6 +289,15 @@ pub(super) async fn respond(
     let stopping = || Error::unavailable("the node is stopping");
     match request {
         Request::List { service, after } => reply(&list(rooms_here(), service.as_deref(), after.as_ref())),
+        Request::Roster { service, key } => {
+            let open = mesh.router.parts().rooms.rooms_of(&|name: &str| name == service);
+            reply(&RoomRoster::find(&open, &key, &mesh.links.nodes()))
+        }
+        Request::OfUser { uid } => {
+            let users = Users::new(mesh.app.clone());
+            let listing = async move { users.rooms(&uid).await };
+            reply(&mesh.on_app_runtime(listing).await.ok_or_else(stopping)??)
+        }
         Request::Unreadable => {
             let listing = async move { node.router.parts().rooms.unreadable().await };
             reply(&mesh.on_app_runtime(listing).await.ok_or_else(stopping)?)

@@ -114,6 +114,48 @@ async fn rooms_of_other_nodes_are_found_by_a_part_of_their_key_although_they_are
 }
 
 #[tokio::test]
+async fn a_room_on_another_node_leads_to_its_members_and_a_silent_host_is_not_taken_for_an_ended_room() {
+    let (port, other, registry) =
+        (Port::new(loopback()).await, Port::new(loopback()).await, MemoryRegistry::new());
+    let mut config =
+        ClusterConfig::new("host", "127.0.0.1:0").registry(registry.clone()).timing(patient_timing());
+    config.labels.insert(dunlin_admin::LABEL.to_owned(), other.admin.url());
+    let app = App::for_tests().rooms::<Desk>().route(
+        "Login.as",
+        |session: Session, dunlin::Msg(uid): dunlin::Msg<String>| async move {
+            session.bind(uid).await?;
+            Ok(())
+        },
+    );
+    let host = Arc::new(app.cluster(config).listen("127.0.0.1:0").start().await.unwrap());
+    other.admin.watch("host", &host);
+    let ann = client(&host).await;
+    ann.request::<_, Value>("Login.as", &"ann&co").await.unwrap();
+    ann.request::<_, Value>("Desk.join", &"a&b").await.unwrap();
+
+    let rooms: Value =
+        serde_json::from_str(&other.get("/admin/api/rooms/of-user?uid=ann%26co").await.1).unwrap();
+    assert_eq!(rooms, json!([{ "service": "Desk", "key": "a&b", "is_connected": true }]));
+
+    let asking = clustered("asking", "127.0.0.1:0", &registry, false).await;
+    port.admin.watch("asking", &asking);
+    let path = "/admin/api/rooms/members?service=Desk&key=a%26b";
+    let finding = async {
+        loop {
+            let found: Value = serde_json::from_str(&port.get(path).await.1).unwrap_or_default();
+            if found["host"]["members"][0]["uid"] == "ann&co" {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, finding).await.unwrap();
+
+    other.admin.stop().await;
+    assert_eq!(port.get(path).await.0, 503);
+}
+
+#[tokio::test]
 async fn channels_are_found_with_their_node_and_an_exact_name_comes_before_larger_ones() {
     let (port, other, registry) =
         (Port::new(loopback()).await, Port::new(loopback()).await, MemoryRegistry::new());

@@ -4,8 +4,8 @@
 use std::io::{Write as _, stderr};
 
 use anyhow::{Context, Result};
-use dunlin::internal::{Operator, RunningRoom};
-use dunlin::{FailingRoom, NodeRecord, NodeTable, UnreadableRoom};
+use dunlin::internal::{Operator, RoomRoster, RunningRoom};
+use dunlin::{FailingRoom, NodeRecord, NodeTable, UnreadableRoom, UserRoom};
 use dunlin_admin::{AdminOperator, ProbeError, RoomsByNode};
 use dunlin_files::chain;
 use futures_util::future::join_all;
@@ -49,6 +49,35 @@ impl Hosts {
                 Ok(with_hosts(ask_all(nodes, async |url| operator.rooms(url, service).await).await))
             }
             Self::Single { operator, .. } => of_single(operator.rooms(service).await),
+        }
+    }
+
+    /// Returns the name of a room's host, and who is in the room.
+    pub(super) async fn roster(&self, service: &str, key: &str) -> Result<Option<(String, RoomRoster)>> {
+        match self {
+            Self::Cluster { operator, nodes } => {
+                let responses = ask_all(nodes, async |url| operator.roster(url, service, key).await).await;
+                Ok(responses.into_iter().find_map(|(host, roster)| Some((host.name, roster?))))
+            }
+            Self::Single { operator, .. } => {
+                let rosters = operator.roster(service, key).await.context("cannot list the members")?;
+                Ok(rosters.into_iter().next())
+            }
+        }
+    }
+
+    pub(super) async fn rooms_of_user(&self, uid: &str) -> Result<Vec<UserRoom>> {
+        const FAILURE: &str = "cannot list the user's rooms";
+        match self {
+            Self::Cluster { operator, nodes } => {
+                // One node asks all others, and fails unless all respond.
+                let Some(node) = nodes.iter().find(|node| !node.rooms.is_empty()) else {
+                    return Ok(Vec::new());
+                };
+                let listing = operator.rooms_of_user(url(nodes, node), uid).await;
+                listing.with_context(|| format!("{FAILURE} through {}", node.name))
+            }
+            Self::Single { operator, .. } => operator.rooms_of_user(uid).await.context(FAILURE),
         }
     }
 

@@ -1,0 +1,108 @@
+//! `dunlin drain`: says what a node's stop costs, and asks the node to stop.
+
+use std::io::Write;
+use std::process::ExitCode;
+
+use anyhow::{Context, Result, bail};
+use dunlin_admin::{DrainCost, VoterGroup};
+use dunlin_registry::grpc::RemoteRegistry;
+use dunlin_registry::nodes::{Nodes, ask_to_stop, mark_stopping};
+use dunlin_registry::store::Member;
+use dunlin_registry::{Consistency, Registry};
+use serde_json::json;
+
+use super::args::DrainArgs;
+use super::members::one_node;
+use super::print_line;
+
+/// Runs the command. `voters` is `None` if the registry is etcd or PostgreSQL.
+pub(super) async fn run(
+    registry: &impl Registry,
+    voters: Option<&RemoteRegistry>,
+    args: &DrainArgs,
+    out: &mut impl Write,
+) -> Result<ExitCode> {
+    let members = match voters {
+        Some(voters) => voters.status().await.context("cannot list the voters")?.members,
+        None => Vec::new(),
+    };
+    drain(registry, &members, args, out).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn drain(
+    registry: &impl Registry,
+    members: &[Member],
+    args: &DrainArgs,
+    out: &mut impl Write,
+) -> Result<()> {
+    let mut table =
+        Nodes::read(registry, Consistency::Linearizable).await.context("cannot list the nodes")?;
+    mark_stopping(registry, &mut table).await.context("cannot list the nodes")?;
+    let node = one_node(&table, &args.name)?;
+
+    let cost = DrainCost::of(node, &table, &group_of(members));
+    if let Some(objection) = &cost.objection
+        && !args.force
+    {
+        bail!("cannot drain {} without --force. {objection} `dunlin members` lists the voters.", node.name);
+    }
+    ask_to_stop(registry, node.node_id()).await.context("cannot ask the node to stop")?;
+
+    if args.at.json {
+        return print_line(out, format_args!("{}", json!(cost)));
+    }
+    print_line(out, format_args!("Asked {} to drain.", node.name))?;
+    cost.objection.iter().chain(&cost.effects).try_for_each(|line| print_line(out, format_args!("{line}")))
+}
+
+fn group_of(members: &[Member]) -> VoterGroup {
+    let learners = members.iter().filter(|member| member.is_learner);
+    VoterGroup {
+        size: members.iter().filter(|member| !member.is_learner).count(),
+        idle_urls: learners.flat_map(|member| member.urls.iter().cloned()).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use clap::{Args as _, FromArgMatches as _};
+    use dunlin::{NodeRecord, NodeRole, NodeState};
+    use dunlin_registry::MemoryRegistry;
+    use dunlin_registry::nodes::Announced;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_second_of_three_voters_drains_only_with_force_even_before_the_first_has_begun() {
+        let registry = MemoryRegistry::new();
+        let members: Vec<_> = (1..=3).map(|id| Member { id, ..Member::default() }).collect();
+        let mut announced = Vec::new();
+        for id in 1..=3 {
+            let roles = vec![NodeRole::Voter.into()];
+            let mut record = NodeRecord { id, name: format!("n{id}"), roles, ..NodeRecord::default() };
+            record.set_state(NodeState::Up);
+            announced
+                .push(Announced::announce(registry.clone(), record, Duration::from_secs(60)).await.unwrap());
+        }
+        let output = async |line: &str| {
+            let command = DrainArgs::augment_args(clap::Command::new("drain"));
+            let args = DrainArgs::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap();
+            let mut out = Vec::new();
+            let result = drain(&registry, &members, &args, &mut out).await;
+            result.map(|()| String::from_utf8(out).unwrap())
+        };
+
+        let printed = output("drain n1").await.unwrap();
+        assert!(printed.contains("one more failure loses the quorum"), "{printed}");
+
+        let error = output("drain n2").await.unwrap_err().to_string();
+        assert!(error.contains("--force") && error.contains("leaves 1 of 3 voters"), "{error}");
+
+        // The rejected drain has not stopped n2.
+        let printed = output("drain n3 --force").await.unwrap();
+        assert!(printed.starts_with("Asked n3") && printed.contains("leaves 1 of 3 voters"), "{printed}");
+    }
+}
