@@ -80,9 +80,6 @@ impl Hooks {
 
     pub(crate) fn closed(&self, session: &Session, reason: &CloseReason, stats: &Stats) {
         stats.sessions_closed.add(1);
-        if *reason == CloseReason::TooSlow {
-            stats.slow_clients.add(1);
-        }
         for hook in &self.on_closed {
             contain("on_closed hook", || hook(session, reason));
         }

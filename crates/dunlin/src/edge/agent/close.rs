@@ -175,6 +175,14 @@ impl Agent {
         self.close(&CloseReason::HandshakeTimeout, ctx);
     }
 
+    /// Counts and logs a client that is disconnected for reading too slowly, even if its session continues.
+    pub(super) fn report_slow_client(&self, ctx: &AgentContext<'_>) {
+        if self.is_opened {
+            ctx.app().stats.slow_clients.add(1);
+        }
+        ctx.app().client_log.ended(&CloseReason::TooSlow, self.session.as_ref(), || ctx.peer());
+    }
+
     pub(super) fn end_session(&mut self, reason: &CloseReason, ctx: &mut AgentContext<'_>) {
         ctx.edge().api_versions.remove_client(&mut self.api_label);
         if self.has_left() {
@@ -207,7 +215,12 @@ impl Agent {
         if matches!(reason, CloseReason::Protocol { .. }) {
             ctx.app().stats.protocol_faults.add(1);
         }
-        ctx.app().client_log.ended(reason, self.session.as_ref(), || ctx.peer());
+        if *reason != CloseReason::TooSlow {
+            ctx.app().client_log.ended(reason, self.session.as_ref(), || ctx.peer());
+        } else if self.state != ConnState::Detached {
+            // A detached session's client was reported when it lost its connection.
+            self.report_slow_client(ctx);
+        }
 
         let Some(session) = self.session.take() else { return };
         session.finish(reason, || {

@@ -282,6 +282,9 @@ impl Agent {
         if self.state == ConnState::Detached {
             return true;
         }
+        if *reason == CloseReason::TooSlow {
+            self.report_slow_client(ctx);
+        }
 
         self.state = ConnState::Detached;
         ctx.edge().api_versions.remove_client(&mut self.api_label);

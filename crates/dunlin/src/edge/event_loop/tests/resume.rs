@@ -317,6 +317,29 @@ async fn client_that_is_too_slow_loses_its_connection_and_keeps_its_session() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slow_client_is_counted_and_logged_when_it_is_detached_and_not_again_when_its_session_ends() {
+    let queue = SendQueue { bytes_max: 10_000, packets_max: 1000, when_full: WhenFull::Disconnect };
+    let mut rig = Rig::with(|app| with_resume(app).configure(|gate| gate.send_queue = queue));
+    let player = Player::open(&mut rig);
+    let session = rig.session(0);
+    rig.script.line(player.line, |line| line.room = 0);
+
+    let lines = lines_of(|| {
+        while session.push_raw("onNote", vec![b'x'; 1000]).is_ok() {
+            rig.settle();
+        }
+        rig.settle();
+    });
+    assert!(session.is_detached());
+    assert_eq!(session.app().stats.slow_clients.get(), 1);
+    assert_eq!(lines.iter().filter(|line| line.contains("reads too slowly")).count(), 1, "{lines:?}");
+
+    rig.pass(2 * GRACE).await;
+    assert!(session.is_closed());
+    assert_eq!(session.app().stats.slow_clients.get(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_the_newest_push_of_a_key_waits_for_an_absent_client() {
     #[derive(serde::Serialize, crate::Event)]
     #[event("onMove", key = self.player)]
