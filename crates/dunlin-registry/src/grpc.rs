@@ -7,8 +7,9 @@
 //! command, and `OUT_OF_RANGE` for a watch whose events have been compacted.
 //!
 //! - `grpc/messages.rs`: requests and responses, described in `crates/dunlin-registry/docs/protocol.md`.
-//! - Server: `grpc/server.rs` implements the service, `grpc/served_watch.rs` streams watches, and
-//!   `grpc/waiting.rs` stands in while a voter has no registry yet.
+//! - Server: `grpc/server.rs` implements the service, `grpc/served_watch.rs` streams watches,
+//!   `grpc/full_disk.rs` ends requests on a full disk, and `grpc/waiting.rs` stands in while a voter has no
+//!   registry yet.
 //! - Client: `grpc/remote.rs` tries each member in turn, and `grpc/lanes.rs` owns the connections.
 //!   `grpc/commands.rs`, `grpc/remote_watch.rs` and `grpc/members.rs` handle commands, watches and membership
 //!   changes.
@@ -17,6 +18,7 @@
 
 mod backup;
 mod commands;
+mod full_disk;
 mod group;
 mod lanes;
 mod late_flush;

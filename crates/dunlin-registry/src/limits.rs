@@ -78,6 +78,9 @@ pub(crate) const HTTP_TIMEOUT: std::time::Duration = std::time::Duration::from_s
 /// Maximum server-side timeout for a gRPC request.
 pub const REQUEST_TIMEOUT_MAX: std::time::Duration = std::time::Duration::from_secs(60);
 
+/// How long a request may take on a member whose disk is full: far longer than one that needs no write.
+pub(crate) const FULL_DISK_PATIENCE: std::time::Duration = std::time::Duration::from_millis(500);
+
 /// How long a client waits after trying every member before starting another round.
 pub(crate) const REMOTE_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);
 

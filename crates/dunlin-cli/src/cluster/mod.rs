@@ -23,6 +23,7 @@ mod rooms;
 use std::io::{Write, stdout};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Error, Result, anyhow};
 use dunlin::TlsConfig;
@@ -38,6 +39,9 @@ pub(crate) use self::restore::{RestoreArgs, restore};
 
 /// Exit code of `kv get` if there is no such key.
 const NOT_FOUND: u8 = 3;
+
+/// How long a failed command waits for a voter's status, to improve its advice.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A command with its flags.
 pub(crate) enum Query {
@@ -137,6 +141,11 @@ async fn advice(client: &RegistryClient, query: &Query) -> &'static str {
         RegistryClient::Etcd(_) => return "check that etcd is running, and the settings in `cluster.etcd`",
         RegistryClient::Postgres(_) => return "check that the database is running and reachable",
     };
+
+    let status = voters.clone().with_timeout(STATUS_TIMEOUT).status().await;
+    if status.is_ok_and(|status| status.is_disk_full) {
+        return "free some space on that voter's disk, or use another voter; `kv get --stale` still works";
+    }
 
     // A voter reports its status even without a quorum, which rules out a wrong address.
     let is_change = matches!(query, Query::Members(args) if args.command.is_some());

@@ -11,8 +11,8 @@ use dunlin_rafthttp::raftpb::Term;
 pub enum Health {
     /// The member is running normally.
     Running,
-    /// The disk is full, so writes are paused until space is available. The member still serves reads, and
-    /// transfers leadership if another voter can write. Contains the cause.
+    /// The disk is full, so writes are paused until space is available. The member still serves stale reads,
+    /// and transfers leadership if another voter can write. Contains the cause.
     DiskFull(String),
     /// The member has stopped. Contains the cause, unless the application stopped it.
     Stopped(Option<String>),

@@ -243,6 +243,9 @@ pub struct StatusResponse {
     /// The member's [cluster protocol](crate::nodes::PROTOCOL).
     #[prost(uint32, tag = "15")]
     pub protocol: u32,
+    /// Whether the member's disk is full.
+    #[prost(bool, tag = "16")]
+    pub is_disk_full: bool,
 }
 
 /// Time since a peer last contacted a member.

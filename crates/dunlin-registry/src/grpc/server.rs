@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use tonic::{Code, Request, Response, Status};
 
 use super::backup::{self, Backups};
+use super::full_disk::{is_disk_full, unless_disk_is_full};
 use super::generated::registry_server::{Registry as Service, RegistryServer};
 use super::group::Rejections;
 use super::messages::{
@@ -56,6 +57,11 @@ impl Served {
             }
         }
     }
+
+    /// Waits for a request that may need this member to apply new entries.
+    async fn applying<T>(&self, request: impl Future<Output = T>) -> Result<T, Status> {
+        unless_disk_is_full(self.registry.member_id(), self.registry.handle.state(), request).await
+    }
 }
 
 #[tonic::async_trait]
@@ -65,7 +71,8 @@ impl Service for Served {
         let ExecuteRequest { client, sequence, operation, timeout_ms } = request.into_inner();
         let operation =
             operation.ok_or_else(|| Status::invalid_argument("the command contains no operation"))?;
-        let done = self.registry(timeout_ms).execute_numbered((client, sequence), operation).await;
+        let registry = self.registry(timeout_ms);
+        let done = self.applying(registry.execute_numbered((client, sequence), operation)).await?;
         let executed = match done {
             Ok(succeeded) => Executed::Answered(succeeded),
             Err(RegistryError::Store(error)) => Executed::Refused(Refusal::of(&error)),
@@ -81,10 +88,11 @@ impl Service for Served {
         let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
         let registry = self.registry(timeout_ms);
         let read = if created_max != 0 {
-            registry.newest(range, created_max, newest_max).await
+            registry.newest(range, created_max, newest_max)
         } else {
-            registry.range(range, limit, consistency).await
+            registry.range(range, limit, consistency)
         };
+        let read = self.applying(read).await?;
         let (RangeAnswer { entries, has_more }, revision) = read.map_err(|error| status(&error))?;
         Ok(Response::new(RangeResponse { entries, has_more, revision }))
     }
@@ -119,7 +127,8 @@ impl Service for Served {
         let BackupRequest { is_stale, timeout_ms } = request.into_inner();
         let permit = self.backups.reserve()?;
         let consistency = if is_stale { Consistency::Stale } else { Consistency::Linearizable };
-        let image = self.registry(timeout_ms).image(consistency).await.map_err(|error| status(&error))?;
+        let registry = self.registry(timeout_ms);
+        let image = self.applying(registry.image(consistency)).await?.map_err(|error| status(&error))?;
         Ok(Response::new(backup::stream(image, permit)))
     }
 
@@ -129,6 +138,7 @@ impl Service for Served {
             term: state.term,
             revision: self.registry.revision(),
             heard: state.last_contacts.iter().map(last_contact).collect(),
+            is_disk_full: is_disk_full(&state),
             ..self.registry.handle.report().into()
         }))
     }
