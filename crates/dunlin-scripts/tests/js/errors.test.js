@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { runInNewContext } from "node:vm";
 import { explain } from "../../js/errors.js";
 import { Project } from "./project.js";
@@ -119,6 +120,34 @@ test("the manual's recipe gives Sentry each exception, and its console integrati
 
   await client.request("Game.failLater");
   await server.printed(/sent \["in a callback","callback"\]/);
+});
+
+test("a tick that awaits forever is named, and the process isn't blamed", async (t) => {
+  const { server, client } = await serve(t, {
+    "rooms.ts": `import { Room } from "dunlin";
+      export class Game extends Room {
+        state = { isStuck: false };
+        messages = { hang() { this.state.isStuck = true; } };
+        async onTick() { if (this.state.isStuck) await new Promise(() => {}); }
+      }`,
+  });
+
+  await client.request("Game.hang");
+  await server.printed(/"key":"a".*a tick is stuck/);
+  assert.doesNotMatch(server.output, /"took_ms":"?\d{4}.*process is late|process is late.*"took_ms":"?\d{4}/);
+});
+
+test("a paused node says so, and blames no tick", async (t) => {
+  const { server } = await serve(t, {
+    "rooms.ts": `import { Room } from "dunlin";
+      export class Game extends Room { async onTick() { await new Promise((resolve) => setTimeout(resolve, 40)); } }`,
+  });
+
+  server.child.kill("SIGSTOP");
+  await sleep(1_500);
+  server.child.kill("SIGCONT");
+  await server.printed(/the whole process was paused/);
+  assert.doesNotMatch(server.output, /"took_ms":"?\d{4}/);
 });
 
 test("a slow handler is named, and not the room whose tick waits for it", async (t) => {

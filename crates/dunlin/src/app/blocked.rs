@@ -5,6 +5,7 @@
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use dunlin_net::LogLimit;
 use tracing::dispatcher;
@@ -63,6 +64,10 @@ fn observe(
     while ended.recv_timeout(Pulse::CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout)
         && let Some(parts) = parts.upgrade()
     {
+        if let Some(time) = parts.suspensions.handle_check(Instant::now()) {
+            report_suspension(time);
+        }
+
         for (shard, (pulse, seconds)) in shards.iter().zip(&mut blocked_seconds).enumerate() {
             check_shard(shard, pulse, seconds);
         }
@@ -86,6 +91,14 @@ fn observe(
             lines.log(run, checks / Pulse::CHECKS_PER_SECOND);
         }
     }
+}
+
+fn report_suspension(time: Duration) {
+    metrics::counter!("dunlin_paused_seconds_total").increment(time.as_secs());
+    tracing::warn!(
+        paused_ms = time.as_millis(),
+        "the whole process was paused; look for a frozen container or virtual machine, swapping or a CPU limit"
+    );
 }
 
 /// Counts each second that a shard is blocked, and logs the first. Unlike the per-thread run records, this

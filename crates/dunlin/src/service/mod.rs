@@ -49,6 +49,7 @@ mod set;
 mod shared;
 mod start;
 mod strand;
+mod suspensions;
 mod tasks;
 mod ticks;
 mod trace;

@@ -11,6 +11,7 @@ use dunlin_net::{ErrorLimit, LogLimit};
 use super::blocking::Threads;
 use super::losses::LossCounter;
 use super::payload::PayloadCheck;
+use super::suspensions::Suspensions;
 use super::tasks::Tasks;
 use crate::group::Groups;
 use crate::room::LocalServices;
@@ -26,6 +27,7 @@ pub struct AppParts {
     pub(super) timers: Timers,
     pub(crate) tasks: Tasks,
     pub(crate) threads: Threads,
+    pub(crate) suspensions: Suspensions,
     pub(crate) call_timeout: Duration,
     pub(crate) rooms: LocalServices,
     pub(crate) losses: LossCounter,
@@ -48,6 +50,7 @@ impl AppParts {
             timers,
             tasks,
             threads: Threads::default(),
+            suspensions: Suspensions::default(),
             call_timeout,
             rooms,
             losses: LossCounter::default(),

@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::BoxFuture;
 use super::Code;
@@ -151,13 +151,21 @@ impl SharedComponent {
                 async move {
                     let began = Instant::now();
                     let mut ticking = tick(&*service, &app);
-                    let outcome = poll_fn(|context| {
+                    let mut running = poll_fn(|context| {
                         let _run = app.threads.begin(Code::Tick, &name);
                         ticking.as_mut().poll(context)
                     });
-                    let outcome = outcome.await;
 
+                    // Nothing waits for this tick, so it may take as long as it needs.
                     let owner = TickOwner { parts: &app, service: &name, key: None, is_external: false };
+                    let outcome = if let Ok(outcome) = timeout(app.call_timeout, &mut running).await {
+                        outcome
+                    } else {
+                        if owner.is_to_blame(began.elapsed()) {
+                            owner.report_stuck();
+                        }
+                        running.await
+                    };
                     owner.report(period, began.elapsed(), outcome);
                 }
             })?;

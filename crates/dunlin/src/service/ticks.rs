@@ -16,7 +16,7 @@ use super::Code;
 use super::hooks::Hooks;
 use super::parts::AppParts;
 use super::serial::run_limited;
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Shorter ticks are never logged as slow, because a busy machine can preempt a thread for this long.
 const LONG_TICK_MIN: Duration = Duration::from_millis(20);
@@ -170,6 +170,11 @@ impl TickOwner<'_> {
     /// Logs a tick that overran its period, or that failed, since it has no caller to report to.
     pub(super) fn report(self, period: Duration, time: Duration, outcome: Result<()>) {
         let Self { parts, service, key, is_external } = self;
+        let has_timed_out = outcome.as_ref().is_err_and(|error| error.code() == Error::TIMEOUT);
+        if has_timed_out && time >= parts.call_timeout && self.is_to_blame(time) {
+            return self.report_stuck();
+        }
+
         if let Err(error) = outcome {
             let cause = error.cause().map_or_else(|| error.message().to_owned(), |cause| chain(cause));
             if let Some(left_out) = parts.failed_ticks.admit(service, &cause) {
@@ -177,8 +182,7 @@ impl TickOwner<'_> {
             }
         }
 
-        // Built-in services' ticks wait for a store or other nodes, whose delays are logged separately.
-        if time <= period.max(LONG_TICK_MIN) || service.starts_with('$') {
+        if time <= period.max(LONG_TICK_MIN) || !self.is_to_blame(time) {
             return;
         }
         let Some(left_out) = parts.long_ticks.admit() else { return };
@@ -204,6 +208,25 @@ impl TickOwner<'_> {
                 "a tick took longer than its period, so ticks are skipped"
             );
         }
+    }
+
+    /// Whether the application's code is why a tick took this long. The other causes have their own log lines:
+    /// built-in services wait for a store or other nodes, and the whole process may have been suspended.
+    pub(super) fn is_to_blame(self, time: Duration) -> bool {
+        !self.service.starts_with('$') && !self.parts.suspensions.overlaps(std::time::Instant::now(), time)
+    }
+
+    /// Logs a tick that has been pending for the whole call timeout.
+    pub(super) fn report_stuck(self) {
+        let Self { parts, service, key, .. } = self;
+        let Some(left_out) = parts.failed_ticks.admit(service, "stuck") else { return };
+        tracing::error!(
+            service,
+            key,
+            waited_ms = parts.call_timeout.as_millis(),
+            left_out,
+            "a tick is stuck at an `await`; give what it awaits a timeout, or move it out of the tick"
+        );
     }
 }
 

@@ -390,6 +390,31 @@ async fn the_log_names_a_room_whose_tick_takes_longer_than_its_period() {
     assert!(long[0].contains(r#"service="Press" key="60" took_ms=60 period_ms=50"#), "{long:?}");
 }
 
+/// Its tick never ends.
+struct Vigil;
+
+#[service]
+impl Vigil {
+    #[every("1s")]
+    async fn tick(&self) {
+        std::future::pending::<()>().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tick_that_awaits_forever_is_named_as_stuck_and_not_as_slow() {
+    let (lines, _guard) = Lines::caught();
+    let app = App::for_tests().rooms::<Press>().service(Vigil);
+    let client = app.connect().await.unwrap();
+    client.request::<()>("Press.join", "3600000").await.unwrap();
+    sleep(Duration::from_secs(15)).await;
+
+    let stuck = lines.with("a tick is stuck");
+    assert!(stuck.iter().any(|line| line.contains(r#"service="Press" key="3600000""#)), "{stuck:?}");
+    assert!(stuck.iter().any(|line| line.contains(r#"service="Vigil""#)), "{stuck:?}");
+    assert_eq!(lines.with("a tick took longer"), [""; 0]);
+}
+
 /// Wakes another room just before a call blocks, as the timer of a tick may.
 #[derive(Default)]
 struct Belfry;
