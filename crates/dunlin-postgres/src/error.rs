@@ -70,6 +70,12 @@ pub(crate) enum Failure {
     Lookup { server: Arc<str>, source: Arc<io::Error> },
     #[error("the database {server} did not respond within {time:?}")]
     Timeout { server: Arc<str>, time: Duration },
+    #[error("timed out after {time:?} behind a lock in the database {server}, held by {holder}")]
+    Locked { server: Arc<str>, time: Duration, holder: Arc<str> },
+    #[error("timed out after {time:?} waiting for a free connection to the database {server}")]
+    Exhausted { server: Arc<str>, time: Duration },
+    #[error("the database {server} is responding, but a statement did not finish within {time:?}")]
+    Slow { server: Arc<str>, time: Duration },
     #[error("timed out writing the item to the database")]
     Late,
     #[error("database query failed")]
@@ -116,7 +122,10 @@ impl Failure {
 
     /// Whether a statement exceeded our timeout, or the server's `statement_timeout`.
     pub(crate) fn is_timeout(&self) -> bool {
-        matches!(self, Self::Timeout { .. }) || self.code() == Some(&SqlState::QUERY_CANCELED)
+        matches!(
+            self,
+            Self::Timeout { .. } | Self::Locked { .. } | Self::Exhausted { .. } | Self::Slow { .. }
+        ) || self.code() == Some(&SqlState::QUERY_CANCELED)
     }
 
     /// Whether a statement was rejected for its values.
@@ -146,7 +155,13 @@ impl Failure {
                     })
             }
             Self::Migration(cause) => cause.is_retryable(),
-            Self::Lookup { .. } | Self::Timeout { .. } | Self::Late | Self::Blocked { .. } => true,
+            Self::Lookup { .. }
+            | Self::Timeout { .. }
+            | Self::Locked { .. }
+            | Self::Exhausted { .. }
+            | Self::Slow { .. }
+            | Self::Late
+            | Self::Blocked { .. } => true,
             #[cfg(feature = "registry")]
             Self::Nodes { .. } => true,
             #[cfg(feature = "registry")]

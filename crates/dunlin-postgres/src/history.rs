@@ -63,7 +63,8 @@ impl HistoryStore for Postgres {
 
                 // If an uncommitted transaction created the channel, item 0's timestamp is unknown until it
                 // ends.
-                let created = self.pool.query_one(CALL_TIME, CREATE, &[(&channel, Type::TEXT)]).await?;
+                let created =
+                    self.channel_pool.query_one(CALL_TIME, CREATE, &[(&channel, Type::TEXT)]).await?;
                 if !created.try_get::<_, bool>(0)? {
                     pause(retry).await;
                     retry += 1;
@@ -147,7 +148,8 @@ impl HistoryStore for Postgres {
 
     fn backlog(&self) -> StoreFuture<'_, Backlog> {
         Box::pin(async move {
-            let row = self.pool.query_one(CALL_TIME, BACKLOG, &[(&BACKLOG_COUNT_MAX, Type::INT8)]).await?;
+            let row =
+                self.channel_pool.query_one(CALL_TIME, BACKLOG, &[(&BACKLOG_COUNT_MAX, Type::INT8)]).await?;
             let oldest = Duration::try_from_secs_f64(row.try_get(1)?).unwrap_or_default();
             Ok(Backlog::new(row.try_get::<_, i64>(0)?.try_into()?, oldest))
         })
@@ -155,7 +157,8 @@ impl HistoryStore for Postgres {
 
     fn positions<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, Vec<(String, Position)>> {
         Box::pin(async move {
-            let rows = self.pool.query(CALL_TIME, POSITIONS, &[(&channels, Type::TEXT_ARRAY)]).await?;
+            let rows =
+                self.channel_pool.query(CALL_TIME, POSITIONS, &[(&channels, Type::TEXT_ARRAY)]).await?;
             let read = |row: &Row| Ok((row.try_get(0)?, position(row.try_get(1)?, row.try_get(2)?)));
             rows.iter().map(read).collect()
         })
@@ -163,7 +166,7 @@ impl HistoryStore for Postgres {
 
     fn live_tables<'a>(&'a self, channel: &'a str) -> StoreFuture<'a, Option<Vec<String>>> {
         Box::pin(async move {
-            let row = self.pool.query_one(CALL_TIME, LIVE_TABLES, &[(&channel, Type::TEXT)]).await?;
+            let row = self.channel_pool.query_one(CALL_TIME, LIVE_TABLES, &[(&channel, Type::TEXT)]).await?;
             Ok(row.try_get(0)?)
         })
     }
@@ -174,7 +177,7 @@ impl HistoryStore for Postgres {
 
     fn keep<'a>(&'a self, channels: &'a [&'a str]) -> StoreFuture<'a, ()> {
         Box::pin(async move {
-            Ok(self.pool.query(CALL_TIME, KEEP, &[(&channels, Type::TEXT_ARRAY)]).await.map(drop)?)
+            Ok(self.channel_pool.query(CALL_TIME, KEEP, &[(&channels, Type::TEXT_ARRAY)]).await.map(drop)?)
         })
     }
 
@@ -197,7 +200,7 @@ impl HistoryStore for Postgres {
                 (&target, Type::BYTEA),
                 (&ERASE_WAIT_MS, Type::INT4),
             ];
-            let row = match self.pool.query_one(CALL_TIME, ERASE, parameters).await {
+            let row = match self.channel_pool.query_one(CALL_TIME, ERASE, parameters).await {
                 Err(failure) if failure.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
                     return Err(ChannelLocked::default().into());
                 }
@@ -217,7 +220,11 @@ impl HistoryStore for Postgres {
             let uid = uid.as_bytes();
             let count_max = bigint(PAGE_COUNT_MAX);
             let parameters: &Parameters<'_> = &[(&uid, Type::BYTEA), (&count_max, Type::INT8)];
-            Ok(self.pool.query_one(CALL_TIME, CHANNELS_OF, parameters).await?.try_get::<_, Vec<String>>(0)?)
+            Ok(self
+                .channel_pool
+                .query_one(CALL_TIME, CHANNELS_OF, parameters)
+                .await?
+                .try_get::<_, Vec<String>>(0)?)
         })
     }
 
@@ -225,7 +232,7 @@ impl HistoryStore for Postgres {
         Box::pin(async move {
             let known = self.known_kinds();
             let parameters: &Parameters<'_> = &[(&known, Type::TEXT_ARRAY), (&ORDERS_MAX, Type::INT8)];
-            let row = self.pool.query_one(CALL_TIME, TAKE_ORDERS, parameters).await?;
+            let row = self.channel_pool.query_one(CALL_TIME, TAKE_ORDERS, parameters).await?;
             let Some(numbers) = row.try_get::<_, Option<Vec<i64>>>(0)? else { return Ok(Vec::new()) };
             let kinds: Vec<String> = row.try_get(1)?;
             let channels: Vec<String> = row.try_get(2)?;
@@ -240,7 +247,7 @@ impl HistoryStore for Postgres {
         Box::pin(async move {
             let server = self.announced_id.get();
             let parameters: &Parameters<'_> = &[(&bigint(number), Type::INT8), (&server, Type::INT8)];
-            Ok(self.pool.query(CALL_TIME, END_ORDER, parameters).await.map(drop)?)
+            Ok(self.channel_pool.query(CALL_TIME, END_ORDER, parameters).await.map(drop)?)
         })
     }
 
@@ -257,12 +264,12 @@ impl Postgres {
     /// Returns the poll's row, and what is [blocked](HistoryStore::blocked). If the database rejects a queued
     /// row, this polls again and skips that row's channel. Any other error fails the poll.
     async fn send_poll(&self, parameters: &Parameters<'_>) -> Result<(Row, Vec<String>), Failure> {
-        let failure = match self.pool.query_one(CALL_TIME, POLL, parameters).await {
+        let failure = match self.channel_pool.query_one(CALL_TIME, POLL, parameters).await {
             Err(failure) if failure.is_about_values() => failure,
             result => return Ok((result?, Vec::new())),
         };
 
-        let row = self.pool.query_one(CALL_TIME, POLL_SEPARATELY, parameters).await?;
+        let row = self.channel_pool.query_one(CALL_TIME, POLL_SEPARATELY, parameters).await?;
         let skipped: Vec<String> = row.try_get(6)?;
         if let Some(channel) = skipped.first()
             && self.activity.rejections.admit().is_some()
@@ -279,7 +286,7 @@ impl Postgres {
         let (mut blocked, unnamed): (Vec<_>, Vec<_>) =
             skipped.into_iter().partition(|name| name.contains(':'));
         if !unnamed.is_empty() {
-            let namespaces = self.pool.query_one(CALL_TIME, LIVE_NAMESPACES, &[]).await?;
+            let namespaces = self.channel_pool.query_one(CALL_TIME, LIVE_NAMESPACES, &[]).await?;
             blocked.extend(namespaces.try_get::<_, Vec<String>>(0)?);
         }
         Ok((row, blocked))
@@ -308,7 +315,7 @@ impl Postgres {
             (&bigint(count_max.min(PAGE_COUNT_MAX)), Type::INT8),
             (&bigint(PAGE_LEN_MAX), Type::INT8),
         ];
-        Rows::read(&self.pool.query(CALL_TIME, statement, parameters).await?)
+        Rows::read(&self.channel_pool.query(CALL_TIME, statement, parameters).await?)
     }
 }
 

@@ -20,8 +20,10 @@
 //! - `rooms.rs`, `history.rs`: the two store traits. `rows.rs`: item pages. `batches.rs`, `saves.rs`: group
 //!   commit for items and rooms. `activity.rs`: when to poll. `copy.rs`: import from a directory.
 //! - `registry.rs`: the registry log. `neighbors.rs`: other servers on the same database.
-//! - `pool.rs`: the connection pool. `dialer.rs`, `tls.rs`: connecting. `config.rs`, `url.rs`, `settings.rs`:
-//!   connection settings. `limits.rs`, `error.rs`.
+//! - `pool.rs`, `connections.rs`: the connection pool. `usage.rs`: its metrics. `stalls.rs`: why a statement
+//!   timed out.
+//! - `dialer.rs`, `tls.rs`: connecting. `config.rs`, `url.rs`, `settings.rs`: connection settings.
+//!   `limits.rs`, `error.rs`.
 //!
 //! Invariants: no transaction spans two requests, so a frozen node holds no locks; statements leave no
 //! session state, so they work through a pooler; names and payloads are always bound as parameters; no
@@ -32,6 +34,7 @@ mod batches;
 mod cancel;
 mod cleanup;
 mod config;
+mod connections;
 mod copy;
 mod dialer;
 mod error;
@@ -49,10 +52,12 @@ mod rows;
 mod saves;
 mod schema;
 mod settings;
+mod stalls;
 mod store;
 mod tls;
 mod upkeep;
 mod url;
+mod usage;
 
 pub use self::config::PostgresConfig;
 pub use self::copy::{Copied, CopyError};

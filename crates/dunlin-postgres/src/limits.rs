@@ -24,6 +24,13 @@ pub(crate) const LOAD_PATIENCE: Duration = Duration::from_secs(1);
 pub(crate) const SMALL_SAVE_LEN_MAX: usize = 1 << 20;
 /// Timeout for statements that may scan a whole table.
 pub(crate) const SCAN_TIME: Duration = Duration::from_secs(5 * 60);
+/// A statement that takes this long has stalled, and the pool probes for the cause. It is also the pause
+/// between probes. Two of these fit into [`CALL_TIME`] with a margin.
+pub(crate) const STALL_TIME: Duration = Duration::from_millis(900);
+/// Timeout for a probe. It ends before the [`CALL_TIME`] of the statement that has asked for it.
+pub(crate) const PROBE_TIME: Duration = Duration::from_secs(1);
+/// How long a probe's finding explains timeouts: until the next probe must have ended.
+pub(crate) const FINDING_AGE_MAX: Duration = Duration::from_secs(3);
 /// Timeout for canceling an abandoned statement.
 pub(crate) const CANCEL_TIME: Duration = Duration::from_secs(1);
 /// Retries of a statement that was rolled back because of another transaction.
@@ -113,6 +120,11 @@ pub(crate) const ORDERS_MAX: i64 = 64;
 
 /// Timeout for reading a large room as a sample. A joining node waits 20 s for all of them.
 pub(crate) const LARGE_SAMPLE_TIME: Duration = Duration::from_secs(15);
+
+/// The connections that rooms may use at once, and likewise channels. A pool of under four has none to spare.
+pub(crate) const fn share_of(connections_max: usize) -> usize {
+    connections_max - connections_max / 4
+}
 
 /// Extra time for a value of this size: enough at 4 MiB per second. Matches the room's own.
 pub(crate) const fn size_allowance(len: usize) -> Duration {

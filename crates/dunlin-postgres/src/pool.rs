@@ -1,97 +1,106 @@
-//! A node's connection pool. Each connection runs one statement at a time.
+//! Runs statements on a node's connections, with timeouts and retries, and says why one has timed out.
 //!
-//! Callers queue for the next free connection while a background task opens more. A server that is slow to
-//! accept connections, or has run out, therefore never delays a caller that an open connection could serve.
+//! Rooms and channels each have a *share* of the pool, which is less than all of it. So statements that wait
+//! for a lock on one's tables leave connections for the other, and for the search for that lock.
 //!
-//! Invariants: an idle connection has no statement in progress, because a connection abandoned by its caller
-//! is closed; sockets belong to the store's own runtime, so one caller's blocked or stopped runtime can't
-//! delay others; connections to a previous server are never reused.
+//! Read next: `connections.rs`, `stalls.rs`.
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use dunlin_net::retry_pause;
+use dunlin::metrics;
+use dunlin_net::{LogLimit, retry_pause};
 use futures_util::FutureExt as _;
-use futures_util::future::{Either, select};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Row;
-use tokio_postgres::error::SqlState;
-use tokio_postgres::types::{ToSql, Type};
 
-use crate::cancel::cancel;
-use crate::dialer::{Dialed, Dialer};
+use crate::connections::Connections;
+pub(crate) use crate::connections::Parameters;
+use crate::dialer::Dialer;
 use crate::error::Failure;
-use crate::limits::{CANCEL_TIME, CONFLICT_RETRIES_MAX, CONNECT_PAUSE, IDLE_TIME, QUIET_TIME, RETRY_PAUSES};
+use crate::limits::{CONFLICT_RETRIES_MAX, PROBE_TIME, QUIET_TIME, RETRY_PAUSES, STALL_TIME, share_of};
+use crate::stalls::{Cause, Finding, LOCK_WAITS, Stage, Stalls};
+use crate::usage::Usage;
 
-/// Explicitly typed values. They avoid prepared statements, which poolers can't preserve.
-pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
-
+/// A whole pool, or a share of one.
 pub(crate) struct Pool {
     pub(crate) runtime: Handle,
-    queue: Mutex<Queue>,
-    /// Notified when a caller begins to wait.
-    demand: Notify,
+    shared: Arc<Shared>,
+    /// How many connections these statements may use at once.
+    connections_max: usize,
+    /// Enforces that for a share.
+    permits: Option<Arc<Semaphore>>,
+}
+
+/// What a pool and its shares have in common.
+struct Shared {
+    connections: Arc<Connections>,
+    usage: Usage,
+    stalls: Arc<Stalls>,
+    exhaustions: LogLimit<10>,
     statements: AtomicU64,
     /// When the last statement began.
     used_at: Mutex<Instant>,
 }
 
-/// At least one of its lists is empty.
-#[derive(Default)]
-struct Queue {
-    /// Host, port and database of the newest connection.
-    server: Arc<str>,
-    /// Idle connections and when they were last used, most recent last.
-    idle: Vec<(Connection, Instant)>,
-    /// Waiting callers, each with its own timeout.
-    callers: VecDeque<oneshot::Sender<Result<Connection, Failure>>>,
-}
-
-struct Connection {
-    dialed: Dialed,
-    _slot: OwnedSemaphorePermit,
-}
-
-/// A connection in use. If it is still here when the lease is dropped, its statement is canceled.
-struct Lease<'a> {
-    pool: &'a Pool,
-    connection: Option<Connection>,
-}
-
 impl Pool {
+    /// Starts a store's pool, which also finds out why statements stall.
     pub(crate) fn start(dialer: Dialer, connections_max: usize, runtime: Handle) -> Arc<Self> {
-        let queue = Mutex::new(Queue { server: dialer.place(), ..Queue::default() });
-        let pool = Arc::new(Self {
-            runtime,
-            queue,
-            demand: Notify::new(),
+        let usage = Usage::new("store", connections_max);
+        let pool = Self::new(dialer, usage, Arc::default(), runtime);
+        pool.runtime.spawn(pool.clone().keep_probing());
+        pool
+    }
+
+    /// Starts a pool with connections of its own. It leaves the probes to this one.
+    #[cfg(feature = "registry")]
+    pub(crate) fn start_for_registry(&self, dialer: Dialer, connections_max: usize) -> Arc<Self> {
+        let usage = Usage::new("registry", connections_max);
+        Self::new(dialer, usage, self.shared.stalls.clone(), self.runtime.clone())
+    }
+
+    fn new(dialer: Dialer, usage: Usage, stalls: Arc<Stalls>, runtime: Handle) -> Arc<Self> {
+        let connections_max = usage.connections_max();
+        let shared = Arc::new(Shared {
+            connections: Connections::start(dialer, connections_max, runtime.clone()),
+            usage,
+            stalls,
+            exhaustions: LogLimit::default(),
             statements: AtomicU64::new(0),
             used_at: Mutex::new(Instant::now()),
         });
-        pool.runtime.spawn(pool.clone().keep_connecting(dialer, connections_max));
-        pool.runtime.spawn(pool.clone().keep_closing_idle());
-        pool
+        Arc::new(Self { runtime, shared, connections_max, permits: None })
+    }
+
+    /// Returns a new share of this pool.
+    pub(crate) fn share(&self) -> Arc<Self> {
+        let connections_max = share_of(self.connections_max);
+        Arc::new(Self {
+            runtime: self.runtime.clone(),
+            shared: self.shared.clone(),
+            connections_max,
+            permits: Some(Arc::new(Semaphore::new(connections_max))),
+        })
     }
 
     /// Host, port and database.
     pub(crate) fn server(&self) -> Arc<str> {
-        self.queue.lock().server.clone()
+        self.shared.connections.server()
     }
 
-    /// Number of statements so far.
+    /// Number of statements so far, in the whole pool.
     pub(crate) fn statements(&self) -> u64 {
-        self.statements.load(Ordering::Relaxed)
+        self.shared.statements.load(Ordering::Relaxed)
     }
 
     /// Whether the database may be suspended, or about to be.
     pub(crate) fn is_idle(&self) -> bool {
-        self.used_at.lock().elapsed() >= QUIET_TIME
+        self.shared.used_at.lock().elapsed() >= QUIET_TIME
     }
 
     /// Runs a statement in its own transaction, with a timeout. Retries on conflicts, which stricter
@@ -112,28 +121,26 @@ impl Pool {
         statement: &str,
         parameters: &Parameters<'_>,
     ) -> Result<Vec<Row>, Failure> {
-        self.statements.fetch_add(1, Ordering::Relaxed);
-        *self.used_at.lock() = Instant::now();
+        self.shared.statements.fetch_add(1, Ordering::Relaxed);
+        *self.shared.used_at.lock() = Instant::now();
 
-        let attempts = async {
-            let mut retry = 0;
-            loop {
-                let result = self.lease().await?.query(statement, parameters).await;
-                if retry == CONFLICT_RETRIES_MAX || !result.as_ref().is_err_and(Failure::is_conflict) {
-                    return result;
+        let has_connection = AtomicBool::new(false);
+        let mut attempts = pin!(self.run(statement, parameters, &has_connection));
+        let mut expiry = pin!(expiry);
+        // The stage at the timeout itself would mislead, because older statements have just freed their
+        // connections by timing out.
+        let mut stage = Stage::Running;
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut attempts => return result,
+                time = &mut expiry => return Err(self.handle_timeout(statement, stage, time)),
+                () = sleep(STALL_TIME) => {
+                    stage = self.stage(&has_connection);
+                    self.handle_stall(statement, stage);
                 }
-                pause(retry).await;
-                retry += 1;
             }
-        };
-        let time = match select(pin!(attempts), pin!(expiry)).await {
-            Either::Left((result, _)) => return result,
-            Either::Right((time, _)) => time,
-        };
-
-        // After a failover the idle connections are dead too, and each would make a caller time out.
-        self.queue.lock().idle.clear();
-        Err(self.timeout(time))
+        }
     }
 
     /// [`query`](Self::query) for a statement that returns one row.
@@ -150,125 +157,108 @@ impl Pool {
         Failure::Timeout { server: self.server(), time }
     }
 
-    async fn lease(&self) -> Result<Lease<'_>, Failure> {
-        let (caller, connection) = oneshot::channel();
-        {
-            let mut queue = self.queue.lock();
-            queue.idle.retain(|(connection, _)| !connection.dialed.client.is_closed());
-            if let Some((connection, _)) = queue.idle.pop() {
-                return Ok(Lease { pool: self, connection: Some(connection) });
-            }
-            queue.drop_gone();
-            queue.callers.push_back(caller);
-        }
-        self.demand.notify_one();
-        Ok(Lease { pool: self, connection: Some(connection.await.map_err(|_| Failure::Ended)??) })
-    }
-
-    fn release(&self, mut connection: Connection) {
-        let mut queue = self.queue.lock();
-        if connection.dialed.place != queue.server {
-            return;
-        }
-        while let Some(caller) = queue.callers.pop_front() {
-            let Err(Ok(unused)) = caller.send(Ok(connection)) else { return };
-            connection = unused;
-        }
-        queue.idle.push((connection, Instant::now()));
-    }
-
-    /// Opens connections while callers are waiting. Callers only see a failure if there is no other
-    /// connection.
-    async fn keep_connecting(self: Arc<Self>, mut dialer: Dialer, connections_max: usize) {
-        let slots = Arc::new(Semaphore::new(connections_max));
-        while let Ok(slot) = slots.clone().acquire_owned().await {
-            while !self.has_callers() {
-                self.demand.notified().await;
-            }
-
-            match dialer.dial().await {
-                Ok(dialed) => {
-                    self.queue.lock().follow(&dialed.place);
-                    self.release(Connection { dialed, _slot: slot });
-                }
-                Err(failure) => {
-                    drop(slot);
-                    if slots.available_permits() == connections_max {
-                        let callers = std::mem::take(&mut self.queue.lock().callers);
-                        for caller in callers {
-                            caller.send(Err(failure.clone())).ok();
-                        }
-                    }
-                    sleep(CONNECT_PAUSE).await;
-                }
-            }
-        }
-    }
-
-    fn has_callers(&self) -> bool {
-        let mut queue = self.queue.lock();
-        queue.drop_gone();
-        !queue.callers.is_empty()
-    }
-
-    /// Closes connections left over from a burst, because the application may need the slots.
-    async fn keep_closing_idle(self: Arc<Self>) {
+    async fn run(
+        &self,
+        statement: &str,
+        parameters: &Parameters<'_>,
+        has_connection: &AtomicBool,
+    ) -> Result<Vec<Row>, Failure> {
+        let mut retry = 0;
         loop {
-            sleep(IDLE_TIME / 4).await;
-            self.queue.lock().idle.retain(|(_, used)| used.elapsed() < IDLE_TIME);
-        }
-    }
-}
-
-impl Queue {
-    /// Records which server a new connection reached.
-    fn follow(&mut self, server: &Arc<str>) {
-        if self.server != *server {
-            self.server = server.clone();
-            self.idle.clear();
+            let result = self.attempt(statement, parameters, has_connection).await;
+            if retry == CONFLICT_RETRIES_MAX || !result.as_ref().is_err_and(Failure::is_conflict) {
+                return result;
+            }
+            pause(retry).await;
+            retry += 1;
         }
     }
 
-    fn drop_gone(&mut self) {
-        while self.callers.front().is_some_and(oneshot::Sender::is_closed) {
-            self.callers.pop_front();
+    async fn attempt(
+        &self,
+        statement: &str,
+        parameters: &Parameters<'_>,
+        has_connection: &AtomicBool,
+    ) -> Result<Vec<Row>, Failure> {
+        has_connection.store(false, Ordering::Relaxed);
+        let mut ticket = self.shared.usage.enqueue();
+        let permit = match &self.permits {
+            // The semaphore is never closed.
+            Some(permits) => permits.clone().acquire_owned().await.ok(),
+            None => None,
+        };
+        let lease = self.shared.connections.lease(permit).await?;
+
+        has_connection.store(true, Ordering::Relaxed);
+        ticket.start();
+        lease.query(statement, parameters).await
+    }
+
+    fn stage(&self, has_connection: &AtomicBool) -> Stage {
+        if has_connection.load(Ordering::Relaxed) {
+            Stage::Running
+        } else if self.shared.usage.running() >= self.connections_max {
+            Stage::Queued
+        } else {
+            Stage::Connecting
         }
     }
-}
 
-impl Lease<'_> {
-    async fn query(mut self, statement: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Failure> {
-        let client = &self.connection.as_ref().ok_or(Failure::Ended)?.dialed.client;
-        let result = client.query_typed(statement, parameters).await.map_err(Failure::from);
+    /// Asks for a probe, and logs an exhausted pool once a probe has ruled out a lock and an outage.
+    fn handle_stall(&self, statement: &str, stage: Stage) {
+        self.shared.stalls.request_probe();
 
-        // The server may be closing the connection, or have become a standby.
-        let is_suspect =
-            result.as_ref().is_err_and(|failure| failure.is_retryable() && !failure.is_conflict());
-        if result.as_ref().is_err_and(|failure| failure.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION))
+        if self.shared.stalls.cause(statement, stage) == Some(Cause::Exhausted)
+            && let Some(left_out) = self.shared.exhaustions.admit()
         {
-            // Polls would keep succeeding on them, masking that writes fail.
-            self.pool.queue.lock().idle.clear();
+            tracing::warn!(
+                database = &*self.server(),
+                in_use = self.shared.usage.running(),
+                left_out,
+                "statements are waiting for a free database connection; look for slow statements, or raise \
+                 `store.postgres_connections_max`"
+            );
         }
-        // An error arrives before its transaction ends. PgBouncer 1.18 releases the server connection at that
-        // point, even in the middle of a long next statement, which then never gets a response.
-        let is_ready = result.is_ok() || (!is_suspect && client.check_connection().await.is_ok());
-        let connection = self.connection.take();
-        if is_ready && let Some(connection) = connection {
-            self.pool.release(connection);
-        }
-        result
     }
-}
 
-impl Drop for Lease<'_> {
-    fn drop(&mut self) {
-        let Some(connection) = self.connection.take() else { return };
-        self.pool.runtime.spawn(async move {
-            // A backend waiting for a lock doesn't notice a closed socket. Canceling is best effort.
-            timeout(CANCEL_TIME, cancel(&connection.dialed)).await.ok();
-            connection.dialed.task.abort();
-            drop(connection);
-        });
+    fn handle_timeout(&self, statement: &str, stage: Stage, time: Duration) -> Failure {
+        let cause = self.shared.stalls.cause(statement, stage).unwrap_or(Cause::Silent);
+        metrics::counter!("dunlin_database_timeouts_total", "cause" => cause.label()).increment(1);
+        if !matches!(cause, Cause::Locked(_)) {
+            // After a failover the idle connections are dead too, and each would make a caller time out.
+            self.shared.connections.close_idle();
+        }
+
+        let server = self.server();
+        match cause {
+            Cause::Locked(holder) => Failure::Locked { server, time, holder },
+            Cause::Exhausted => Failure::Exhausted { server, time },
+            Cause::Slow => Failure::Slow { server, time },
+            Cause::Silent => Failure::Timeout { server, time },
+        }
+    }
+
+    /// Asks the database what statements are waiting for, as long as some have stalled.
+    async fn keep_probing(self: Arc<Self>) {
+        loop {
+            self.shared.stalls.probe_requested().await;
+            let finding = self.probe().await;
+            self.shared.stalls.record(&self.server(), finding);
+            sleep(STALL_TIME).await;
+        }
+    }
+
+    async fn probe(&self) -> Finding {
+        let has_connection = AtomicBool::new(false);
+        let was_full = self.stage(&has_connection) == Stage::Queued;
+        let result = timeout(PROBE_TIME, self.attempt(LOCK_WAITS, &[], &has_connection)).await;
+
+        match result {
+            Ok(Ok(rows)) => Finding::of_rows(&rows),
+            Ok(Err(failure)) if failure.code().is_some() => Finding::Unknown,
+            Err(_) if was_full && !has_connection.load(Ordering::Relaxed) => Finding::Unknown,
+            Ok(Err(_)) | Err(_) => Finding::Silent,
+        }
     }
 }
 

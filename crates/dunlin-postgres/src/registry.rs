@@ -48,7 +48,7 @@ impl Postgres {
         // After a failover, every node must be back within the lease TTL, even one that was in the middle of
         // dialing.
         let dialer = self.dialer.copy(self.dialer.settings().address_time.unwrap_or(ADDRESS_TIME));
-        let pool = Pool::start(dialer, CONNECTIONS_MAX, self.pool.runtime.clone());
+        let pool = self.pool.start_for_registry(dialer, CONNECTIONS_MAX);
         LogRegistry::new(Log {
             pool,
             cluster: cluster.to_owned(),

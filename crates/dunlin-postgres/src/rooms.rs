@@ -121,14 +121,15 @@ impl Postgres {
 
     async fn room_state(&self, service: &str, key: &str) -> Result<Option<Row>, Failure> {
         Ok(self
-            .pool
+            .room_pool
             .query(CALL_TIME, STATE, &[(&service, Type::TEXT), (&key.as_bytes(), Type::BYTEA)])
             .await?
             .pop())
     }
 
     async fn room_len(&self, time: Duration, service: &str, key: &[u8]) -> Result<Option<usize>, Failure> {
-        let row = self.pool.query(time, LEN, &[(&service, Type::TEXT), (&key, Type::BYTEA)]).await?.pop();
+        let row =
+            self.room_pool.query(time, LEN, &[(&service, Type::TEXT), (&key, Type::BYTEA)]).await?.pop();
         let len: Option<i32> = row.map_or(Ok(None), |row| column(&row, 0))?;
         Ok(len.and_then(|len| len.try_into().ok()))
     }
@@ -146,8 +147,10 @@ impl Postgres {
 
     /// Reads a large room, without changing its ID. A failure must not cost the other samples.
     async fn large_sample(&self, service: &str, key: &[u8]) -> Option<Bytes> {
-        let rows =
-            self.pool.query(LARGE_SAMPLE_TIME, VALUE, &[(&service, Type::TEXT), (&key, Type::BYTEA)]).await;
+        let rows = self
+            .room_pool
+            .query(LARGE_SAMPLE_TIME, VALUE, &[(&service, Type::TEXT), (&key, Type::BYTEA)])
+            .await;
         let value = rows.and_then(|mut rows| rows.pop().map_or(Ok(None), value_of));
         value.unwrap_or_else(|error| {
             let error = dunlin_files::chain(&error);
@@ -183,7 +186,8 @@ impl RoomStore for Postgres {
         let token = token.to_bytes();
         let parameters: &Parameters<'_> =
             &[(&service, Type::TEXT), (&key, Type::BYTEA), (&token.as_slice(), Type::BYTEA)];
-        let mut rows = self.pool.query_until(self.await_load_timeout(service, key), LOAD, parameters).await?;
+        let mut rows =
+            self.room_pool.query_until(self.await_load_timeout(service, key), LOAD, parameters).await?;
         let row = rows.pop().ok_or(Failure::Invalid("row count"))?;
         if column::<Option<bool>>(&row, 1)? == Some(false) {
             return Err(RoomStoreError::Superseded);
@@ -238,7 +242,7 @@ impl RoomStore for Postgres {
             (&unix_ms(retry_at), Type::INT8),
             (&bigint(count_max), Type::INT8),
         ];
-        let row = self.pool.query_one(CALL_TIME, CLAIM, parameters).await?;
+        let row = self.room_pool.query_one(CALL_TIME, CLAIM, parameters).await?;
         let services: Vec<String> = column(&row, 0)?;
         let keys: Vec<&[u8]> = column(&row, 1)?;
         let keys = keys.into_iter().map(|key| String::from_utf8_lossy(key).into_owned());
@@ -258,7 +262,7 @@ impl RoomStore for Postgres {
             (&self.neighbor_id, Type::INT8),
             (&(FORGET_EVERY * 2).as_secs_f64(), Type::FLOAT8),
         ];
-        let row = self.pool.query_one(CALL_TIME, PAUSE, parameters).await?;
+        let row = self.room_pool.query_one(CALL_TIME, PAUSE, parameters).await?;
         if column(&row, 0)? {
             return Ok(Duration::ZERO);
         }
@@ -289,7 +293,7 @@ impl RoomStore for Postgres {
 
     async fn room_keys(&self, service: &str) -> Result<Vec<String>, RoomStoreError> {
         let mut keys = Vec::new();
-        for row in self.pool.query(CALL_TIME, KEYS, &[(&service, Type::TEXT)]).await? {
+        for row in self.room_pool.query(CALL_TIME, KEYS, &[(&service, Type::TEXT)]).await? {
             keys.push(String::from_utf8_lossy(column(&row, 0)?).into_owned());
         }
         Ok(keys)
@@ -304,7 +308,7 @@ impl RoomStore for Postgres {
         let parameters: &Parameters<'_> =
             &[(&service, Type::TEXT), (&after.as_bytes(), Type::BYTEA), (&bigint(count_max), Type::INT8)];
         let mut keys = Vec::new();
-        for row in self.pool.query(CALL_TIME, KEYS_AFTER, parameters).await? {
+        for row in self.room_pool.query(CALL_TIME, KEYS_AFTER, parameters).await? {
             keys.push(String::from_utf8_lossy(column(&row, 0)?).into_owned());
         }
         Ok(keys)
@@ -317,7 +321,7 @@ impl RoomStore for Postgres {
     ) -> Result<Vec<(String, Bytes)>, RoomStoreError> {
         let parameters: &Parameters<'_> = &[(&service, Type::TEXT), (&bigint(count_max), Type::INT8)];
         let mut rooms = Vec::new();
-        for row in self.pool.query(CALL_TIME, SAMPLE, parameters).await? {
+        for row in self.room_pool.query(CALL_TIME, SAMPLE, parameters).await? {
             let key: &[u8] = column(&row, 0)?;
             let value = match column::<Option<&[u8]>>(&row, 1)? {
                 Some(value) => Some(Bytes::copy_from_slice(value)),
@@ -329,7 +333,7 @@ impl RoomStore for Postgres {
     }
 
     async fn origin(&self) -> Result<Option<String>, RoomStoreError> {
-        Ok(column(&self.pool.query_one(CALL_TIME, ORIGIN, &[]).await?, 0)?)
+        Ok(column(&self.room_pool.query_one(CALL_TIME, ORIGIN, &[]).await?, 0)?)
     }
 
     async fn expire(&self, service: &str, before: SystemTime) -> Result<(), RoomStoreError> {
@@ -356,7 +360,7 @@ impl RoomStore for Postgres {
 
         // Each retry means that another server's statement finished during this one.
         loop {
-            let row = self.pool.query_one(CALL_TIME, HOLD, parameters).await?;
+            let row = self.room_pool.query_one(CALL_TIME, HOLD, parameters).await?;
             if column(&row, 0)? {
                 return Ok(Hold::Granted);
             }
@@ -382,7 +386,7 @@ impl RoomStore for Postgres {
             (&token.as_slice(), Type::BYTEA),
             (&bigint(holder.id), Type::INT8),
         ];
-        Ok(self.pool.query(CALL_TIME, RELEASE, parameters).await.map(drop)?)
+        Ok(self.room_pool.query(CALL_TIME, RELEASE, parameters).await.map(drop)?)
     }
 
     async fn renew_holder(&self, holder: &RoomHolder, time: Duration) -> Result<(), RoomStoreError> {
@@ -391,6 +395,7 @@ impl RoomStore for Postgres {
             (&holder.name, Type::TEXT),
             (&time.as_secs_f64(), Type::FLOAT8),
         ];
+        // Statements that wait for locked rooms must not cost this server its holds.
         Ok(self.pool.query(CALL_TIME, RENEW, parameters).await.map(drop)?)
     }
 }

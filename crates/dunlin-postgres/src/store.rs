@@ -33,6 +33,9 @@ use crate::upkeep::Upkeep;
 /// program exits first, so call [`expire_now`](Self::expire_now) in a job of your own.
 pub struct Postgres {
     pub(crate) pool: Arc<Pool>,
+    /// Its shares for the tables of rooms, and for those of channels.
+    pub(crate) room_pool: Arc<Pool>,
+    pub(crate) channel_pool: Arc<Pool>,
     pub(crate) batches: Batches,
     pub(crate) saves: Saves,
     pub(crate) cleanup: Arc<Cleanup>,
@@ -82,13 +85,17 @@ impl Postgres {
             Builder::new_multi_thread().worker_threads(1).thread_name("dunlin-postgres").enable_all().build();
         let runtime = runtime.map_err(UrlError::Thread)?;
         let pool = Pool::start(dialer.copy(CONNECT_TIME), connections_max, runtime.handle().clone());
+        let room_pool = pool.share();
+        let channel_pool = pool.share();
 
         Ok(Self {
-            batches: Batches::start(&pool),
-            saves: Saves::start(&pool, connections_max),
-            cleanup: Cleanup::start(&pool),
-            upkeep: Arc::new(Upkeep::new(&pool)),
+            batches: Batches::start(&channel_pool),
+            saves: Saves::start(&room_pool, connections_max),
+            cleanup: Cleanup::start(&room_pool),
+            upkeep: Arc::new(Upkeep::new(&channel_pool)),
             pool,
+            room_pool,
+            channel_pool,
             cursor: Mutex::default(),
             activity: Arc::default(),
             neighbor_id: fastrand::i64(..0),
@@ -183,6 +190,8 @@ impl Clone for Postgres {
     fn clone(&self) -> Self {
         Self {
             pool: self.pool.clone(),
+            room_pool: self.room_pool.clone(),
+            channel_pool: self.channel_pool.clone(),
             batches: self.batches.clone(),
             saves: self.saves.clone(),
             cleanup: self.cleanup.clone(),

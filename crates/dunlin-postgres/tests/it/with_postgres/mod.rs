@@ -24,6 +24,7 @@ mod replicas;
 mod saves;
 mod schema;
 mod server;
+mod stalls;
 mod stored;
 mod stores;
 mod support;

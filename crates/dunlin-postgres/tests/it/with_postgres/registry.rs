@@ -170,13 +170,16 @@ async fn a_caller_that_holds_the_lock_gets_no_more_than_a_socket_can_buffer() {
 async fn a_store_whose_connections_are_all_busy_costs_no_lease() {
     const TTL: Duration = Duration::from_secs(5);
     let server = Server::new(Way::Direct);
-    let (store, locker) = (server.store().await, server.connect("postgres").await);
+    drop(server.store().await);
+    // Rooms may use all connections of such a small pool.
+    let store = Postgres::new(&(server.url() + "?connection_limit=3")).unwrap();
+    let locker = server.connect("postgres").await;
     let node = Announced::announce(store.registry("dunlin"), NodeRecord::default(), TTL).await.unwrap();
     locker.batch_execute("BEGIN; LOCK dunlin.rooms").await.unwrap();
     // These calls can wait minutes for the lock.
     let calls = join_all((0..20).map(|_| RoomStore::expire(&store, "Note", std::time::UNIX_EPOCH)));
     let (results, ()) = tokio::join!(calls, async {
-        await_rows(&server, "SELECT count(*) FROM pg_locks WHERE NOT granted", "8").await;
+        await_rows(&server, "SELECT count(*) FROM pg_locks WHERE NOT granted", "3").await;
         let (mut renewals, until) = (node.renewals(), Instant::now() + TTL);
         timeout(PATIENCE, renewals.wait_for(|sent| *sent > until)).await.unwrap().unwrap();
         locker.batch_execute("COMMIT").await.unwrap();
