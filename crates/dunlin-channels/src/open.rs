@@ -109,9 +109,11 @@ impl OpenChannels {
 
         if let Some(left_out) = self.shortenings.admit() {
             let limit = self.memory_max;
+            let hint = "raise `store.history_memory_max`, or lower `history`";
             tracing::warn!(
                 limit,
                 share,
+                hint,
                 left_out,
                 "channel histories reached the memory limit; trimming the longest ones"
             );

@@ -99,7 +99,8 @@ impl Upkeep {
 /// Runs a periodic task, and logs its failure instead of returning it.
 pub(crate) async fn logged(task: &str, run: impl Future<Output = Result<(), Failure>>) {
     if let Err(failure) = run.await {
-        tracing::warn!(task, error = chain(&failure), "a periodic database task failed");
+        let hint = "it will be retried; if a grant is missing, rerun the grants";
+        tracing::warn!(task, error = chain(&failure), hint, "a periodic database task failed");
     }
 }
 

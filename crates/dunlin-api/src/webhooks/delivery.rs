@@ -352,11 +352,13 @@ impl Delivery {
                     let url = &self.0.endpoint.url;
                     let failure = self.0.last_failure.lock().take();
                     let reason = failure.as_deref().unwrap_or("no response before the shutdown timeout");
+                    let hint = "if the receiver is slow, raise `node.stop_timeout`";
                     tracing::error!(
                         webhook,
                         %url,
                         reason,
                         events,
+                        hint,
                         "dropped webhook events that could not be delivered before shutdown"
                     );
                     self.0.count("lost", events);

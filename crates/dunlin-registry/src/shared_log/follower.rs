@@ -318,7 +318,8 @@ impl Follower {
             let image = image.chunks().collect::<Vec<_>>().concat().into();
             if let Err(error) = log.save_image(position, image).await {
                 let error = chain(&error);
-                tracing::warn!(error, "cannot save a registry snapshot; log compaction is postponed");
+                let hint = "act only if this recurs, because `dunlin.registry_log` then grows";
+                tracing::warn!(error, hint, "cannot save a registry snapshot; log compaction is postponed");
             }
         });
     }

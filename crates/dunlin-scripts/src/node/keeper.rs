@@ -111,7 +111,8 @@ impl Started {
                 End::Crashed | End::Killed => "the process ended during the project's cleanup",
             };
             self.process.reports.lock().cleanup_failure = Some(problem);
-            tracing::error!(problem, cause, "the Node process did not end in order");
+            let hint = "fix the project's cleanup, or raise `scripts.shutdown_timeout`";
+            tracing::error!(problem, cause, hint, "the Node process did not end in order");
             return;
         }
 

@@ -130,12 +130,14 @@ impl Lines {
         if seconds > 1 && (!seconds.is_multiple_of(REPEAT_SECONDS) || self.0.admit().is_none()) {
             return;
         }
+
+        let hint = "use `.await` or `spawn_blocking`";
         match code {
             Code::Call => {
-                tracing::warn!(route = %name.escape_debug(), seconds, "a call is blocking its thread");
+                tracing::warn!(route = %name.escape_debug(), seconds, hint, "a call is blocking its thread");
             }
-            Code::Tick => tracing::warn!(service = %name, seconds, "a tick is blocking its thread"),
-            Code::Hook => tracing::warn!(hook = name, seconds, "a hook is blocking its thread"),
+            Code::Tick => tracing::warn!(service = %name, seconds, hint, "a tick is blocking its thread"),
+            Code::Hook => tracing::warn!(hook = name, seconds, hint, "a hook is blocking its thread"),
         }
     }
 }

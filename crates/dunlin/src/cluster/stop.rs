@@ -105,7 +105,8 @@ impl ClusterHub {
         let count = moved + unmoved.len();
         let wave = wave.name();
         if has_timed_out && !unmoved.is_empty() {
-            tracing::warn!(moved, count, wave, "not all rooms could be moved to other nodes in time");
+            let hint = "raise `node.stop_timeout`";
+            tracing::warn!(moved, count, wave, hint, "not all rooms could be moved to other nodes in time");
         } else if moved > 0 {
             tracing::info!(moved, count, wave, "moved rooms to other nodes before shutdown");
         }
@@ -187,7 +188,8 @@ impl ClusterHub {
                 session.release_after_move();
             }
             if let sessions @ 1.. = moving.len() {
-                tracing::warn!(sessions, "sessions were still changing gates at the shutdown deadline");
+                let hint = "raise `node.stop_timeout`";
+                tracing::warn!(sessions, hint, "sessions were still changing gates at the shutdown deadline");
                 count_gaps(sessions);
             }
 
@@ -211,7 +213,8 @@ impl ClusterHub {
         let part = async |gate: &Arc<GateLink>| {
             let sessions = gate.sessions.lock().len();
             if timeout_at(deadline, gate.part()).await.is_err() && sessions > 0 {
-                tracing::warn!(sessions, "a gate did not acknowledge this node's last pushes");
+                let hint = "if the machine stalls, raise the timeouts in `cluster.timing`";
+                tracing::warn!(sessions, hint, "a gate did not acknowledge this node's last pushes");
                 count_gaps(sessions);
             }
         };

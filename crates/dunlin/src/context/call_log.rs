@@ -52,7 +52,8 @@ impl CallLog {
         let route = route_text(route);
         let (session, user) = who();
         let user = user.map(display);
-        tracing::info!(%route, session, user, left_out, "a client called a route that no node serves");
+        let hint = "run `gen check` before each release";
+        tracing::info!(%route, session, user, hint, left_out, "a client called a route that no node serves");
     }
 
     /// The response is a plain 404, because the call may be a client's.
@@ -77,7 +78,8 @@ impl CallLog {
         let session = member.id().get();
         let user = member.uid().map(display);
         let error = printable(error.to_string().as_bytes());
-        tracing::info!(session, user, %error, left_out, "skipped an input that cannot be deserialized");
+        let hint = "look for `NaN` in the client";
+        tracing::info!(session, user, %error, hint, left_out, "skipped an input that cannot be deserialized");
     }
 
     /// For requests, logs only server faults and bad payloads: other errors are ordinary responses.
@@ -101,7 +103,16 @@ impl CallLog {
         let message = printable(error.message().as_bytes());
         match kind {
             _ if is_bad_payload => {
-                tracing::info!(%route, session, user, %message, left_out, "invalid payload for the route");
+                let hint = "run `gen check` before each release";
+                tracing::info!(
+                    %route,
+                    session,
+                    user,
+                    %message,
+                    hint,
+                    left_out,
+                    "invalid payload for the route"
+                );
             }
             CallKind::Notify => {
                 tracing::info!(%route, session, user, code, %message, left_out, "a notification failed");
@@ -147,7 +158,8 @@ impl CallLog {
         let Some(left_out) = self.timeouts.admit(route, "") else { return };
         let (session, user) = who();
         let user = user.map(display);
-        tracing::warn!(%route, session, user, left_out, "a handler timed out and was canceled");
+        let hint = "respond within `clients.request_timeout`, and push the result later";
+        tracing::warn!(%route, session, user, hint, left_out, "a handler timed out and was canceled");
     }
 
     /// Logs a call that was still queued at its deadline.

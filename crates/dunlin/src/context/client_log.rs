@@ -37,9 +37,11 @@ impl ClientLog {
     #[cold]
     pub(crate) fn broken_stream(&self, error: &io::Error, client: Option<SocketAddr>) {
         let Some(left_out) = self.broken_streams.admit() else { return };
+        let hint = "check the client's scheme; for an HTTP proxy, set `clients.proxy_header`";
         tracing::warn!(
             %error,
             client = client.map(display),
+            hint,
             left_out,
             "closed a connection after a TLS or PROXY protocol error"
         );
@@ -147,9 +149,12 @@ impl ClientLog {
         let Some(left_out) = self.absent_clients.admit() else { return };
         let (session, user) = who(session);
         let user = user.map(display);
+        let hint = "normal on the last gate; if it affects all clients, check `clients.resume_grace` and \
+                    `cluster.name` on the new nodes";
         tracing::info!(
             session,
             user,
+            hint,
             left_out,
             "the shutdown closed a session that was waiting for its client to reconnect"
         );
@@ -160,11 +165,13 @@ impl ClientLog {
         let Some(left_out) = self.stranded_clients.admit() else { return };
         let (session, user) = who(session);
         let seat = loss.seats.first();
+        let hint = "let it reconnect, or recover in `on_client_loss`";
         tracing::warn!(
             service = seat.map(|seat| &seat.service),
             key = seat.map(|seat| display(printable(seat.room.as_bytes()))),
             session,
             user = user.map(display),
+            hint,
             left_out,
             "disconnected a client that lost a seat or its groups and cannot rejoin by itself"
         );

@@ -265,7 +265,12 @@ impl Evacuation<'_> {
         let awaited = unreachable_hosts(mesh);
         if !awaited.is_subset(&self.logged) {
             let nodes = Vec::from_iter(awaited.clone()).join(", ");
-            tracing::warn!(nodes, "waiting for other nodes to respond or be replaced before rooms can move");
+            let hint = "check those nodes, and let the shutdown finish";
+            tracing::warn!(
+                nodes,
+                hint,
+                "waiting for other nodes to respond or be replaced before rooms can move"
+            );
             self.logged.extend(awaited.clone());
         }
         !awaited.is_empty()

@@ -53,7 +53,12 @@ impl DistributedRooms {
         let counts = join_all(hosts.into_iter().map(|host| followers_at(&self.mesh, host, deadline))).await;
         let members = counts.into_iter().fold(0, usize::saturating_add);
         if members > 0 {
-            tracing::warn!(members, "timed out waiting for members to follow their rooms to other nodes");
+            let hint = "if the machine stalls, raise the timeouts in `cluster.timing`";
+            tracing::warn!(
+                members,
+                hint,
+                "timed out waiting for members to follow their rooms to other nodes"
+            );
         }
         members
     }

@@ -225,7 +225,12 @@ impl<N: Net> EventLoop<N> {
         }
 
         if calls > 0 {
-            tracing::warn!(calls, "canceled client calls that were still running at the shutdown deadline");
+            let hint = "raise `node.stop_timeout`";
+            tracing::warn!(
+                calls,
+                hint,
+                "canceled client calls that were still running at the shutdown deadline"
+            );
             self.shard.router.parts().losses.count(|losses| losses.calls += calls);
         }
         true

@@ -184,7 +184,8 @@ impl ConnectionLimiter {
     /// Logs that the system has run out of file descriptors.
     pub(crate) fn report_exhausted(&self, error: &io::Error) {
         if self.lines.exhausted.admit().is_some() {
-            tracing::warn!(%error, "cannot accept connections for a moment: no file descriptors left");
+            let hint = "raise the open file limit, or lower `clients.connections_max`";
+            tracing::warn!(%error, hint, "cannot accept connections for a moment: no file descriptors left");
         }
     }
 

@@ -129,10 +129,12 @@ impl Actor {
         let outcome = Box::pin(run_limited("hook", name, &self.parts, work)).await;
         if let Err(error) = &outcome {
             // Any room in that process may be the cause, so the line must not blame this one's code.
+            let hint = "a save or a move may be skipped; the room that blocks the process has its own line";
             tracing::error!(
                 service = &**room.service(),
                 key = room.key(),
                 error = %chain(error),
+                hint,
                 "cannot fetch a room's changes from the process that runs it"
             );
         }

@@ -36,10 +36,12 @@ impl AppParts {
         counter!("dunlin_room_members_expelled_total", "service" => service.to_owned())
             .increment(u64::try_from(members).unwrap_or(u64::MAX));
         if let Some(left_out) = self.expulsions.admit() {
+            let hint = "if the machine stalls, raise the timeouts in `cluster.timing`";
             tracing::warn!(
                 service,
                 key,
                 members,
+                hint,
                 left_out,
                 "a room has moved here without some of its members"
             );
@@ -73,7 +75,12 @@ impl AppParts {
         }
 
         if members > 0 {
-            tracing::warn!(members, "saved rooms could not be moved; their members must enter them again");
+            let hint = "raise `node.stop_timeout`";
+            tracing::warn!(
+                members,
+                hint,
+                "saved rooms could not be moved; their members must enter them again"
+            );
             self.losses.count(|losses| losses.members += members);
         }
     }

@@ -295,7 +295,8 @@ impl Room {
         if let Some(left_out) = self.0.table.undecodable_timers.admit() {
             let key = self.key();
             let error = chain(error);
-            tracing::warn!(route, key, error, left_out, "a timer's handler cannot decode its payload");
+            let hint = "the value passed to `set_timer` or `later` must match the handler's `Msg`";
+            tracing::warn!(route, key, error, hint, left_out, "a timer's handler cannot decode its payload");
         }
     }
 
