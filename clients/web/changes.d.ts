@@ -23,6 +23,17 @@ export interface QueryClientLike<Filters> {
  * also refetches data that was hydrated, streamed, restored or set, and lets a refetch finish before an infinite
  * list's next page.
  *
+ * A stale query is fetched when it mounts again, even with `refetchOnMount: false` or `staleTime: "static"`. An
+ * optimistic update is always refetched, even if your route wrote nothing.
+ *
+ * The data that a page didn't request itself comes from `hydrate` and `HydrationBoundary`, `persistQueryClient` and
+ * a query's `persister`, `initialData`, a `setQueryData` that creates a query, or another tab's
+ * `broadcastQueryClient`. With the last, tabs that follow the channel each refetch a change once, and ignore each
+ * other's refetches.
+ *
+ * The state becomes `loading` if a change has waited 5 s for its fetch, as when the page is offline, or 10 s for a
+ * slow route.
+ *
  * Each query has its own pace and retries. But if you wrap the function and await its promise, the next
  * change waits for the slowest query.
  *
@@ -50,7 +61,8 @@ export interface QueryClientLike<Filters> {
  * It wraps each query's `fetch`, so that a refetch isn't canceled forever. A further page waits until a running or
  * due refetch has finished, failed once or timed out. `refetch` and `invalidateQueries` wait too, but only once a
  * change is 5 s late. `cancelQueries` also cancels the waiting calls. The fetch behind the state `loading` finishes
- * even if you unmount the query, so a page can show its list only while it's `live`.
+ * even if you unmount the query, so a page can show its list only while it's `live`. If `isFetching` guards the
+ * next page, a click during a refetch does nothing, although the list pauses between refetches to leave time for it.
  *
  * Like lists and the `user` function, it reads an HTTP status from an error, or from its `cause`:
  *

@@ -201,7 +201,8 @@ export interface RefetchContext {
 
 /**
  * Starts a new load, without reusing a running one, and returns its promise. The next call waits for that
- * promise. If it rejects or takes 30 seconds, the call is retried with backoff.
+ * promise, so steady writes can't starve a slow route. After 10 seconds, the state becomes `loading`. If it rejects
+ * or takes 30 seconds, the call is retried with backoff.
  */
 export type Refetch = (context: RefetchContext) => unknown;
 

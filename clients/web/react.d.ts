@@ -57,7 +57,10 @@ export interface UseChangesOptions extends ChangesOptions {
   swr?: { error?: unknown };
 }
 
-/** A middleware for SWR that lets the `swr` option of `useChanges` know where the hook's data came from. */
+/**
+ * A middleware for SWR that lets the `swr` option of `useChanges` know where the hook's data came from. Data from the
+ * cache, `preload`, a `fallback`, `cacheData` or a stored provider is then fetched again.
+ */
 export function trackSWR(
   useSWRNext: (key: any, fetcher: any, config: any) => any,
 ): (key: any, fetcher: any, config: any) => any;

@@ -1,5 +1,6 @@
 // The names that code from Colyseus or PartyKit brings along, with ours for them. Each would silently do nothing here.
-// Both engines use this file. docs/coming-from-colyseus.md has the same advice. Read next: unused.js.
+// Both engines use this file. crates/dunlin-scripts/docs/colyseus.md has the same advice.
+// Read next: unused.js.
 
 const inOptions = (/** @type {string} */ option) => `set \`${option}\` in \`static options\``;
 export const IN_STATE = "keep a `Map` by `client.userId` in `state`";
