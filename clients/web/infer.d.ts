@@ -7,6 +7,8 @@ import type { InputBatch } from "./predict.js";
  *
  * A payload has the type that its handler declares, but the handler must still validate it. `Events` lists
  * the payloads of `send` and `broadcast` by event name, because they can't be inferred.
+ *
+ * The joining routes combine the options that `onAuth`, `onCreate` and `onJoin` declare.
  */
 export interface InferApi<Module, Events extends object = Record<string, any>> {
   requests: { [Each in RoutesOf<Classes<Module>> as Each["name"]]: Each["types"] };

@@ -12,23 +12,20 @@ writeFileSync("test/duel.test.ts", test);
 const [settings] = blocksOf("typescript.md", "toml");
 writeFileSync("dunlin.toml", readFileSync("dunlin.toml", "utf8").replace(/^\[scripts\].*?\n\n/ms, settings));
 
+// reference.test.mjs runs these rooms, so they don't count as examples of a member.
+const RUN_ELSEWHERE = ["race.ts", "lounge.ts", "camp.ts"];
+
 const examples = [];
 for (const code of blocksOf("typescript-rooms.md", "ts")) {
+  // errors.test.js of dunlin-scripts runs the recipe for Sentry.
+  if (code.startsWith("// in rooms.ts\n")) continue;
+
   const [, path] = code.match(/^\/\/ (\S+\.ts)\n/) ?? assert.fail(`this block names no file:\n${code}`);
   writeFileSync(path, code);
   if (path.includes("/")) continue;
 
-  examples.push(path);
+  if (!RUN_ELSEWHERE.includes(path)) examples.push(path);
   // A next release exports the same name as the current one.
   if (!path.startsWith("next-")) appendFileSync("rooms.ts", `export * from "./${path}";\n`);
 }
 writeFileSync("test/examples.json", JSON.stringify(examples));
-
-// The reference's whole files are checked and run too, but don't count as examples of a member.
-for (const code of blocksOf("reference/scripts.md", "ts")) {
-  const [, path] = code.match(/^\/\/ (\S+\.ts)\n/) ?? [];
-  if (!path) continue;
-
-  writeFileSync(path, code);
-  if (!path.includes("/")) appendFileSync("rooms.ts", `export * from "./${path}";\n`);
-}

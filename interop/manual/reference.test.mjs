@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { createHmac, randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { copyFileSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
@@ -30,14 +30,9 @@ const dunlin = (...args) => execFileSync(launcher.program, args, { encoding: "ut
 /** The JavaScript blocks that no test has run yet, and all settings. */
 const unused = new Set();
 const settings = [];
-for (const page of readdirSync(new URL("../../docs/reference", import.meta.url))) {
-  const text = readFileSync(new URL(`../../docs/reference/${page}`, import.meta.url), "utf8");
-  if (text.includes("```js\n")) blocksOf(`reference/${page}`, "js").forEach((code) => unused.add(code));
-  if (text.includes("```toml\n")) settings.push(...blocksOf(`reference/${page}`, "toml"));
-}
 
-/** The topics whose guide is also their reference. */
-const GUIDES = ["javascript.md", "react.md", "files.md", "security.md", "rooms.md", "state.md", "users.md", "channels.md", "http-services.md", "coming-from-pusher.md"];
+/** The pages whose blocks run here. */
+const GUIDES = ["javascript.md", "react.md", "files.md", "security.md", "rooms.md", "typescript-rooms.md", "state.md", "users.md", "channels.md", "http-services.md", "coming-from-pusher.md"];
 for (const page of GUIDES) {
   const text = readFileSync(new URL(`../../docs/${page}`, import.meta.url), "utf8");
   if (text.includes("```toml\n")) settings.push(...blocksOf(page, "toml"));
@@ -57,6 +52,7 @@ const SKIPPED = {
   "http-services.md": /client\.stay|catch \(error\)|fetchToken|express-session/,
   "coming-from-pusher.md": /new Echo|function onMissedEvents|const orders/,
 };
+for (const code of blocksOf("typescript-rooms.md", "js")) unused.add(code);
 for (const [page, skipped] of Object.entries(SKIPPED)) {
   for (const code of blocksOf(page, "js")) {
     if (!skipped.test(code)) unused.add(code);
@@ -64,7 +60,7 @@ for (const [page, skipped] of Object.entries(SKIPPED)) {
 }
 
 function block(page, language, text) {
-  const found = blocksOf(GUIDES.includes(page) ? page : `reference/${page}`, language).find((code) => code.includes(text));
+  const found = blocksOf(page, language).find((code) => code.includes(text));
   return found ?? assert.fail(`${page} has no example with ${text}`);
 }
 
@@ -93,7 +89,7 @@ before(async () => {
   const blocks = [
     `[node]\nname = "only"\n[clients.jwt]\nsecret = "${SECRET}"\nalgorithms = ["HS256"]\n[api]\nkey = "${API_KEY}"\n[sse]\n`,
     `[channels.club]\nallow = "application"\npresence = true\nurl = "http://127.0.0.1:8000/subscribe"\nsecret_file = "dunlin.secret"\n`,
-    block("scripts.md", "toml", "[scripts]").replace("rooms.ts", "reference.ts"),
+    block("typescript-rooms.md", "toml", "[scripts]").replace("rooms.ts", "reference.ts"),
     ...["subscriptions_max", "claims.orgs", "channels.orders", "strict_call_order"].map((text) => block("channels.md", "toml", text)),
     block("channels.md", "toml", "[store]").replace('"data"', `"${launcher.data}"`),
     block("http-services.md", "toml", "idempotent"),
@@ -188,7 +184,7 @@ test("each block of settings is valid", () => {
 });
 
 test("a page joins, creates, finds and lists races", async () => {
-  const { laps, key, createdKey } = await run("scripts.md", "Race.list", {}, "{ laps, key, createdKey }");
+  const { laps, key, createdKey } = await run("typescript-rooms.md", "Race.list", {}, "{ laps, key, createdKey }");
   assert.equal(laps, 1);
   assert.notEqual(key, createdKey);
   await eventually(async () => assert.partialDeepStrictEqual(await client.request("Race.list", null), [{ key, info: { track: "oval" } }]));
@@ -400,7 +396,7 @@ test("webhooks tell which sessions a crash has closed", async () => {
 });
 
 test("Sentry's preload leaves only uncaught errors to `onError`", () => {
-  const code = block("scripts.md", "js", "Sentry.init");
+  const code = block("typescript-rooms.md", "js", "Sentry.init");
   unused.delete(code);
   writeFileSync("instrument.mjs", code);
 

@@ -1,4 +1,4 @@
-//! Every limit, with its reason. `docs/reference/scripts.md` repeats those that users meet.
+//! Every limit, with its reason. This crate's `docs/engines.md` repeats those that users meet.
 
 use std::time::Duration;
 

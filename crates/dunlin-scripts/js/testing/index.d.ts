@@ -7,9 +7,25 @@ import type { Delivered, ListedRoom, Received, Room } from "dunlin";
 /**
  * Opens a room and runs `onCreate`: `open(() => import("./rooms.ts"), "Match")`.
  *
- * Each awaited step ends by moving the room into fresh modules, as a deployment does. A step rejects with its
- * handler's exception, or with any error that a server would only log, such as a state that can't be saved.
- * An ephemeral room stays in its modules. The reference for rooms in TypeScript lists what isn't imitated.
+ * Each awaited step ends by moving the room into fresh modules, as a deployment does. A step rejects with its handler's
+ * exception, or with any error that a server would only log, such as a state that can't be saved. An ephemeral room
+ * stays in its modules.
+ *
+ * As on a server, a view changes only in a round, so a part that reads the time doesn't follow `advance` in a quiet
+ * room. Shared test suites compare the double with a real server. It doesn't imitate:
+ *
+ * - a client's `create`, `find` and `list`, the lobby, and the wait in a queue. The method in `onAuth` is `"join"` or
+ *   `"watch"`, and that hook doesn't run for `creator`. Call `ratingOf` yourself;
+ * - services that the module doesn't export. A step that calls one fails without `call`;
+ * - what a recheck does to sessions, subscriptions to channels, and a clock that all rooms share;
+ * - what a crash undoes, outages, the store, the expiry of a final state, and the options `idle`, `expires`,
+ *   `syncEvery` and `gathers`;
+ * - a change of claims, and the new session with which a page returns after its previous one has expired;
+ * - limits on size, rate and time, the validation of options and names, and the warning about module variables;
+ * - latency, input buffering, catching up, and the part `inputs`.
+ *
+ * `setTimeout`, `fetch` and `Math.random` are real. Packages keep their variables across moves, and so do CommonJS
+ * files unless your rooms are CommonJS.
  */
 export function open<Module, Service extends ServiceOf<Module>>(
   load: () => Promise<Module>,
