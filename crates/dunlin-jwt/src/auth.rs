@@ -106,6 +106,23 @@ impl JwtAuth {
     /// Authenticates one handshake like [`validator`](Self::validator). Use it in your own validator, for
     /// example to also admit guests.
     ///
+    /// ```
+    /// use dunlin::{Admitted, App};
+    /// use dunlin_jwt::JwtAuth;
+    ///
+    /// fn app(jwt: JwtAuth) -> App {
+    ///     App::new().validate(move |session, handshake| {
+    ///         let jwt = jwt.clone();
+    ///         async move {
+    ///             if handshake.user["token"].is_null() {
+    ///                 return Ok(Admitted::new()); // a guest: routes that take `Uid` reject it
+    ///             }
+    ///             jwt.admit(&session, &handshake).await
+    ///         }
+    ///     })
+    /// }
+    /// ```
+    ///
     /// # Errors
     ///
     /// The [`Refusal`](dunlin::Refusal) to send to the client.

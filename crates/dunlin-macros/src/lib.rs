@@ -105,6 +105,10 @@ use proc_macro::TokenStream;
 /// | `#[synced]` | `fn hand(&self, session: &Session) -> &[Card]` | one per member |
 /// | `#[synced(by = team_of)]` | `fn units(&self, team: &Team) -> Vec<&Unit>` | one per key returned by `fn team_of(&self, session: &Session) -> Team`. `Team` must implement `Eq` and `Hash` |
 /// | `(version = self.edits)` | any of the above | cached until the expression changes. It must implement `Hash`, and can use the method's argument |
+///
+/// In a list's patch, a removal takes a byte and an insertion only its item, even while the other items
+/// change. An item that moves past others is sent again, so sorting can resend the list. A `HashSet` is sent
+/// in a stable order.
 #[proc_macro_attribute]
 pub fn service(options: TokenStream, block: TokenStream) -> TokenStream {
     service::expand(options.into(), &block.into()).into()

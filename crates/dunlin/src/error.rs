@@ -220,6 +220,23 @@ impl Error {
     /// When a room fails to open in a cluster, the caller infers this flag. An error from one of your
     /// services then counts as yours, unless its reason is `lost`, `no_host`, `moved`, `cut_off`,
     /// `not_loaded` or `parked`.
+    ///
+    /// Clients don't receive this flag, so `stay` also retries your own 503.
+    ///
+    /// ```
+    /// use dunlin::{Error, Msg, Result, Rooms};
+    ///
+    /// async fn sponsor(rooms: Rooms, Msg(table): Msg<String>) -> Result<u32> {
+    ///     let paid = rooms.room(table).call::<u32>("Table.pay", &5_u32).await;
+    ///     match paid {
+    ///         // The handler may have run, so don't report a rejection.
+    ///         Err(error) if !error.is_from_application() => {
+    ///             Err(Error::new(1002, "the payment is unconfirmed"))
+    ///         }
+    ///         result => result,
+    ///     }
+    /// }
+    /// ```
     #[must_use]
     pub fn is_from_application(&self) -> bool {
         self.0.is_from_application

@@ -218,6 +218,9 @@ impl App {
     ///
     /// Errors use this format too. Under protobuf, they are
     /// `string code = 1; string msg = 2; map<string, string> metadata = 3`.
+    ///
+    /// If only a service on another node uses a custom serializer, call it through its typed client
+    /// (`#[service(client)]`).
     #[must_use]
     pub fn serializer(self, serializer: impl Into<SerializerKind>) -> Self {
         self.with(|parts| parts.services.serializer(serializer))
@@ -232,6 +235,25 @@ impl App {
     /// Each node applies its own layers. None sees a call that its gate can't route, the state protocol's
     /// acknowledgments and `$member` calls, `$session.may_move`, or the internal calls of built-in rooms.
     /// `MeterLayer` and `TraceLayer` see every origin.
+    ///
+    /// If a handler panics or times out, your layer receives a 500 or 504, and can replace that error:
+    ///
+    /// ```
+    /// use dunlin::service::{Call, Next, Reply, from_fn};
+    /// use dunlin::{App, Error, Result};
+    ///
+    /// async fn own_timeout_code(call: Call, next: Next) -> Result<Reply> {
+    ///     match next.run(call).await {
+    ///         Err(error) if error.code() == 504 => Err(Error::new(1001, "the server is busy")),
+    ///         result => result,
+    ///     }
+    /// }
+    ///
+    /// let app = App::new().layer(from_fn(own_timeout_code));
+    /// ```
+    ///
+    /// After a timeout, the layers have one more second. A layer is also dropped if its call is canceled, as
+    /// at the end of a shutdown, so release resources in a guard.
     #[must_use]
     pub fn layer<L>(self, layer: L) -> Self
     where
@@ -528,6 +550,10 @@ impl App {
     ///
     /// All downloads share one copy of a file. Each adds about 64 KiB for TLS, and the kernel's send buffer.
     /// One that stalls is cut off after `write_timeout`, or on Linux after up to six times that.
+    ///
+    /// A file's `ETag` is the same on all nodes, and a browser receives 304 for an unchanged one. Files of
+    /// 1 KiB or more are compressed, except audio, video and bitmap images. Uncompressed files support
+    /// ranges, so media can seek and downloads can resume. A redirect keeps a reverse proxy's path prefix.
     ///
     /// ```
     /// let app = dunlin::App::new()

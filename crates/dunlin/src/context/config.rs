@@ -36,6 +36,9 @@ pub struct GateConfig {
     /// wakes for each message.
     pub pacing: Option<Duration>,
     /// Number of threads for rooms and serial services. Default 0, which means one per core.
+    ///
+    /// If all room threads are blocked for a second, the node logs a warning and new rooms open elsewhere.
+    /// Blocked rooms can't move, so a shutdown loses them after half of `stop_timeout`.
     pub room_threads: usize,
     /// Whether dropping the [`Node`](crate::Node) stops the room threads, along with the tasks, sockets and
     /// timers created on them. Enable it if one process starts many nodes. Default `false`: the threads live

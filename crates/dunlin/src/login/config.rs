@@ -23,8 +23,8 @@ type ClassFn = dyn Fn(&Session) -> Arc<str> + Send + Sync;
 /// logins wait 1, 2, then 4 s.
 ///
 /// In a cluster, the nodes that run services (or all nodes, if none does) own the users' logins, and rebuild
-/// their state from the gates. Nodes without this policy don't take part, so you can enable it one node at a
-/// time.
+/// their state from the gates. They need no disk or setup, and any of them can fail. Nodes without this
+/// policy don't take part, so you can enable it one node at a time.
 ///
 /// - If a gate dies or freezes, its users' logins on other gates take up to 2 s. Backends close their copies
 ///   of its sessions up to a second after the login.
@@ -59,6 +59,17 @@ impl Logins {
 
     /// Allows each user one session per device class. `class` returns the class of a session that is logging
     /// in, such as `phone`.
+    ///
+    /// ```
+    /// use dunlin::{App, Logins};
+    ///
+    /// // Your validator calls `session.share("device", ..)` before `bind`.
+    /// let logins = Logins::newest_wins().one_for(|session| match session.shared::<String>("device") {
+    ///     Some(device) => device,
+    ///     None => "web".to_owned(),
+    /// });
+    /// let app = App::new().logins(logins);
+    /// ```
     #[must_use]
     pub fn one_for<C: Into<Arc<str>>>(
         mut self,

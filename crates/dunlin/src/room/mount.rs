@@ -189,6 +189,30 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     }
 
     /// Orders a session's calls per room instead of one after another. Implies [`many`](Self::many).
+    ///
+    /// ```
+    /// use dunlin::service::RoomOrder;
+    /// use dunlin::{App, Msg, Result, service};
+    ///
+    /// #[derive(serde::Deserialize)]
+    /// struct Visit {
+    ///     board: String,
+    /// }
+    ///
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// struct Board;
+    ///
+    /// #[service(room)]
+    /// impl Board {
+    ///     #[request(enter = board)]
+    ///     async fn open(&mut self, Msg(visit): Msg<Visit>) -> Result<String> {
+    ///         Ok(visit.board)
+    ///     }
+    /// }
+    ///
+    /// let order = RoomOrder::by_field("board").enters(&["open"]);
+    /// let app = App::new().rooms_as("Board", Board::default, |rooms| rooms.order_per_room(order));
+    /// ```
     #[must_use]
     pub fn order_per_room(mut self, order: RoomOrder) -> Self {
         self.spec.needs.room_order = Some(order.for_service(self.mount.name()));
@@ -252,9 +276,10 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// Runs a room only while it is certain that no other node runs a room with the same key.
     ///
     /// A node pauses these rooms when it hasn't renewed its registration for 4 s, and aborts their running
-    /// handlers half a second later. Calls wait for a second, and then fail with 503 `cut_off`. Without a
-    /// quorum, new rooms open only while the nodes with the service can reach each other. A paused room still
-    /// runs `#[shutdown]` when its node shuts down.
+    /// handlers half a second later. Another node may open them after 5 s. They continue when the registry is
+    /// back, unless they were replaced, so a registry outage pauses them all. Calls wait for a second, and
+    /// then fail with 503 `cut_off`. Without a quorum, new rooms open only while the nodes with the service
+    /// can reach each other. A paused room still runs `#[shutdown]` when its node shuts down.
     #[must_use]
     pub fn strict(mut self) -> Self {
         self.options.is_strict = true;
@@ -399,6 +424,9 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// [`Room::expected`]. The default is 30 s, and none for `ephemeral` and `in_memory` rooms.
     ///
     /// Seats also survive a shutdown, and clients adapt their heartbeats and retries to `time`.
+    ///
+    /// With `rejoin = "10s"`, `stay` and `sync` give up on a silent server after 4 s and retry at least every
+    /// 2 s, in time to keep the seat.
     #[must_use]
     pub fn rejoin(mut self, time: Duration) -> Self {
         self.options.rejoin = Some(time);
@@ -419,7 +447,7 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     /// toward `rooms_max`, but is evicted for a new room. Its final states are those of the last round before
     /// `#[left]`, up to 512 KiB of distinct ones. They replace the room's save, and the store drops them when
     /// the time is up, or at the key's next call if it can't wake rooms. Without a store they move like a
-    /// room, and a crash loses them.
+    /// room, and a crash loses them. Calls then fail without the detail `finished`.
     #[must_use]
     #[doc(alias = "keep_final_state")]
     pub fn lingers(mut self, time: Duration) -> Self {
@@ -448,6 +476,47 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
 
     /// Writes rooms in an older version, so that the previous release can still read them. `downgrade` runs
     /// for each save and move. Has no effect unless `number` is lower than the [version](Self::version).
+    ///
+    /// To allow a rollback, introduce a version in two releases. The first (step 1) reads version 2 but still
+    /// writes version 1:
+    ///
+    /// ```
+    /// # use dunlin::{EarlierRoom, Msg, Result, service};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Farm { baskets: Vec<u32> }
+    /// #[derive(Serialize, Deserialize)]
+    /// struct FirstFarm {
+    ///     apples: u32,
+    /// }
+    ///
+    /// #[service(
+    ///     room, saved = "10s", version = 2, migrate = Self::migrate, writes = 1, downgrade = Self::downgrade
+    /// )]
+    /// impl Farm {
+    ///     fn downgrade(&self) -> Result<FirstFarm> {
+    ///         Ok(FirstFarm { apples: self.baskets.iter().sum() })
+    ///     }
+    ///
+    ///     // `migrate` and the handlers stay the same.
+    /// #   fn migrate(earlier: EarlierRoom<'_>) -> Result<Self> {
+    /// #       let FirstFarm { apples } = earlier.read()?;
+    /// #       Ok(Self { baskets: vec![apples] })
+    /// #   }
+    /// #   #[request(enter)]
+    /// #   async fn enter(&mut self, Msg(_farm): Msg<String>) -> Result<Vec<u32>> {
+    /// #       Ok(self.baskets.clone())
+    /// #   }
+    /// }
+    /// ```
+    ///
+    /// Once you trust that release, deploy step 2, which drops `writes` and `downgrade`. You can roll each
+    /// step back to the release before it.
+    ///
+    /// In step 1, every save and move runs `downgrade`, and then `migrate` to verify the result. If either
+    /// fails, the room is neither saved nor moved, and the cause is logged. Anything that version 1 can't
+    /// represent is lost, like the separate baskets here, so don't rely on new data until step 2. After step
+    /// 2, don't go back to the original release: stored rooms stay at version 2 until they're saved again.
     #[must_use]
     pub fn writes<T: Serialize + 'static>(mut self, number: u32, downgrade: fn(&S) -> Result<T>) -> Self {
         self.spec.downgrade = Some(Downgrade::new(number, downgrade));
@@ -560,6 +629,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     ///
     /// A session that closes has left, and doesn't run this hook. Moves and saves keep who has dropped, so it
     /// doesn't repeat. An error is logged, and not retried.
+    ///
+    /// A connection that dies silently counts as connected until its heartbeat times out.
     pub fn dropped(&mut self, needs: fn(&mut Needs), hook: MemberHook<S>) {
         self.add_presence_hook(PresenceChange::Dropped, needs, hook);
     }
@@ -568,6 +639,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
     ///
     /// For a new session, `#[left]` with `Left::Replaced` and the entering handler run first. A player who
     /// enters again after losing the seat doesn't run this hook.
+    ///
+    /// It runs before the player's next call. If the player doesn't return, `#[left]` runs instead.
     pub fn reconnected(&mut self, needs: fn(&mut Needs), hook: MemberHook<S>) {
         self.add_presence_hook(PresenceChange::Reconnected, needs, hook);
     }

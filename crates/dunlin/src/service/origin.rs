@@ -17,6 +17,32 @@ tokio::task_local! {
 ///
 /// To restrict clients, check every origin other than [`Server`](Self::Server). A check for
 /// [`Client`](Self::Client) alone misses the clients of other gates.
+///
+/// | origin | caller | passes your layers | may call `internal` routes |
+/// |---|---|---|---|
+/// | `Client` | a client of this node | yes | no |
+/// | `Forwarded` | a client of another gate | yes, after that gate's | no |
+/// | `Handler` | your code, with `Session::call` | yes, on the gate and on the backend | yes |
+/// | `Server` | room timers, `Cluster`, `Rooms`, matchmaking, the server APIs and dunlin itself | no | yes |
+///
+/// A `Server` call's session is a placeholder, so you can't push to it, log it in or add it to a group.
+///
+/// To count each client's call once, count only `Client`:
+///
+/// ```
+/// use dunlin::service::{Call, CallOrigin, Next, Reply, from_fn};
+/// use dunlin::{App, Result};
+///
+/// /// Logs each client's call once in the cluster: on its gate.
+/// async fn audit(call: Call, next: Next) -> Result<Reply> {
+///     if call.origin() == CallOrigin::Client {
+///         tracing::info!(route = call.route(), "a client's call");
+///     }
+///     next.run(call).await
+/// }
+///
+/// let app = App::new().layer(from_fn(audit));
+/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CallOrigin {

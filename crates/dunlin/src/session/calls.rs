@@ -69,6 +69,44 @@ impl Session {
     /// The call bypasses the pipeline, and can't name one of dunlin's own routes. It fails with 500 in a
     /// validator that runs on an existing session.
     ///
+    /// The entering handler must not wait for the client's next call to its service, which the gate holds
+    /// meanwhile. The call has its own timeout, so it may still enter the room after your handler has timed
+    /// out. A room or serial service can't call itself this way, and a validator can't use it.
+    ///
+    /// Once its user has logged out, a handler's `Session` can't push, store values or join groups. A session
+    /// from a room, a group or a lookup acts for its current user.
+    ///
+    /// Here, one request opens a desk under a short code and seats the player:
+    ///
+    /// ```
+    /// use dunlin::{App, Error, Msg, Result, Room, Session, service};
+    ///
+    /// #[derive(Default, serde::Serialize, serde::Deserialize)]
+    /// struct Desk;
+    ///
+    /// #[service(room)]
+    /// impl Desk {
+    ///     /// Clients can't call an internal route, so they can't choose their codes.
+    ///     #[request(internal, enter)]
+    ///     async fn open(&mut self, room: Room, Msg(_code): Msg<String>) -> Result<()> {
+    ///         if room.count() > 0 {
+    ///             return Err(Error::conflict("the code is taken; try again"));
+    ///         }
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// async fn create_desk(session: Session) -> Result<String> {
+    ///     let code = format!("{:06}", fastrand::u32(..1_000_000));
+    ///     session.call::<()>("Desk.open", &code).await?;
+    ///     Ok(code)
+    /// }
+    ///
+    /// let app = App::new().rooms::<Desk>().route("Lobby.create_desk", create_desk);
+    /// ```
+    ///
+    /// A call can also name a route that clients use:
+    ///
     /// ```
     /// use dunlin::{App, Session};
     ///

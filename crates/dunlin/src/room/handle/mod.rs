@@ -393,6 +393,10 @@ impl Room {
     /// members. Waiting calls that enter the room go to a new room with this key, and other calls are
     /// rejected. With [`lingers`](crate::service::RoomMount::lingers), the key stays finished for a while
     /// instead.
+    ///
+    /// The room is saved first, so that a crash can't lead to another result. If the store is failing, it
+    /// continues without that guarantee after 5 s. It then sends the final state and `$room.ended`, and runs
+    /// `#[left]` and `#[shutdown]`.
     #[doc(alias = "close", alias = "dispose")]
     pub fn end(&self) {
         self.notify(life::Event::End(EndReason::Closed));
@@ -408,6 +412,9 @@ impl Room {
 
     /// Reports that the room's value has changed outside its calls, ticks and hooks, so that it is
     /// synchronized and saved. Unlike a call, this doesn't keep an unused room open.
+    ///
+    /// You needn't report a change of the members, their connections, claims and values, a timer's due time,
+    /// or the member limit.
     pub fn mark_changed(&self) {
         self.mark_all_members();
         self.notify(life::Event::ChangedOutside);

@@ -34,6 +34,8 @@ impl Room {
     /// the room. In `#[left]`, the member's seat is already free, so you can reserve it for the user's
     /// return.
     ///
+    /// `#[left]` can't reserve a seat in a locked room, so reserve the players' seats while they are members.
+    ///
     /// # Errors
     ///
     /// Code 409 with the reason `full` if too few seats are free, in which case none are reserved.

@@ -29,6 +29,19 @@ impl Room {
     /// The time keeps running during a move. It restarts when the room is loaded, and while no member can
     /// return because the node is isolated or has no gate. Clients keep a *pace* of a fifth of that time,
     /// between 1.5 and 30 s.
+    ///
+    /// If the user returns with a new session, `#[left]` runs with `Left::Replaced`, and then the entering
+    /// handler. If the time runs out, `#[left]` runs with `Left::Closed`. If you remove the member or the
+    /// room ends first, it runs with `Left::Removed` or `Left::Ended`, and the client isn't notified.
+    ///
+    /// ```
+    /// use dunlin::{Room, Session};
+    ///
+    /// /// Returns the users that an outage has disconnected.
+    /// fn awaited(room: &Room) -> Vec<String> {
+    ///     room.expected().iter().filter_map(Session::uid).map(|user| user.to_string()).collect()
+    /// }
+    /// ```
     #[must_use]
     pub fn expected(&self) -> Vec<Session> {
         self.lock().state.expected()

@@ -37,7 +37,7 @@ impl Room {
     ///
     /// `false` means that the save isn't confirmed: the store failed, the room was superseded or had already
     /// ended, or it isn't [saved](Self::is_saved) at all. The value isn't rolled back, and a room that keeps
-    /// running retries the save.
+    /// running retries the save. The value may also have reached the store anyway.
     ///
     /// **Do not await the future in the handler**, because the save waits for the handler. Return it in a
     /// [`Deferred`](crate::Deferred) response:

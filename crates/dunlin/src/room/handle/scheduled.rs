@@ -105,6 +105,10 @@ impl Room {
     ///
     /// After a crash, the handler may run a second time, so make its effects outside the room idempotent.
     ///
+    /// A failed attempt doesn't roll back its changes. Without a store, a room loses its deadlines if its
+    /// server crashes, or shuts down without moving it. Stored deadlines rely on the nodes' clocks, so keep
+    /// them synchronized.
+    ///
     /// # Errors
     ///
     /// Same as `set_timer`. Also code 500 if the handler's [`Msg`](crate::Msg) can't decode the payload, and
@@ -128,7 +132,8 @@ impl Room {
     /// [expected](Self::expected). A member that disconnects or logs in again gains no time.
     ///
     /// The deadline also pauses for up to a minute if all players, and at least two, lose their connections
-    /// together, as when a load balancer restarts.
+    /// together, as when a load balancer restarts. That needs resumable sessions, and no player can stop the
+    /// clock alone.
     ///
     /// That pause begins if the connections are lost within 3 s. The turn continues with its remaining time,
     /// and at least 5 s, once all players are back or have left, or one has been back for as long as the

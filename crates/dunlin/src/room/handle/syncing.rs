@@ -146,6 +146,21 @@ impl Room {
     /// which `filter` returns `true`. The filter runs immediately, and also sees a session that is entering
     /// with the current call.
     ///
+    /// ```
+    /// use dunlin::{Event, Result, Room, SessionId};
+    ///
+    /// #[derive(serde::Serialize, Event)]
+    /// #[event("onHint")]
+    /// struct Hint {
+    ///     card: u8,
+    /// }
+    ///
+    /// fn hint(room: &Room, team: &[SessionId], card: u8) -> Result<()> {
+    ///     room.multicast_after_sync(&Hint { card }, |member| team.contains(&member.id()))?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Same as [`broadcast_after_sync`](Self::broadcast_after_sync).

@@ -19,6 +19,27 @@ const DEFAULT_BOUND: Duration = Duration::from_millis(500);
 ///
 /// The *bound* limits how far back a member can rewind, and therefore how long a target can still be hit
 /// after taking cover. The default is 500 ms.
+///
+/// If `dunlin_room_rewinds_beyond_bound_total` keeps rising, the bound is too short for your players'
+/// connections. Interpolation and the input buffer use part of it: about 170 ms with 50 ms rounds and ticks.
+/// So the default covers a round trip of about 300 ms, and this room one of about 600 ms:
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use dunlin::{History, Inputs};
+///
+/// struct Arena {
+///     inputs: Inputs<f32>,
+///     past: History<Vec<f32>>,
+/// }
+///
+/// impl Default for Arena {
+///     fn default() -> Self {
+///         Self { inputs: Inputs::default(), past: History::new(Duration::from_millis(800)) }
+///     }
+/// }
+/// ```
 #[doc(alias = "LagCompensation")]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct History<T> {

@@ -29,6 +29,11 @@ const EXACT_MAX: u64 = (1 << 53) - 1;
 /// Input queues for a room whose clients predict their own movement. A handler pushes the inputs, one tick
 /// takes them, and the synchronized part `inputs` confirms them along with their effects.
 ///
+/// - If a connection drops, the player keeps moving for about a second, and the room applies those inputs
+///   after the resume. An input that is lost between nodes is resent.
+/// - A stalled browser or server causes a short pause and a catch-up.
+/// - With a binary serializer, an input that can't be decoded fails its whole batch.
+///
 /// ```
 /// use std::collections::BTreeMap;
 ///

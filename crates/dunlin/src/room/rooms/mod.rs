@@ -91,7 +91,7 @@ impl Rooms {
     /// Changes appear within half a second.
     ///
     /// `T` is the type of the rooms' [information](crate::Room::set_info). Rooms whose information doesn't
-    /// deserialize as `T` are omitted.
+    /// deserialize as `T` are omitted. So are those on unreachable nodes.
     ///
     /// ```
     /// # #[derive(serde::Deserialize)]
@@ -143,6 +143,23 @@ impl Rooms {
     /// Counts a room toward a client's [limit](crate::GateConfig::rooms_per_minute_max) on this node. Your
     /// own calls have no limit, so use this before you open a room at a client's request. Attempts with the
     /// same key count once.
+    ///
+    /// ```
+    /// use dunlin::{Msg, Result, Rooms};
+    ///
+    /// async fn open_farm(rooms: Rooms, Msg(key): Msg<String>) -> Result<()> {
+    ///     let charge = rooms.opener().map(|opener| rooms.charge_opening(opener, "Farm", &key)).transpose()?;
+    ///
+    ///     let opened = rooms.room(key).call::<()>("Farm.open", &()).await;
+    ///     if let Err(error) = &opened
+    ///         && let Some(charge) = charge
+    ///     {
+    ///         // Refunds the charge if the nodes were full or unreachable.
+    ///         charge.handle_failure(error);
+    ///     }
+    ///     opened
+    /// }
+    /// ```
     ///
     /// # Errors
     ///

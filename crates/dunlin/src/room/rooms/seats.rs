@@ -184,6 +184,18 @@ impl Rooms {
     ///
     /// Returns the room's current [information](Room::set_info), or `None` if it can't be decoded.
     ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use dunlin::{Msg, Result, Rooms, Uid};
+    ///
+    /// /// Reserves a seat at a table that the player has picked from a list, unless it has closed since.
+    /// async fn pick_table(rooms: Rooms, Uid(user): Uid, Msg(table): Msg<String>) -> Result<()> {
+    ///     rooms.reserve_listed("Table", &table, &[&*user], Duration::from_secs(15)).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
     /// # Errors
     ///
     /// Code 404 with the reason `no_room` unless the room exists and is listed. Otherwise the same as

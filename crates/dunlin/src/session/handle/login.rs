@@ -337,7 +337,8 @@ impl Session {
     /// partition. That session closes when the partition heals.
     ///
     /// After all nodes restart, tokens continue from the clock, so they increase even after a registry
-    /// restore. A database can still hold a greater token, from another cluster or a clock that ran ahead.
+    /// restore. A database can still hold a greater token, from another cluster or a clock that ran ahead. In
+    /// that case, call `Users::raise_tokens`, and have the client log in again.
     #[must_use]
     pub fn login_token(&self) -> Option<LoginToken> {
         self.login()?.token
