@@ -16,9 +16,9 @@ const ROOT_PAGES: [&str; 5] =
 /// The cap of each part, by its title in the table of contents. Raise one for a new topic, not for more
 /// detail.
 const WORDS_MAX: &[(&str, usize)] = &[
-    ("Start", 7_300),
-    ("Servers", 10_300),
-    ("Rooms", 21_000),
+    ("Start", 6_270),
+    ("Servers", 7_950),
+    ("Rooms", 18_580),
     ("Web apps", 11_650),
     ("Clients", 6_050),
     ("Libraries", 3_250),

@@ -64,7 +64,7 @@ export class Match extends Room<{ league: string }> {
   }
 }
 
-/** Follows the reference's advice for a guest who registers. */
+/** Follows the manual's advice for a guest who registers. */
 export class Solo extends Room {
   static options: RoomOptions = { maxClients: 1 };
   state = { player: "", forfeits: 0 };
