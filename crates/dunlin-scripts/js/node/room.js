@@ -23,6 +23,8 @@ import { effects, Frame, FRAME_LEN_MAX, heldMessages, Kind, notify, send, workOf
 const POSTED_MS = 9000;
 /** How much longer a room waits for a handler that has timed out. The calls behind it still meet their own timeouts. */
 const OVERTIME_MS = 5000;
+/** The node counts longer jobs, to find the rooms that hold up the others. It is `LONG_RUN` in dunlin. */
+const LONG_RUN_MS = 50;
 /** A job that takes this long is reported, and so is a tick that exceeds both its period and the second time. */
 const SLOW_MS = 100;
 const SLOW_TICK_MS_MIN = 20;
@@ -159,6 +161,7 @@ export class NodeRoom {
 
   /** @param {Job} job @param {number} ms */
   reportIfSlow(job, ms) {
+    if (ms > LONG_RUN_MS) notify(this.id, { LongRun: { ms: Math.round(ms) } });
     if (ms <= (job.kind === Handler.TICK ? Math.min(slowTickMs(job), SLOW_MS) : SLOW_MS)) return;
 
     this.embedder.log("slow", `${this.#nameOf(job)}: blocked all rooms for ${Math.round(ms)} ms`);

@@ -3,6 +3,7 @@
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use dunlin::Room;
 use dunlin_files::chain;
@@ -55,6 +56,10 @@ enum Notice {
         service: String,
         place: String,
         count: u64,
+    },
+    /// One of the room's jobs has blocked all rooms for this long.
+    LongRun {
+        ms: u32,
     },
     Abort(Thrown),
     Process(Report),
@@ -203,6 +208,11 @@ impl Tenant {
             Ok(Notice::QuickParts(are_quick)) => self.has_quick_parts.store(are_quick, Ordering::Relaxed),
             Ok(Notice::DroppedTimers { service, place, count }) => {
                 self.report_dropped_timers(service, &place, count);
+            }
+            Ok(Notice::LongRun { ms }) => {
+                if let Some(room) = self.room() {
+                    room.count_long_run(Duration::from_millis(ms.into()));
+                }
             }
             Ok(Notice::Process(report)) => report.handle(process),
             Ok(Notice::Abort(thrown)) => self.embedder.abort(&thrown),

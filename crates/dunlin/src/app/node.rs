@@ -234,7 +234,7 @@ impl Node {
     }
 
     /// Lists the cluster's rooms with [strikes](Room::strike), including the parked ones, and this node's open
-    /// rooms that can't be saved. The list is sorted by service and key.
+    /// rooms that are slow or can't be saved. The list is sorted by service and key.
     #[must_use]
     pub fn failing_rooms(&self) -> Vec<FailingRoom> {
         self.services.rooms.failing()

@@ -70,6 +70,9 @@ struct Load {
     resumes: Option<u64>,
     /// Room count per service, for services whose rooms can move.
     rooms: BTreeMap<String, u32>,
+    /// Those of these rooms that wait for slow ones.
+    #[serde(default)]
+    held_up: BTreeMap<String, u32>,
     /// `None` for a node that takes rooms even when it is full.
     strain: Option<Strain>,
     /// `None` for a node that doesn't plan relief.
@@ -111,7 +114,13 @@ impl Balance {
     pub(super) fn load_shares(&self) -> Vec<LoadShare> {
         let is_requested = self.is_requested.load(Ordering::Relaxed);
         let state = |kind| if is_requested { None } else { self.states.lock().get(&kind).copied() };
-        let share = |(kind, count)| LoadShare::new(kind, count, state(kind).unwrap_or(State::Checking));
+        let mut slow = self.monitor().slow_rooms();
+        slow.retain(|room| room.holds_up);
+
+        let share = |(kind, count)| match kind {
+            Kind::Rooms if !slow.is_empty() => LoadShare::held_up(count, &slow),
+            _ => LoadShare::new(kind, count, state(kind).unwrap_or(State::Checking)),
+        };
         counts(&self.mesh).into_iter().map(share).collect()
     }
 
@@ -139,8 +148,15 @@ impl Balance {
         if !self.plans_relief {
             return None;
         }
+
+        let utilization = if strain(&self.mesh) == Some(Strain::HeldUp) {
+            let counts = self.mesh.router.parts().rooms.held_up_counts();
+            self.monitor().room_share() * counts.into_values().map(f64::from).sum::<f64>()
+        } else {
+            self.monitor().utilization().total
+        };
         Some(Usage {
-            utilization: self.monitor().utilization().total,
+            utilization,
             cores: self.monitor().cores(),
             is_stuck: self.is_stuck.load(Ordering::Relaxed),
         })
@@ -160,14 +176,26 @@ fn load(mesh: &Mesh) -> Load {
         sessions: sessions.try_into().unwrap_or(u32::MAX),
         resumes: app.gate.resume.map(|_| app.dictionary_fingerprint),
         rooms: rooms.map(|(name, count)| (name, count.unwrap_or(u32::MAX))).collect(),
+        held_up: mesh.router.parts().rooms.held_up_counts(),
         strain: strain(mesh),
         usage: None,
     }
 }
 
 fn strain(mesh: &Mesh) -> Option<Strain> {
-    let rejects_when_full = mesh.app.upgrade()?.gate.rejects_when_full;
-    if rejects_when_full { Some(Strain::of(mesh.router.parts().rooms.monitor.utilization())) } else { None }
+    if !mesh.app.upgrade()?.gate.rejects_when_full {
+        return None;
+    }
+
+    let rooms = &mesh.router.parts().rooms;
+    let strain = Strain::of(rooms.monitor.utilization());
+    if !rooms.monitor.is_held_up() {
+        return Some(strain);
+    }
+
+    // If all of a game's rooms are slow, they are ordinary load, and too many of them must spread.
+    let has_too_many = strain == Strain::Overloaded && rooms.held_up_counts().is_empty();
+    Some(if has_too_many { Strain::Overloaded } else { Strain::HeldUp })
 }
 
 fn counts(mesh: &Mesh) -> BTreeMap<Kind, usize> {

@@ -1,11 +1,11 @@
-//! `dunlin rooms --failing` and `dunlin rooms release`: the rooms that are parked, have strikes, or can't be
-//! saved.
+//! `dunlin rooms --failing` and `dunlin rooms release`: the rooms that are parked, have strikes, are slow, or
+//! can't be saved.
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
-use dunlin::{FailingRoom, RoomCondition};
+use dunlin::FailingRoom;
 use dunlin_node::cli::escaped;
 use serde_json::json;
 
@@ -31,7 +31,7 @@ pub(super) async fn list(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) 
     for (room, node) in find(hosts, args.service.as_deref()).await? {
         let FailingRoom { service, key, condition, strikes, cause, .. } = room;
         // Only an open room has a node.
-        let node = if condition == RoomCondition::Unsavable { Some(&*node.name) } else { None };
+        let node = if condition.is_local() { Some(&*node.name) } else { None };
 
         if args.at.json {
             let line = json!({
@@ -59,9 +59,7 @@ pub(super) async fn release(
     out: &mut impl Write,
 ) -> Result<()> {
     let mut rooms = find(hosts, Some(service)).await?;
-    rooms.retain(|(room, _)| {
-        room.condition != RoomCondition::Unsavable && key.is_none_or(|key| room.key == key)
-    });
+    rooms.retain(|(room, _)| !room.condition.is_local() && key.is_none_or(|key| room.key == key));
     if rooms.is_empty() {
         let which = key.map_or_else(String::new, |key| format!(" `{key}`"));
         bail!("{service} has no parked room{which}; list them with `dunlin rooms --failing`");

@@ -210,6 +210,10 @@ impl Rebalancer {
     ) -> State {
         let own = balance.mesh.id();
         let kind = key.0;
+        if kind == Kind::Rooms && survey.strain(own) == Some(Strain::HeldUp) {
+            return State::SlowRoom;
+        }
+
         let counts = match survey.counts(key) {
             Ok(counts) => counts,
             Err(state) => return state,
@@ -249,7 +253,7 @@ impl Balance {
     async fn shed(&self, kind: Kind, services: &[String], receivers: Vec<NodeId>) -> usize {
         let count = match kind {
             Kind::Sessions => shed_sessions(&self.mesh, receivers.len()).await,
-            Kind::Rooms | Kind::Category(_) => self.shed_rooms(services, receivers).await,
+            Kind::Rooms | Kind::Category(_) => self.shed_rooms(kind, services, receivers).await,
         };
 
         let moves = metrics::counter!("dunlin_balance_moves_total", "kind" => kind.name());
@@ -258,9 +262,14 @@ impl Balance {
     }
 
     /// Moves one random room of `services` to each receiver. Returns how many rooms were picked.
-    async fn shed_rooms(&self, services: &[String], receivers: Vec<NodeId>) -> usize {
-        let services = services.iter().filter_map(|service| self.mesh.router.parts().rooms.get(service));
-        let mut rooms: Vec<_> = services.flat_map(|service| service.movable()).collect();
+    async fn shed_rooms(&self, kind: Kind, services: &[String], receivers: Vec<NodeId>) -> usize {
+        let local = &self.mesh.router.parts().rooms;
+        let is_held_up = kind == Kind::Rooms && strain(&self.mesh) == Some(Strain::HeldUp);
+        let mut rooms = Vec::new();
+        for service in services.iter().filter_map(|service| local.get(service)) {
+            rooms.extend(if is_held_up { local.held_up_rooms(&*service) } else { service.movable() });
+        }
+
         // Hash table order varies between runs, and simulations must be reproducible.
         rooms.sort_unstable_by_key(|room| room.token);
         fastrand::shuffle(&mut rooms);

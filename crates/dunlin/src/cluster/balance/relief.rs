@@ -2,10 +2,11 @@
 //!
 //! Every node computes the same [`plan`] from the loads of its pool. An overloaded node then sheds its whole
 //! excess in one round, and the receivers reserve that much of their capacity, so that new rooms can't take
-//! it first.
+//! it first. A node that slow rooms hold up sheds all of their neighbors instead, and keeps the slow rooms,
+//! which would hold up any other node too.
 //!
-//! Invariants: a full node receives no room. A node sheds below its share only while it is overloaded. No
-//! node keeps a reserve for a node that fails to shed.
+//! Invariants: a full node receives no room. A node sheds below its share only while it is overloaded or
+//! held up. No node keeps a reserve for a node that fails to shed.
 
 use dunlin_ids::NodeId;
 use serde::{Deserialize, Serialize};
@@ -30,11 +31,14 @@ pub(super) enum Strain {
     Busy,
     Full,
     Overloaded,
+    /// Slow rooms leave the others no free thread.
+    HeldUp,
 }
 
 /// What a node reports for the plan.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(super) struct Usage {
+    /// For a node that is held up, only what the waiting rooms need.
     pub(super) utilization: f64,
     /// 0 if the node measures nothing.
     pub(super) cores: f64,
@@ -46,6 +50,7 @@ pub(super) struct Usage {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Member {
     pub(super) node: NodeId,
+    /// For a node that is held up, only the waiting ones.
     pub(super) rooms: usize,
     pub(super) strain: Strain,
     pub(super) usage: Usage,
@@ -67,7 +72,7 @@ pub(super) struct Progress {
     has_just_shed: bool,
 }
 
-/// An overloaded node, while a plan is being made.
+/// A node that is overloaded or held up, while a plan is being made.
 struct Sender {
     member: Member,
     utilization: f64,
@@ -92,7 +97,7 @@ impl Strain {
     }
 
     pub(super) const fn is_full(self) -> bool {
-        matches!(self, Self::Full | Self::Overloaded)
+        matches!(self, Self::Full | Self::Overloaded | Self::HeldUp)
     }
 }
 
@@ -147,12 +152,16 @@ impl Member {
 
 impl Sender {
     fn of(&member: &Member) -> Option<Self> {
-        if member.strain != Strain::Overloaded || member.usage.is_stuck || member.rooms == 0 {
+        if member.usage.is_stuck || member.rooms == 0 {
             return None;
         }
 
         let utilization = member.usage.utilization;
-        let excess = ((utilization - FULL) / member.room_share()) as usize;
+        let excess = match member.strain {
+            Strain::Overloaded => ((utilization - FULL) / member.room_share()) as usize,
+            Strain::HeldUp => member.rooms,
+            Strain::Spare | Strain::Busy | Strain::Full => return None,
+        };
         Some(Self { member, utilization, rooms_left: excess.max(1) })
     }
 }

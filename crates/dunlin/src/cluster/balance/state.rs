@@ -4,6 +4,10 @@ use metrics::gauge;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::mesh::Mesh;
+use crate::room::SlowRoom;
+
+/// The most slow rooms that a reason names.
+const NAMED_ROOMS_MAX: usize = 3;
 
 /// A kind of load. Each kind is balanced separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +48,7 @@ pub(super) enum State {
     Unreachable,
     Immovable,
     Overloaded,
+    SlowRoom,
     Stalled,
     Moving,
 }
@@ -63,6 +68,7 @@ impl State {
             Self::Unreachable => ("unreachable", "another node does not report its load; check the links"),
             Self::Immovable => ("immovable", "the node has too many, but none of them can move unnoticed"),
             Self::Overloaded => ("overloaded", "no other node has space for this node's rooms; add a node"),
+            Self::SlowRoom => ("slow_room", "a slow room holds up the node, so other rooms avoid it"),
             Self::Stalled => (
                 "stalled",
                 "moves do not reach the emptier nodes; check the load balancer, or the log for rooms that stay",
@@ -91,7 +97,13 @@ impl State {
                 tracing::warn!(kind, count, state, reason, "cannot rebalance the load");
             }
             // Load that can't move, such as Pusher clients, is no fault.
-            Self::Off | Self::Checking | Self::Rollout | Self::Mixed | Self::Unfit | Self::Immovable => {
+            Self::Off
+            | Self::Checking
+            | Self::Rollout
+            | Self::Mixed
+            | Self::Unfit
+            | Self::Immovable
+            | Self::SlowRoom => {
                 tracing::info!(kind, count, state, reason, "not rebalancing the load");
             }
         }
@@ -108,7 +120,8 @@ pub struct LoadShare {
     /// The number of sessions or rooms of this kind on the node.
     pub count: usize,
     /// `even`, `checking`, `moving`, or the reason why nothing moves: `off`, `rollout`, `mixed`, `unfit`
-    /// (unhealthy), `unreachable`, `immovable`, `overloaded` or `stalled`. Later versions may add states.
+    /// (unhealthy), `unreachable`, `immovable`, `overloaded`, `slow_room` or `stalled`. Later versions may add
+    /// states.
     pub state: String,
     /// A human-readable explanation of the state.
     pub reason: String,
@@ -118,5 +131,18 @@ impl LoadShare {
     pub(super) fn new(kind: Kind, count: usize, state: State) -> Self {
         let (state, reason) = state.texts();
         Self { kind: kind.name().to_owned(), count, state: state.to_owned(), reason: reason.to_owned() }
+    }
+
+    /// Describes the rooms of a node that `slow` rooms hold up.
+    pub(super) fn held_up(count: usize, slow: &[SlowRoom]) -> Self {
+        // Clients choose keys, so those are quoted and escaped.
+        let name = |slow: &SlowRoom| format!("{} {:?}", slow.room.service, slow.room.key);
+        let mut names: Vec<_> = slow.iter().take(NAMED_ROOMS_MAX).map(name).collect();
+        if slow.len() > NAMED_ROOMS_MAX {
+            names.push(format!("and {} more", slow.len() - NAMED_ROOMS_MAX));
+        }
+
+        let share = Self::new(Kind::Rooms, count, State::SlowRoom);
+        Self { reason: format!("{}: {}", share.reason, names.join(", ")), ..share }
     }
 }

@@ -60,12 +60,16 @@ impl<'a> Survey<'a> {
     pub(super) fn relief_members(&self, key: &PoolKey) -> Vec<Member> {
         let (_, members) = key;
         let member = |node: NodeId| {
-            let Load { strain, usage, .. } = self.loads.get(&node)?;
+            let Load { strain, usage, held_up, .. } = self.loads.get(&node)?;
             let usage = (*usage)?;
             // This node keeps trying although it is stuck, but only once it is fit.
             let is_stuck = if node == self.own { !members.contains(&node) } else { usage.is_stuck };
 
-            let rooms = self.count(key, node).ok()?;
+            let mut rooms = self.count(key, node).ok()?;
+            if *strain == Some(Strain::HeldUp) {
+                let counts = self.pools.get(key)?.iter().filter_map(|service| held_up.get(service));
+                rooms = counts.map(|count| *count as usize).sum();
+            }
             Some(Member { node, rooms, strain: (*strain)?, usage: Usage { is_stuck, ..usage } })
         };
 

@@ -95,7 +95,11 @@ impl DistributedRooms {
     /// Makes one attempt to move each room to its given node. Skips rooms that are already moving.
     pub(in crate::cluster) async fn move_rooms_to(&self, moves: Vec<(RoomId, NodeId)>) {
         let Some(node) = &self.node else { return };
-        let moving = stream::iter(moves).for_each_concurrent(MOVES_MIN, |(room, next)| async move {
+        // Beside a slow room, each move takes seconds, so small rooms must not wait for each other.
+        let len_max = node.shell().read(|state, _| state.moved_len_max);
+        let moves_max = MOVES_LEN_MAX.checked_div(len_max).unwrap_or_default().clamp(MOVES_MIN, MOVES_MAX);
+
+        let moving = stream::iter(moves).for_each_concurrent(moves_max, |(room, next)| async move {
             if !node.shell().read(|state, _| state.moves.contains_key(&room)) {
                 node.try_move(&room, Some(next)).await;
             }

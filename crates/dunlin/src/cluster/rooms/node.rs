@@ -146,7 +146,7 @@ impl RoomNode {
                 // This may be a single pause, so it only diverts rooms, and doesn't make the node full.
                 _ if parts.tasks.are_room_threads_blocked() => RoomDirectory::LOAD_BLOCKED,
                 Pressure::Normal => busy,
-                Pressure::Full => RoomDirectory::LOAD_FULL + busy,
+                Pressure::HeldUp | Pressure::Full => RoomDirectory::LOAD_FULL + busy,
                 Pressure::OutOfMemory => RoomDirectory::LOAD_BLOCKED,
             };
             self.with(|state, now| state.directory.set_load(now, load));

@@ -23,7 +23,7 @@ use crate::room::state::presence::PresenceChange;
 use crate::room::state::samples::{Mismatch, Sample};
 use crate::room::state::{Left, rejection};
 use crate::room::sync::SyncSpec;
-use crate::room::utilization::{ExternalUsage, TaskTimer};
+use crate::room::utilization::{ExternalUsage, LONG_RUN, TaskTimer};
 use crate::service::{AnyValue, AppParts, BoxFuture, Hooks, Mailbox, Tasks};
 use crate::session::Session;
 
@@ -120,7 +120,7 @@ impl MountedService {
         }
 
         let task = super::run(self.clone(), started.parts.clone(), room.clone(), jobs, moved);
-        let task = timed(&started.parts, task);
+        let task = timed(&started.parts, room.clone(), task);
         let tasks = &started.parts.tasks;
         let spawned = if self.table.options.is_light { tasks.spawn(task) } else { tasks.spawn_actor(task) };
         spawned.map_err(|_| rejection::no_host("the node is stopping"))?;
@@ -131,13 +131,19 @@ impl MountedService {
 }
 
 /// Counts the time of a room's task toward the node's utilization.
-fn timed<F: Future>(parts: &AppParts, task: F) -> impl Future<Output = F::Output> + use<F> {
+fn timed<F: Future>(parts: &AppParts, room: Room, task: F) -> impl Future<Output = F::Output> + use<F> {
     let monitor = parts.rooms.monitor.clone();
     let mut timer = if monitor.is_measuring() { Some(TaskTimer::new(&monitor.work)) } else { None };
     let mut task = Box::pin(task);
-    poll_fn(move |context| match &mut timer {
-        Some(timer) => timer.time(&monitor.work, || task.as_mut().poll(context)),
-        None => task.as_mut().poll(context),
+    poll_fn(move |context| {
+        let Some(timer) = &mut timer else { return task.as_mut().poll(context) };
+        let (output, time) = timer.time(&monitor.work, || task.as_mut().poll(context));
+
+        // The process of an external room reports the runs of its code.
+        if time > LONG_RUN && !room.table().options.is_external {
+            room.count_long_run(time);
+        }
+        output
     })
 }
 

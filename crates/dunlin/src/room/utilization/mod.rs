@@ -1,7 +1,7 @@
 //! How much of its CPU and memory a node uses, and which rooms it still admits.
 //!
-//! - `rule.rs` decides, from the estimates of `cpu.rs`, `memory.rs` and `slow_start.rs`. These four use no
-//!   clock or I/O.
+//! - `rule.rs` decides, from the estimates of `cpu.rs`, `memory.rs` and `slow_start.rs`, and from the slow
+//!   rooms that `slow.rs` finds. These five use no clock or I/O.
 //! - `monitor.rs` feeds the rule, and shares it with placement, opening, loading and rebalancing.
 //! - `limits.rs` finds the cores and the memory that the node may use.
 //! - `system.rs`, `work.rs` and `external.rs` measure the process, the rooms' tasks and other processes.
@@ -16,6 +16,7 @@ mod memory;
 mod meter;
 mod monitor;
 mod rule;
+mod slow;
 mod slow_start;
 mod system;
 #[cfg(test)]
@@ -30,4 +31,6 @@ pub(super) use self::monitor::Ticket;
 pub use self::rule::Utilization;
 pub(super) use self::rule::{Activity, Priority, Shortage};
 pub(crate) use self::rule::{FULL, Pressure, Reserve};
+pub(crate) use self::slow::SlowRoom;
+pub(super) use self::slow::{LONG_RUN, Threads};
 pub(super) use self::work::TaskTimer;

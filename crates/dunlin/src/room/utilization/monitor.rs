@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use dunlin_cluster_proto::rooms::RoomKey;
 use dunlin_net::LogLimit;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,6 +17,7 @@ use super::meter::{Interval, Meter, PROBE_TIME};
 use super::rule::{
     Activity, Decision, Phase, Pressure, Priority, Reserve, Rule, Shares, Shortage, Utilization,
 };
+use super::slow::{RunSample, SlowRoom, Threads};
 use super::slow_start::Probe;
 use super::work::WorkLog;
 
@@ -68,11 +70,47 @@ impl Monitor {
         let sample = self.meter.lock().as_mut().map(|meter| meter.sample_cpu(interval, &self.work));
         let Some(sample) = sample else { return };
 
+        let runs = RunSample {
+            elapsed: interval.elapsed,
+            room_threads: interval.room_threads,
+            by_room: self.work.take_long_runs(),
+        };
+        let new_slow_rooms = self.change(|rule| rule.handle_long_runs(runs));
+        for slow in &new_slow_rooms {
+            log_slow(slow);
+        }
+
         self.change(|rule| {
             rule.handle_sessions(interval.sessions);
             rule.handle_cpu(&sample);
         });
         self.refresh(&interval.children);
+    }
+
+    pub(in crate::room) fn count_long_run(&self, room: RoomKey, threads: Threads, time: Duration) {
+        // Only samples empty the log.
+        if self.is_measuring() {
+            self.work.count_long_run(room, threads, time);
+        }
+    }
+
+    pub(in crate::room) fn handle_room_ended(&self, room: &RoomKey) {
+        self.change(|rule| rule.handle_room_ended(room));
+    }
+
+    /// Returns the rooms that keep blocking their thread, sorted by service and key.
+    pub(crate) fn slow_rooms(&self) -> Vec<SlowRoom> {
+        self.state.lock().rule.slow_rooms()
+    }
+
+    /// Whether slow rooms leave their neighbors no free thread.
+    pub(crate) fn is_held_up(&self) -> bool {
+        self.state.lock().rule.is_held_up()
+    }
+
+    /// The share of the node that a room needs if it isn't held up.
+    pub(crate) fn room_share(&self) -> f64 {
+        self.state.lock().rule.room_share()
     }
 
     pub(crate) fn simulate(&self, cpu: f64, memory: f64) {
@@ -218,7 +256,7 @@ impl Monitor {
             self.has_changed.notify_one();
         }
 
-        let is_full = pressure != Pressure::Normal;
+        let is_full = matches!(pressure, Pressure::Full | Pressure::OutOfMemory);
         if is_full != state.is_logged && (!is_full || self.lines.admit().is_some()) {
             state.is_logged = is_full;
             let utilization = state.rule.utilization();
@@ -237,6 +275,13 @@ fn log(Utilization { cpu, memory, is_full, .. }: Utilization) {
     } else {
         tracing::info!(%cpu, %memory, "the node is no longer full");
     }
+}
+
+fn log_slow(slow: &SlowRoom) {
+    let service = &*slow.room.service;
+    let key = &*slow.room.key;
+    let hint = "spread its work over several ticks, or end it with `dunlin rooms end`";
+    tracing::warn!(service, key, cause = %slow.cause(), hint, "a room is slow");
 }
 
 impl Ticket {

@@ -1,14 +1,16 @@
 //! The rule that decides when a node is full. It uses no clock or I/O.
 //!
 //! Invariants: a shortage of CPU rejects only new rooms; a room of a higher [`Priority`] is admitted whenever
-//! one of a lower priority is.
+//! one of a lower priority is; one slow room diverts new rooms, but rejects none, or it could close a server.
 
 use std::collections::BTreeMap;
 
+use dunlin_cluster_proto::rooms::RoomKey;
 use serde::Serialize;
 
 use super::cpu::{CpuEstimate, CpuSample};
 use super::memory::{MemoryEstimate, MemoryKind, MemorySample, Occupancy};
+use super::slow::{RunSample, SlowRoom, SlowRooms};
 use super::slow_start::{Forecast, Probe, SlowStart};
 
 /// The utilization at which a node is full. The rest is for running rooms, which gain members and state.
@@ -33,6 +35,8 @@ pub struct Utilization {
     /// The greater of `cpu` and `memory`.
     pub total: f64,
     /// The share of its cores or threads that the node needs to run all ticks. An overloaded node exceeds 1.
+    /// It includes the time in which [slow rooms](crate::RoomCondition::Slow) leave the others no thread,
+    /// although that alone doesn't make the node full.
     pub cpu: f64,
     /// The share of its tightest memory limit, without what its allocator only keeps for reuse.
     pub memory: f64,
@@ -46,6 +50,8 @@ pub struct Utilization {
 pub(crate) enum Pressure {
     #[default]
     Normal,
+    /// All, but they would have to wait for slow rooms.
+    HeldUp,
     /// Only those that already exist.
     Full,
     /// Only those that would otherwise be lost.
@@ -120,9 +126,18 @@ pub(super) struct Shares {
     pub(super) memory: f64,
 }
 
+/// The node's load when it last had no room with long runs.
+#[derive(Debug, Clone, Copy, Default)]
+struct Calm {
+    utilization: f64,
+    rooms: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Rule {
     cpu: CpuEstimate,
+    slow: SlowRooms,
+    calm: Calm,
     memory: BTreeMap<MemoryKind, MemoryEstimate>,
     /// `None` on a node that measures nothing.
     slow_start: Option<SlowStart>,
@@ -142,6 +157,23 @@ impl Rule {
     pub(super) fn handle_cpu(&mut self, sample: &CpuSample) {
         self.cpu.handle_sample(sample, self.running);
         self.update();
+    }
+
+    /// Returns the rooms that have just become slow.
+    pub(super) fn handle_long_runs(&mut self, sample: RunSample) -> Vec<SlowRoom> {
+        if self.ignores_measured_cpu {
+            return Vec::new();
+        }
+
+        let new_rooms = self.slow.handle_sample(sample);
+        if self.slow.is_calm() {
+            self.calm = Calm { utilization: self.utilization().total, rooms: self.admitted().all };
+        }
+        new_rooms
+    }
+
+    pub(super) fn handle_room_ended(&mut self, room: &RoomKey) {
+        self.slow.handle_ended(room);
     }
 
     pub(super) fn enable_slow_start(&mut self) {
@@ -218,11 +250,33 @@ impl Rule {
 
     pub(super) fn utilization(&self) -> Utilization {
         let Shares { cpu, memory } = self.shares();
+        let cpu = cpu.max(self.slow.blocked_share().unwrap_or_default());
         Utilization { total: cpu.max(memory), cpu, memory, is_full: self.shortage.is_some() }
+    }
+
+    pub(super) fn slow_rooms(&self) -> Vec<SlowRoom> {
+        self.slow.all().collect()
+    }
+
+    pub(super) fn is_held_up(&self) -> bool {
+        self.slow.blocked_share().is_some()
+    }
+
+    /// The share of the node that a room needs if it isn't held up. Rooms that skip most of their ticks don't
+    /// show that, so the earlier load counts, unless most rooms have arrived since.
+    pub(super) fn room_share(&self) -> f64 {
+        let rooms = self.admitted().all.max(1);
+        if self.calm.rooms * 2 >= rooms {
+            return self.calm.utilization / self.calm.rooms as f64;
+        }
+
+        let Shares { cpu, memory } = self.shares();
+        cpu.max(memory) / rooms as f64
     }
 
     pub(super) fn pressure(&self) -> Pressure {
         match self.shortage {
+            None if self.is_held_up() => Pressure::HeldUp,
             None => Pressure::Normal,
             Some(_) if self.shares().memory >= STORED_MEMORY_MAX => Pressure::OutOfMemory,
             Some(_) => Pressure::Full,

@@ -7,6 +7,7 @@ use super::memory::{MemoryKind, MemorySample};
 use super::rule::{Activity, Decision, Phase, Priority, Reserve, Rule, Shortage};
 
 mod bursts;
+mod slow_rooms;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const PRIORITIES: [Priority; 3] = [Priority::New, Priority::Stored, Priority::Unsaved];

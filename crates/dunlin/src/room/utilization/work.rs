@@ -1,13 +1,16 @@
 //! Collects the time that rooms spend on their threads. A call that borrows its room isn't timed here: it is
 //! part of its shard's time.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use dunlin_cluster_proto::rooms::RoomKey;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use super::cpu::{Busiest, TickWork, Work};
+use super::slow::{LongRuns, Threads};
 
 /// A room reports its time in portions of this size, which bounds the contention and the log's length.
 const PORTION: Duration = Duration::from_micros(500);
@@ -16,6 +19,7 @@ const PORTION: Duration = Duration::from_micros(500);
 #[derive(Default)]
 pub(in crate::room) struct WorkLog {
     by_room: Mutex<HashMap<u64, Duration, foldhash::fast::RandomState>>,
+    long_runs: Mutex<BTreeMap<RoomKey, LongRuns>>,
     last_room: AtomicU64,
     /// These three only grow, because samples and probes each compare them with their own last reading.
     ticks_ran: AtomicU64,
@@ -53,6 +57,14 @@ impl WorkLog {
 
     pub(in crate::room) fn count_starved(&self, ticks: u64) {
         self.ticks_starved.fetch_add(ticks, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_long_run(&self, room: RoomKey, threads: Threads, time: Duration) {
+        self.long_runs.lock().entry(room).or_insert(LongRuns::new(threads)).add(time);
+    }
+
+    pub(super) fn take_long_runs(&self) -> BTreeMap<RoomKey, LongRuns> {
+        std::mem::take(&mut *self.long_runs.lock())
     }
 
     pub(super) fn tick_totals(&self) -> TickTotals {
@@ -99,14 +111,16 @@ impl TaskTimer {
         Self { room: log.last_room.fetch_add(1, Ordering::Relaxed) + 1, unreported: Duration::ZERO }
     }
 
-    pub(in crate::room) fn time<T>(&mut self, log: &WorkLog, poll: impl FnOnce() -> T) -> T {
+    /// Returns the poll's output and duration.
+    pub(in crate::room) fn time<T>(&mut self, log: &WorkLog, poll: impl FnOnce() -> T) -> (T, Duration) {
         let began = Instant::now();
         let output = poll();
+        let time = began.elapsed();
 
-        self.unreported += began.elapsed();
+        self.unreported += time;
         if self.unreported >= PORTION {
             *log.by_room.lock().entry(self.room).or_default() += std::mem::take(&mut self.unreported);
         }
-        output
+        (output, time)
     }
 }

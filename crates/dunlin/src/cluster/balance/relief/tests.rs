@@ -65,6 +65,15 @@ fn a_spare_node_tries_one_room_that_seems_too_large() {
 }
 
 #[test]
+fn a_node_that_is_held_up_sheds_all_waiting_rooms_that_fit_elsewhere_and_receives_none() {
+    let held_up = Member { strain: Strain::HeldUp, ..member(0, 20, 0.25) };
+    assert_eq!(counts_after(&[held_up, member(1, 9, 0.1)]), [0, 29]);
+    assert_eq!(counts_after(&[held_up, member(1, 9, 0.78)]), [11, 18]);
+    assert_eq!(counts_after(&[held_up, member(1, 9, 1.5)]), [20, 9]);
+    assert_eq!(counts_after(&[held_up, Member { node: NodeId(1), ..held_up }]), [20, 20]);
+}
+
+#[test]
 fn random_pools_settle_in_one_round_and_overload_no_receiver() {
     for seed in 0..500 {
         let mut rng = Rng::with_seed(seed);

@@ -1,5 +1,5 @@
-//! Rooms that need an operator: those with strikes, and open ones whose value can't be saved. An operator can
-//! list them, and release or delete those with strikes.
+//! Rooms that need an operator: those with strikes, and open ones that are slow or can't be saved. An operator
+//! can list them, and release or delete those with strikes.
 //!
 //! Invariant: a parked room is deleted with the token of its last failure. The store therefore rejects the
 //! deletion if any node has loaded the room since.
@@ -17,7 +17,7 @@ use crate::room::limits::CAUSE_LEN_MAX;
 use crate::room::state::saves::Saved;
 use crate::room::store::storage::Storage;
 
-/// A room whose code keeps failing, or whose value can't be saved.
+/// A room whose code keeps failing or is slow, or whose value can't be saved.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct FailingRoom {
@@ -44,6 +44,9 @@ pub enum RoomCondition {
     Struck,
     /// It is open, but its last save or move failed because of its value. The store keeps its last good save.
     Unsavable,
+    /// It is open, but keeps blocking its thread for more than 50 ms. If that leaves other rooms no free
+    /// thread, they move to other nodes, and new rooms avoid its node.
+    Slow,
     /// A newer node has reported a condition that this version doesn't know.
     #[serde(other)]
     Unknown,
@@ -57,13 +60,21 @@ impl RoomCondition {
             Self::Parked => "parked",
             Self::Struck => "struck",
             Self::Unsavable => "unsavable",
+            Self::Slow => "slow",
             Self::Unknown => "unknown",
         }
+    }
+
+    /// Whether the condition is that of an open room, so that only its host reports it.
+    #[must_use]
+    pub const fn is_local(self) -> bool {
+        matches!(self, Self::Unsavable | Self::Slow)
     }
 }
 
 impl LocalServices {
-    /// Lists the cluster's rooms with strikes, and this node's unsavable ones, sorted by service and key.
+    /// Lists the cluster's rooms with strikes, and this node's unsavable and slow ones, sorted by service and
+    /// key.
     pub(crate) fn failing(&self) -> Vec<FailingRoom> {
         let struck = self.strike_records().into_iter().map(|(room, record)| FailingRoom {
             service: room.service.to_string(),
@@ -77,8 +88,21 @@ impl LocalServices {
         for service in self.services(|_| true).into_values() {
             rooms.extend(service.table().unsavable_rooms());
         }
+        rooms.extend(self.slow_rooms());
+
         rooms.sort_by(|one, other| (&one.service, &one.key).cmp(&(&other.service, &other.key)));
         rooms
+    }
+
+    fn slow_rooms(&self) -> Vec<FailingRoom> {
+        let rooms = self.monitor.slow_rooms().into_iter().map(|slow| FailingRoom {
+            service: slow.room.service.to_string(),
+            key: slow.room.key.to_string(),
+            condition: RoomCondition::Slow,
+            strikes: self.strikes_against(&slow.room).map_or(0, |record| record.strikes),
+            cause: slow.cause(),
+        });
+        rooms.collect()
     }
 
     /// Forgets a room's strikes. Returns `false` if it has none.

@@ -8,6 +8,7 @@ pub(in crate::room) mod meter;
 mod movable;
 pub(in crate::room) mod pauses;
 pub(in crate::room) mod seats;
+mod slow;
 pub(in crate::room) mod strikes;
 pub(in crate::room) mod table;
 pub(in crate::room) mod unreadable;

@@ -113,8 +113,7 @@ impl Table {
     }
 
     pub(in crate::room) fn strikes_of(&self, key: &str) -> Option<StrikeRecord> {
-        let key = RoomKey::new(self.name.clone(), key);
-        self.parking_services()?.board.strikes.lock().get(runtime_unix_ms(), &key).cloned()
+        self.parking_services()?.strikes_against(&RoomKey::new(self.name.clone(), key))
     }
 }
 
@@ -122,6 +121,10 @@ impl LocalServices {
     /// Whether any service's rooms can be parked.
     pub(crate) fn parks_rooms(&self) -> bool {
         !self.services(|service| service.table().parking_services().is_some()).is_empty()
+    }
+
+    pub(super) fn strikes_against(&self, room: &RoomKey) -> Option<StrikeRecord> {
+        self.board.strikes.lock().get(runtime_unix_ms(), room).cloned()
     }
 
     pub(crate) fn handle_shared_strikes(&self, key: RoomKey, record: Option<StrikeRecord>) {

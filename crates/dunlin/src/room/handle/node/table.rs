@@ -438,6 +438,12 @@ impl Table {
         };
         self.mark_changed(room.key());
         self.count(|meter| meter.rooms.decrement(1.0));
+        if self.threads().is_some()
+            && let Some(started) = self.started.get()
+        {
+            started.parts.rooms.monitor.handle_room_ended(&room.id().key);
+        }
+
         if is_empty {
             self.is_empty.notify_waiters();
         }
