@@ -27,7 +27,7 @@ const WORDS_MAX: &[(&str, usize)] = &[
     ("Reference", 22_600),
     ("Commands, settings and metrics", 14_600),
     ("Client protocol", 8_730),
-    (ROOT, 12_700),
+    (ROOT, 9_000),
     (CONTRIBUTORS, 18_500),
 ];
 
