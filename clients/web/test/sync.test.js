@@ -424,6 +424,14 @@ test("`whenLive` sends waiting, rejected and new requests in their order, withou
   assert.deepEqual(await Promise.all(played), routes);
 });
 
+test("`whenLive` sends as soon as its handle is live, without a timer", async () => {
+  const table = sync(client, "Table.join", "pond");
+  let isSent = false;
+  whenLive(table, async () => (isSent = true));
+  await enter({ n: 1 });
+  assert.ok(isSent);
+});
+
 test("a `whenLive` that has timed out blocks no later one", async () => {
   const table = { status: { state: "returning" }, watchStatus: () => () => {} };
   const first = whenLive(table, async () => "sent").catch(({ code }) => code);
