@@ -121,7 +121,7 @@ pub(crate) const ORDERS_MAX: i64 = 64;
 /// Timeout for reading a large room as a sample. A joining node waits 20 s for all of them.
 pub(crate) const LARGE_SAMPLE_TIME: Duration = Duration::from_secs(15);
 
-/// The connections that rooms may use at once, and likewise channels. A pool of under four has none to spare.
+/// The connections that rooms may use at once, and likewise channels. A pool of under four spares none.
 pub(crate) const fn share_of(connections_max: usize) -> usize {
     connections_max - connections_max / 4
 }

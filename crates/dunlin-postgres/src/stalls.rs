@@ -1,7 +1,7 @@
 //! Decides why a statement has stalled: a lock, an exhausted pool, a slow statement or a silent database.
 //!
-//! While statements stall, the pool *probes* the database with [`LOCK_WAITS`]. A timeout uses the last probe's
-//! finding, so naming its cause delays no caller.
+//! While statements stall, the pool *probes* the database with [`LOCK_WAITS`]. A timeout uses the last
+//! probe's finding, so naming its cause delays no caller.
 
 use std::sync::Arc;
 

@@ -353,6 +353,7 @@ impl Delivery {
                     let failure = self.0.last_failure.lock().take();
                     let reason = failure.as_deref().unwrap_or("no response before the shutdown timeout");
                     let hint = "if the receiver is slow, raise `node.stop_timeout`";
+
                     tracing::error!(
                         webhook,
                         %url,

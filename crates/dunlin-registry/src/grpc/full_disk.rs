@@ -1,7 +1,7 @@
 //! Ends the requests of a member whose disk is full, and names that cause.
 //!
-//! Such a member can't store the group's newer entries, so it can't apply them. A command or a linearizable read
-//! would wait for that until its timeout. `UNAVAILABLE` makes the client try the next member instead.
+//! Such a member can't store the group's newer entries, so it can't apply them. A command or a linearizable
+//! read would wait for that until its timeout. `UNAVAILABLE` makes the client try the next member instead.
 
 use dunlin_rafthost::node::{Health, State};
 use tokio::sync::watch;

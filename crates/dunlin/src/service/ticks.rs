@@ -210,7 +210,7 @@ impl TickOwner<'_> {
         }
     }
 
-    /// Whether the application's code is why a tick took this long. The other causes have their own log lines:
+    /// Whether the application's code is why a tick took this long. Other causes have their own lines:
     /// built-in services wait for a store or other nodes, and the whole process may have been suspended.
     pub(super) fn is_to_blame(self, time: Duration) -> bool {
         !self.service.starts_with('$') && !self.parts.suspensions.overlaps(std::time::Instant::now(), time)
