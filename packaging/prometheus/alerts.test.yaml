@@ -19,12 +19,21 @@ tests:
         alertname: DunlinAllGone
         exp_alerts:
           - exp_labels: { job: dunlin, severity: page }
-            exp_annotations: { summary: "Prometheus has no dunlin targets" }
+            exp_annotations:
+              summary: "Prometheus has no dunlin targets"
+              description: &AllGone >-
+                The service may be down without any other alert firing. Check that the pods exist and that service
+                discovery finds them.
       - eval_time: 18m
         alertname: DunlinSessionsLost
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "the session count fell by over 30% in five minutes" }
+            exp_annotations:
+              summary: "the session count fell by over 30% in five minutes"
+              description: &SessionsLost >-
+                If one gate is affected, read its log. If all are, check what they share: the load balancer, DNS, the
+                certificate, a deployment or your provider. dunlin_sessions_opened_total shows whether clients are
+                coming back. The count also falls if a running gate can't be scraped.
       - eval_time: 25m
         alertname: DunlinVoterMissing
         exp_alerts:
@@ -59,7 +68,11 @@ tests:
         alertname: DunlinCallsWait
         exp_alerts:
           - exp_labels: { route: Table.play, severity: ticket }
-            exp_annotations: { summary: "calls to Table.play are queued for over a second" }
+            exp_annotations:
+              summary: "calls to Table.play are queued for over a second"
+              description: &CallsWait >-
+                Users feel the lag, although dunlin_call_seconds may not show it. Search the log for `a call was queued
+                for a long time`, and follow the runbook for DunlinCallsExpire.
       - { eval_time: 27m, alertname: DunlinCallsExpire, exp_alerts: [] }
       - { eval_time: 27m, alertname: DunlinCallsWait, exp_alerts: [] }
 
@@ -123,7 +136,11 @@ tests:
         alertname: DunlinSnapshotsFail
         exp_alerts:
           - exp_labels: { node: n2, severity: ticket }
-            exp_annotations: { summary: "voter n2 cannot write snapshots, so its log keeps growing" }
+            exp_annotations:
+              summary: "voter n2 cannot write snapshots, so its log keeps growing"
+              description: &SnapshotsFail >-
+                Users don't notice until the log fills the disk. The voter logs the cause, usually a disk error or too
+                little space for the second copy that a snapshot needs.
 
   - name: Two certificates end in a week and ten minutes, 605,400 s after the time begins. One of them is renewed in time.
     interval: 1m
@@ -136,7 +153,12 @@ tests:
         alertname: DunlinCertificateExpires
         exp_alerts:
           - exp_labels: { instance: a, node: g1, use: cluster, path: old.pem, severity: ticket }
-            exp_annotations: { summary: "certificate old.pem on g1 expires in 6d 23h 50m 0s" }
+            exp_annotations:
+              summary: "certificate old.pem on g1 expires in 6d 23h 50m 0s"
+              description: &CertificateExpires >-
+                Renew the file, and the node reloads it. Keys from systemd's LoadCredential need a restart. Certificates
+                from `dunlin certs` last 90 days; renew them with --force. If yours last less than two weeks, lower this
+                rule's threshold.
 
   - name: A web application is down for ten minutes, and its events wait. Another one fails in every tenth call.
     interval: 30s
@@ -212,22 +234,40 @@ tests:
         alertname: DunlinRoomsParked
         exp_alerts:
           - exp_labels: { service: Game, severity: ticket }
-            exp_annotations: { summary: "parked rooms of Game: 1" }
+            exp_annotations:
+              summary: "parked rooms of Game: 1"
+              description: &RoomsParked >-
+                They have failed three times, and their players get 503 until you act. `dunlin rooms --failing` shows
+                the cause. Deploy a fix and run `dunlin rooms release SERVICE`, or delete a room with `dunlin rooms end
+                SERVICE KEY`.
       - eval_time: 20m
         alertname: DunlinRoomsUnsavable
         exp_alerts:
           - exp_labels: { service: Game, severity: page }
-            exp_annotations: { summary: "rooms of Game that cannot be saved: 2" }
+            exp_annotations:
+              summary: "rooms of Game that cannot be saved: 2"
+              description: &RoomsUnsavable >-
+                A crash would take them back to their last good save. `dunlin rooms --failing` names the field. If a
+                class is missing from `static known`, deploy a release that lists it: the rooms then move with their
+                whole state.
       - eval_time: 20m
         alertname: DunlinScriptProcessReplaced
         exp_alerts:
           - exp_labels: { instance: g1, reason: leak, severity: ticket }
-            exp_annotations: { summary: "the rooms on g1 have moved to a fresh Node process (leak)" }
+            exp_annotations:
+              summary: "the rooms on g1 have moved to a fresh Node process (leak)"
+              description: &ScriptProcessReplaced >-
+                That paused them briefly. After a leak, look for a module variable, cache or listener that keeps
+                growing; dunlin_script_process_heap_bytes shows how fast. After an interruption, the log shows which
+                line of your code looped.
       - eval_time: 20m
         alertname: DunlinScriptErrors
         exp_alerts:
           - exp_labels: { instance: g1, severity: ticket }
-            exp_annotations: { summary: "the scripts on g1 keep throwing exceptions" }
+            exp_annotations:
+              summary: "the scripts on g1 keep throwing exceptions"
+              description: &ScriptErrors >-
+                They come from notifications, inputs or callbacks. The log line `a script failed` shows where and why.
 
   - name: The web app of one node keeps timing out. Another node has slow clients, and one short outage.
     interval: 30s
@@ -240,7 +280,10 @@ tests:
         alertname: DunlinWebRequestsFail
         exp_alerts:
           - exp_labels: { instance: g1, reason: timeout, severity: page }
-            exp_annotations: { summary: "requests to the web app on g1 keep failing (timeout)" }
+            exp_annotations:
+              summary: "requests to the web app on g1 keep failing (timeout)"
+              description: &WebRequestsFail >-
+                The log line `a request to the web app failed` names the path and the cause.
 
   - name: Long ticks block the rooms of one node for ten minutes, and those of another one once.
     interval: 30s
@@ -265,7 +308,12 @@ tests:
         alertname: DunlinShardBlocked
         exp_alerts:
           - exp_labels: { instance: g1, severity: page }
-            exp_annotations: { summary: "a shard on g1 is blocked, so its clients hang" }
+            exp_annotations:
+              summary: "a shard on g1 is blocked, so its clients hang"
+              description: &ShardBlocked >-
+                The node stays ready. The log line `a call is blocking its thread` names the route; move its synchronous
+                work to spawn_blocking. Ticks and hooks log a similar line. If there is none, suspect a spawned task or
+                an overloaded machine. If the code never returns, restart the node.
       - { eval_time: 20m, alertname: DunlinShardBlocked, exp_alerts: [] }
 
   - name: The database is slow for one node.
@@ -282,7 +330,12 @@ tests:
         alertname: DunlinStoreSlow
         exp_alerts:
           - exp_labels: { instance: g1, kind: room_store, severity: ticket }
-            exp_annotations: { summary: "p90 room_store latency on g1 is over a second" }
+            exp_annotations:
+              summary: "p90 room_store latency on g1 is over a second"
+              description: &StoreSlow >-
+                Stored channels deliver items late, stored rooms open slowly, and a crash would undo more. The node
+                still counts as healthy. If only one node reports this, check its network. Otherwise, check the
+                database's load and locks, and dunlin_database_statements_waiting.
 
   - name: One node's saves are stuck for ten minutes. Another one's are late once.
     interval: 30s
@@ -309,7 +362,11 @@ tests:
         alertname: DunlinStoreDown
         exp_alerts:
           - exp_labels: { instance: g1, severity: page }
-            exp_annotations: { summary: "g1 cannot reach the channel database" }
+            exp_annotations:
+              summary: "g1 cannot reach the channel database"
+              description: &StoreDown >-
+                The log line `cannot poll the channel store` shows the cause. Publishing to stored channels and opening
+                stored rooms fail with 503.
       - eval_time: 10m
         alertname: DunlinSavesFail
         exp_alerts:
@@ -382,7 +439,11 @@ tests:
         alertname: DunlinNotificationsLost
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: "client notifications may not have reached their handlers" }
+            exp_annotations:
+              summary: "client notifications may not have reached their handlers"
+              description: &NotificationsLost >-
+                Their senders received a gap notice. Look for a crash, a broken link, a paused strict room, a panic, or
+                a web app that is down. Use requests for messages that must arrive.
       - { eval_time: 11m, alertname: DunlinNotificationsLost, exp_alerts: [] }
       - { eval_time: 6m, alertname: DunlinLeaderChanges, exp_alerts: [] }
 
@@ -411,7 +472,11 @@ tests:
         alertname: DunlinServerRestarts
         exp_alerts:
           - exp_labels: { job: dunlin, instance: a, severity: ticket }
-            exp_annotations: { summary: "a restarted 2 times in 30 minutes" }
+            exp_annotations:
+              summary: "a restarted 2 times in 30 minutes"
+              description: &ServerRestarts >-
+                Unless you restarted this standalone server, it is crashing. Check its last log lines and exit code, and
+                whether it ran out of memory.
       - { eval_time: 40m, alertname: DunlinServerRestarts, exp_alerts: [] }
 
   - name: Links break and a node is removed, but it returns with its rooms.
@@ -528,7 +593,11 @@ tests:
         alertname: DunlinOverload
         exp_alerts:
           - exp_labels: { job: dunlin, instance: b, node: b, severity: page }
-            exp_annotations: { summary: "b is overloaded and rejects calls with 529" }
+            exp_annotations:
+              summary: "b is overloaded and rejects calls with 529"
+              description: &Overload >-
+                Too many calls are queued. Find the slow route in dunlin_call_seconds, and what it waits for. Adding
+                backends helps if CPU is the bottleneck, but not if a shared database is.
       - eval_time: 10m
         alertname: DunlinConnectionsShed
         exp_alerts:
@@ -623,4 +692,6 @@ tests:
         alertname: DunlinOverload
         exp_alerts:
           - exp_labels: { instance: b, node: b, severity: page }
-            exp_annotations: { summary: "b is overloaded and rejects calls with 529" }
+            exp_annotations:
+              summary: "b is overloaded and rejects calls with 529"
+              description: *Overload

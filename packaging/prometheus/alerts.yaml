@@ -1,4 +1,4 @@
-# Alerts for dunlin. docs/operating/alerts.md explains what each one means and what to do.
+# Alerts for dunlin. Each says what to do in its description, or has a runbook in docs/operating/alerts.md.
 # The rules expect a scrape job named dunlin. Adjust the thresholds to your cluster.
 groups:
   - name: dunlin-nodes
@@ -10,6 +10,9 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "Prometheus has no dunlin targets"
+          description: >-
+            The service may be down without any other alert firing. Check that the pods exist and that service discovery
+            finds them.
       - alert: DunlinNodeGone
         expr: up{job="dunlin"} == 0
         for: 1m
@@ -22,12 +25,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }} has not been ready for two minutes"
+          description: >-
+            The load balancer sends it no new clients. Request /readyz for the reason. If the node is stopping, its
+            shutdown hangs: save the log, then send a second SIGTERM, or SIGKILL.
       - alert: DunlinNodeNotStarted
         expr: dunlin_build_info unless on (job, instance) dunlin_ready
         for: 2m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} has been starting for two minutes"
+          description: >-
+            It may also be restarting, and serves no clients. Its log shows what it is waiting for, usually the registry
+            or the database.
       - alert: DunlinNodeUnfit
         expr: dunlin_unfit == 1
         for: 1m
@@ -47,12 +56,20 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "the session count fell by over 30% in five minutes"
+          description: >-
+            If one gate is affected, read its log. If all are, check what they share: the load balancer, DNS, the
+            certificate, a deployment or your provider. dunlin_sessions_opened_total shows whether clients are coming
+            back. The count also falls if a running gate can't be scraped.
       - alert: DunlinCertificateExpires
         expr: dunlin_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "certificate {{ $labels.path }} on {{ $labels.node }} expires in {{ humanizeDuration $value }}"
+          description: >-
+            Renew the file, and the node reloads it. Keys from systemd's LoadCredential need a restart. Certificates
+            from `dunlin certs` last 90 days; renew them with --force. If yours last less than two weeks, lower this
+            rule's threshold.
   # increase() misses what a process counts before its first scrape. For a process younger than the window, these
   # rules therefore fire on any value above 0.
   - name: dunlin-losses
@@ -80,6 +97,9 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          description: >-
+            Unless you restarted this standalone server, it is crashing. Check its last log lines and exit code, and
+            whether it ran out of memory.
       - alert: DunlinRoomsLost
         # A crashed node can't count its rooms. So the second part looks for a process that had rooms and is gone,
         # while others report a crash or tell members of a loss. A broken link causes such reports too, but ends no
@@ -129,6 +149,9 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "a shutdown closed sessions that should have moved to another gate"
+          description: >-
+            Those clients had to start new sessions. Check that the gate had links to the other gates, and that their
+            shards weren't blocked.
       - alert: DunlinGaps
         expr: |
           sum by (reason) (
@@ -139,6 +162,10 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "clients may have missed messages (gap reason: {{ $labels.reason }})"
+          description: >-
+            They received a gap notice, and should reload their state. If no node crashed, look for flapping links in
+            dunlin_links_total. The reason `state` is expected when you restart a backend that holds session values,
+            groups or timers.
       - alert: DunlinNotificationsLost
         expr: |
           sum (
@@ -148,6 +175,9 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "client notifications may not have reached their handlers"
+          description: >-
+            Their senders received a gap notice. Look for a crash, a broken link, a paused strict room, a panic, or a
+            web app that is down. Use requests for messages that must arrive.
   - name: dunlin-registry
     rules:
       - alert: DunlinRegistryDown
@@ -182,12 +212,18 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "the disk is full on voter {{ $labels.node }}"
+          description: >-
+            It gives up leadership, and serves only stale reads. If all disks fill up, no registry key can be written
+            and no node can join. Free some space; you don't need to restart.
       - alert: DunlinSnapshotsFail
         expr: dunlin_raft_snapshot_failed == 1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "voter {{ $labels.node }} cannot write snapshots, so its log keeps growing"
+          description: >-
+            Users don't notice until the log fills the disk. The voter logs the cause, usually a disk error or too
+            little space for the second copy that a snapshot needs.
       - alert: DunlinVoterMissing
         # Assumes three voters if none reports the group's size, because all are down.
         expr: |
@@ -205,12 +241,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} Raft elections in 15 minutes"
+          description: >-
+            Each election delays registry writes. Check the leader's disk and CPU, and look for packet loss in
+            dunlin_network_peer_sent_failures_total. Give the voters dedicated machines, or raise cluster.voter.tick if
+            round trips are long.
       - alert: DunlinVoterBehind
         expr: scalar(max(dunlin_raft_committed_index)) - dunlin_raft_applied_index > 10000
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "voter {{ $labels.node }} is {{ $value }} entries behind"
+          description: >-
+            If dunlin_raft_applied_index is catching up, wait. Otherwise, the voter needs a faster CPU or disk.
       - alert: DunlinDiskSlow
         # The histogram counts only finished syncs. The gauge also shows one that hangs.
         expr: |
@@ -227,6 +269,8 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "handlers are panicking on {{ $labels.node }}"
+          description: >-
+            Their clients received a 500. The log shows the route and source location of the bug.
       - alert: DunlinCapacityLow
         # A node is full at 0.8. The median ignores a deployment's peak.
         expr: quantile_over_time(0.5, dunlin_node_utilization[10m]) > 0.7
@@ -258,12 +302,18 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.node }} is overloaded and rejects calls with 529"
+          description: >-
+            Too many calls are queued. Find the slow route in dunlin_call_seconds, and what it waits for. Adding
+            backends helps if CPU is the bottleneck, but not if a shared database is.
       - alert: DunlinTimeouts
         expr: rate(dunlin_timeouts_total[5m]) / (rate(dunlin_messages_in_total[5m]) + rate(dunlin_forwarded_in_total[5m])) > 0.01
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "over 1% of calls on {{ $labels.node }} time out"
+          description: >-
+            They exceed clients.request_timeout, and fail with 504. Find the slow route in dunlin_call_seconds, and what
+            it waits for. Often a database is hanging.
       - alert: DunlinCallsExpire
         expr: rate(dunlin_calls_expired_total[5m]) / (rate(dunlin_messages_in_total[5m]) + rate(dunlin_forwarded_in_total[5m])) > 0.01
         for: 1m
@@ -279,6 +329,9 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "calls to {{ $labels.route }} are queued for over a second"
+          description: >-
+            Users feel the lag, although dunlin_call_seconds may not show it. Search the log for `a call was queued for
+            a long time`, and follow the runbook for DunlinCallsExpire.
       - alert: DunlinScriptProcessFailing
         expr: sum without (reason) (increase(dunlin_script_process_failures_total[10m])) > 0 or dunlin_script_process_up == 0
         labels: { severity: page }
@@ -289,12 +342,18 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "the rooms on {{ $labels.instance }} have moved to a fresh Node process ({{ $labels.reason }})"
+          description: >-
+            That paused them briefly. After a leak, look for a module variable, cache or listener that keeps growing;
+            dunlin_script_process_heap_bytes shows how fast. After an interruption, the log shows which line of your
+            code looped.
       - alert: DunlinScriptErrors
         expr: rate(dunlin_script_errors_total[5m]) > 0.1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "the scripts on {{ $labels.instance }} keep throwing exceptions"
+          description: >-
+            They come from notifications, inputs or callbacks. The log line `a script failed` shows where and why.
       - alert: DunlinWebRequestsFail
         # The other reasons are a client's own fault, or part of a deployment.
         expr: rate(dunlin_web_failures_total{reason=~"overloaded|unavailable|lost|interrupted|timeout"}[2m]) > 0.1
@@ -302,17 +361,26 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "requests to the web app on {{ $labels.instance }} keep failing ({{ $labels.reason }})"
+          description: >-
+            The log line `a request to the web app failed` names the path and the cause.
       - alert: DunlinRoomsParked
         expr: max by (service) (dunlin_rooms_parked) > 0
         labels: { severity: ticket }
         annotations:
           summary: "parked rooms of {{ $labels.service }}: {{ $value }}"
+          description: >-
+            They have failed three times, and their players get 503 until you act. `dunlin rooms --failing` shows the
+            cause. Deploy a fix and run `dunlin rooms release SERVICE`, or delete a room with `dunlin rooms end SERVICE
+            KEY`.
       - alert: DunlinRoomsUnsavable
         expr: sum by (service) (dunlin_rooms_unsavable) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "rooms of {{ $labels.service }} that cannot be saved: {{ $value }}"
+          description: >-
+            A crash would take them back to their last good save. `dunlin rooms --failing` names the field. If a class
+            is missing from `static known`, deploy a release that lists it: the rooms then move with their whole state.
       - alert: DunlinRoomsBlocked
         expr: rate(dunlin_room_threads_blocked_seconds_total[2m]) > 0.05
         for: 3m
@@ -325,6 +393,10 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "a shard on {{ $labels.instance }} is blocked, so its clients hang"
+          description: >-
+            The node stays ready. The log line `a call is blocking its thread` names the route; move its synchronous
+            work to spawn_blocking. Ticks and hooks log a similar line. If there is none, suspect a spawned task or an
+            overloaded machine. If the code never returns, restart the node.
       - alert: DunlinErrors
         expr: |
           sum by (route) (rate(dunlin_calls_total{outcome="error"}[5m])) / sum by (route) (rate(dunlin_calls_total[5m])) > 0.05
@@ -333,12 +405,17 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "over 5% of calls to {{ $labels.route }} fail"
+          description: >-
+            Suspect a recent client or server deployment. If errors are normal for that route, raise its threshold.
       - alert: DunlinSlowCalls
         expr: histogram_quantile(0.99, sum by (route, le) (rate(dunlin_call_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "p99 latency of {{ $labels.route }} is over a second"
+          description: >-
+            If the route is Service.*, a gate measured it, including the network. Compare it with
+            dunlin_link_round_trip_seconds and the backend's own latency.
   - name: dunlin-clients
     rules:
       - alert: DunlinConnectionsShed
@@ -355,18 +432,28 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "over 20% of connections to {{ $labels.node }} fail before a session starts"
+          description: >-
+            Users may be locked out. If dunlin_handshakes_refused_total is growing, the log shows why handshakes are
+            invalid or rejected. For dunlin_handshakes_timed_out_total, suspect scanners, TCP health checks or packet
+            loss. For dunlin_origins_refused_total, add your frontend's origin to clients.origins.
       - alert: DunlinSlowClients
         expr: rate(dunlin_slow_clients_total[5m]) * 300 > 0.01 * dunlin_sessions and dunlin_sessions > 100
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }} disconnected over 1% of its clients in five minutes for reading too slowly"
+          description: >-
+            Send fewer or smaller events, or use WhenFull::Coalesce. If only one gate is affected, its network may be
+            saturated.
       - alert: DunlinProtocolFaults
         expr: rate(dunlin_protocol_faults_total[5m]) > 1
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.node }} keeps disconnecting clients for protocol violations"
+          description: >-
+            The log line `disconnected a client` says how. After a client release, suspect a bug. Otherwise it may be a
+            scanner, which doesn't affect your users.
   - name: dunlin-store
     rules:
       - alert: DunlinStoreDown
@@ -375,6 +462,9 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot reach the channel database"
+          description: >-
+            The log line `cannot poll the channel store` shows the cause. Publishing to stored channels and opening
+            stored rooms fail with 503.
       - alert: DunlinStoreFails
         # Polls only read, so they succeed on a full disk. Nodes without stored channels do not poll.
         expr: rate(dunlin_channel_store_errors_total[2m]) > 0 unless dunlin_channel_store_up == 0
@@ -405,6 +495,10 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "p90 {{ $labels.kind }} latency on {{ $labels.instance }} is over a second"
+          description: >-
+            Stored channels deliver items late, stored rooms open slowly, and a crash would undo more. The node still
+            counts as healthy. If only one node reports this, check its network. Otherwise, check the database's load
+            and locks, and dunlin_database_statements_waiting.
       - alert: DunlinSavesBehind
         expr: max by (instance) (max_over_time(dunlin_room_saves_overdue[1m])) > 0
         for: 3m
