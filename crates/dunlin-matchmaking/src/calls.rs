@@ -30,10 +30,10 @@ pub(crate) fn reason(error: &Error) -> Option<&str> {
 
 /// Whether a retry may succeed once the cluster has replaced a node.
 pub(crate) fn is_transient(error: &Error) -> bool {
-    // A room that is still opening would run twice.
+    // A room that is still opening would run twice, and parking lasts for minutes.
     matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT)
         && !error.is_from_application()
-        && reason(error) != Some("opening")
+        && !matches!(reason(error), Some("opening" | "parked"))
 }
 
 /// Whether no node has space for a room. A check on a match that is gone fails this way too, because its

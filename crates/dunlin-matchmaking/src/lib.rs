@@ -10,7 +10,8 @@
 //! - [`Lineup`] (`lineup.rs`) starts a match once all its players have entered, or cancels it.
 //! - [`CurrentMatch`] (`current.rs`) tracks each user's match and seats.
 //! - [`PartyRoom`] (`party.rs`) groups friends.
-//! - `matchmaker/{vacancies,openings}.rs` and `queue/entries.rs` are state machines without I/O or a clock.
+//! - `matchmaker/{vacancies,openings,breaker}.rs` and `queue/entries.rs` are state machines without I/O or a
+//!   clock.
 //! - `calls.rs` wraps calls to the game's rooms, and `limits.rs` defines all limits.
 
 /// Compiles the guide's examples as doctests.

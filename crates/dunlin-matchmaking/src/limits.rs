@@ -8,6 +8,21 @@ pub(crate) const SEAT_TIME: Duration = Duration::from_secs(15);
 pub(crate) const CALL_TIME: Duration = Duration::from_secs(2);
 /// Timeout for opening a room for `find`. It outlasts the watchdog of a script, and a silent node's lease.
 pub(crate) const OPEN_TIME: Duration = Duration::from_secs(5);
+/// The strikes with one cause after which a filter's next room is a trial. A failed trial is then the third
+/// strike, which parks a room too.
+pub(crate) const SUSPECT_STRIKES: u32 = 2;
+/// How long a trial runs without players. It outlasts the watchdog of a script.
+pub(crate) const TRIAL_TIME: Duration = Duration::from_secs(3);
+/// How long a failed trial parks its filter. The next trial stalls a Node process again.
+pub(crate) const FILTER_PARK_TIME: Duration = Duration::from_secs(5 * 60);
+/// The failed trials after which a user may only use filters that have worked.
+pub(crate) const FAILED_TRIALS_MAX: usize = 3;
+/// How long that lasts. It is short, because the user may just have tried several bad maps.
+pub(crate) const USER_PARK_TIME: Duration = Duration::from_secs(60);
+/// How long the matchmaker remembers what it has opened a room for: as long as a strike counts.
+pub(crate) const RECENT_ROOM_TIME: Duration = Duration::from_secs(10 * 60);
+/// The most rooms that it remembers, in about 500 KB. A filter that fails does so in its newest rooms.
+pub(crate) const RECENT_ROOMS_MAX: usize = 4_096;
 /// How long a search waits for all nodes to name the user's rooms. Each one waits this long for a dead node.
 pub(crate) const MEMBERSHIPS_TIME: Duration = Duration::from_millis(250);
 /// How many deserted rooms a search tries before it opens a new one. Their players may be back.

@@ -4,6 +4,7 @@
 //! (`matchmaker/search.rs`). A room opens only if every matching one, open or opening, has its seats spoken
 //! for. The game's room makes the final decision on each seat, so a stale count can't overfill it.
 
+mod breaker;
 mod openings;
 mod search;
 mod vacancies;
@@ -47,13 +48,18 @@ impl Matchmaker {
     /// [your code returned](dunlin::Error::is_from_application) is final. So is code 504 with the reason
     /// `opening`, if `open_route` doesn't respond within 5 seconds.
     ///
+    /// If a filter's rooms earn two [strikes](Room::strike) with one cause, its next room first runs for 3
+    /// seconds without players. If that one fails too, the filter opens no room for 5 minutes, or until the
+    /// strikes are released.
+    ///
     /// A new room is charged to the [client](Rooms::opener) whose handler took `rooms` as an argument.
     ///
     /// # Errors
     ///
     /// Any error from `open_route` or [`Rooms::call`]. Code 409 with the reason `full` if a new room is too
     /// small for the users. Code 500 for a setup mistake; the error's cause explains the fix. If a new room
-    /// is needed, code 429 `rooms` if the client has opened too many, or 529 `node_full` if nodes are full.
+    /// is needed, code 429 `rooms` if the client has opened too many, 529 `node_full` if nodes are full, or
+    /// 503 `parked` if such rooms keep failing.
     ///
     /// # Cancel safety
     ///

@@ -2,6 +2,7 @@
 
 mod crowds;
 mod exclusive;
+mod failing;
 mod full;
 mod mistakes;
 mod openings;

@@ -74,6 +74,11 @@ impl<S: Clone> Openings<S> {
         self.sizes.insert(wish.to_string(), Size { seats, until: now + SIZE_TIME });
     }
 
+    /// Makes the filter's next room open alone.
+    pub(super) fn forget_size(&mut self, wish: &Value) {
+        self.sizes.remove(&wish.to_string());
+    }
+
     pub(super) fn expire_sizes(&mut self, now: Duration) {
         self.sizes.retain(|_, size| now < size.until);
     }

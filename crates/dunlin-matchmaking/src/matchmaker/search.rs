@@ -1,4 +1,5 @@
-//! [`Search`]: one request for seats. It makes the calls, and `vacancies.rs` and `openings.rs` count.
+//! [`Search`]: one request for seats. It makes the calls, `vacancies.rs` and `openings.rs` count, and
+//! `breaker.rs` stops filters whose rooms keep failing.
 //!
 //! Invariants: searches choose their steps one at a time under a lock, and perform them concurrently; a
 //! search that is dropped leaves no other one waiting.
@@ -11,12 +12,13 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
+use super::breaker::{Breaker, Failure, Failures, Origin, Verdict};
 use super::openings::Openings;
 use super::vacancies::{Preferences, Vacancies};
 use crate::calls::{explain_opening, in_time, is_transient, mistake, new_key, reason};
-use crate::limits::{OPEN_TIME, SEAT_TIME};
+use crate::limits::{OPEN_TIME, SEAT_TIME, TRIAL_TIME};
 use crate::request::{Payment, Request, fits};
 
 /// What the matchmaker knows of its service's rooms.
@@ -26,6 +28,9 @@ pub(super) struct Seating {
     /// After a move, these rooms appear in the next host's list.
     #[serde(skip)]
     openings: Openings<Waiter>,
+    /// A deployment moves the matchmaker, and may have fixed the rooms.
+    #[serde(skip)]
+    breaker: Breaker,
 }
 
 /// A search's interest in a room that another one is opening.
@@ -65,6 +70,7 @@ struct OwnOpening {
     seating: Weak<Mutex<Seating>>,
     key: String,
     charge: Option<OpeningCharge>,
+    is_trial: bool,
     progress: watch::Sender<Progress>,
     waiters: Weak<()>,
 }
@@ -148,12 +154,23 @@ impl Search {
             return Ok(Step::Await(waiter.with_seats(users.len())));
         }
 
+        let origin = Origin::of(&self.request);
+        let is_trial = match seating.breaker.decide(self.room.age(), origin, &self.failures()) {
+            Verdict::Open => false,
+            Verdict::Trial => true,
+            Verdict::Parked => return Err(parked()),
+        };
         let charge = match payment {
             Some(Payment { opener, id }) => Some(self.rooms.charge_opening(*opener, self.room.key(), id)?),
             None => None,
         };
 
         let key = new_key();
+        seating.breaker.handle_opening(self.room.age(), key.clone(), origin, is_trial);
+        if is_trial {
+            seating.openings.forget_size(wish);
+        }
+
         let progress = watch::Sender::new(Progress::Pending);
         let place = Arc::new(());
         let waiters = Arc::downgrade(&place);
@@ -163,7 +180,12 @@ impl Search {
             users,
             Waiter { progress: progress.subscribe(), places: vec![place] },
         );
-        Ok(Step::Open(OwnOpening { seating: self.seating.clone(), key, charge, progress, waiters }))
+        Ok(Step::Open(OwnOpening { seating: self.seating.clone(), key, charge, is_trial, progress, waiters }))
+    }
+
+    fn failures(&self) -> Failures {
+        let rooms = self.rooms.with_strikes(self.room.key()).into_iter();
+        rooms.map(|room| (room.key, Failure::new(&room.cause, room.strikes, room.was_untouched))).collect()
     }
 
     /// Returns whether the room has reserved the seats.
@@ -216,7 +238,9 @@ impl Search {
         let Request { open_route, wish, users, .. } = &self.request;
         let key = opening.key.clone();
 
-        let new_room = match self.open_and_reserve(&key, opening.charge.take()).await {
+        let result = self.open_and_reserve(&key, opening.charge.take(), opening.is_trial).await;
+        self.with_seating(|seating| seating.breaker.handle_outcome(&key, result.is_ok()));
+        let new_room = match result {
             Ok(new_room) => new_room,
             // The room may still be large enough for the other searches.
             Err(error) if reason(&error) == Some("full") => return Err(error),
@@ -241,7 +265,12 @@ impl Search {
         Ok(key)
     }
 
-    async fn open_and_reserve(&self, key: &str, charge: Option<OpeningCharge>) -> Result<NewRoom> {
+    async fn open_and_reserve(
+        &self,
+        key: &str,
+        charge: Option<OpeningCharge>,
+        is_trial: bool,
+    ) -> Result<NewRoom> {
         let Request { open_route, wish, users, .. } = &self.request;
         let room = self.rooms.room(key);
         let opened = timeout(OPEN_TIME, room.call::<()>(open_route, wish)).await;
@@ -250,6 +279,10 @@ impl Search {
                 charge.handle_failure(&error);
             }
             return Err(explain_opening(open_route, error));
+        }
+
+        if is_trial {
+            self.await_trial(key).await?;
         }
 
         let reserved = in_time(self.rooms.reserve_first(self.room.key(), key, users, SEAT_TIME)).await;
@@ -272,6 +305,17 @@ impl Search {
         Ok(new_room)
     }
 
+    /// Lets a new room run without players, and fails if it earns a strike.
+    async fn await_trial(&self, key: &str) -> Result<()> {
+        sleep(TRIAL_TIME).await;
+        match self.failures().get(key) {
+            None => Ok(()),
+            Some(failure) if failure.was_untouched => Err(parked()),
+            // `find` retries this with another room.
+            Some(_) => Err(Error::unavailable("the new room has failed")),
+        }
+    }
+
     fn with_seating<T>(&self, work: impl FnOnce(&mut Seating) -> T) -> Option<T> {
         let seating = self.seating.upgrade()?;
         Some(work(&mut seating.lock()))
@@ -281,6 +325,10 @@ impl Search {
 /// `find` retries after this error, and so reaches the matchmaker's next host.
 fn moved() -> Error {
     Error::unavailable("the matchmaker has moved").with_details(json!({ "reason": "moved" }))
+}
+
+fn parked() -> Error {
+    Error::unavailable("new rooms with this filter keep failing").with_details(json!({ "reason": "parked" }))
 }
 
 /// `find` doesn't retry after this error: the room's code may be looping, and would in the next one too.

@@ -19,6 +19,7 @@ use crate::room::limits::{INSPECTIONS_MAX, LARGE_SAMPLE_TIME, SAMPLE_TIME, SAMPL
 use crate::room::state::codec::{Codec, CodecError, ReadPurpose};
 use crate::room::state::packed::{PackedCall, PackedRoom};
 use crate::room::state::samples::{Declared, Mismatch, Sample};
+use crate::room::state::strikes::Exposure;
 use crate::service::AnyValue;
 
 /// Stands for a room's opening in a strike that its sample has earned. No room has this token.
@@ -34,7 +35,7 @@ impl MountedService {
     ) -> Result<PackedRoom<AnyValue>, CodecError> {
         let read = codec.read(state, ReadPurpose::Run);
         if let Err(CodecError::Strike(strike)) = &read {
-            self.table.strike(id, &strike.to_string());
+            self.table.strike(id, &strike.to_string(), Exposure::Players);
         }
         let (mut room, unread) = read?;
 
@@ -89,7 +90,7 @@ impl MountedService {
             && self.table.strikes_of(&sample.key).is_none()
         {
             let key = RoomKey::new(self.table.name.clone(), sample.key.as_str());
-            self.table.strike(&RoomId { key, token: CHECK_TOKEN }, &strike.to_string());
+            self.table.strike(&RoomId { key, token: CHECK_TOKEN }, &strike.to_string(), Exposure::Players);
         }
         whole_room(error.to_string())
     }

@@ -62,6 +62,7 @@ use super::state::life::{self, Life, Rules};
 use super::state::packed::{Finished, Opening, PastTimeline};
 use super::state::presence::Presence;
 use super::state::schedule::Schedule;
+use super::state::strikes::Exposure;
 use super::state::ticket::Identity;
 use super::state::{EndReason, Parting, RoomState, rejection};
 use crate::context::AppContext;
@@ -148,6 +149,7 @@ struct Locked {
     identity: Identity,
     /// Whether a client may have a ticket for the room. It then has been saved, or soon will be.
     has_issued_ticket: bool,
+    exposure: Exposure,
     finished: Option<Box<Finished>>,
     /// The members at the end, if the room has finished on this node.
     last_members: Vec<Session>,
@@ -207,6 +209,7 @@ impl Room {
                 past_timelines: Vec::new(),
                 identity,
                 has_issued_ticket: false,
+                exposure: Exposure::Untouched,
                 finished: None,
                 last_members: Vec::new(),
                 watched_seats: BTreeMap::new(),

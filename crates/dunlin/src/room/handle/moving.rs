@@ -24,6 +24,7 @@ use crate::error::Result;
 use crate::room::state::followers::Followers;
 use crate::room::state::life::Event;
 use crate::room::state::packed::{PackedMember, PackedRoom};
+use crate::room::state::strikes::Exposure;
 use crate::room::state::ticket::Identity;
 use crate::room::state::{EndReason, Left, Role, rejection};
 use crate::session::Session;
@@ -278,6 +279,7 @@ impl Room {
     pub(in crate::room) fn unpack<V>(&self, room: &PackedRoom<V>) {
         let mut locked = self.lock();
         let now = Instant::now();
+        locked.exposure = Exposure::Players;
         locked.state.members_max = room.members_max;
         locked.life.handle(now, Event::Restored);
         if !room.ends_when_idle {

@@ -11,6 +11,7 @@ use crate::error::Result;
 use crate::room::state::event::{RoomEnded, RoomLeft, RoomLost};
 use crate::room::state::life;
 use crate::room::state::presence::Player;
+use crate::room::state::strikes::Exposure;
 use crate::room::state::{EndReason, Entered, Full, Left, Member, Parting, Role, rejection};
 use crate::session::{Home, Session, SessionId};
 
@@ -60,11 +61,11 @@ impl Room {
             return Err(rejection::revoked());
         }
 
+        let mut locked = self.lock();
+        locked.exposure = Exposure::Players;
         let admitted = match role {
-            Role::Member => self.lock().state.admit(session, Instant::now()),
-            Role::Spectator => {
-                self.lock().state.admit_spectator(session, self.0.table.options.spectators_max)
-            }
+            Role::Member => locked.state.admit(session, Instant::now()),
+            Role::Spectator => locked.state.admit_spectator(session, self.0.table.options.spectators_max),
         };
         admitted.map_err(|Full| rejection::full())
     }

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 
 use self::lobby::RoomList;
 use super::call::charges::OpeningCharge;
+use super::handle::node::failing::FailingRoom;
 use super::state::openings::Opener;
 use crate::context::{CallOptions, Cluster, unix_ms};
 use crate::error::{Error, Result};
@@ -174,6 +175,19 @@ impl Rooms {
             OpeningCharge::new(&app, services.ledger.clone(), &RoomKey::new(service, key), own_max);
         charge.bill(opener).map_err(|exceeded| opener.reject(&app, exceeded))?;
         Ok(charge)
+    }
+
+    /// Lists a service's rooms that have [strikes](crate::Room::strike) on any node, sorted by key. Use it to
+    /// stop opening rooms of a kind that keeps failing. The list is empty if this node isn't running, or runs
+    /// none of the application's room services.
+    #[must_use]
+    pub fn with_strikes(&self, service: &str) -> Vec<FailingRoom> {
+        let Ok(app) = self.cluster.app() else { return Vec::new() };
+        let Ok(routes) = app.own_routes() else { return Vec::new() };
+
+        let mut rooms = routes.parts().rooms.struck_rooms();
+        rooms.retain(|room| room.service == service);
+        rooms
     }
 
     /// Gives all rooms that open from now on a token greater than `stored`. Open rooms keep their tokens, so

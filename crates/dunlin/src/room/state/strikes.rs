@@ -26,10 +26,21 @@ impl Strike {
     }
 }
 
+/// Whether players can have caused a room's failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::room) enum Exposure {
+    /// The room is new, and no client has tried to enter it.
+    Untouched,
+    Players,
+}
+
 /// One room's recent failures.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StrikeRecord {
     pub(in crate::room) strikes: u32,
+    /// Whether the room was [untouched](Exposure::Untouched) at its first failure.
+    #[serde(default)]
+    pub(in crate::room) was_untouched: bool,
     /// This and the following fields describe the latest failure.
     pub(in crate::room) cause: String,
     /// In Unix milliseconds.
@@ -67,6 +78,7 @@ impl Strikes {
         now_ms: u64,
         room: &RoomId,
         cause: &str,
+        exposure: Exposure,
     ) -> Option<StrikeRecord> {
         let previous = self.get(now_ms, &room.key);
         if previous.is_some_and(|record| record.token() == room.token) {
@@ -75,6 +87,7 @@ impl Strikes {
 
         let record = StrikeRecord {
             strikes: previous.map_or(1, |record| record.strikes.saturating_add(1)),
+            was_untouched: previous.map_or(exposure == Exposure::Untouched, |record| record.was_untouched),
             cause: cause.chars().take(CAUSE_LEN_MAX).collect(),
             at_ms: now_ms,
             token: room.token.to_bytes(),
@@ -172,11 +185,11 @@ mod tests {
     fn the_third_failed_opening_parks_a_room_for_good() {
         let mut strikes = Strikes::default();
         for opening in [1, 1, 1, 2, 2] {
-            strikes.handle_strike(0, &room("a", opening), "a loop");
+            strikes.handle_strike(0, &room("a", opening), "a loop", Exposure::Players);
         }
         assert!(!is_parked(&strikes, 0, "a"));
 
-        strikes.handle_strike(0, &room("a", 3), "a loop");
+        strikes.handle_strike(0, &room("a", 3), "a loop", Exposure::Players);
         assert!(is_parked(&strikes, u64::MAX, "a"));
         assert!(!is_parked(&strikes, 0, "b"));
     }
@@ -185,7 +198,12 @@ mod tests {
     fn a_room_that_fails_rarely_is_never_parked() {
         let mut strikes = Strikes::default();
         for opening in 0..10 {
-            let record = strikes.handle_strike(opening * ms(STRIKE_TIME), &room("a", opening), "a loop");
+            let record = strikes.handle_strike(
+                opening * ms(STRIKE_TIME),
+                &room("a", opening),
+                "a loop",
+                Exposure::Players,
+            );
             assert_eq!(record.unwrap().strikes, 1);
         }
     }
@@ -194,8 +212,8 @@ mod tests {
     fn a_change_overrides_the_shared_records_until_it_is_written() {
         let mut strikes = Strikes::default();
         let key = room("a", 0).key;
-        let first = strikes.handle_strike(0, &room("a", 1), "a loop");
-        let second = strikes.handle_strike(0, &room("a", 2), "a loop");
+        let first = strikes.handle_strike(0, &room("a", 1), "a loop", Exposure::Players);
+        let second = strikes.handle_strike(0, &room("a", 2), "a loop", Exposure::Players);
 
         strikes.handle_written(&key, first.as_ref());
         strikes.handle_shared(key.clone(), first);
@@ -211,10 +229,10 @@ mod tests {
     fn a_flood_of_failing_keys_stays_bounded_and_releases_no_parked_room() {
         let mut strikes = Strikes::default();
         for opening in 1..=3 {
-            strikes.handle_strike(0, &room("parked", opening), "a loop");
+            strikes.handle_strike(0, &room("parked", opening), "a loop", Exposure::Players);
         }
         for number in 0..STRIKE_RECORDS_MAX + 20 {
-            strikes.handle_strike(1, &room(&number.to_string(), 1), "a loop");
+            strikes.handle_strike(1, &room(&number.to_string(), 1), "a loop", Exposure::Players);
         }
 
         assert_eq!(strikes.all(1).count(), STRIKE_RECORDS_MAX);
@@ -230,5 +248,13 @@ mod tests {
         assert!(record.is_parked());
         assert_eq!(record.token(), RoomToken::new(1, 9));
         assert_eq!(record.cause, "rooms.ts:4: a loop");
+        assert!(!record.was_untouched);
+    }
+
+    #[test]
+    fn a_stored_strike_of_an_untouched_room_is_read() {
+        let stored = r#"{"strikes":1,"was_untouched":true,"cause":"a loop","at_ms":1800000000000,
+            "token":[0,0,0,0,0,0,0,1,0,0,0,0,0,0,0,9]}"#;
+        assert!(serde_json::from_str::<StrikeRecord>(stored).unwrap().was_untouched);
     }
 }

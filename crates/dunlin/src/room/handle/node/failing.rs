@@ -31,6 +31,9 @@ pub struct FailingRoom {
     pub strikes: u32,
     /// Describes the latest failure. It may quote the room's value.
     pub cause: String,
+    /// Whether it earned its first strike before any client had entered it, so that no player can be to blame.
+    #[serde(default)]
+    pub was_untouched: bool,
 }
 
 /// The condition of a [`FailingRoom`].
@@ -76,15 +79,7 @@ impl LocalServices {
     /// Lists the cluster's rooms with strikes, and this node's unsavable and slow ones, sorted by service and
     /// key.
     pub(crate) fn failing(&self) -> Vec<FailingRoom> {
-        let struck = self.strike_records().into_iter().map(|(room, record)| FailingRoom {
-            service: room.service.to_string(),
-            key: room.key.to_string(),
-            condition: if record.is_parked() { RoomCondition::Parked } else { RoomCondition::Struck },
-            strikes: record.strikes,
-            cause: record.cause,
-        });
-
-        let mut rooms: Vec<_> = struck.collect();
+        let mut rooms = self.struck_rooms();
         for service in self.services(|_| true).into_values() {
             rooms.extend(service.table().unsavable_rooms());
         }
@@ -94,6 +89,18 @@ impl LocalServices {
         rooms
     }
 
+    pub(in crate::room) fn struck_rooms(&self) -> Vec<FailingRoom> {
+        let rooms = self.strike_records().into_iter().map(|(room, record)| FailingRoom {
+            service: room.service.to_string(),
+            key: room.key.to_string(),
+            condition: if record.is_parked() { RoomCondition::Parked } else { RoomCondition::Struck },
+            strikes: record.strikes,
+            cause: record.cause,
+            was_untouched: record.was_untouched,
+        });
+        rooms.collect()
+    }
+
     fn slow_rooms(&self) -> Vec<FailingRoom> {
         let rooms = self.monitor.slow_rooms().into_iter().map(|slow| FailingRoom {
             service: slow.room.service.to_string(),
@@ -101,6 +108,7 @@ impl LocalServices {
             condition: RoomCondition::Slow,
             strikes: self.strikes_against(&slow.room).map_or(0, |record| record.strikes),
             cause: slow.cause(),
+            was_untouched: false,
         });
         rooms.collect()
     }
@@ -173,6 +181,7 @@ impl Table {
             condition: RoomCondition::Unsavable,
             strikes: self.strikes_of(&key).map_or(0, |record| record.strikes),
             cause,
+            was_untouched: false,
         });
         rooms.collect()
     }

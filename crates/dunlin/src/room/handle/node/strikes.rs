@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::room::handle::Room;
 use crate::room::limits::SHARE_STRIKES_TIME;
 use crate::room::state::rejection;
-use crate::room::state::strikes::{StrikeRecord, Strikes};
+use crate::room::state::strikes::{Exposure, StrikeRecord, Strikes};
 use crate::room::store::storage::Storage;
 use crate::service::{BoxFuture, is_application_name};
 
@@ -61,7 +61,8 @@ impl Room {
     pub fn strike(&self, cause: &str) {
         // The strike comes first, because the room's task shares it as soon as the room has ended.
         if !self.is_closing() {
-            self.table().strike(&self.id(), cause);
+            let exposure = self.lock().exposure;
+            self.table().strike(&self.id(), cause, exposure);
         }
         self.abort();
     }
@@ -77,9 +78,9 @@ impl Table {
     }
 
     /// Counts a strike. Call [`LocalServices::share_strikes`] afterward.
-    pub(in crate::room) fn strike(&self, room: &RoomId, cause: &str) {
+    pub(in crate::room) fn strike(&self, room: &RoomId, cause: &str, exposure: Exposure) {
         let Some(services) = self.parking_services() else { return };
-        let record = services.board.strikes.lock().handle_strike(runtime_unix_ms(), room, cause);
+        let record = services.board.strikes.lock().handle_strike(runtime_unix_ms(), room, cause, exposure);
         let Some(record) = record else { return };
         services.count_parked();
 
