@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
 
 pub(crate) use self::queues::QueueOptions;
 use crate::limits::NAME_LEN_MAX;
@@ -100,6 +101,26 @@ impl Class {
     pub(crate) fn sync_every(&self) -> Duration {
         let usual = Duration::from_secs_f64(1.0 / DEFAULT_TICK_RATE);
         self.options.sync_every.map_or_else(|| self.tick_period().unwrap_or(usual).min(usual), |time| time.0)
+    }
+
+    /// Returns the class as a `Service` of `js/describe/document.js`.
+    pub(crate) fn outline(&self) -> Value {
+        let modes: Vec<&String> = self.options.queues.keys().collect();
+        let mut parts: Vec<&str> = self.sync.iter().chain(&self.sync_private).map(String::as_str).collect();
+        if self.has_input {
+            parts.push(INPUTS);
+        }
+        if !modes.is_empty() {
+            parts.push(HAS_STARTED);
+        }
+
+        json!({
+            "name": self.name,
+            "parts": parts,
+            "messages": self.messages,
+            "modes": modes,
+            "serverCreates": self.options.server_creates,
+        })
     }
 
     /// Returns the first mistake in the class's names and options.

@@ -49,9 +49,11 @@ use std::time::Duration;
 use dunlin::{App, Node};
 use dunlin_matchmaking::Matchmaker;
 use parking_lot::Mutex;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use self::calls::Unfinished;
+use self::class::Class;
 pub use self::fault::ScriptError;
 use self::limits::THREAD_STACK;
 use self::node::{NodeAccess, Supervisor};
@@ -259,6 +261,19 @@ impl Scripts {
     #[must_use]
     pub fn services(&self) -> Vec<String> {
         self.0.program.borrow().classes.iter().map(|class| class.name.clone()).collect()
+    }
+
+    /// Completes the API document of an application that has mounted these scripts, and returns its JSON.
+    /// It adds the rooms' parts and events, the routes that enter a room, and the payloads' types as far as
+    /// they are written out in the source. This reads the files again, and blocks.
+    ///
+    /// # Errors
+    ///
+    /// [`ScriptError::Invalid`] if the script is gone, or `document` is no API document.
+    pub fn describe(&self, document: &Value, stripper: &mut Stripper) -> Result<String, ScriptError> {
+        let services: Vec<Value> = self.0.program.borrow().classes.iter().map(Class::outline).collect();
+        let project = json!({ "document": document, "services": services });
+        stripper.describe(&self.0.entry, &project.to_string())
     }
 
     /// Returns the absolute paths to watch: every file that a load or reload has tried to read.

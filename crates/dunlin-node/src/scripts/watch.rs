@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result};
 use dunlin::{App, Node};
 use dunlin_scripts::{Reload, Scripts, Stripper};
+use serde_json::Value;
 use tokio::runtime::Handle;
 
 use super::Scripted;
@@ -33,6 +34,10 @@ pub(crate) struct Watcher {
     /// The public directory, and the version that the node serves.
     public: Option<(Directory, String)>,
     stripper: Stripper,
+    /// The application's own API document, which lacks what only the scripts know.
+    document: Option<Value>,
+    /// The completed document that the playground has.
+    types: Option<String>,
     settings: Option<Stamp>,
     edits: Edits,
     /// The error that the playground is showing.
@@ -40,18 +45,14 @@ pub(crate) struct Watcher {
 }
 
 impl Watcher {
-    /// Also sends the playground the routes, because `gen json` doesn't load scripts.
     pub(crate) fn new(scripted: Scripted, app: &App, settings: Option<PathBuf>, edits: Edits) -> Self {
         let Scripted { rooms, mut public } = scripted;
-        if rooms.is_some()
-            && let Ok(document) = app.api_document()
-        {
-            edits.set_types(document.json.to_string());
-        }
+        let document = rooms.as_ref().and_then(|_| app.api_document().ok()).map(|document| document.json);
 
         let stripper = public.as_mut().map(|public| take(&mut public.stripper)).unwrap_or_default();
         let public = public.map(|public| (public.directory, public.version));
-        Self { rooms, public, stripper, settings: settings.map(stamp), edits, error: None }
+        let settings = settings.map(stamp);
+        Self { rooms, public, stripper, document, types: None, settings, edits, error: None }
     }
 
     /// Watches until the process exits. Compiling blocks, so this takes a thread.
@@ -66,6 +67,8 @@ impl Watcher {
     }
 
     fn run(mut self, node: &Weak<Node>, runtime: &Handle) {
+        self.report_types();
+
         // Nothing counts as handled yet, because a file may have changed while the node was starting.
         let mut handled = Vec::new();
         let mut previous = Vec::new();
@@ -84,6 +87,9 @@ impl Watcher {
                 handled.clone_from(&current);
                 self.handle_edit();
                 runtime.spawn(release_rooms(node.clone()));
+                if self.error.is_none() {
+                    self.report_types();
+                }
             }
             previous = current;
         }
@@ -96,6 +102,20 @@ impl Watcher {
         }
         paths.sort();
         paths.into_iter().map(stamp).collect()
+    }
+
+    /// Sends the playground the routes and their types, because `gen json` doesn't load scripts.
+    fn report_types(&mut self) {
+        let (Some(rooms), Some(document)) = (&self.rooms, &self.document) else { return };
+        let types = rooms.describe(document, &mut self.stripper).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the rooms' types; the playground lists only their routes");
+            document.to_string()
+        });
+
+        if self.types.as_ref() != Some(&types) {
+            self.edits.set_types(types.clone());
+            self.types = Some(types);
+        }
     }
 
     fn report_settings(&mut self) {

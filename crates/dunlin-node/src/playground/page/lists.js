@@ -15,6 +15,8 @@ const LINES_MAX = 200;
 /** @type {Record<string, string>} */
 const TONES = { push: "other", response: "good", error: "bad", connection: "warn" };
 
+const HOW_TO_DECLARE = "Add it to `declare events` in a TypeScript room, or to `#[service(events(…))]` in Rust.";
+
 const [lines, filter, hold] = [byId("lines"), byId("filter", HTMLInputElement), byId("hold")];
 
 /** IDs of the newest line that is shown, and of the newest that was cleared. */
@@ -53,7 +55,7 @@ export function showLines({ content }, { types }) {
  */
 function line({ at_ms, value: [client, { kind, route, text, took_ms }] }, { routes = {}, events = {} }) {
   const isUndeclared = kind === "push" && Object.keys(routes).length > 0 && !route.startsWith("$") && !Object.hasOwn(events, route);
-  const content = route ? [make("b", {}, route), isUndeclared ? tag("warn", "not declared") : "", make("code", {}, text)] : [text];
+  const content = route ? [make("b", {}, route), isUndeclared ? Object.assign(tag("warn", "not declared"), { title: HOW_TO_DECLARE }) : "", make("code", {}, text)] : [text];
   return make(
     "li",
     { class: "line", "data-client": client, "data-kind": kind },

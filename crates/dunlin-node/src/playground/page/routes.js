@@ -62,7 +62,9 @@ function open(next, body) {
   const [known, last] = [route(), recentCalls().find((call) => call.route === next)];
   const payload = shape(known?.in);
   const earlier = body ?? last?.body;
-  showBody(earlier !== undefined && fits(payload, JSON.parse(earlier)) ? earlier : JSON.stringify(firstBody(known)), payload.kind !== "any");
+  // A form has no place for further fields, so such a body is shown as JSON.
+  const isOpen = payload.kind === "object" && payload.schema.additionalProperties === true;
+  showBody(earlier !== undefined && (isOpen || fits(payload, JSON.parse(earlier))) ? earlier : JSON.stringify(firstBody(known)), payload.kind !== "any");
   const modes = modesOf(known);
   mode.replaceChildren(...modes.map((value) => make("option", { title: MODES[value] }, value)));
   if (last && modes.includes(last.mode)) mode.value = last.mode;
@@ -78,8 +80,10 @@ function open(next, body) {
  */
 function firstBody(known) {
   const { target, field } = known?.room ?? {};
-  const body = example(shape(known?.in), target && target !== "member" ? "pond" : "hello");
-  return field && typeof Object(body)[field] === "string" ? { ...Object(body), [field]: "pond" } : body;
+  const payload = shape(known?.in);
+  const body = example(payload, target && target !== "member" ? "pond" : "hello");
+  const key = payload.kind === "object" ? payload.fields.find(({ name, isRequired }) => name === field && isRequired) : undefined;
+  return key ? { ...Object(body), [key.name]: example(key.shape(), "pond") } : body;
 }
 
 /**

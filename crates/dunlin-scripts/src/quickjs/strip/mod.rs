@@ -78,6 +78,14 @@ impl Stripper {
         self.tsc = None;
     }
 
+    /// Completes an API document with the types that `entry` and its imports have on disk. `project` is the
+    /// JSON that `js/describe/document.js` takes.
+    pub(crate) fn describe(&mut self, entry: &Path, project: &str) -> Result<String, ScriptError> {
+        let name = entry.to_string_lossy();
+        let path = entry.canonicalize().map_err(|error| ScriptError::at(&name, error))?;
+        self.tsc(&name)?.describe(&name, &path, project)
+    }
+
     pub(super) fn configs(&self) -> Configs {
         self.configs.read_so_far()
     }

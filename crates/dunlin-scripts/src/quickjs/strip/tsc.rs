@@ -1,7 +1,8 @@
-//! [`Tsc`]: runs `js/compile`, and thus tsc's own compiler, in a runtime of its own.
+//! [`Tsc`]: runs `js/compile` and `js/describe`, and thus tsc's own compiler, in a runtime of its own.
 
 use std::path::Path;
 
+use dunlin_files::decode_text;
 use rquickjs::allocator::RustAllocator;
 use rquickjs::loader::{BuiltinLoader, BuiltinResolver};
 use rquickjs::{Context, Ctx, Function, Module, Object, Runtime};
@@ -11,23 +12,32 @@ use crate::fault::ScriptError;
 use crate::limits::STACK_MAX;
 use crate::quickjs::engine::with_stack;
 
-pub(super) const MODULES: [(&str, &str); 6] = [
+pub(super) const MODULES: [(&str, &str); 11] = [
     ("compile/compiler.js", include_str!("../../../js/compile/compiler.js")),
     ("compile/enums.js", include_str!("../../../js/compile/enums.js")),
     ("compile/error.js", include_str!("../../../js/compile/error.js")),
     ("compile/lines.js", include_str!("../../../js/compile/lines.js")),
     ("compile/settings.js", include_str!("../../../js/compile/settings.js")),
+    ("describe/classes.js", include_str!("../../../js/describe/classes.js")),
+    ("describe/document.js", include_str!("../../../js/describe/document.js")),
+    ("describe/modules.js", include_str!("../../../js/describe/modules.js")),
+    ("describe/schemas.js", include_str!("../../../js/describe/schemas.js")),
+    ("describe/syntax.js", include_str!("../../../js/describe/syntax.js")),
     ("typescript", include_str!("../../../vendor/typescript.min.js")),
 ];
 
 const MAIN: &str = r#"
     import { Compiler } from "compile/compiler.js";
+    import { Describer } from "describe/document.js";
     import loadTypeScript from "typescript";
 
-    export function start(readFile, realpath) {
-        const compiler = new Compiler(loadTypeScript(), { readFile, realpath });
+    export function start(readFile, realpath, readSource) {
+        const ts = loadTypeScript();
+        const compiler = new Compiler(ts, { readFile, realpath });
+        const describer = new Describer(ts, readSource);
         globalThis.compile = (path, source) => compiler.compile(path, source, "module");
         globalThis.settingsOf = (path) => JSON.stringify(compiler.settingsOf(path));
+        globalThis.describe = (path, json) => JSON.stringify(describer.describe(path, JSON.parse(json)));
     }
 "#;
 
@@ -49,12 +59,17 @@ impl Tsc {
         let realpath = |path: String| {
             std::fs::canonicalize(&path).map_or(path, |real| real.to_string_lossy().into_owned())
         };
+        let read_source = |path: String| decode_text(&std::fs::read(path).ok()?);
 
         let context = Context::full(&runtime)?;
         with_stack(&context, |ctx| {
             let (module, evaluated) = Module::declare(ctx.clone(), "main", MAIN)?.eval()?;
             evaluated.finish::<()>()?;
-            let files = (Function::new(ctx.clone(), read_file)?, Function::new(ctx, realpath)?);
+            let files = (
+                Function::new(ctx.clone(), read_file)?,
+                Function::new(ctx.clone(), realpath)?,
+                Function::new(ctx, read_source)?,
+            );
             module.get::<_, Function<'_>>("start")?.call::<_, ()>(files)
         })?;
         Ok(Self(context))
@@ -68,6 +83,11 @@ impl Tsc {
     /// Returns the `EmitSettings` of `js/compile/settings.js` as JSON.
     pub(super) fn settings_of(&self, name: &str, path: &Path) -> Result<String, ScriptError> {
         self.call("settingsOf", name, path, "")
+    }
+
+    /// Passes a project's JSON to `js/describe/document.js`, and returns the document's. `path` is absolute.
+    pub(super) fn describe(&self, name: &str, path: &Path, project: &str) -> Result<String, ScriptError> {
+        self.call("describe", name, path, project)
     }
 
     fn call(&self, function: &str, name: &str, path: &Path, source: &str) -> Result<String, ScriptError> {
