@@ -6,6 +6,7 @@
 mod confine;
 
 use std::net::ToSocketAddrs as _;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
@@ -14,7 +15,7 @@ use dunlin::App;
 use self::confine::{Role, confine};
 use crate::cli::{EXIT_USAGE, NAME, block_on, program_name, run_once};
 use crate::config::{Config, NodeArgs, OFF, Problem};
-use crate::playground::{self, Child, Options, Ports, Project, Reporter};
+use crate::playground::{self, Child, Options, Ports, Project, Reporter, Sources};
 use crate::serve::{load, run_node, serve};
 
 /// Flags of `dev`.
@@ -54,7 +55,7 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
         let store = if options.store { None } else { Some(".".as_ref()) };
         let role = Role { name: "node", store, voter };
         let adjust = |config: Config, app: &App| {
-            project = describe(&config, app)?;
+            project = describe(&config, sources.file.as_deref(), app)?;
             // Without a secret, a simulated guest would become another user in each new session.
             if config.clients.guests
                 && let Some(user) = options.user.as_object_mut()
@@ -82,7 +83,7 @@ fn run_playground(DevArgs { node, options }: &DevArgs, app: App) -> ExitCode {
     })
 }
 
-fn describe(config: &Config, app: &App) -> Result<Project, Problem> {
+fn describe(config: &Config, settings: Option<&Path>, app: &App) -> Result<Project, Problem> {
     let resolve = |key, listen: Option<&String>| match listen {
         Some(listen) if listen != OFF => {
             let addr = listen.to_socket_addrs().ok().and_then(Iterator::min);
@@ -102,7 +103,25 @@ fn describe(config: &Config, app: &App) -> Result<Project, Problem> {
         command: config.dev.command.clone(),
         http_services: config.http_services.keys().cloned().collect(),
         namespaces: config.channels.keys().cloned().collect(),
+        sources: Sources(script_folders(config).into_iter().chain(settings.map(Path::to_owned)).collect()),
     })
+}
+
+/// Returns the folders of the rooms and of their page. Imports can lead above the rooms' folder, so the
+/// current one counts too.
+#[cfg(feature = "scripts")]
+fn script_folders(config: &Config) -> Vec<PathBuf> {
+    let mut folders = Vec::from_iter(config.scripts.public.clone());
+    if let Some(main) = &config.scripts.main {
+        folders.push(PathBuf::from("."));
+        folders.extend(main.parent().map(Path::to_owned));
+    }
+    folders
+}
+
+#[cfg(not(feature = "scripts"))]
+const fn script_folders(_: &Config) -> Vec<PathBuf> {
+    Vec::new()
 }
 
 /// The name of the program; for the `dunlin` command, that of the project's folder.

@@ -94,7 +94,8 @@ impl Account {
         let clients: Vec<_> =
             self.clients.iter().filter_map(|(id, experience)| Some((state(*id)?, experience))).collect();
         if clients.is_empty() {
-            return "No client was connected.".to_owned();
+            let remark = remark.map(|remark| format!("; {remark}")).unwrap_or_default();
+            return format!("No client was connected{remark}.");
         }
 
         let mut groups: BTreeMap<Fate<'_>, Vec<(&str, &Experience)>> = BTreeMap::new();
@@ -258,6 +259,12 @@ mod tests {
             sentence(&[Status::Away, kicked.clone(), kicked], &[(0, returned(Return::Resumed, 5))]),
             "bob and cy were kicked with \"replaced\"; ann has not come back; no request failed."
         );
+    }
+
+    #[test]
+    fn a_node_that_cannot_start_is_reported_even_without_clients() {
+        let sentence = Account::new([]).sentence(|_| None, Some("cannot start node-1".to_owned()));
+        assert_eq!(sentence, "No client was connected; cannot start node-1.");
     }
 
     #[test]

@@ -36,7 +36,10 @@ impl Action {
                     playground.add_simulated(user)?;
                 }
             }
-            Self::Remove { client } => playground.remove_simulated(client).await,
+            Self::Remove { client } if playground.simulated(client).is_some() => {
+                playground.remove_simulated(client).await;
+            }
+            Self::Remove { client } => playground.world.lock().remove_absent(client),
             Self::Call { clients, call } => return Ok(call_all(playground, &clients, &call).await.into()),
             Self::Forget { client, label } => {
                 playground.simulated(client).context("no such client")?.forget(&label);

@@ -62,6 +62,9 @@ impl Playground {
         fault: ClientFault,
         mut clients: Vec<ClientId>,
     ) -> Result<u32> {
+        ensure!(!clients.is_empty(), "select a client");
+        let present = self.world.lock().present_clients();
+        clients.retain(|id| present.contains(id));
         let action = self.describe(fault, &clients)?;
 
         let mut twins = None;
@@ -89,7 +92,7 @@ impl Playground {
     fn describe(&self, fault: ClientFault, clients: &[ClientId]) -> Result<String> {
         let world = self.world.lock();
         let clients: Vec<_> = clients.iter().filter_map(|id| world.clients.get(id)).collect();
-        ensure!(!clients.is_empty(), "select a client");
+        ensure!(!clients.is_empty(), "select a client that is connected");
         let who = subject(&clients.iter().map(|client| &*client.name).collect::<Vec<_>>());
         let is_held = clients.iter().any(|client| client.network.is_lost || client.network.stalled.is_some());
         Ok(match fault {
@@ -197,12 +200,24 @@ impl Playground {
         self.run_gate_fault(id, GateFault::Restart, &nodes.slots, turn).await;
     }
 
+    /// Starts the nodes that have failed with other sources than those with this fingerprint.
+    pub(crate) async fn recover(&self, nodes: &Nodes, fingerprint: u64) {
+        if nodes.failed_before(fingerprint).is_empty() {
+            return;
+        }
+
+        let turn = Arc::clone(&self.gate_turn).lock_owned().await;
+        // The previous holder of the turn may have started them.
+        let slots = nodes.failed_before(fingerprint);
+        if !slots.is_empty() {
+            let id = self.begin_gate_fault("Start after an edit".to_owned());
+            self.run_gate_fault(id, GateFault::Restart, &slots, turn).await;
+        }
+    }
+
     fn begin_gate_fault(&self, action: String) -> u32 {
         let mut world = self.world.lock();
-        let is_connected = |client: &Client| client.observed.status == Status::Connected;
-        let present =
-            world.clients.iter().filter(|(_, client)| client.library.is_none() || is_connected(client));
-        let clients: Vec<_> = present.map(|(id, _)| *id).collect();
+        let clients = world.present_clients();
         world.begin_fault(action, &clients)
     }
 
@@ -228,7 +243,9 @@ impl Playground {
             }
 
             if let Err(error) = slot.start().await {
-                return self.world.lock().end_fault(id, Some(format!("{error:#}")));
+                let remark = format!("{error:#}; it starts again when you save a fix");
+                tracing::error!("{remark}");
+                return self.world.lock().end_fault(id, Some(remark));
             }
             if slot.role.voter.is_some() && matches!(fault, GateFault::Crash { .. }) {
                 sleep(DETECTION).await;

@@ -14,7 +14,7 @@
 //!
 //! - Startup and shutdown: `options.rs`, `run.rs`. Processes: `nodes.rs`, `process.rs`, `types.rs`,
 //!   and `child.rs`, which runs inside a node and sends the messages in `report.rs`. The nodes share the room
-//!   store in `store.rs`.
+//!   store in `store.rs`. `sources.rs` tells when a node that is down is worth another start.
 //! - Traffic: `simulated.rs` runs the clients, `proxy.rs` relays their connections, and `packets.rs` decodes
 //!   them. `observed.rs` tracks one client, using `replicas.rs` and `subscriptions.rs`, and emits the events
 //!   in `event.rs`. `world.rs` stores it all.
@@ -42,6 +42,7 @@ mod replicas;
 mod report;
 mod run;
 mod simulated;
+mod sources;
 mod store;
 mod subscriptions;
 mod types;
@@ -56,3 +57,4 @@ pub(crate) use self::options::{Options, Project};
 pub(crate) use self::report::Exchange;
 pub(crate) use self::report::Ports;
 pub(crate) use self::run::run;
+pub(crate) use self::sources::Sources;

@@ -27,6 +27,7 @@ use tokio::time::{sleep, timeout};
 use crate::playground::child::{Child, VARIABLE};
 use crate::playground::process::{Process, describe};
 use crate::playground::report::{Census, Ports, Publish, Report, write_line};
+use crate::playground::sources::Sources;
 use crate::playground::world::SharedWorld;
 
 /// Timeouts for starting and stopping a node, longer than the node's own defaults.
@@ -66,6 +67,7 @@ pub(crate) struct Nodes {
 pub(crate) struct Slot {
     pub(crate) role: Child,
     program: PathBuf,
+    sources: Sources,
     world: SharedWorld,
     state: Mutex<State>,
 }
@@ -81,11 +83,18 @@ struct State {
     types: Option<String>,
     /// Whether the process has asked for a restart. Its successor hasn't, so one edit causes one restart.
     is_outdated: bool,
+    /// The fingerprint of the sources with which the node failed to start, or exited by itself.
+    failed_with: Option<u64>,
 }
 
 impl Nodes {
     /// Prepares the nodes, and starts the voter if there are several.
-    pub(crate) async fn new(count: u8, program: &Path, world: &SharedWorld) -> Result<Self> {
+    pub(crate) async fn new(
+        count: u8,
+        program: &Path,
+        sources: &Sources,
+        world: &SharedWorld,
+    ) -> Result<Self> {
         let dir = TempDir::with_prefix("dunlin-dev-").context("cannot create a temporary directory")?;
         let voter = if count > 1 { Some(start_voter(dir.path(), free_port).await?) } else { None };
         let (voter, url) = voter.unzip();
@@ -95,6 +104,7 @@ impl Nodes {
             Arc::new(Slot {
                 role,
                 program: program.to_owned(),
+                sources: sources.clone(),
                 world: world.clone(),
                 state: Mutex::default(),
             })
@@ -130,6 +140,17 @@ impl Nodes {
             is_outdated |= std::mem::take(&mut slot.state.lock().is_outdated);
         }
         is_outdated
+    }
+
+    /// Whether a node is down because it has failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.slots.iter().any(|slot| slot.state.lock().failed_with.is_some())
+    }
+
+    /// Returns the nodes that have failed with other sources than these.
+    pub(crate) fn failed_before(&self, fingerprint: u64) -> Vec<Arc<Slot>> {
+        let is_edited = |slot: &Slot| slot.state.lock().failed_with.is_some_and(|old| old != fingerprint);
+        self.slots.iter().filter(|slot| is_edited(slot)).cloned().collect()
     }
 
     /// Stops all nodes, and then the voter.
@@ -185,9 +206,11 @@ impl Slot {
 
     /// Starts the node, and waits until it is ready for clients.
     pub(crate) async fn start(self: &Arc<Self>) -> Result<()> {
+        // A fix that is saved during the start must count as a later edit.
+        let fingerprint = self.sources.fingerprint();
         let started = self.try_start().await;
         if started.is_err() {
-            *self.state.lock() = State::default();
+            *self.state.lock() = State { failed_with: Some(fingerprint), ..State::default() };
         }
         started.with_context(|| format!("cannot start {}", self.role.name))
     }
@@ -246,11 +269,10 @@ impl Slot {
         let end = describe(process.exited().await);
         let mut state = self.state.lock();
         if is_current(&state) && state.phase != Phase::Stopping {
-            *state = State::default();
+            *state = State { failed_with: Some(self.sources.fingerprint()), ..State::default() };
             drop(state);
-            self.world
-                .lock()
-                .add_notice(format!("{} exited with {end}. Use Restart to start it again.", self.role.name));
+            let name = &self.role.name;
+            self.world.lock().add_notice(format!("{name} exited with {end}. Use Restart to start it again."));
         }
     }
 

@@ -67,6 +67,14 @@ impl Observed {
             (Direction::Up, Found::Goodbye | Found::Packet(PacketKind::Kick, _)) if !self.is_sent_away => {
                 self.close(now_ms, "left".to_owned())
             }
+            (Direction::Up, Found::GoingAway) if !self.is_sent_away => {
+                self.close(now_ms, "left the page".to_owned())
+            }
+            // A browser echoes the server's code.
+            (Direction::Down, Found::GoingAway) => {
+                self.is_sent_away = true;
+                Vec::new()
+            }
             (Direction::Down, Found::Packet(PacketKind::Handshake, body)) => {
                 self.handle_handshake(now_ms, &body)
             }
@@ -336,6 +344,18 @@ mod tests {
             Event::Failed { route: "A.b".into(), cause: "connection lost".into(), has_response: false };
         let with = Return::New { reason: Some("expired") };
         assert_eq!(events, [failed, Event::Returned { with, away_ms: 800 }]);
+    }
+
+    #[test]
+    fn a_closed_tab_has_left_but_one_that_echoes_a_stopping_server_has_not() {
+        let mut client = Observed::default();
+        down(&mut client, PacketKind::Handshake, br#"{"code":200}"#);
+        client.handle(900, Direction::Down, Found::GoingAway);
+        assert_eq!(client.handle(900, Direction::Up, Found::GoingAway), []);
+
+        down(&mut client, PacketKind::Handshake, br#"{"code":200}"#);
+        let events = client.handle(900, Direction::Up, Found::GoingAway);
+        assert_eq!(events, [Event::Closed("left the page".into())]);
     }
 
     #[test]

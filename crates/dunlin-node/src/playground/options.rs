@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::Value;
 
+use crate::playground::sources::Sources;
+
 /// Flags of the playground.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
@@ -72,6 +74,8 @@ pub(crate) struct Project {
     pub(crate) http_services: Vec<String>,
     /// Channel namespaces.
     pub(crate) namespaces: Vec<String>,
+    /// The files whose edit may let a node start again.
+    pub(crate) sources: Sources,
 }
 
 /// A server that the playground has not started.

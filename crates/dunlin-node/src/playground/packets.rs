@@ -26,6 +26,8 @@ pub(crate) enum Found {
     Packet(PacketKind, Vec<u8>),
     /// The sender closes its WebSocket normally.
     Goodbye,
+    /// The sender closes its WebSocket because its page is unloaded, or because its server stops.
+    GoingAway,
     /// An HTTP request names a host that another site could have pointed to this machine.
     ForeignHost,
 }
@@ -110,6 +112,9 @@ impl Packets {
                         WsEvent::Data { bytes, .. } => split(packets, acks, greeting.skip(bytes)?, found)?,
                         WsEvent::Close(Some(frame)) if frame.code == code::NORMAL => {
                             found.push(Found::Goodbye);
+                        }
+                        WsEvent::Close(Some(frame)) if frame.code == code::GOING_AWAY => {
+                            found.push(Found::GoingAway);
                         }
                         _ => {}
                     }

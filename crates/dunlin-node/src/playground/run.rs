@@ -26,7 +26,7 @@ use crate::playground::nodes::Nodes;
 use crate::playground::options::{Options, Project};
 use crate::playground::process::{Process, describe};
 use crate::playground::simulated::Simulated;
-use crate::playground::types::{Types, Watched};
+use crate::playground::types::{LOOK_INTERVAL, Types, Watched};
 use crate::playground::world::{ClientId, SharedWorld};
 use crate::playground::{http, proxy};
 
@@ -163,7 +163,7 @@ impl Playground {
             }
             None => {
                 let path = project.websocket_path.clone().unwrap_or_else(|| "/".to_owned());
-                let nodes = Box::new(Nodes::new(options.nodes, program, &world).await?);
+                let nodes = Box::new(Nodes::new(options.nodes, program, &project.sources, &world).await?);
                 (project.clients.unwrap_or(own), "clients.listen", Some(path), Target::Nodes(nodes))
             }
         };
@@ -225,6 +225,7 @@ impl Playground {
             self.add_simulated(&self.user)?;
         }
         self.spawn(Arc::clone(self).follow_edits(options.types.is_none()));
+        self.spawn(Arc::clone(self).follow_fixes());
 
         let page = page.serve(PAGE_CONNECTIONS_MAX, http::router(Arc::clone(self)));
         let page_url = page.url();
@@ -259,6 +260,24 @@ impl Playground {
                 self.deploy(nodes).await;
             }
             sleep(EDITS_INTERVAL).await;
+        }
+    }
+
+    /// Starts the nodes that have failed once a source has changed, and has been stable for one interval.
+    async fn follow_fixes(self: Arc<Self>) {
+        let Some(nodes) = self.nodes() else { return };
+        let mut previous = None;
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            if !nodes.has_failed() {
+                continue;
+            }
+
+            let fingerprint = self.project.sources.fingerprint();
+            if previous == Some(fingerprint) {
+                self.recover(nodes, fingerprint).await;
+            }
+            previous = Some(fingerprint);
         }
     }
 

@@ -16,7 +16,7 @@ use crate::playground::process::Process;
 const GENERATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Polling interval for watched files.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
+pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The source of the document.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ pub(crate) struct Watched<'a> {
 }
 
 /// Inode, length and modification time.
-type Stamp = (u64, u64, SystemTime);
+pub(crate) type Stamp = (u64, u64, SystemTime);
 
 impl<'a> Watched<'a> {
     pub(crate) fn new(path: &'a Path) -> Self {
@@ -83,7 +83,7 @@ impl<'a> Watched<'a> {
     }
 }
 
-fn stamp(path: &Path) -> Option<Stamp> {
+pub(crate) fn stamp(path: &Path) -> Option<Stamp> {
     let metadata = path.metadata().ok()?;
     Some((metadata.ino(), metadata.len(), metadata.modified().ok()?))
 }

@@ -119,6 +119,13 @@ impl SharedWorld {
     }
 }
 
+impl Client {
+    /// A simulated client always tries to return, but a real one without a connection may be a closed tab.
+    fn is_present(&self) -> bool {
+        self.library.is_none() || self.observed.status == Status::Connected
+    }
+}
+
 impl World {
     pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
@@ -181,6 +188,16 @@ impl World {
             let is_recent = now_ms - observed.since_ms < if may_return { AWAY_MS } else { LEFT_MS };
             library.is_none() || is_recent || matches!(observed.status, Status::Connected)
         });
+    }
+
+    /// Removes a real client, unless it is connected. If it returns, it is listed under a new name.
+    pub(crate) fn remove_absent(&mut self, id: ClientId) {
+        self.clients.retain(|own, client| *own != id || client.is_present());
+    }
+
+    /// Returns the clients that a fault can affect.
+    pub(crate) fn present_clients(&self) -> Vec<ClientId> {
+        self.clients.iter().filter(|(_, client)| client.is_present()).map(|(id, _)| *id).collect()
     }
 
     /// Passes an input and the current time to a client's observer, and records the resulting events.

@@ -4,6 +4,8 @@
 //! stays private.
 
 mod listing;
+#[cfg(feature = "dev")]
+mod recovery;
 mod source_maps;
 #[cfg(test)]
 mod tests;
@@ -84,6 +86,10 @@ impl Public {
         public.redact_source_maps(room_files);
         if !room_files.is_empty() {
             public.remove_inline_maps(problems);
+        }
+        #[cfg(feature = "dev")]
+        if crate::playground::Child::of_this_process().is_some() && !public.files.is_empty() {
+            public.add_recovery();
         }
         problems.extend(public.warning().map(|message| Problem::warning("scripts.public", message)));
 

@@ -37,7 +37,7 @@ function row(client) {
     make("span", { class: "muted" }, summary(client)),
     make("span", { class: "muted time" }, isConnected && round_trip_ms !== null ? duration(round_trip_ms) : ""),
   );
-  const remove = library === null ? make("button", { type: "button", class: "remove", "aria-label": `Remove ${name}`, "data-do": "remove" }, "×") : "";
+  const remove = library === null || !isConnected ? make("button", { type: "button", class: "remove", "aria-label": `Remove ${name}`, "data-do": "remove" }, "×") : "";
   const more = details(client);
   return make("li", { class: "client", "data-key": id, "data-name": name }, select, remove, more.length ? make("div", { class: "details" }, ...more) : "");
 }

@@ -24,8 +24,12 @@ const idOf = ({ service, key }, part) => JSON.stringify([service, key, part]);
 
 /** @param {import("./api.js").View} view */
 export function showState({ content, clients }) {
-  /** @type {Column[]} */
-  const columns = content;
+  const current = clients.filter(({ state, is_network_lost, is_stalled }) => state.status === "connected" && !is_network_lost && !is_stalled);
+  const columns = /** @type {Column[]} */ (content).map(({ client, rooms }) => {
+    // The state of a client that receives nothing is frozen, so it says nothing about the others'.
+    const isCurrent = current.some(({ id }) => id === client);
+    return { client, rooms: rooms.map((room) => ({ ...room, is_live: room.is_live && isCurrent })) };
+  });
   countDifferences(columns.flatMap(({ rooms }) => rooms));
   const sides = columns.map(({ client, rooms }) => {
     const name = clients.find(({ id }) => id === client)?.name ?? "";
@@ -56,7 +60,7 @@ function replica(name, room) {
   const isPrivate = (/** @type {string} */ part) => Number(different.has(idOf(room, part)));
   const names = Object.keys(room.value).sort((one, other) => isPrivate(other) - isPrivate(one));
   const parts = names.flatMap((part) => {
-    const differs = (differences.get(idOf(room, part)) ?? 0) >= VIEWS_MIN;
+    const differs = room.is_live && (differences.get(idOf(room, part)) ?? 0) >= VIEWS_MIN;
     const rows = lines(room.value[part]);
     const attributes = { "data-part": part, "data-differs": differs ? "" : null, class: rows.length > 4 ? "long" : null, tabindex: 0 };
     return [
