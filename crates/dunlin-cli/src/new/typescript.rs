@@ -138,7 +138,7 @@ const JOINING: &str = r#"  /** @type {JoinedRoom<typeof Pond>} */
 
 /// The passages that it replaces: the text that starts each, the text that follows it, and the new passage.
 const PASSAGES: [(&str, &str, &str); 5] = [
-    ("/** The distance that a duck swims", "/** The IDs of", ""),
+    ("/** The distance that a duck swims", "/** What guests and", ""),
     ("// The secret logs this tab in", "/** Enters the pond", CONNECTING),
     ("  const room = sync(", "  room.each(", JOINING),
     ("/** One step towards a goal", "function enterAgain", ""),

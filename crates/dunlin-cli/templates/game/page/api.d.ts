@@ -74,10 +74,12 @@ export interface Api {
       readonly ponds: { readonly [key: string]: number };
     };
     Pond: {
+      readonly bots: readonly string[];
       readonly ducklings: { readonly [key: string]: Duckling };
       readonly ducks: { readonly [key: string]: Duck };
       readonly inputs: Confirmation;
       readonly me: Player | null;
+      readonly points_to_win: number;
     };
   };
   channels: {};
