@@ -215,6 +215,7 @@ impl Monitor {
     ) -> NodeReport {
         let mut report = self.link_report(table);
         report.is_blocked = self.observed.node.host.is_blocked();
+        report.slow_rooms = self.observed.node.host.slow_rooms();
         report.room_versions = self.observed.node.host.room_versions();
         for version in &mut report.room_versions {
             // Saved rooms keep their version after they have ended.

@@ -65,6 +65,11 @@ pub trait Host: Send + Sync + 'static {
         false
     }
 
+    /// Names a few of the slow rooms that hold up the others. Called once a second.
+    fn slow_rooms(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Checks the stores that the node's services need, and returns a fault for each one that fails. Called
     /// during startup, and then once a second. The previous result applies until the future completes.
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {

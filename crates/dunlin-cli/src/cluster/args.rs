@@ -226,7 +226,7 @@ pub(crate) struct DrainArgs {
   dunlin rooms user ann         list the rooms in which a user has a seat
   dunlin rooms move backend-1   move a node's rooms to other nodes
   dunlin rooms end Table pond   end a room, or delete a parked one
-  dunlin rooms --failing        list the rooms that are parked or cannot be saved
+  dunlin rooms --failing        list the rooms that are parked, slow or unsavable
   dunlin rooms release Table    let a service's parked rooms open again
 
 The command looks up the nodes in the registry, then connects to the cluster port
@@ -240,7 +240,7 @@ pub(crate) struct RoomsArgs {
     /// List the stored rooms that failed to load because a node cannot read them
     #[arg(long)]
     pub(crate) unreadable: bool,
-    /// List the rooms that are parked, have strikes, or cannot be saved
+    /// List the rooms that are parked, have strikes, are slow, or cannot be saved
     #[arg(long, visible_alias = "parked", conflicts_with = "unreadable")]
     pub(crate) failing: bool,
     #[command(subcommand)]

@@ -1,6 +1,6 @@
 //! `dunlin balance`: asks the nodes to rebalance, and shows each one's load.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -108,20 +108,20 @@ fn has_state(loads: &Loads<'_>, is_meant: impl Fn(&str) -> bool) -> bool {
 /// Formats each node's counts, with a legend for states other than `even`.
 fn table(loads: &Loads<'_>) -> String {
     let mut columns = Columns::new(["NODE", "SESSIONS", "ROOMS", "CHANNELS"]);
-    let mut reasons = BTreeMap::new();
+    let mut reasons = BTreeSet::new();
     for (node, shares) in loads {
         let mut cell = |kind: &str| match shares.iter().find(|share| share.kind == kind) {
             None => "-".to_owned(),
             Some(share) if share.state == "even" => share.count.to_string(),
             Some(LoadShare { count, state, reason, .. }) => {
-                reasons.insert(state, format!("\n{state}: {reason}"));
+                reasons.insert(format!("\n{state}: {reason}"));
                 format!("{count} ({state})")
             }
         };
         columns.add([node.name.clone(), cell("sessions"), cell("rooms"), cell("channels")]);
     }
     let gap = if reasons.is_empty() { "" } else { "\n" };
-    format!("{columns}{gap}{}", reasons.into_values().collect::<String>())
+    format!("{columns}{gap}{}", reasons.into_iter().collect::<String>())
 }
 
 #[cfg(test)]

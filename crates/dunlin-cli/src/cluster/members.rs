@@ -144,16 +144,31 @@ pub(super) async fn nodes(
         }
         print_line(out, format_args!("{columns}"))?;
 
-        let faults =
-            nodes.iter().flat_map(|node| nodes.faults(node.node_id()).iter().map(move |of| (node, of)));
-        for (index, (node, fault)) in faults.enumerate() {
+        for (index, problem) in nodes.iter().flat_map(|node| problems(&nodes, node)).enumerate() {
             let gap = if index == 0 { "\n" } else { "" };
-            let verdict = if fault.is_own { "is unfit" } else { "has a fault" };
-            let line = escaped(format_args!("{} {verdict}: {}", node.name, fault.reason));
+            let line = escaped(format_args!("{problem}"));
             print_line(out, format_args!("{gap}{line}"))?;
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Describes a node's faults and slow rooms, one per line.
+fn problems(nodes: &NodeTable, node: &NodeRecord) -> Vec<String> {
+    let name = &node.name;
+    let mut lines = Vec::new();
+    for fault in nodes.faults(node.node_id()) {
+        let verdict = if fault.is_own { "is unfit" } else { "has a fault" };
+        lines.push(format!("{name} {verdict}: {}", fault.reason));
+    }
+    for room in slow_rooms(nodes, node) {
+        lines.push(format!("{name} is held up by the slow room {room}; see `dunlin rooms --failing`"));
+    }
+    lines
+}
+
+fn slow_rooms<'a>(nodes: &'a NodeTable, node: &NodeRecord) -> &'a [String] {
+    nodes.report(node.node_id()).map(|report| report.slow_rooms.as_slice()).unwrap_or_default()
 }
 
 /// Reads the nodes, falling back to any voter if no leader responds. Also returns whether they may be stale.
@@ -202,7 +217,7 @@ fn object(nodes: &NodeTable, node: &NodeRecord, missing: &[Missing<'_>], is_stal
     json!({
         "id": node.node_id().to_string(), "name": name, "state": node.state().name(), "roles": roles(node), "urls": urls,
         "services": services, "labels": labels, "is_stale": is_stale, "not_reached_by": not_reached_by.collect::<Vec<_>>(),
-        "faults": faults.collect::<Vec<_>>(),
+        "faults": faults.collect::<Vec<_>>(), "slow_rooms": slow_rooms(nodes, node),
     })
 }
 
@@ -348,6 +363,12 @@ mod tests {
             table.ends_with(&format!("\n\ngate has a fault: {reason}\nbackend is unfit: {reason}\n")),
             "{table}"
         );
+
+        let mut report = NodeReport::default();
+        report.slow_rooms.push("Match swamp".to_owned());
+        announced[1].reporter().report(report, true).await.unwrap();
+        let table = shown(false).await;
+        assert!(table.contains("\nbackend is held up by the slow room Match swamp;"), "{table}");
         let backend: Value = serde_json::from_str(shown(true).await.lines().nth(1).unwrap()).unwrap();
         assert_eq!(backend["faults"], json!([{ "kind": "room_store", "reason": reason, "is_own": true }]));
     }

@@ -41,6 +41,9 @@ pub struct NodeReport {
     /// Sessions ended by the shutdown even though another gate could have taken them.
     #[prost(uint64, tag = "108")]
     pub lost_sessions: u64,
+    /// Names a few of the slow rooms that hold up the node's others, each with its service and quoted key.
+    #[prost(string, repeated, tag = "109")]
+    pub slow_rooms: Vec<String>,
 }
 
 /// The versions of a service's rooms that a node reads and writes.

@@ -114,8 +114,7 @@ impl Balance {
     pub(super) fn load_shares(&self) -> Vec<LoadShare> {
         let is_requested = self.is_requested.load(Ordering::Relaxed);
         let state = |kind| if is_requested { None } else { self.states.lock().get(&kind).copied() };
-        let mut slow = self.monitor().slow_rooms();
-        slow.retain(|room| room.holds_up);
+        let slow = self.mesh.router.parts().rooms.slow_room_names();
 
         let share = |(kind, count)| match kind {
             Kind::Rooms if !slow.is_empty() => LoadShare::held_up(count, &slow),

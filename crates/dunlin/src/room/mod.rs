@@ -47,7 +47,7 @@ pub(crate) use self::{
     state::samples::{Mismatch, Sample, Source},
     state::strikes::StrikeRecord,
     state::{followers::FollowerCounts, followers::Followers, rejection},
-    utilization::{FULL, Monitor, Pressure, Reserve, SlowRoom},
+    utilization::{FULL, Monitor, Pressure, Reserve},
 };
 pub use actor::draining::{Drain, ExternalRooms};
 pub use actor::mounted::Leaver;

@@ -4,10 +4,6 @@ use metrics::gauge;
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::mesh::Mesh;
-use crate::room::SlowRoom;
-
-/// The most slow rooms that a reason names.
-const NAMED_ROOMS_MAX: usize = 3;
 
 /// A kind of load. Each kind is balanced separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,15 +129,8 @@ impl LoadShare {
         Self { kind: kind.name().to_owned(), count, state: state.to_owned(), reason: reason.to_owned() }
     }
 
-    /// Describes the rooms of a node that `slow` rooms hold up.
-    pub(super) fn held_up(count: usize, slow: &[SlowRoom]) -> Self {
-        // Clients choose keys, so those are quoted and escaped.
-        let name = |slow: &SlowRoom| format!("{} {:?}", slow.room.service, slow.room.key);
-        let mut names: Vec<_> = slow.iter().take(NAMED_ROOMS_MAX).map(name).collect();
-        if slow.len() > NAMED_ROOMS_MAX {
-            names.push(format!("and {} more", slow.len() - NAMED_ROOMS_MAX));
-        }
-
+    /// Describes the rooms of a node that the named slow rooms hold up.
+    pub(super) fn held_up(count: usize, names: &[String]) -> Self {
         let share = Self::new(Kind::Rooms, count, State::SlowRoom);
         Self { reason: format!("{}: {}", share.reason, names.join(", ")), ..share }
     }

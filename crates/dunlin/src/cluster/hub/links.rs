@@ -161,6 +161,10 @@ impl Host for LinkEvents {
         app.is_some_and(|app| app.inboxes.iter().all(|inbox| inbox.pulse.is_blocked()))
     }
 
+    fn slow_rooms(&self) -> Vec<String> {
+        self.hub().map(|hub| hub.mesh.router.parts().rooms.slow_room_names()).unwrap_or_default()
+    }
+
     fn check_stores(&self) -> BoxFuture<'_, Vec<NodeFault>> {
         Box::pin(async {
             let Some(hub) = self.hub() else { return Vec::new() };

@@ -31,6 +31,5 @@ pub(super) use self::monitor::Ticket;
 pub use self::rule::Utilization;
 pub(super) use self::rule::{Activity, Priority, Shortage};
 pub(crate) use self::rule::{FULL, Pressure, Reserve};
-pub(crate) use self::slow::SlowRoom;
-pub(super) use self::slow::{LONG_RUN, Threads};
+pub(super) use self::slow::{LONG_RUN, SlowRoom, Threads};
 pub(super) use self::work::TaskTimer;

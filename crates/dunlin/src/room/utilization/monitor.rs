@@ -99,7 +99,7 @@ impl Monitor {
     }
 
     /// Returns the rooms that keep blocking their thread, sorted by service and key.
-    pub(crate) fn slow_rooms(&self) -> Vec<SlowRoom> {
+    pub(in crate::room) fn slow_rooms(&self) -> Vec<SlowRoom> {
         self.state.lock().rule.slow_rooms()
     }
 

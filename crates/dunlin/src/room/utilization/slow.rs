@@ -54,10 +54,10 @@ pub(super) struct RunSample {
 
 /// A room that keeps blocking its thread.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct SlowRoom {
-    pub(crate) room: RoomKey,
+pub(in crate::room) struct SlowRoom {
+    pub(in crate::room) room: RoomKey,
     /// Whether the slow rooms leave this one's neighbors no free thread.
-    pub(crate) holds_up: bool,
+    pub(in crate::room) holds_up: bool,
     pub(in crate::room) threads: Threads,
     /// Its long runs, as a share of one thread.
     share: f64,
@@ -101,7 +101,7 @@ impl LongRuns {
 
 impl SlowRoom {
     /// Describes the problem for an operator.
-    pub(crate) fn cause(&self) -> String {
+    pub(in crate::room) fn cause(&self) -> String {
         let run_ms = self.latest_run.as_millis();
         let percent = self.share * 100.0;
         let effect = if self.holds_up { ", so the node's other rooms have to wait" } else { "" };

@@ -12,6 +12,9 @@ use crate::room::handle::Room;
 use crate::room::utilization::{SlowRoom, Threads};
 use crate::service::is_application_name;
 
+/// The most slow rooms that a node's report names. Its list of failing rooms has them all.
+const NAMED_ROOMS_MAX: usize = 3;
+
 impl Room {
     /// Reports that the room's code has run for `time` without yielding its thread.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-scripts`.
@@ -39,6 +42,12 @@ impl Table {
 }
 
 impl LocalServices {
+    /// Names a few of the slow rooms that hold up the others. Clients choose keys, so those are escaped.
+    pub(crate) fn slow_room_names(&self) -> Vec<String> {
+        let slow = self.monitor.slow_rooms().into_iter().filter(|slow| slow.holds_up).take(NAMED_ROOMS_MAX);
+        slow.map(|slow| format!("{} {:?}", slow.room.service, slow.room.key)).collect()
+    }
+
     /// Counts the rooms that slow ones hold up, for each service that has any and whose rooms can move.
     pub(crate) fn held_up_counts(&self) -> BTreeMap<String, u32> {
         let slow = self.monitor.slow_rooms();
