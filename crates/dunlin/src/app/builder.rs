@@ -471,11 +471,34 @@ impl App {
     /// as [`Recovery::Unhandled`]. A second hook replaces the first.
     ///
     /// ```
-    /// use dunlin::{App, Recovery};
+    /// use std::time::Duration;
+    ///
+    /// use dunlin::{App, Error, Recovery, ResultExt};
+    /// use serde_json::{Value, json};
     ///
     /// let app = App::new().on_client_loss(|session, loss| async move {
-    ///     let [seat] = &loss.seats[..] else { return Ok(Recovery::Unhandled) };
-    ///     session.call::<serde_json::Value>("Scene.enter", &seat.room).await?;
+    ///     if loss.is_replaced {
+    ///         return Ok(Recovery::Unhandled);
+    ///     }
+    ///
+    ///     for seat in loss.seats.iter().filter(|seat| seat.service == "Scene") {
+    ///         let scene_id: i64 = seat.room.parse().or_internal()?;
+    ///         // The player may enter another scene meanwhile.
+    ///         while !seat.is_superseded(&session) {
+    ///             match session.call::<Value>("Scene.enter", &json!({ "sceneId": scene_id })).await {
+    ///                 Ok(_) => break,
+    ///                 // A crashed host's rooms are unavailable for a few seconds.
+    ///                 Err(error) if error.code() == Error::UNAVAILABLE => {
+    ///                     tokio::time::sleep(Duration::from_millis(500)).await;
+    ///                 }
+    ///                 Err(error) => return Err(error),
+    ///             }
+    ///         }
+    ///     }
+    ///
+    ///     if loss.has_lost_state {
+    ///         session.call::<Value>("Chat.join", &()).await?;
+    ///     }
     ///     Ok(Recovery::Handled)
     /// });
     /// ```
