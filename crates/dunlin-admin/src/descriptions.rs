@@ -184,7 +184,7 @@ const ROOMS: Section = &[
     (
         "dunlin_rooms_rejected_total",
         "Openings and moves that a full node rejected, by `cause`: `cpu`, `memory`, `rooms_max`, `relief` \
-         (it reserves capacity for overloaded nodes).",
+         (it reserves capacity for overloaded nodes), `deployment` (the room would not fit afterward).",
     ),
     (
         "dunlin_rooms_restored_total",

@@ -5,6 +5,7 @@
 //!
 //! - `balance/pool.rs` decides how much a node sheds, and when it gives up.
 //! - `balance/relief.rs` plans where an overloaded node's rooms go, and what other nodes reserve for them.
+//! - `balance/surge.rs` limits new rooms while a deployment has more nodes than it will keep.
 //! - `balance/survey.rs` finds this node's pools, and asks their members for their loads.
 //! - `balance/rebalancer.rs` decides whether a round is due, and runs it.
 //! - `balance/state.rs` defines the states that operators see.
@@ -13,6 +14,7 @@ mod pool;
 mod rebalancer;
 mod relief;
 mod state;
+mod surge;
 mod survey;
 
 use std::collections::BTreeMap;
@@ -28,6 +30,7 @@ use tokio::time::Instant;
 use self::relief::{Strain, Usage};
 pub use self::state::LoadShare;
 use self::state::{Kind, State};
+use self::surge::Space;
 use super::gather::Gathering;
 use super::mesh::convert::reply;
 use super::mesh::gate_link::GateLink;
@@ -53,6 +56,8 @@ pub(super) struct Balance {
     plans_relief: bool,
     /// Set while this node's planned moves keep failing.
     is_stuck: AtomicBool,
+    /// Set while this node may be [replacing](surge) one that is still running.
+    is_extra: AtomicBool,
     /// Set by an operator's request, and cleared after the round that handles it.
     is_requested: AtomicBool,
     /// The outcome of the last round.
@@ -77,6 +82,8 @@ struct Load {
     strain: Option<Strain>,
     /// `None` for a node that doesn't plan relief.
     usage: Option<Usage>,
+    /// Likewise.
+    space: Option<Space>,
 }
 
 impl Balance {
@@ -94,6 +101,7 @@ impl Balance {
             is_on,
             plans_relief,
             is_stuck: AtomicBool::new(false),
+            is_extra: AtomicBool::new(true),
             is_requested: AtomicBool::new(false),
             states: Mutex::default(),
             ungathered: Mutex::default(),
@@ -125,7 +133,7 @@ impl Balance {
 
     /// The load that nodes compare. It excludes gathered sessions, because those follow their rooms.
     fn compared_load(&self) -> Load {
-        let mut load = Load { usage: self.usage(), ..load(&self.mesh) };
+        let mut load = Load { usage: self.usage(), space: self.space(), ..load(&self.mesh) };
         if self.gathering.services().is_empty() {
             return load;
         }
@@ -161,6 +169,13 @@ impl Balance {
         })
     }
 
+    fn space(&self) -> Option<Space> {
+        if !self.plans_relief {
+            return None;
+        }
+        Some(Space { fill: self.monitor().fill(), is_extra: self.is_extra.load(Ordering::Relaxed) })
+    }
+
     fn monitor(&self) -> &Monitor {
         &self.mesh.router.parts().rooms.monitor
     }
@@ -178,6 +193,7 @@ fn load(mesh: &Mesh) -> Load {
         held_up: mesh.router.parts().rooms.held_up_counts(),
         strain: strain(mesh),
         usage: None,
+        space: None,
     }
 }
 

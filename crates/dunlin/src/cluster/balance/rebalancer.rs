@@ -16,6 +16,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use super::pool::{Decision, Pool};
 use super::relief::{self, Progress, Strain, Transfer};
 use super::state::{Kind, State};
+use super::surge::Surge;
 use super::survey::{PoolKey, Survey};
 use super::{Balance, counts, strain};
 use crate::cluster::mesh::Mesh;
@@ -47,6 +48,8 @@ struct Rebalancer {
     pools: BTreeMap<PoolKey, Pool>,
     progress: Progress,
     has_reserve: bool,
+    surge: Surge,
+    has_quota: bool,
 }
 
 pub(super) async fn run(balance: Arc<Balance>) {
@@ -80,6 +83,8 @@ impl Rebalancer {
             pools: BTreeMap::new(),
             progress: Progress::default(),
             has_reserve: false,
+            surge: Surge::new(),
+            has_quota: false,
         }
     }
 
@@ -99,6 +104,7 @@ impl Rebalancer {
             self.quiet_at = now;
             self.requested_until = now + REQUEST_TIME;
             self.pools.clear();
+            self.surge.handle_request();
         }
     }
 
@@ -110,6 +116,8 @@ impl Rebalancer {
         let is_wanted = |kind| obstacle.is_none() || (kind == Kind::Rooms && balance.plans_relief);
         let survey = Survey::take(balance, nodes, is_wanted).await;
         let plans = plans_of(&survey);
+        // This comes first, because new rooms wait for a joining node's first reserve.
+        self.limit_new_rooms(balance, &survey);
         self.reserve(balance, &plans);
         let relief = self.relieve(balance, &plans, obstacle.is_none()).await;
 
@@ -135,6 +143,19 @@ impl Rebalancer {
             Some(State::Mixed)
         } else {
             None
+        }
+    }
+
+    /// Keeps space for the rooms of the nodes that a deployment is about to stop.
+    fn limit_new_rooms(&mut self, balance: &Balance, survey: &Survey<'_>) {
+        let quota = self.surge.handle_round(Instant::now(), &survey.surge_round());
+        balance.is_extra.store(self.surge.is_extra(), Ordering::Relaxed);
+        balance.monitor().set_quota(quota);
+
+        let had_quota = std::mem::replace(&mut self.has_quota, quota.is_some());
+        if quota.is_some() && !had_quota {
+            let hint = "if a node was added for good, this ends by itself, or with `dunlin balance`";
+            tracing::info!(hint, "limiting new rooms to those that fit after a deployment");
         }
     }
 

@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::relief::{Member, Strain, Usage};
 use super::state::{Kind, State};
+use super::surge::{Host, Round};
 use super::{Balance, LOAD, Load, load};
 use crate::cluster::mesh::{Mesh, is_gate, own};
 
@@ -20,6 +21,8 @@ pub(super) struct Survey<'a> {
     nodes: &'a NodeTable,
     /// Each pool's services.
     pub(super) pools: BTreeMap<PoolKey, Vec<String>>,
+    /// The nodes that still run some of the pools' room services, but are stopping.
+    stopping: BTreeSet<NodeId>,
     /// Lacks the nodes that didn't respond.
     loads: BTreeMap<NodeId, Load>,
 }
@@ -36,10 +39,15 @@ impl<'a> Survey<'a> {
         pools.retain(|(kind, _), _| is_wanted(*kind));
 
         let members = pools.keys().flat_map(|(_, members)| members.iter().copied().chain([own]));
-        let asked: BTreeSet<NodeId> = members.collect();
+        let is_stopping_host = |node: &&NodeRecord| {
+            node.state() == NodeState::Draining && room_services(&pools).any(|service| node.has(service))
+        };
+        let stopping: BTreeSet<_> = nodes.iter().filter(is_stopping_host).map(NodeRecord::node_id).collect();
+
+        let asked: BTreeSet<NodeId> = members.chain(stopping.iter().copied()).collect();
         let loads = join_all(asked.iter().map(|node| balance.load_of(*node))).await;
         let loads = asked.into_iter().zip(loads).filter_map(|(node, load)| Some((node, load?))).collect();
-        Self { own, nodes, pools, loads }
+        Self { own, nodes, pools, stopping, loads }
     }
 
     pub(super) fn strain(&self, node: NodeId) -> Option<Strain> {
@@ -77,6 +85,37 @@ impl<'a> Survey<'a> {
         nodes.into_iter().filter_map(member).collect()
     }
 
+    /// Returns the hosts of all pools of rooms, whatever their versions.
+    pub(super) fn surge_round(&self) -> Round {
+        let pools = self.pools.keys().filter(|(kind, _)| *kind == Kind::Rooms);
+        let members = pools.flat_map(|(_, members)| members).chain(&self.stopping);
+        let nodes: BTreeSet<_> = members.copied().chain([self.own]).collect();
+
+        let host = |node: NodeId| {
+            let load = self.loads.get(&node);
+            let counts = room_services(&self.pools).filter_map(|service| load?.rooms.get(service));
+            Host {
+                node,
+                rooms: counts.map(|count| usize::try_from(*count).unwrap_or_default()).sum(),
+                space: load.and_then(|load| load.space),
+                is_stopping: self.stopping.contains(&node),
+            }
+        };
+        let mut hosts: Vec<_> = nodes.into_iter().map(host).collect();
+        hosts.retain(|host| !host.is_stopping || host.rooms > 0);
+
+        Round {
+            own: self.own,
+            is_joining: self.nodes.get(self.own).is_none_or(|node| node.state() == NodeState::Joining),
+            are_versions_mixed: hosts.iter().any(|host| self.version(host.node) != self.version(self.own)),
+            hosts,
+        }
+    }
+
+    fn version(&self, node: NodeId) -> Option<&String> {
+        self.nodes.get(node)?.labels.get("version")
+    }
+
     /// Returns a member's count, or the reason why it can't be compared with this node's.
     fn count(&self, key: &PoolKey, node: NodeId) -> Result<usize, State> {
         let own_load = self.loads.get(&self.own).ok_or(State::Unfit)?;
@@ -91,9 +130,8 @@ impl<'a> Survey<'a> {
             }
         };
 
-        let version = |node: NodeId| self.nodes.get(node).and_then(|node| node.labels.get("version"));
         match count {
-            Some(count) if version(node) == version(self.own) => Ok(count),
+            Some(count) if self.version(node) == self.version(self.own) => Ok(count),
             _ => Err(State::Mixed),
         }
     }
@@ -109,6 +147,10 @@ impl Balance {
         let peer = timeout_at(deadline, self.mesh.links.connect(node)).await.ok()??;
         serde_json::from_slice(own::ask(&peer, LOAD, Vec::new(), deadline).await?.body()).ok()
     }
+}
+
+fn room_services(pools: &BTreeMap<PoolKey, Vec<String>>) -> impl Iterator<Item = &String> {
+    pools.iter().filter(|((kind, _), _)| *kind == Kind::Rooms).flat_map(|(_, services)| services)
 }
 
 /// Returns this node's pools and their services. Services with the same healthy hosts share a pool.

@@ -131,6 +131,16 @@ impl Monitor {
         self.may_have_space.notify_one();
     }
 
+    /// Limits the number of further new rooms, or lifts that limit.
+    pub(crate) fn set_quota(&self, quota: Option<usize>) {
+        self.change(|rule| rule.set_quota(quota));
+    }
+
+    /// The share of its space for rooms that the node uses: 0 if it is idle, and at least 1 if it is full.
+    pub(crate) fn fill(&self) -> f64 {
+        self.state.lock().rule.fill()
+    }
+
     /// The cores that the node may use, or 0 if it measures nothing.
     pub(crate) fn cores(&self) -> f64 {
         self.state.lock().rule.cores()

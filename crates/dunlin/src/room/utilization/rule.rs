@@ -27,6 +27,8 @@ const OVERSHOOT_MAX: f64 = 0.04;
 const BUSY_ROOMS_MIN: usize = 4;
 /// Above this utilization, placement considers all of a node's work and memory, and not only its rooms' time.
 const CROWDED: f64 = 0.5;
+/// The least share of memory that counts as space for rooms, however much an idle node needs.
+const ROOM_MEMORY_MIN: f64 = 0.1;
 
 /// How much of its capacity a node uses. At 0.8, it is *full*.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize)]
@@ -90,6 +92,8 @@ pub(in crate::room) enum Shortage {
     RoomsMax,
     /// The node's remaining capacity is in its [`Reserve`].
     Relief,
+    /// The cluster couldn't hold the room once a deployment has stopped its old nodes.
+    Deployment,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,6 +146,10 @@ pub(super) struct Rule {
     /// `None` on a node that measures nothing.
     slow_start: Option<SlowStart>,
     reserve: Reserve,
+    /// The further new rooms that a deployment leaves space for.
+    quota: Option<usize>,
+    /// The share of memory that the node used when it last had no rooms.
+    idle_memory: f64,
     opening: RoomCount,
     running: RoomCount,
     sessions: usize,
@@ -194,6 +202,10 @@ impl Rule {
         self.reserve = reserve;
     }
 
+    pub(super) const fn set_quota(&mut self, quota: Option<usize>) {
+        self.quota = quota;
+    }
+
     /// Takes all limits that currently apply.
     pub(super) fn handle_memory(&mut self, samples: &[MemorySample]) {
         let occupancy = self.occupancy();
@@ -219,6 +231,7 @@ impl Rule {
         if let Reserve::Kept { share, room_share } = &mut self.reserve {
             *share += *room_share;
         }
+        self.quota = self.quota.map(|quota| quota.saturating_sub(1));
         self.add_room(Phase::Opening, activity);
     }
 
@@ -274,6 +287,14 @@ impl Rule {
         cpu.max(memory) / rooms as f64
     }
 
+    /// Unlike the utilization, this leaves out the memory that stays behind if the node's rooms move.
+    pub(super) fn fill(&self) -> f64 {
+        let Shares { cpu, memory } = self.shares();
+        let by_cpu = if self.ignores_measured_cpu && self.simulated.is_none() { 0.0 } else { cpu / FULL };
+        let by_memory = (memory - self.idle_memory) / (FULL - self.idle_memory).max(ROOM_MEMORY_MIN);
+        by_cpu.max(by_memory).max(f64::from(self.shortage.is_some()))
+    }
+
     pub(super) fn pressure(&self) -> Pressure {
         match self.shortage {
             None if self.is_held_up() => Pressure::HeldUp,
@@ -292,6 +313,9 @@ impl Rule {
     fn decide_new(&self, activity: Activity) -> Decision {
         if let Some(shortage) = self.shortage {
             return Decision::Reject(shortage);
+        }
+        if self.quota == Some(0) {
+            return Decision::Reject(Shortage::Deployment);
         }
 
         let decisions =
@@ -340,6 +364,10 @@ impl Rule {
 
     fn update(&mut self) {
         let Shares { cpu, memory } = self.shares();
+        if self.admitted().all == 0 {
+            self.idle_memory = memory;
+        }
+
         let limit = |shortage| if self.shortage == Some(shortage) { FULL_UNTIL } else { FULL };
         let has_rooms = self.admitted().all >= BUSY_ROOMS_MIN;
         let counts_cpu = self.simulated.is_some() || (has_rooms && !self.ignores_measured_cpu);
@@ -400,7 +428,8 @@ impl Decision {
 }
 
 impl Shortage {
-    pub(in crate::room) const ALL: [Self; 4] = [Self::Cpu, Self::Memory, Self::RoomsMax, Self::Relief];
+    pub(in crate::room) const ALL: [Self; 5] =
+        [Self::Cpu, Self::Memory, Self::RoomsMax, Self::Relief, Self::Deployment];
 
     pub(in crate::room) const fn name(self) -> &'static str {
         match self {
@@ -408,6 +437,7 @@ impl Shortage {
             Self::Memory => "memory",
             Self::RoomsMax => "rooms_max",
             Self::Relief => "relief",
+            Self::Deployment => "deployment",
         }
     }
 }

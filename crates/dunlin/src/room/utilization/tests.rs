@@ -247,6 +247,30 @@ fn new_rooms_get_only_the_capacity_that_overloaded_nodes_do_not_need() {
 }
 
 #[test]
+fn a_quota_limits_only_new_rooms() {
+    let mut model = Model::new(0, 0.04);
+    model.rule.set_quota(Some(2));
+    for _ in 0..2 {
+        assert_eq!(model.admitted(), [true; 3]);
+        model.rule.admit(Activity::Ticking);
+    }
+    assert_eq!(model.rule.decide(Priority::New, Activity::Quiet), Decision::Reject(Shortage::Deployment));
+    assert_eq!(model.admitted(), [false, true, true]);
+
+    model.rule.set_quota(None);
+    assert_eq!(model.admitted(), [true; 3]);
+}
+
+#[test]
+fn the_fill_leaves_out_the_memory_of_an_idle_node() {
+    let mut model = Model::new(0, 0.0);
+    for (rooms, used, fill) in [(0, 400, 0.0), (10, 600, 0.5), (20, 800, 1.0)] {
+        model.hold(rooms, used);
+        assert!((model.rule.fill() - fill).abs() < 0.01, "{rooms} rooms fill {}", model.rule.fill());
+    }
+}
+
+#[test]
 fn a_new_room_waits_for_the_other_nodes_but_does_not_fail_without_them() {
     let mut model = Model::new(0, 0.04);
     model.rule.set_reserve(Reserve::Unknown);

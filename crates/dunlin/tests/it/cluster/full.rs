@@ -23,6 +23,9 @@ impl Inn {
     }
 }
 
+/// Long enough for a new node to conclude that it replaces no other.
+const SCALE_OUT_TIME: Duration = Duration::from_secs(35);
+
 type Visit = Result<u32, (u32, Value)>;
 
 fn inns() -> App {
@@ -111,7 +114,27 @@ async fn new_rooms_avoid_a_full_node_fail_at_once_if_all_are_full_and_go_to_a_ne
     assert!(began.elapsed() < Duration::from_millis(200));
 
     cluster.start("three", inns()).await.unwrap();
+    sleep(SCALE_OUT_TIME).await;
     visit_all(cluster.node("one"), 20..30, Ok(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_node_keeps_its_space_for_the_rooms_of_a_full_one_until_that_has_stopped() {
+    let mut cluster = TestCluster::new();
+    cluster.start("one", inns()).await.unwrap();
+    visit_all(cluster.node("one"), 0..20, Ok(1)).await;
+    cluster.node("one").simulate_utilization(0.85, 0.0);
+
+    cluster.start("two", inns()).await.unwrap();
+    visit_all(cluster.node("two"), 20..25, full()).await;
+    sleep(Duration::from_secs(10)).await;
+    visit_all(cluster.node("two"), 20..25, full()).await;
+
+    cluster.stop("one").await;
+    visit_all(cluster.node("two"), 0..20, Ok(2)).await;
+    // The second node reports no load, as a much larger one would.
+    sleep(Duration::from_secs(10)).await;
+    visit_all(cluster.node("two"), 20..25, Ok(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -231,10 +254,10 @@ async fn a_new_node_takes_running_rooms_before_new_ones() {
     }
     sleep(Duration::from_secs(2)).await;
 
-    assert_eq!((admitted, counts(&cluster)), (1, [21, 20]));
+    assert_eq!((admitted, counts(&cluster)), (0, [21, 19]));
 
     cluster.node("one").simulate_utilization(0.85, 0.0);
-    sleep(Duration::from_secs(3)).await;
+    sleep(SCALE_OUT_TIME).await;
     assert_eq!(visit(&client, 200).await, Ok(1));
 }
 
@@ -247,11 +270,11 @@ async fn a_new_node_reserves_nothing_for_rooms_that_do_not_come() {
         .await
         .unwrap();
     let client = cluster.node("two").connect_with(ClientConfig::default()).await.unwrap();
-    assert_eq!([visit(&client, 100).await, visit(&client, 101).await], [Ok(1), full()]);
+    assert_eq!([visit(&client, 100).await, visit(&client, 101).await], [full(), full()]);
 
-    sleep(Duration::from_secs(10)).await;
+    sleep(SCALE_OUT_TIME).await;
     visit_all(cluster.node("two"), 102..110, Ok(1)).await;
-    assert_eq!(counts(&cluster), [40, 9]);
+    assert_eq!(counts(&cluster), [40, 8]);
 }
 
 mod renovated {
