@@ -4,10 +4,10 @@
 //! A deployment starts a node before it stops one, so the cluster briefly has more capacity than it will
 //! keep. A node can't know whether it replaces another one. So it counts itself as **extra** until an older
 //! node has left, or until it has served for so long that none is likely to. All nodes then share a **quota**
-//! of new rooms, because a node that sheds rooms to the extra one would otherwise admit others in their place.
+//! of new rooms, because a node that sheds rooms to the extra one would otherwise admit others instead.
 //!
 //! Invariants: the quota applies only to new rooms, and only in a cluster that would be crowded without its
-//! extra and stopping nodes. No node stays extra for longer than [`RELEASE_TIME`] after it has begun to serve.
+//! extra and stopping nodes. No node serves as an extra one for longer than [`RELEASE_TIME`].
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
