@@ -305,3 +305,21 @@ for (const [moment, { site, act }] of Object.entries(MOMENTS)) {
     assert.equal(await rig.total("dunlin_script_process_failures_total"), 0);
   });
 }
+
+for (const fault of ["growing list of objects", "growing list of numbers", "growing map"]) {
+  test(`${fault} in a room's own state costs no other room`, async (context) => {
+    const rig = new Rig(context);
+    const culprit = await rig.begin();
+    await arm(rig, culprit, fault, "tick");
+
+    // The growth ends with its first strike. A host then loads its last save, which is still large.
+    await eventually(async () => assert(await rig.total("dunlin_room_strikes_total")), WAIT_MS);
+    const replacements = await rig.total("dunlin_script_process_replacements_total");
+    rig.fix();
+    await sleep(3000);
+    await rig.checkInnocents(false);
+    await rig.checkQuietRoom();
+    assert.equal(await rig.total("dunlin_script_process_failures_total"), 0);
+    assert(replacements <= 4, `the copies of its saves pass for a leak: the rooms have moved ${replacements} times`);
+  });
+}

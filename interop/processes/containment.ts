@@ -21,6 +21,16 @@ const FAULTS: Record<string, (trap: Trap) => unknown> = {
     for (;;) kept.push(chunk());
   },
   leak: () => leaked.push(chunk().slice(0, 1 << 15)),
+  // These take about 5 MB a second. Packing needs the most memory for small objects, and copies a collection at once.
+  "growing list of objects": (trap) => {
+    for (let index = 0; index < 6000; index++) trap.list.push({ x: index, y: index });
+  },
+  "growing list of numbers": (trap) => {
+    for (let index = 0; index < 20_000; index++) trap.list.push(index + 0.5);
+  },
+  "growing map": (trap) => {
+    for (let index = 0; index < 4000; index++) trap.map.set(trap.map.size, { x: index });
+  },
   exit: () => process.exit(3),
   freeze: () => execSync("sleep 60"),
   "unsavable value": (trap) => {
@@ -33,6 +43,8 @@ class Trap {
   fault = "";
   site = "";
   extra: unknown = null;
+  list: unknown[] = [];
+  map = new Map<number, object>();
 
   pass(site: string) {
     // The test writes the first file once this state is saved. The second one stands for a fix.

@@ -7,6 +7,7 @@ import { readFileSync } from "node:fs";
 import v8 from "node:v8";
 import vm from "node:vm";
 import { pulse } from "./pulse.js";
+import { heap } from "./state/space.js";
 import { heapBytes } from "./usage.js";
 import { report } from "./wire.js";
 
@@ -22,6 +23,8 @@ const YOUNG_SHARE_MAX = 0.02;
 const LOADED_SHARE_MAX = 0.5;
 /** A collection marks objects for a while, and is reported afterward, so it can miss rooms that have ended this lately. */
 const COLLECTION_MS_MAX = 2000;
+/** How long a measurement waits for a moment without a large save or load. */
+const POSTPONED_MS_MAX = 3000;
 
 /** @typedef {(options?: { type: "minor" }) => void} Collector */
 
@@ -41,6 +44,12 @@ export class Garbage {
   #live = { bytes: 0, rooms: 0, roomsMax: 0 };
   /** Whether rooms have come from the previous process since then. */
   #hasArrivals = false;
+  /** The IDs of the rooms that are between two slices of a save or load. @type {Set<number>} */
+  #slicing = new Set();
+  /** Whether the last collection may have kept the copies that such work makes. They are no leak. */
+  #mayHaveCopies = false;
+  /** Since when a measurement has waited for those copies to go. @type {number | undefined} */
+  #postponedAt;
   /** Only a full collection clears its entry. Observing all collections would slow down the frequent small ones. */
   #sentinels = new FinalizationRegistry(() => this.#handleCollection());
   /** Node 26 also clears the entry of a young object in a small collection, so sentinels grow old here first. */
@@ -50,6 +59,8 @@ export class Garbage {
   /** @param {import("./usage.js").Usage} usage */
   constructor(usage) {
     this.#usage = usage;
+    heap.bytesMax = usage.heapMax;
+    heap.hasSpaceFor = (bytes) => this.#hasSpaceFor(bytes);
     this.#awaitCollection();
   }
 
@@ -79,6 +90,18 @@ export class Garbage {
     this.#endTimes.push(performance.now());
   }
 
+  /** @param {number} id */
+  handleSlice(id) {
+    this.#slicing.add(id);
+    this.#mayHaveCopies = true;
+  }
+
+  /** @param {number} id */
+  handleLastSlice(id) {
+    // The running job still refers to the copies.
+    if (this.#slicing.delete(id) && this.#postponedAt !== undefined) setImmediate(() => this.#measureWithoutCopies());
+  }
+
   collectIfNeeded() {
     if (this.#ended <= (this.#rooms.size + this.#ended) * ENDED_SHARE_MIN) return;
     if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN) return;
@@ -100,10 +123,10 @@ export class Garbage {
   reportNeed() {
     if (!this.#isLoaded) return;
     const { bytes, rooms, roomsMax } = this.#live;
-    const heap = { share: bytes / this.#usage.heapMax, rooms, roomsMax };
+    const inHeap = { share: bytes / this.#usage.heapMax, rooms, roomsMax };
     // Buffers and WebAssembly leak outside the heap.
     const resident = { share: process.memoryUsage.rss() / this.#usage.memoryMax, rooms: this.#rooms.size };
-    const need = heap.share > resident.share ? heap : resident;
+    const need = inHeap.share > resident.share ? inHeap : resident;
     report({ Need: { ...need, hasArrivals: this.#hasArrivals } });
   }
 
@@ -118,8 +141,19 @@ export class Garbage {
   #promoteIfNeeded() {
     const youngBytes = v8.getHeapStatistics().used_heap_size - heapBytes();
     if (youngBytes <= this.#usage.heapMax * YOUNG_SHARE_MAX) return;
+    this.#promote();
+  }
 
-    // An object becomes old when it survives its second small collection.
+  /** Collects only as much garbage as it takes to tell. @param {number} bytes */
+  #hasSpaceFor(bytes) {
+    const fits = () => v8.getHeapStatistics().used_heap_size + bytes <= this.#usage.heapMax;
+    if (!fits()) this.#promote();
+    if (!fits()) this.collectNow();
+    return fits();
+  }
+
+  /** An object becomes old when it survives its second small collection. */
+  #promote() {
     this.#collect ??= exposeCollector();
     this.#collect({ type: "minor" });
     this.#collect({ type: "minor" });
@@ -148,6 +182,23 @@ export class Garbage {
     // The heap still has the garbage of interrupted code.
     if (Atomics.load(pulse.interruptions, 0) > 0) return;
 
+    const looksScarce = v8.getHeapStatistics().used_heap_size >= this.#usage.heapMax * MEMORY_SHARE_MIN;
+    if (!this.#mayHaveCopies || !looksScarce) return this.#reportLive();
+
+    this.#postponedAt ??= performance.now();
+    if (performance.now() - this.#postponedAt < POSTPONED_MS_MAX) this.#measureWithoutCopies();
+    else this.#reportLive();
+  }
+
+  #measureWithoutCopies() {
+    if (this.#postponedAt === undefined || this.#slicing.size > 0) return;
+    this.collectNow();
+    this.#reportLive();
+  }
+
+  #reportLive() {
+    this.#postponedAt = undefined;
+    this.#mayHaveCopies = this.#slicing.size > 0;
     this.#measureLive();
     // A collection promotes young objects, so the last report may be far too low.
     this.#usage.report();

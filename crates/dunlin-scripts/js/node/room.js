@@ -12,6 +12,7 @@ import { allowTimeFor, beat } from "./pulse.js";
 import { RecentMessages } from "./quiet.js";
 import { SlicedJob } from "./sliced.js";
 import { JsonReader } from "./state/json.js";
+import { checkSpace } from "./state/space.js";
 import { Parts } from "./sync/parts.js";
 import { PendingTimers } from "./timers.js";
 import { effects, Frame, FRAME_LEN_MAX, heldMessages, Kind, notify, send, workOf } from "./wire.js";
@@ -228,9 +229,7 @@ export class NodeRoom {
       case Kind.CONTINUE:
         return this.#runSlices(Number(detail));
       case Kind.PIECE:
-        this.#arriving ??= new JsonReader();
-        this.#arriving.write(payload);
-        return INCOMPLETE;
+        return this.#receivePiece(payload);
       case Kind.CONSTRUCT:
         return this.#construct(detail);
       case Kind.RESTORE:
@@ -257,6 +256,18 @@ export class NodeRoom {
     }
   }
 
+  /** @param {string} piece */
+  #receivePiece(piece) {
+    // A failure must free the earlier pieces.
+    const reader = this.#arriving ?? new JsonReader();
+    this.#arriving = undefined;
+    checkSpace(reader.len);
+    reader.write(piece);
+
+    this.#arriving = reader;
+    return INCOMPLETE;
+  }
+
   /** Returns the slices' piece of the reply. @param {number} count */
   #runSlices(count) {
     if (!this.#sliced) throw new Error("the room has no save or load to continue");
@@ -272,6 +283,7 @@ export class NodeRoom {
     }
 
     this.timers.hold();
+    this.#jobs.garbage.handleSlice(this.id);
     return `${piece}${INCOMPLETE}`;
   }
 
@@ -281,6 +293,7 @@ export class NodeRoom {
 
     this.#sliced = undefined;
     this.timers.release();
+    this.#jobs.garbage.handleLastSlice(this.id);
     this.#jobs.prepend(sliced.heldJobs);
   }
 
@@ -329,6 +342,7 @@ export class NodeRoom {
     for (;;) {
       // Any slice may run `migrate` on the whole state, or be followed at once by the others.
       allowTimeFor(reader.len);
+      checkSpace(reader.len);
       if (slices.next().done) return;
       yield;
     }

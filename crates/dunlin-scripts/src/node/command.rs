@@ -81,6 +81,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/node/state/plain.js",
     "js/node/state/shown.js",
     "js/node/state/slices.js",
+    "js/node/state/space.js",
     "js/node/state/unpack.js",
     "js/node/state/warnings.js",
     "js/node/state/witness.js",

@@ -46,6 +46,12 @@ pub(super) const TIMEOUTS_TIME: Duration = Duration::from_millis(800);
 pub(super) const TIMEOUTS_CHECK_TIME: Duration = Duration::from_millis(20);
 /// How often a room that can't be saved tries to leave a leaking process.
 pub(super) const LEAVE_EVERY: Duration = Duration::from_secs(2);
+/// A room with a longer state lets much smaller ones leave a retired process first.
+pub(super) const SMALL_STATE_LEN_MAX: usize = 256 << 10;
+/// How long it waits for them in all. That covers their [`RESPONSES_TIME`], and fits into [`VACATE_TIME`].
+pub(super) const DEPARTURE_TIME: Duration = Duration::from_secs(2);
+/// How often it checks whether they have left.
+pub(super) const DEPARTURE_CHECK_TIME: Duration = Duration::from_millis(20);
 /// The largest state that dunlin saves or moves.
 pub(super) const STATE_LEN_MAX: usize = 96 << 20;
 /// A larger state is sent in pieces. Node parses one in about 10 ms, while its other rooms wait.

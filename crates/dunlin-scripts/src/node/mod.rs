@@ -16,6 +16,7 @@ mod arrivals;
 mod blame;
 mod cells;
 mod command;
+mod departure;
 mod held;
 mod keeper;
 mod launch;

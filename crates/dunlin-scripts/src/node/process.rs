@@ -34,6 +34,11 @@ pub(super) trait Recipient: Send + Sync {
         true
     }
 
+    /// What is known of the length of its packed state, if it is going to leave a retired process.
+    fn departing_len(&self) -> Option<usize> {
+        None
+    }
+
     /// Returns the response if the frame is a request.
     fn handle_frame(self: Arc<Self>, process: &Arc<Process>, frame: Frame) -> Option<String>;
 
@@ -171,6 +176,11 @@ impl Process {
 
     pub(super) fn tenant(&self, id: u32) -> Option<Arc<dyn Recipient>> {
         self.state.lock().tenants.get(&id).cloned()
+    }
+
+    /// The shortest known length among the states that have yet to leave.
+    pub(super) fn departing_len_min(&self) -> Option<usize> {
+        self.state.lock().tenants.values().filter_map(|tenant| tenant.departing_len()).min()
     }
 
     /// Waits until a job of this kind may run any number of slices.

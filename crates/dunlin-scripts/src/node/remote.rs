@@ -8,6 +8,7 @@ use dunlin::{Room, Session};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::departure::must_wait;
 use super::held::HeldMessages;
 use super::limits::{
     CONCURRENT_SLICES_MAX, OVERSIZED_HEAP_PARTS, PIECE_LEN_MAX, POSTED_MAX, SLICES_PER_JOB_MAX,
@@ -83,6 +84,13 @@ impl Remote {
     pub(super) fn is_oversized(&self, state_len: usize) -> bool {
         let heap_max = self.line.process.reports.lock().usage.map_or(u64::MAX, |usage| usage.heap_bytes_max);
         state_len > STATE_LEN_MAX || state_len as u64 > heap_max / OVERSIZED_HEAP_PARTS
+    }
+
+    /// Whether a much smaller room has yet to leave the process.
+    pub(super) fn must_let_others_leave(&self) -> bool {
+        let len = self.tenant().state_len.load(Ordering::Relaxed);
+        // Most rooms are small, and need not look at all others.
+        must_wait(len, 0) && self.line.process.departing_len_min().is_some_and(|other| must_wait(len, other))
     }
 
     pub(super) fn standing(&self) -> Standing {

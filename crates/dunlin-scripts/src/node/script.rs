@@ -108,6 +108,7 @@ impl NodeScript {
         let job = Job { number: len_max as u32, ..Job::new(Kind::Save) };
         let reply = self.remote.run_in_slices(job, "").await?;
         let mut state = String::from_utf8(reply).map_err(Thrown::new)?;
+        self.remote.tenant().state_len.store(state.len(), Ordering::Relaxed);
         self.remote.tenant().is_oversized.store(self.remote.is_oversized(state.len()), Ordering::Relaxed);
 
         // A second line names the flaw.

@@ -1,7 +1,7 @@
 //! [`Tenant`]: one room, as the thread that reads the process's frames sees it.
 
 use std::io::{self, Write as _};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -78,6 +78,10 @@ pub(super) struct Tenant {
     pub(super) has_changed: AtomicBool,
     /// Whether its state was too large for a save when it was last packed.
     pub(super) is_oversized: AtomicBool,
+    /// The length of its state when it was last packed, perhaps only up to a limit. 0 until then.
+    pub(super) state_len: AtomicUsize,
+    /// Whether it has failed to leave a retired process, so that no other room should wait for it.
+    pub(super) is_staying: AtomicBool,
     /// The operations that the room has started so far.
     pub(super) operation_count: AtomicU64,
     /// Those whose result isn't in the outbox yet.
@@ -140,6 +144,8 @@ impl Tenant {
             id,
             embedder,
             is_oversized: AtomicBool::new(false),
+            state_len: AtomicUsize::new(0),
+            is_staying: AtomicBool::new(false),
             awaiting: JobSet::default(),
             reading_members: JobSet::default(),
             quiet: AtomicU32::new(0),
@@ -300,6 +306,11 @@ impl Tenant {
 }
 
 impl Recipient for Tenant {
+    fn departing_len(&self) -> Option<usize> {
+        let is_staying = self.is_staying.load(Ordering::Relaxed);
+        if is_staying { None } else { Some(self.state_len.load(Ordering::Relaxed)) }
+    }
+
     fn handle_frame(self: Arc<Self>, process: &Arc<Process>, frame: Frame) -> Option<String> {
         let Frame { kind, room, reply, body } = frame;
         let is_gone = room != self.id;

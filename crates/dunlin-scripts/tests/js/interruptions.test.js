@@ -134,6 +134,24 @@ test("the rooms leave a process before its leak reaches `node.memory`", async (t
 
 const SMALL_HEAP = { NODE_OPTIONS: "--max-old-space-size=128" };
 
+for (const item of ["({ x: at, y: at })", "[at, at + 0.5]"]) {
+  test(`a room that leaks \`${item}\` into its own state costs another one nothing`, async (t) => {
+    const { server, bad, good } = await serve(t, "", SMALL_HEAP);
+    await good.run("this.state.credits++");
+
+    const first = await good.run("process.pid");
+    await eventually(async () => {
+      await bad.run(`this.state.log ??= []; for (let at = 0; at < 10_000; at++) this.state.log.push(${item})`);
+      assert.notEqual(await good.run("process.pid"), first);
+    });
+
+    // This waits until the large room has moved, or has given up.
+    assert.equal(await bad.run("this.state.log.length > 0"), true);
+    assert.equal(await good.run("this.state.credits"), 1);
+    assert.doesNotMatch(server.output, /the Node process failed/);
+  });
+}
+
 test("the data that a project loads is no leak", async (t) => {
   // These are 64 MB.
   const code = "await sleep(800); const catalog = Array.from({ length: 32_768 }, () => new Array(256).fill(1));";

@@ -1,13 +1,15 @@
 // Writes a state in the format of crates/dunlin-scripts/docs/stored-state.md. Read next: unpack.js.
 //
 // Invariants: a state that js/state.js can save has the same text here, unless it holds a listed constant. Nothing
-// recurses, so any depth works. Nothing throws: what can't be kept is reported, and marked for the reader.
+// recurses, so any depth works. Only a lack of memory throws: what can't be kept is reported, and marked for the
+// reader.
 
 import { types } from "node:util";
 import { allowTimeFor } from "../pulse.js";
 import { classOf, hiddenKeys, hidesData, isOrdinary, kindOf } from "./classes.js";
 import { PLAIN_LEVELS_MAX, PlainSearch } from "./plain.js";
 import { finish } from "./slices.js";
+import { checkSpace, checkSpaceForCopy, OutOfSpace } from "./space.js";
 
 /** js/state.js can't save a deeper state, so it must not load one. */
 const PLAIN_DEPTH_MAX = 200;
@@ -146,6 +148,7 @@ class Writer {
       const work = this.#len - this.#plainLen + this.#plainLen / PLAIN_SPEEDUP;
       if (work >= pauseAt) {
         pauseAt = work + SLICE_WORK;
+        checkSpace(this.#len);
         this.#options.witness?.handlePause();
         yield;
       }
@@ -194,6 +197,7 @@ class Writer {
         const mayBePlain = takesPlain && (hasItems || (keys !== undefined && typeof value === "object"));
         text += (mayBePlain && this.#writePlain(value, hasItems ? frame : undefined)) || this.#begin(value);
       } catch (error) {
+        if (error instanceof OutOfSpace) throw error;
         text += this.#lose(`threw while it was saved: ${error}`);
       }
       if (this.#stack.length > depth || text.length > Math.min(this.#lenMax, CHUNK_LEN)) return text;
@@ -323,9 +327,11 @@ class Writer {
         this.#push(object, "list", object, "]");
         return "[";
       case Map.prototype:
+        checkSpaceForCopy(2 * object.size);
         this.#push(object, "map", keysAndValues(object), "]}");
         return '{"$":"Map","v":[';
       case Set.prototype:
+        checkSpaceForCopy(object.size);
         this.#push(object, "list", [...object], "]}");
         return '{"$":"Set","v":[';
       case null:

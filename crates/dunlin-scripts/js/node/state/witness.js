@@ -4,7 +4,8 @@
 // Before each pause, it copies the direct contents of the objects that the slice has reached. If they are all the same
 // at the end, the text shows the state of one moment. That costs far less than packing it again.
 
-import { isDeepStrictEqual } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
+import { checkSpaceForCopy, OutOfSpace } from "./space.js";
 
 /** A longer array is copied as a whole, which is faster and doesn't box its numbers. */
 const INLINED_LEN_MAX = 1024;
@@ -63,7 +64,8 @@ function isSame({ objects, saves, contents }) {
     const current = contentsOf(objects);
     const isSameData = saves.every(({ custom, object, data }) => isDeepStrictEqual(custom.save(object), data));
     return isSameData && current.length === contents.length && current.every((items, at) => areSame(items, contents[at]));
-  } catch {
+  } catch (error) {
+    if (error instanceof OutOfSpace) throw error;
     // The next attempt reports a `save` that throws.
     return false;
   }
@@ -85,10 +87,18 @@ function contentsOf(objects) {
   const contents = [items];
   for (const object of objects) {
     items.push(object);
+    checkSpaceForCopy(itemCount(object));
     if (Array.isArray(object) && object.length > INLINED_LEN_MAX) contents.push(object.slice());
     else addItems(items, object);
   }
   return contents;
+}
+
+/** The items that a copy of a collection has. @param {object} object */
+function itemCount(object) {
+  if (Array.isArray(object)) return object.length;
+  if (types.isMap(object)) return 2 * object.size;
+  return types.isSet(object) ? object.size : 0;
 }
 
 /** @param {unknown[]} items @param {any} object */

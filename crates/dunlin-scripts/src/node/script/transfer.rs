@@ -10,15 +10,17 @@
 //!
 //! Invariant: the node may drop these futures at any `await`, and the state is then still in one place.
 
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use dunlin::service::Drain;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::NodeScript;
 use crate::class::Class;
 use crate::fault::Thrown;
-use crate::node::limits::{LEAVE_EVERY, RESPONSES_TIME, STATE_LEN_MAX};
+use crate::node::departure::next_len_max;
+use crate::node::limits::{DEPARTURE_CHECK_TIME, DEPARTURE_TIME, LEAVE_EVERY, RESPONSES_TIME, STATE_LEN_MAX};
 use crate::node::process::Standing;
 use crate::node::remote::Remote;
 use crate::node::wire::{Job, Kind};
@@ -99,7 +101,7 @@ impl NodeScript {
 
         // As in a move, a callback that waits longer than this never runs.
         timeout(RESPONSES_TIME, self.prepare_to_leave()).await.ok();
-        let packed = self.pack(STATE_LEN_MAX).await;
+        let packed = self.pack_in_turn().await;
         match packed.and_then(|state| self.flaw.as_ref().map_or(Ok(state), |flaw| Err(Thrown::new(flaw)))) {
             Ok(state) => {
                 self.transfer.state = Some(state);
@@ -110,8 +112,26 @@ impl NodeScript {
         }
     }
 
+    /// Packs the state once the much smaller rooms have left. Read next: `departure.rs`.
+    async fn pack_in_turn(&mut self) -> Result<String, Thrown> {
+        let deadline = tokio::time::Instant::now() + DEPARTURE_TIME;
+        loop {
+            while self.remote.must_let_others_leave() && tokio::time::Instant::now() < deadline {
+                sleep(DEPARTURE_CHECK_TIME).await;
+            }
+
+            let len_max = next_len_max(self.remote.tenant().state_len.load(Ordering::Relaxed));
+            let state = self.pack(len_max).await?;
+            let is_cut_off = self.flaw.is_some() && state.len() > len_max;
+            if !is_cut_off || len_max == STATE_LEN_MAX {
+                return Ok(state);
+            }
+        }
+    }
+
     fn stay(&mut self, thrown: &Thrown) -> Result<(), Thrown> {
         let tenant = self.remote.tenant();
+        tenant.is_staying.store(true, Ordering::Relaxed);
         if self.remote.standing() != Standing::Retired {
             tenant.embedder.abort(thrown);
             return Err(Thrown::unavailable());
@@ -142,6 +162,7 @@ impl NodeScript {
         }
 
         process.arrivals.lock().handle_arrival(Instant::now());
+        remote.tenant().state_len.store(state.len(), Ordering::Relaxed);
         self.remote = remote;
         self.settled_count = 0;
         self.parts.are_fresh = false;
