@@ -19,9 +19,10 @@ const CONNECTIONS = 12;
 const urlOf = (deployment, number) => `ws://${deployment.address(number, "clients")}/`;
 
 /** Starts nodes that have a second thread of each kind, however many cores the machine has. @param {Deployment} deployment */
-export function startBlocking(deployment) {
+export async function startBlocking(deployment) {
   deployment.settingsOf = () => ({ "node.shards": "2", "node.room_threads": "2" });
-  return deployment.startCluster();
+  await deployment.startDatabase();
+  await deployment.startCluster();
 }
 
 /** A client with a resumable session, and a function that cuts its connection. @param {string} url */

@@ -3,27 +3,25 @@
 //
 // Usage: node overload.mjs LOGS DUNLIN PROGRAM, where PROGRAM is built from overload.rs.
 // Needs PostgreSQL and two cores.
+//
+// A room's work is fixed, but a core's speed and spare time aren't. So the bounds on rates and counts follow what
+// machine.mjs measures in the same run. They only give way to a core that has become too small for the rooms that fit.
 import assert from "node:assert/strict";
-import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
-import { loadavg } from "node:os";
-import { join, resolve } from "node:path";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect } from "../../clients/web/dunlin.js";
-import { Launcher, get } from "./launcher.mjs";
+import { Rig, dunlin, isSeated, program } from "./overload-rig.mjs";
 import { startPostgres } from "./postgres.mjs";
 import { childrenOf } from "./tree.mjs";
 import { eventually } from "./wait.mjs";
 
 /** @import { TestContext } from "node:test" */
-/** @typedef {ReturnType<typeof connect>} Client */
-/** @typedef {Record<string, string>} Settings */
+/** @import { Span } from "./machine.mjs" */
+/** @import { Client, Player, Seat, Settings } from "./overload-rig.mjs" */
 /** @typedef {{ kind: "data" | "heap", megabytes: number, afterCrash: number }} Limit */
 /** @typedef {{ name: string, program: string, settings: Settings, limits: Limit[] }} Engine */
-/** @typedef {{ client: Client, key: string, response?: any, rejection?: { saved?: boolean } }} Seat */
-/** @typedef {{ client: Client, isPlaying: boolean }} Player */
+/** @typedef {{ steps: number, capacity: number, work: number }} Load `work` is what the core offered for `capacity`. */
 
-const [logs, dunlin, program] = process.argv.slice(2).map((path) => resolve(path));
 const TICK_RATE = 20;
 /** A core runs a little under 20 such rooms. */
 const TICK_MS = 2.5;
@@ -37,23 +35,32 @@ const WAITING = 150;
 const RELIEF_MS = 10_000;
 /** The first and the last core that this process may use. */
 const CORES = String(readFileSync("/proc/self/status", "utf8").match(/Cpus_allowed_list:\s*(.*)$/m)?.[1]).split(/\D/);
-const ONE_CORE = ["taskset", "--cpu-list", CORES[CORES.length - 1]];
-const OTHER_CORE = ["taskset", "--cpu-list", CORES[0]];
+const ONE_CORE = CORES[CORES.length - 1];
+const OTHER_CORE = CORES[0];
+/** The utilization up to which a node takes running rooms. They keep their rate while its core offers this share. */
+const USED_MAX = 0.9;
+/** With less, the bound on the rate would be too low to show anything. */
+const STEADINESS_MIN = 0.7;
+/** A room without options is saved this often. */
+const SAVE_MS = 2000;
 
 /** Returns the prefix for a node's command. @param {Limit["kind"]} kind @param {number} megabytes */
 function limited(kind, megabytes) {
-  if (kind === "data") return [...ONE_CORE, "prlimit", `--data=${megabytes << 20}`];
-  return [...ONE_CORE, "env", `NODE_OPTIONS=--max-old-space-size=${megabytes}`];
+  if (kind === "data") return ["prlimit", `--data=${megabytes << 20}`];
+  return ["env", `NODE_OPTIONS=--max-old-space-size=${megabytes}`];
 }
 
 const QUICKJS = { "scripts.main": "rooms.ts" };
 const NODE = { ...QUICKJS, "scripts.node": process.execPath };
 /** @type {Limit} */
 const DATA = { kind: "data", megabytes: 256, afterCrash: 190 };
-/** The megabytes of a data limit that V8 takes by reserving 512 for code, since a node is full at a share of its limit. */
-const RESERVED = 640;
-/** @type {Limit} */
-const NODE_DATA = { kind: "data", megabytes: DATA.megabytes + RESERVED, afterCrash: DATA.afterCrash + RESERVED };
+/** The megabytes of a data limit that an idle Node process takes, of which V8 reserves 512 for code. */
+const NODE_IDLE = 735;
+/**
+ * New rooms may fill 0.8 of a limit, and saved ones 0.9. These leave them 120 and 50 megabytes.
+ * @type {Limit}
+ */
+const NODE_DATA = { kind: "data", megabytes: Math.round((NODE_IDLE + 120) / 0.8), afterCrash: Math.round((NODE_IDLE + 50) / 0.9) };
 /** @type {Limit} */
 const HEAP = { kind: "heap", megabytes: 128, afterCrash: 64 };
 /** @type {Engine[]} */
@@ -63,112 +70,6 @@ const ENGINES = [
   { name: "node", program: dunlin, settings: NODE, limits: [NODE_DATA, HEAP] },
 ];
 
-/** The node under test, named `host`, and its clients. */
-class Rig extends Launcher {
-  /** @type {Client[]} */
-  #clients = [];
-  #lastKey = 0;
-
-  /** @param {TestContext} context @param {Engine} engine @param {string} part */
-  constructor(context, engine, part) {
-    super(`${engine.name}-${part}`, engine.program, logs, { isTemporary: true });
-    this.engine = engine;
-    copyFileSync(new URL("overload.ts", import.meta.url), join(this.folder, "rooms.ts"));
-    context.after(() => {
-      for (const client of this.#clients) client.close();
-      return this.close();
-    });
-  }
-
-  /** @param {{ command: string[], settings: Settings }} options `command` precedes the program. */
-  startHost({ command, settings }) {
-    this.hostOf("host").command = command;
-    this.describe = () => ({
-      listeners: ["clients", "admin"],
-      settings: { "node.name": "host", ...this.engine.settings, ...settings },
-    });
-    return this.start("host");
-  }
-
-  /** Starts a voter without rooms, and returns the settings with which the host joins it. */
-  async startVoter() {
-    const voters = { "cluster.voters.1": `http://${this.address("voter", "cluster")}` };
-    const settings = {
-      ...voters,
-      "node.name": "voter",
-      "cluster.voter.id": 1,
-      "cluster.voter.dir": "voter",
-      // The clients know only the host, so their sessions must not be balanced to the voter.
-      "clients.resume_grace": "none",
-      "cluster.balance": "false",
-    };
-    const own = this.program;
-    this.program = dunlin;
-    this.describe = () => ({ listeners: ["clients", "admin", "cluster"], settings });
-    await this.start("voter");
-    this.program = own;
-    return { ...voters, "cluster.listen": this.address("host", "cluster") };
-  }
-
-  /** Starts one of two equal nodes, with PostgreSQL as their registry and store. @param {string} name @param {string[]} command */
-  startPeer(name, command) {
-    writeFileSync(join(this.folder, "database"), `postgres://dunlin:hunter2@${this.host}/dunlin`, { mode: 0o600 });
-    this.hostOf(name).command = command;
-    const settings = { "cluster.registry": "postgres", "store.postgres_url_file": "database", ...this.engine.settings };
-    this.describe = () => ({
-      listeners: ["clients", "admin", "cluster"],
-      settings: { "node.name": name, ...settings },
-    });
-    return this.start(name);
-  }
-
-  /** Connects a player who keeps asking for a forge, and returns to it after a crash. @param {number} steps @returns {Player} */
-  addPlayer(steps) {
-    const client = connect(`ws://${this.address("host", "clients")}/`);
-    this.#clients.push(client);
-    const player = { client, isPlaying: false };
-    client.on("error", () => {});
-    client.stay("Forge.join", `room-${++this.#lastKey}`, () => {
-      player.isPlaying = true;
-      client.notify("Forge.load", steps);
-    });
-    return player;
-  }
-
-  /** Joins a room with a new client. Only a full node may reject that. @param {string} service @returns {Promise<Seat>} */
-  async enter(service, key = `room-${++this.#lastKey}`) {
-    const client = connect(`ws://${this.address("host", "clients")}/`, { reconnect: false });
-    this.#clients.push(client);
-    await client.ready();
-    try {
-      return { client, key, response: await client.request(`${service}.join`, key) };
-    } catch (error) {
-      const { code, details } = /** @type {{ code: unknown, details: any }} */ (error);
-      if (code !== 529 || details?.reason !== "node_full") throw error;
-      client.close();
-      return { client, key, rejection: details };
-    }
-  }
-
-  /** @param {number} steps the work of each tick */
-  async openMill(steps) {
-    const seat = await this.enter("Mill");
-    if (isSeated(seat)) await seat.client.request("Mill.load", steps);
-    return seat;
-  }
-
-  /** @param {string} name */
-  async metric(name) {
-    return (await this.metrics(["host"], { isStrict: true }))(name)[0];
-  }
-
-  checkReady() {
-    return get(`http://${this.address("host", "admin")}/readyz`);
-  }
-}
-
-/** @param {Seat} seat */
-const isSeated = (seat) => !seat.rejection;
 /** @type {(count: number, open: (index: number) => Promise<Seat>) => Promise<Seat[]>} */
 const openMany = (count, open) => Promise.all(Array.from({ length: count }, (_, index) => open(index)));
 /** @type {(service: string, seats: Seat[]) => Promise<unknown>} */
@@ -187,6 +88,27 @@ async function tickRate({ client }, end, service = "Mill") {
 async function slowestRate(players, ms) {
   const end = sleep(ms);
   return Math.min(...(await Promise.all(players.map((player) => tickRate(player, end, "Forge")))));
+}
+
+/** Returns the time from `from` until now. @param {number} from @returns {Span} */
+const since = (from) => ({ from, to: performance.now() });
+
+/**
+ * Checks a measured tick rate against a share of the best that the cores have allowed.
+ * @param {TestContext} context
+ * @param {Rig} rig
+ * @param {{ rate: number, share: number, span: Span, admission: Span }} measured `admission` is when the rooms opened.
+ * @param {string} fault
+ */
+function checkRate(context, rig, { rate, share, span, admission }, fault) {
+  const steadiness = Math.min(...rig.cores.map((core) => core.steadiness(span, admission)));
+  const bound = share * TICK_RATE * Math.min(1, Math.max(steadiness, STEADINESS_MIN) / USED_MAX);
+  const facts = `${rate.toFixed(1)} Hz for a bound of ${bound.toFixed(1)}, on cores with ${steadiness.toFixed(2)} of their best supply`;
+  context.diagnostic(facts);
+  rig.mark(facts);
+
+  const cause = steadiness >= STEADINESS_MIN ? fault : "the machine is too unsteady for this trial";
+  assert(rate >= bound, `${cause}: ${facts}`);
 }
 
 /** Returns the steps that take `TICK_MS` on this machine. @param {Rig} rig */
@@ -221,13 +143,15 @@ async function inputBacklogMs(rig, key, steps) {
 
 /** Overloads a node that rejects nothing, and returns how many rooms it could run. @param {TestContext} context @param {Rig} rig */
 async function measureCapacity(context, rig) {
-  await rig.startHost({ command: ONE_CORE, settings: { "node.rejects_when_full": "false" } });
+  await rig.startHost({ core: ONE_CORE, settings: { "node.rejects_when_full": "false" } });
   const steps = await calibrate(rig);
   const seats = await openMany(40, () => rig.openMill(steps));
   assert(seats.every(isSeated));
 
+  const began = performance.now();
   const end = sleep(4000);
   const rates = await Promise.all(seats.map((seat) => tickRate(seat, end)));
+  const { work } = rig.cores[0].supply(since(began));
   const capacity = rates.reduce((sum, rate) => sum + rate) / TICK_RATE;
   const utilization = await rig.metric("dunlin_node_utilization");
   // Such inputs are too slow to run on the thread that receives them.
@@ -239,7 +163,7 @@ async function measureCapacity(context, rig) {
   assert((await rig.metric("dunlin_room_ticks_skipped_total")) > 0);
   assert(backlogMs < 1000, "inputs queue up behind ticks");
   await rig.end("host", "SIGKILL");
-  return { steps, capacity };
+  return { steps, capacity, work };
 }
 
 /** @param {Rig} rig @param {number} steps */
@@ -260,10 +184,12 @@ async function checkHarmless(rig, steps) {
   assert.doesNotMatch(rig.log("host"), /the node is full/, "one pause fills the node");
 }
 
-/** @param {TestContext} context @param {Rig} rig @param {{ steps: number, capacity: number }} load */
-async function checkCrowd(context, rig, { steps, capacity }) {
+/** @param {TestContext} context @param {Rig} rig @param {Load} load */
+async function checkCrowd(context, rig, { steps, capacity, work }) {
   const loggedLen = ["host", "voter"].map((id) => rig.log(id).length);
   const offered = Math.ceil(4 * capacity);
+  rig.mark(`${offered} rooms begin to arrive`);
+  const arrivedAt = performance.now();
   const end = sleep(CROWD_MS + 3000);
   /** @type {Promise<number>[]} */
   const rates = [];
@@ -274,11 +200,14 @@ async function checkCrowd(context, rig, { steps, capacity }) {
     return seat;
   });
 
+  const admission = since(arrivedAt);
   const running = seats.filter(isSeated);
-  const slowest = Math.min(...(await Promise.all(rates)));
-  context.diagnostic(`${running.length} of ${offered} rooms run, the slowest at ${slowest.toFixed(1)} ticks per second`);
-  assert(slowest >= 0.9 * TICK_RATE, "running rooms have lost their rate");
-  assert(running.length >= 0.6 * capacity, "the node runs too few rooms");
+  const rate = Math.min(...(await Promise.all(rates)));
+  const currentCapacity = (capacity * rig.cores[0].supply(admission).work) / work;
+  const counts = `${running.length} of ${offered} rooms run, on a core that now holds ${currentCapacity.toFixed(1)}`;
+  context.diagnostic(counts);
+  checkRate(context, rig, { rate, share: 0.9, span: since(arrivedAt), admission }, "running rooms have lost their rate");
+  assert(running.length >= 0.6 * currentCapacity, `the node runs too few rooms: ${counts}`);
   assert.equal(await rig.metric("dunlin_rooms_rejected_total"), offered - running.length);
 
   await rig.checkReady();
@@ -295,20 +224,24 @@ async function checkCrowd(context, rig, { steps, capacity }) {
 
 /** Offers an idle node a crowd that would fill it many times within a second. @param {TestContext} context @param {Rig} rig */
 async function checkBurst(context, rig) {
-  await rig.startHost({ command: ONE_CORE, settings: {} });
+  await rig.startHost({ core: ONE_CORE, settings: {} });
   // A core runs about six such rooms.
   const steps = 3 * (await calibrate(rig));
   await sleep(3000);
 
+  rig.mark("the burst begins");
+  const arrivedAt = performance.now();
   const seats = await openMany(WAITING, async (index) => {
     await sleep((index * 1000) / WAITING);
     return rig.openMill(steps);
   });
+  const admission = since(arrivedAt);
   const running = seats.filter(isSeated);
   const end = sleep(4000);
-  const slowest = Math.min(...(await Promise.all(running.map((seat) => tickRate(seat, end)))));
-  context.diagnostic(`${running.length} of ${WAITING} rooms run, the slowest at ${slowest.toFixed(1)} ticks per second`);
-  assert(slowest >= 0.9 * TICK_RATE, "the burst has overloaded the node");
+  const rate = Math.min(...(await Promise.all(running.map((seat) => tickRate(seat, end)))));
+  context.diagnostic(`${running.length} of ${WAITING} rooms run`);
+  assert(running.length > 0, "the idle node has admitted no room");
+  checkRate(context, rig, { rate, share: 0.9, span: since(admission.to), admission }, "the burst has overloaded the node");
 }
 
 /** Kills one of two full nodes, and replaces it once the other runs all matches. @param {TestContext} context @param {Rig} rig */
@@ -321,29 +254,40 @@ async function checkReplacement(context, rig) {
 
   /** @type {Player[]} */
   const players = [];
+  const arrivedAt = performance.now();
   while (players.filter(({ isPlaying }) => !isPlaying).length < WAITING) {
     players.push(rig.addPlayer(steps));
     await sleep(100);
   }
   const playing = players.filter(({ isPlaying }) => isPlaying);
   const before = await slowestRate(playing, 4000);
+  const admission = since(arrivedAt);
 
+  rig.mark(`${playing.length} matches run, and the peer is killed`);
   await rig.end("peer", "SIGKILL");
   await eventually(() => slowestRate(playing, 0));
   await sleep(3000);
   const alone = await slowestRate(playing, 4000);
 
+  rig.mark("the replacement starts");
   const relieved = sleep(RELIEF_MS);
   await rig.startPeer("replacement", OTHER_CORE);
   await relieved;
-  const after = [await slowestRate(playing, 5000), await slowestRate(playing, 10_000)];
 
-  const rates = [before, alone, ...after].map((rate) => rate.toFixed(1));
+  const rates = [before, alone].map((rate) => rate.toFixed(1));
   context.diagnostic(`the slowest of ${playing.length} matches: ${rates[0]} Hz on two nodes, and ${rates[1]} Hz on one`);
-  context.diagnostic(`${rates[2]} Hz from ${RELIEF_MS} ms after the replacement's start, then ${rates[3]} Hz`);
-  context.diagnostic(`${players.filter(({ isPlaying }) => isPlaying).length} matches now; load average ${loadavg()[0]}`);
   assert(alone < 0.9 * TICK_RATE, "the crash has not overloaded the other node");
-  assert(Math.min(...after) >= 0.95 * TICK_RATE, "the running matches are still slow");
+
+  // No speed of the cores excuses this.
+  const kept = await rig.metric("dunlin_rooms");
+  assert(kept <= 0.8 * playing.length, `the overloaded node still has ${kept} of ${playing.length} matches`);
+
+  for (const ms of [5000, 10_000]) {
+    const began = performance.now();
+    const rate = await slowestRate(playing, ms);
+    checkRate(context, rig, { rate, share: 0.95, span: since(began), admission }, "the running matches are still slow");
+  }
+  context.diagnostic(`${players.filter(({ isPlaying }) => isPlaying).length} matches run now`);
 }
 
 /** Opens barns until the node is short of memory, and not only busy opening them. @param {Rig} rig */
@@ -362,7 +306,7 @@ async function fillMemory(rig) {
 /** @param {TestContext} context @param {Rig} rig @param {Limit} limit */
 async function checkMemory(context, rig, { kind, megabytes, afterCrash }) {
   const settings = { "store.directory": "store" };
-  await rig.startHost({ command: limited(kind, megabytes), settings });
+  await rig.startHost({ core: ONE_CORE, command: limited(kind, megabytes), settings });
   const first = await fillMemory(rig);
   await rig.checkReady();
   assert(first.length >= 20, `only ${first.length} rooms fit`);
@@ -374,8 +318,9 @@ async function checkMemory(context, rig, { kind, megabytes, afterCrash }) {
   context.diagnostic(`${first.length} rooms fit, and ${saved.length} after those have ended`);
   assert(saved.length >= 0.6 * first.length, "memory that the allocator keeps counts as used");
 
+  await sleep(SAVE_MS);
   await rig.end("host", "SIGKILL");
-  await rig.startHost({ command: limited(kind, afterCrash), settings });
+  await rig.startHost({ core: ONE_CORE, command: limited(kind, afterCrash), settings });
   const returned = await Promise.all(saved.map(({ key }) => rig.enter("Barn", key)));
   const loaded = returned.filter(isSeated);
   const waiting = returned.filter((seat) => seat.rejection?.saved);
@@ -392,7 +337,7 @@ async function checkMemory(context, rig, { kind, megabytes, afterCrash }) {
 
 /** Makes a full Node process hand its rooms to a fresh one, while a crowd keeps coming. @param {TestContext} context @param {Rig} rig */
 async function checkFreshProcess(context, rig) {
-  await rig.startHost({ command: limited(HEAP.kind, HEAP.megabytes), settings: { "store.directory": "store" } });
+  await rig.startHost({ core: ONE_CORE, command: limited(HEAP.kind, HEAP.megabytes), settings: { "store.directory": "store" } });
   const [looping, ...others] = await fillMemory(rig);
 
   looping.client.notify("Barn.loop", null);
@@ -420,7 +365,7 @@ for (const engine of ENGINES) {
   test(`${engine.name}: a node that is offered four times its capacity keeps its matches playable`, async (context) => {
     const load = await measureCapacity(context, new Rig(context, engine, "capacity"));
     const rig = new Rig(context, engine, "crowd");
-    await rig.startHost({ command: ONE_CORE, settings: await rig.startVoter() });
+    await rig.startHost({ core: ONE_CORE, settings: await rig.startVoter() });
     await checkHarmless(rig, load.steps);
     await checkCrowd(context, rig, load);
   });
@@ -429,7 +374,7 @@ for (const engine of ENGINES) {
     checkBurst(context, new Rig(context, engine, "burst")));
 
   test(`${engine.name}: a replacement relieves its peer before it admits the waiting crowd`, async (context) => {
-    if (CORES[0] === CORES[CORES.length - 1]) console.log("NOT RUN: a replacement under load: it needs two cores");
+    if (ONE_CORE === OTHER_CORE) console.log("NOT RUN: a replacement under load: it needs two cores");
     else await checkReplacement(context, new Rig(context, engine, "replacement"));
   });
 

@@ -27,15 +27,13 @@ export class Mill extends Room {
 
 /** A mill that survives its node. */
 export class Forge extends Mill {
-  static options = { saveEvery: 1000, rejoin: 30_000 };
+  static options = { rejoin: 30_000 };
 }
 
 /** Each barn's memory beside its state: 1 MB on Node, and over 2 MB on QuickJS. */
 const bales = new WeakMap<Room, number[][]>();
 
 export class Barn extends Room {
-  static options = { saveEvery: 1000 };
-
   state = { visits: 0 };
 
   messages = {
