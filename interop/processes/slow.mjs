@@ -26,7 +26,10 @@ const RATE_MIN = 19;
 const RELIEF_MS = 15_000;
 const MEASURE_MS = 4000;
 
-/** With one thread, QuickJS stands for all rooms on the room threads. A tick there may take 100 ms. */
+/**
+ * With one thread, QuickJS stands for all rooms on the room threads. A tick there may take 100 ms.
+ * @type {{ name: string, settings: Settings, ticksMs: number[] }[]}
+ */
 const ENGINES = [
   { name: "node", settings: { "scripts.node": process.execPath }, ticksMs: [300, 900] },
   { name: "quickjs", settings: { "node.room_threads": 1 }, ticksMs: [85] },
@@ -185,7 +188,9 @@ for (const { name, settings, ticksMs } of ENGINES) {
   });
 
   for (const map of ["loop on creation", "loop in tick"]) {
-    test(`${name}: find stops opening rooms with a ${map}`, (context) => checkBadMap(new Rig(context, settings), map));
+    test(`${name}: find stops opening rooms with a ${map}`, (context) =>
+      // A matchmaker that moves starts counting again.
+      checkBadMap(new Rig(context, { ...settings, "cluster.balance": "false" }), map));
   }
 
   test(`${name}: a player who makes rooms loop parks no map`, (context) => checkSaboteur(new Rig(context, settings)));
