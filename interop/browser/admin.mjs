@@ -89,7 +89,7 @@ async function checkColumns(page, viewport) {
   assert(viewport === "phone" || cut.length === 0, `columns out of view: ${cut.join(", ")}`);
 }
 
-const VIEWPORTS = [["desktop", { width: 1280, height: 900 }], ["phone", { width: 390, height: 844 }]];
+const VIEWPORTS = [["desktop", { width: 1280, height: 900 }], ["phone", { width: 320, height: 844 }]];
 
 /** A node and its voter are gone, one that is up is not reached, certificates end, and names are as long as they may be and look like HTML. */
 function incident(state) {
@@ -233,7 +233,7 @@ async function checkKeys(page) {
     const key = await first.getAttribute("data-room");
     assert((await first.boundingBox()).y < (await page.locator("#routes").boundingBox()).y, "the routes are first");
     await page.locator("#key").fill("no such & key");
-    await page.locator("#keys").getByText("no listed room").waitFor();
+    await page.locator("#keys").getByText("no room has a matching key").waitFor();
     await page.locator("#key").fill(key.slice(1));
     await first.waitFor();
     return key;

@@ -1,20 +1,24 @@
 // The cluster page: follows the state, draws it, and sends the actions of its buttons.
 
+import { confirmAndRun, run as runAction } from "./actions.js";
 import { showContent } from "./content.js";
 import { cut, Figures, percent, short, span, time } from "./figures.js";
 import { failingRooms, failingRoomsOf, processes } from "./failures.js";
-import { act, follow, Locked, read, unlock } from "./feed.js";
+import { follow, Locked, read, unlock } from "./feed.js";
 import { draw } from "./graph.js";
+import { showRoom, showUser } from "./members.js";
+import { problemsOf, QUEUE_AGE_MAX_S } from "./problems.js";
+import { channelSearch, refreshSearches, roomSearch, sessionSearch } from "./searches.js";
+import { clearStale, markFresh, markStale } from "./stale.js";
 import {
-  applications, certificates, channelFailures, channels, conditionOfLogins, conditionOfRooms, events, expiry, failing, groups, leases, links, logins,
-  namespaceOf, namespaces, nodes, roomKeys, rooms, routes, sessions,
+  applications, certificates, channelFailures, conditionOfLogins, conditionOfRooms, events, expiry, failing, groups, leases, links, logins,
+  namespaceOf, namespaces, nodes, rooms, routes,
 } from "./tables.js";
 import { make, update } from "./update.js";
 
 /** Rates are measured over this many states, so that they change smoothly. */
 const STATES_MAX = 5;
 const RETRY_MS = 2000;
-const MESSAGE_MS = 15_000;
 
 const $ = (id) => document.getElementById(id);
 const recent = [];
@@ -30,7 +34,9 @@ function show(state) {
 
   $("login").hidden = true;
   $("main").hidden = false;
-  head(state);
+  const problems = problemsOf(state, now, before);
+  head(state, problems);
+  listProblems(problems);
   tiles(state, now, before);
   const all = { ...state, nodes: [...state.nodes, ...absent(state)] };
   draw($("graph"), all, now);
@@ -45,15 +51,14 @@ function show(state) {
   failing($("failing"), state);
   namespaces($("namespaces"), state, now, before);
   $("channels").closest(".card").hidden = $("namespaces").closest(".card").hidden;
-  // A search reads all channels of all nodes, so it is not repeated with each state.
-  if (!$("channels").closest(".card").hidden && !hasSearchedChannels) findChannels();
   rooms($("rooms"), state, now, before);
   $("keys").closest(".card").hidden = $("rooms").closest(".card").hidden;
-  if (!$("keys").closest(".card").hidden) findRooms();
   logins($("logins"), state, now, before);
   certificates($("certificates"), state);
   events($("events"), state.events);
   logLevel(state.log_level ?? null);
+  refreshSearches(state);
+  markFresh(state);
 }
 
 /** Shows the log level, unless the user is editing it. The box is hidden for a process that cannot change its level. */
@@ -77,7 +82,10 @@ const isLost = (/** @type {{state: string}} */ { state }) => !["up", "unknown"].
 
 const QUORUM = { ok: "quorum", none: "no leader: clients are served, but registry writes are waiting" };
 
-function head(state) {
+/** The top line names this many problems, and counts the rest. */
+const NAMED_MAX = 2;
+
+function head(state, problems) {
   const quorum = $("quorum");
   const { voters = [], voters_to_spare: toSpare = null } = state;
   const lost = voters.filter(isLost);
@@ -92,16 +100,17 @@ function head(state) {
     words.push(`${voters.length - lost.length} of ${voters.length} voters up: ${names}`);
     if (state.quorum === "ok" && toSpare === 0) words.push("one more failure loses the quorum");
   }
+
+  const errors = problems.filter(({ level }) => level === "error");
+  quorum.dataset.errors = errors.length;
+  words.push(...errors.slice(0, NAMED_MAX).map(({ title }) => cut(title, 48)));
+  if (errors.length > NAMED_MAX) words.push(`${errors.length - NAMED_MAX} more`);
   quorum.textContent = words.join("; ");
   for (const id of ["leader", "term"]) $(id).parentElement?.toggleAttribute("hidden", !hasRaft);
   $("leader").textContent = state.leader ?? "–";
   $("leader").title = state.leader ?? "";
   $("term").textContent = state.term || "–";
-  $("updated").textContent = new Date().toLocaleTimeString();
 }
-
-/** The threshold of the alert DunlinQueueStalled. */
-const QUEUE_AGE_MAX_S = 30;
 
 function tiles(state, now, before) {
   const ends = state.nodes.flatMap(({ status }) => status?.links ?? []);
@@ -164,116 +173,83 @@ function tiles(state, now, before) {
   update($("tiles"), figures.map(tile));
 }
 
+/** Lists the problems, unless there are none. */
+function listProblems(problems) {
+  const withCode = (text) => text.split("`").map((part, index) => (index % 2 ? make("code", {}, part) : part));
+  const item = ({ level, title, cause, step }) =>
+    make(
+      "li",
+      { "data-key": title, "data-level": level },
+      make("b", {}, title),
+      make("span", {}, cause),
+      make("span", { class: "step" }, ...withCode(`Next: ${step}`)),
+    );
+  $("problems").closest(".card").hidden = problems.length === 0;
+  update($("problems"), problems.map(item));
+}
+
+let isRunning = false;
+
+/** Follows the node, until it asks for a token. */
 async function run() {
+  if (isRunning) return;
+  isRunning = true;
   for (;;) {
     try {
       if (isStatic) return show(await read("api/state"));
       await follow(show);
     } catch (error) {
-      if (error instanceof Locked) return lock();
+      if (error instanceof Locked) return lock(error.message);
+      markStale(error.message);
     }
     recent.length = 0;
-    $("quorum").dataset.quorum = "none";
-    $("quorum").textContent = "this node is not responding";
     await new Promise((done) => setTimeout(done, RETRY_MS));
   }
 }
 
-function lock() {
+function lock(reason) {
+  isRunning = false;
+  clearStale();
   $("main").hidden = true;
   $("login").hidden = false;
+  $("quorum").dataset.quorum = "unknown";
   $("quorum").textContent = "locked";
-  if (sessionStorage.length) $("login-said").textContent = "Wrong token.";
+  for (const id of ["leader", "term", "updated"]) $(id).textContent = "–";
+  $("login-said").textContent = reason;
   $("token").focus();
 }
 
-$("login").addEventListener("submit", (event) => {
-  event.preventDefault();
-  unlock($("token").value);
-  run();
-});
+function onSubmit(id, handle) {
+  $(id).addEventListener("submit", (event) => {
+    event.preventDefault();
+    handle();
+  });
+}
 
-const find = async () => sessions($("sessions"), await read(`api/sessions?uid=${encodeURIComponent($("uid").value)}`));
-
-$("search").addEventListener("submit", (event) => {
-  event.preventDefault();
-  find().catch((error) => say(String(error)));
-});
-
-let hasSearchedChannels = false;
-
-async function findChannels() {
-  hasSearchedChannels = true;
+onSubmit("login", () => {
   try {
-    channels($("channels"), await read(`api/channels?name=${encodeURIComponent($("channel").value.trim())}`));
+    unlock($("token").value);
+    run();
   } catch (error) {
-    say(String(error));
+    $("login-said").textContent = error.message;
   }
-}
-
-$("channel-search").addEventListener("submit", (event) => {
-  event.preventDefault();
-  findChannels();
 });
+onSubmit("search", () => sessionSearch.run());
+onSubmit("channel-search", () => channelSearch.run());
+onSubmit("log", () => runAction("Setting the log level", "log", { level: $("level").value }));
 
+$("key").addEventListener("input", () => roomSearch.run());
 $("read-named").addEventListener("click", () => showContent($("channel").value.trim()));
-
-document.addEventListener("click", (event) => {
-  const channel = event.target.closest("button[data-read]")?.dataset.read;
-  if (channel) showContent(channel);
-});
-
-let isFindingRooms = false;
-
-/** Updates the list of rooms, with one request at a time. After a failure the list stays until the next state. */
-async function findRooms() {
-  if (isFindingRooms) return;
-  isFindingRooms = true;
-  const found = await read(`api/rooms?key=${encodeURIComponent($("key").value)}`).catch(() => null);
-  isFindingRooms = false;
-  if (found) roomKeys($("keys"), found);
-}
-
-$("key").addEventListener("input", findRooms);
-
-$("log").addEventListener("submit", async (event) => {
-  event.preventDefault();
-  say(await act("log", { level: $("level").value }));
-});
-
-/** Shows the result of an action for a while. */
-function say(text) {
-  $("said").textContent = text;
-  clearTimeout(say.timer);
-  say.timer = setTimeout(() => ($("said").textContent = ""), MESSAGE_MS);
-}
-
-const QUESTIONS = {
-  drain: ({ node }) => `Drain ${node}? It finishes its running calls, sends its clients to other nodes, and stops.`,
-  lead: ({ node }) => `Make ${node} the Raft leader?`,
-  kick: ({ uid }) => `Disconnect ${uid}?`,
-  release: ({ service, key }) => `Let the room ${key} of ${service} open again from its last save?`,
-  end: ({ service, key }) => `Delete the room ${key} of ${service}, with its saved state?`,
-};
-
-async function sure(text) {
-  $("sure-text").textContent = text;
-  const dialog = $("sure");
-  dialog.returnValue = "no";
-  dialog.showModal();
-  await new Promise((closed) => dialog.addEventListener("close", closed, { once: true }));
-  return dialog.returnValue === "yes";
-}
+$("rooms-of-named").addEventListener("click", () => ($("uid").value ? showUser($("uid").value) : $("uid").focus()));
 
 document.addEventListener("click", async (event) => {
-  const button = event.target.closest("button[data-action]");
-  if (!button) return;
-  const { action } = button.dataset;
-  const about = JSON.parse(button.dataset.about);
-  if (!(await sure(QUESTIONS[action](about)))) return;
-  say(await act(action, about));
-  if (action === "kick") await find();
+  const button = event.target.closest("button");
+  const { read: channel, showRoom: room, showUser: uid, action, about } = button?.dataset ?? {};
+  if (channel) showContent(channel);
+  if (room) showRoom(JSON.parse(room));
+  if (uid) showUser(uid);
+  if (action) await confirmAndRun(button.textContent, action, JSON.parse(about));
+  if (action === "kick") sessionSearch.run();
 });
 
 run();
-find().catch(() => {});

@@ -1,7 +1,7 @@
 // The tables of rooms that keep failing, and of the Node processes that run rooms.
 
 import { percent, short } from "./figures.js";
-import { button, fill } from "./tables.js";
+import { button, fill, roomLink } from "./tables.js";
 import { make, name } from "./update.js";
 
 /**
@@ -26,7 +26,7 @@ export function failingRooms(table, { nodes }) {
     if (condition === "parked") actions.append(button("Release", "release", { node, service, key }), button("Delete", "end", { node, service, key }));
 
     const cells = [
-      make("span", { class: "strong name", title: key }, key),
+      condition === "parked" ? make("span", { class: "strong name", title: key }, key) : roomLink(service, key),
       name(service),
       make("span", { class: "state", "data-state": condition === "struck" ? "draining" : "failed" }, condition),
       String(strikes),

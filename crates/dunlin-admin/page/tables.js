@@ -28,6 +28,13 @@ export const namespaceOf = (service) => /^\$channel:([^.]*)/.exec(service)?.[1];
 export const button = (words, action, about) =>
   make("button", { type: "button", "data-key": action, "data-action": action, "data-about": JSON.stringify(about) }, words);
 
+/** A room's key, as a button that shows its host and members. @param {string} service @param {string} key */
+export const roomLink = (service, key) =>
+  make("button", { type: "button", class: "link-button name", title: key, "data-show-room": JSON.stringify({ service, key }) }, key);
+
+/** A user ID, as a button that shows the user's rooms. @param {string} uid */
+export const userLink = (uid) => make("button", { type: "button", class: "link-button name", title: uid, "data-show-user": uid }, uid);
+
 /** A button that shows the content of a channel. @param {string} channel */
 const readButton = (channel) => make("span", { class: "row" }, make("button", { type: "button", "data-read": channel }, "Read"));
 
@@ -63,7 +70,7 @@ export function nodes(table, state, now, before) {
       node.status?.commit ? `${node.status.version} (${node.status.commit.slice(0, 7)})` : node.status?.version,
       actions(node, isAmbiguous(node.name) ? node.id : node.name),
     ];
-    return { attributes: { "data-key": node.id || node.name, "data-node": node.name, "data-role": node.is_leader ? "leader" : "follower", "data-state": node.state }, cells };
+    return { attributes: { "data-key": node.id || node.name, "data-node": node.name, "data-role": node.is_leader ? "leader" : "follower", "data-state": node.state, "data-stale": node.report_age_ms > 0 ? "" : null }, cells };
   });
   fill(table, heads, rows, "no nodes");
 }
@@ -81,25 +88,29 @@ function utilizationOf(utilization) {
 /** @param {{kind: string}} fault */
 const wordsOf = ({ kind }) => ({ links: "link missing", room_process: "Node.js down" })[kind] ?? "store failing";
 
-/** The condition of a node: its state in the registry, unless the node itself reports a problem or does not respond. */
+/**
+ * The condition of a node: its state in the registry, unless the node itself reports a problem or does not respond.
+ * `fault` selects the next step in problems.js, which lists voters and reported faults by itself.
+ */
 export function conditionOf({ state, silence, is_unreached: isUnreached, not_reached_by: notReachedBy = [], faults = [], status, report_age_ms: ageMs }) {
-  if (isUnreached) return { state: "missing", words: state === "missing" ? state : `${state}, unreachable`, title: silence };
+  if (state === "missing") return { state, words: state, title: silence };
+  if (isUnreached) return { state: "missing", words: `${state}, unreachable`, title: silence, fault: "unreachable" };
   const reasons = faults.map(({ reason }) => reason).join("\n");
   if (faults.some((fault) => fault.is_own)) return { state: "failed", words: `${state}, unfit`, title: reasons };
   if (state === "up" && notReachedBy.length) {
     const title = notReachedBy.map(({ name, seconds, cause }) => `no link from ${name} for ${span(seconds)}${cause ? `: ${cause}` : ""}`).join("\n");
-    return { state: "failed", words: `${state}, link missing`, title };
+    return { state: "failed", words: `${state}, link missing`, title, fault: "links" };
   }
-  if (silence && !status) return { state, words: `${state}, silent`, title: silence };
+  if (silence && !status) return { state, words: `${state}, silent`, title: silence, fault: "silent" };
   const { condition = "running", health = null, snapshot_failure: snapshotFailure = null } = status?.voter ?? {};
   if (condition !== "running") return { state: "failed", words: `${state}, ${condition === "stopped" ? "voter stopped" : condition}`, title: health };
-  if (snapshotFailure) return { state: "failed", words: `${state}, no snapshots`, title: snapshotFailure };
+  if (snapshotFailure) return { state: "failed", words: `${state}, no snapshots`, title: snapshotFailure, fault: "snapshots" };
   if (faults.length) return { state: "failed", words: `${state}, ${wordsOf(faults[0])}`, title: reasons };
-  if (status?.not_ready && !status.is_stopping) return { state: "joining", words: `${state}, not ready`, title: status.not_ready };
+  if (status?.not_ready && !status.is_stopping) return { state: "joining", words: `${state}, not ready`, title: status.not_ready, fault: "not_ready" };
   if (state === "up" && status?.utilization.is_full) {
-    return { state: "full", words: `${state}, full`, title: resourcesOf(status.utilization) };
+    return { state: "full", words: `${state}, full`, title: resourcesOf(status.utilization), fault: "full" };
   }
-  if (silence) return { state, words: `${state}, slow`, title: `${silence}; its metrics are ${span(ageMs / 1000)} old` };
+  if (silence) return { state, words: `${state}, slow`, title: `${silence}; its metrics are ${span(ageMs / 1000)} old`, fault: "slow" };
   return { state, words: state, title: null };
 }
 
@@ -218,19 +229,19 @@ export function failing(table, { nodes }) {
 export function conditionOfRooms({ service, node }, { nodes }, now, before) {
   const rejections = now.growths(before, "dunlin_rooms_rejected_total", { service, node });
   const causes = rejections.filter(({ growth }) => growth > 0).map(({ labels }) => labels.cause);
-  if (causes.length) return { state: "full", words: "rejecting", title: `the node is full: ${causes.join(", ")}` };
+  if (causes.length) return { state: "full", words: "rejecting", title: `the node is full: ${causes.join(", ")}`, fault: "full" };
   if (onlyFails(now, before, "dunlin_rooms_opened_total", { service, node }, "error")) {
-    return { state: "failed", words: "cannot be opened", title: "every new room fails to open; see the node's log" };
+    return { state: "failed", words: "cannot be opened", title: "every new room fails to open; see the node's log", fault: "opening" };
   }
   const having = nodes.filter(({ services }) => services.includes(service));
   if (having.length && !having.some(({ state, is_unreached: isUnreached }) => state === "up" && !isUnreached)) {
-    return { state: "failed", words: "no host available", title: "all nodes with this service are shutting down or unreachable" };
+    return { state: "failed", words: "no host available", title: "all nodes with this service are shutting down or unreachable", fault: "no_host" };
   }
   const { state = "up", faults = [] } = nodes.find(({ name }) => name === node) ?? {};
   const fault = faults.find((fault) => (fault.kind === "links" ? fault.is_own : fault.services.includes(service)));
   if (fault) return { state: "failed", words: fault.is_own ? "unfit" : wordsOf(fault), title: fault.reason };
   const failure = channelFailures(nodes).find(({ channel }) => channel.split(":")[0] === namespaceOf(service));
-  if (failure) return { state: "failed", words: "channels failing", title: `${failure.channel} on ${failure.node}: ${failure.cause}` };
+  if (failure) return { state: "failed", words: "channels failing", title: `${failure.channel} on ${failure.node}: ${failure.cause}`, fault: "channels" };
   return { state, words: state === "up" ? "ok" : state, title: state === "up" ? null : "new rooms are opened on other nodes" };
 }
 
@@ -326,23 +337,23 @@ export function rooms(table, state, now, before) {
 /**
  * Single rooms.
  * @param {HTMLTableElement} table
- * @param {{service: string, key: string, members: number, members_max: number, age_s: number}[]} found
+ * @param {{service: string, key: string, node: string, members: number, members_max: number, age_s: number}[]} found
  */
 export function roomKeys(table, found) {
-  const rows = found.map(({ service, key, members, members_max: max, age_s: age }) => ({
+  const rows = found.map(({ service, key, node, members, members_max: max, age_s: age }) => ({
     attributes: { "data-key": `${service}\n${key}`, "data-room": key },
-    cells: [make("span", { class: "strong name", title: key }, key), name(service), `${members} / ${max}`, span(age)],
+    cells: [roomLink(service, key), name(service), name(node || "–"), `${members} / ${max}`, span(age)],
   }));
-  fill(table, ["key", "service", "members", "age"], rows, "no room has a matching key");
+  fill(table, ["key", "service", "host", "members", "age"], rows, "no room has a matching key");
 }
 
 /** Whether users can log in at a node. */
 export function conditionOfLogins(node, now, before) {
   if (onlyFails(now, before, "dunlin_logins_total", { node }, "unavailable")) {
-    return { state: "failed", words: "rejected", title: "this node cannot reach a login owner" };
+    return { state: "failed", words: "rejected", title: "this node cannot reach a login owner", fault: "logins" };
   }
   if (onlyFails(now, before, "dunlin_logins_total", { node }, "without_token")) {
-    return { state: "draining", words: "not checked", title: "this node cannot reach a login owner, so users can have several sessions" };
+    return { state: "draining", words: "not checked", title: "this node cannot reach a login owner, so users can have several sessions", fault: "logins" };
   }
   return { state: "up", words: "ok", title: null };
 }
@@ -376,7 +387,7 @@ export function sessions(table, found) {
   const rows = found.map((session) => ({
     attributes: { "data-key": `${session.node} ${session.id}`, "data-uid": session.uid },
     cells: [
-      make("span", { class: "strong name", title: session.uid }, session.uid ?? "–"), name(session.node), session.addr, session.transport, span(session.age_s), session.id,
+      session.uid === null ? null : userLink(session.uid), name(session.node), session.addr, session.transport, span(session.age_s), session.id,
       button("Kick", "kick", { node: session.node, uid: session.uid ?? "", reason: "disconnected by an operator" }),
     ],
   }));
