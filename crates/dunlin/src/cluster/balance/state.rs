@@ -116,8 +116,8 @@ pub struct LoadShare {
     /// The number of sessions or rooms of this kind on the node.
     pub count: usize,
     /// `even`, `checking`, `moving`, or the reason why nothing moves: `off`, `rollout`, `mixed`, `unfit`
-    /// (unhealthy), `unreachable`, `immovable`, `overloaded`, `slow_room` or `stalled`. Later versions may add
-    /// states.
+    /// (unhealthy), `unreachable`, `immovable`, `overloaded`, `slow_room` or `stalled`. Later versions may
+    /// add states.
     pub state: String,
     /// A human-readable explanation of the state.
     pub reason: String,

@@ -1,5 +1,5 @@
-//! Rooms that need an operator: those with strikes, and open ones that are slow or can't be saved. An operator
-//! can list them, and release or delete those with strikes.
+//! Rooms that need an operator: those with strikes, and open ones that are slow or can't be saved. An
+//! operator can list them, and release or delete those with strikes.
 //!
 //! Invariant: a parked room is deleted with the token of its last failure. The store therefore rejects the
 //! deletion if any node has loaded the room since.
@@ -31,7 +31,7 @@ pub struct FailingRoom {
     pub strikes: u32,
     /// Describes the latest failure. It may quote the room's value.
     pub cause: String,
-    /// Whether it earned its first strike before any client had entered it, so that no player can be to blame.
+    /// Whether it earned its first strike before any client had entered it, so that no player is to blame.
     #[serde(default)]
     pub was_untouched: bool,
 }
