@@ -110,7 +110,10 @@ export function conditionOf({ state, silence, is_unreached: isUnreached, not_rea
   if (state === "up" && status?.utilization.is_full) {
     return { state: "full", words: `${state}, full`, title: resourcesOf(status.utilization), fault: "full" };
   }
-  if (silence) return { state, words: `${state}, slow`, title: `${silence}; its metrics are ${span(ageMs / 1000)} old`, fault: "slow" };
+  // The room has its own entry among the problems.
+  const slowRoom = status?.failing_rooms?.find(({ condition }) => condition === "slow");
+  if (slowRoom) return { state: "full", words: `${state}, slow room`, title: `${slowRoom.service} ${slowRoom.key}: ${slowRoom.cause}` };
+  if (silence) return { state, words: `${state}, slow`, title: `${silence}; its metrics are ${span(ageMs / 1000)} old`, fault: "slow_report" };
   return { state, words: state, title: null };
 }
 

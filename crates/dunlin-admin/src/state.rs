@@ -311,8 +311,16 @@ fn node_status(shared: &PortState, name: &str, node: &Node) -> NodeStatus {
         certificates: certificates(shared, node),
         channel_failures: failures(node),
         utilization: node.utilization(),
-        failing_rooms: node.failing_rooms().into_iter().take(FAILING_ROOMS_MAX).collect(),
+        failing_rooms: failing_rooms(node),
     }
+}
+
+/// The node's own open rooms come first, because no other node reports them.
+fn failing_rooms(node: &Node) -> Vec<FailingRoom> {
+    let mut rooms = node.failing_rooms();
+    rooms.sort_by_key(|room| !room.condition.is_local());
+    rooms.truncate(FAILING_ROOMS_MAX);
+    rooms
 }
 
 /// The reason why a node is not ready, with details for the operator.
