@@ -115,12 +115,13 @@ async function checkNamed(rig) {
 }
 
 /** @param {TestContext} context @param {Rig} rig @param {number} tickMs */
-async function checkRelief(context, rig, tickMs) {
+async function checkRelief(context, rig, tickMs, { isAfterAwait = false } = {}) {
   await rig.start("a");
   const culprit = await rig.joinMatch("culprit");
   const neighbors = await Promise.all(Array.from({ length: NEIGHBORS }, (_, index) => rig.joinMatch(`neighbor-${index}`)));
   await rig.start("b");
 
+  if (isAfterAwait) await culprit.request("Match.computeAfterAwait", null);
   await culprit.request("Match.slowDown", tickMs);
   await sleep(RELIEF_MS);
   const rate = await slowestRate(neighbors);
@@ -195,3 +196,6 @@ for (const { name, settings, ticksMs } of ENGINES) {
 
   test(`${name}: a player who makes rooms loop parks no map`, (context) => checkSaboteur(new Rig(context, settings)));
 }
+
+test("node: a tick that is slow after an await costs only its own room", (context) =>
+  checkRelief(context, new Rig(context, ENGINES[0].settings), 400, { isAfterAwait: true }));

@@ -32,7 +32,8 @@ import { notify, report } from "./wire.js";
 
 /**
  * @typedef {{ type: "greeting", text: string } | { type: "wake" | "kill" } | { type: "detached", pid: number, isRunning: boolean }} ToWatchdog
- * @typedef {{ type: "ping" | "check" } | { type: "slow", sample: Sample, ms: number } | Interrupted} FromWatchdog
+ * @typedef {{ type: "ping" | "check" } | Slow | Interrupted} FromWatchdog
+ * @typedef {{ type: "slow", sample: Sample, ms: number, isOneRoom: boolean }} Slow
  * @typedef {{ type: "interrupted", sample?: Sample, cause: "time" | "memory" }} Interrupted
  * @typedef {{ pulse: typeof pulse, lifeline: number, group: number, mark?: string, heapMax: number, memoryMax: number }} WatchdogData
  * @typedef {import("./jobs.js").Jobs} Jobs
@@ -85,7 +86,7 @@ export function startWatchdog(setup, jobs) {
 function handleMessage(jobs, message) {
   beat();
   if (message.type === "interrupted") recover(jobs, message);
-  if (message.type === "slow") reportSlow(jobs, message.sample, message.ms);
+  if (message.type === "slow") reportSlow(jobs, message);
   if (message.type === "check") {
     checkDebugger();
     jobs.handleCheck();
@@ -205,11 +206,13 @@ function taint(jobs, culprit, suspect) {
   }
 }
 
-/** @param {Jobs} jobs @param {Sample} sample @param {number} ms */
-function reportSlow(jobs, { culprit, stack }, ms) {
+/** @param {Jobs} jobs @param {Slow} message */
+function reportSlow(jobs, { sample: { culprit, stack }, ms, isOneRoom }) {
   const { place } = explain(places, { stack });
   const text = `${place}: a callback, or code after an \`await\`, blocked all rooms for about ${Math.round(ms)} ms`;
-  notify(jobs.roomWith(culprit)?.id ?? 0, { Log: { level: "slow", text } });
+  const room = jobs.roomWith(culprit)?.id ?? 0;
+  notify(room, { Log: { level: "slow", text } });
+  if (room !== 0 && isOneRoom) notify(room, { LongRun: { ms: Math.round(ms) } });
 }
 
 /** The watchdog can't look into these calls, so they name their room before they begin. @param {Jobs} jobs */

@@ -22,6 +22,8 @@ const BLOCK_WALL_MS = 20_000;
 const LONG_WALL_MS = 1500;
 /** A callback that takes this much CPU time is reported. */
 const SLOW_MS = 100;
+/** A block is one room's, and not a row of many rooms' callbacks, if samples see that room for this much CPU time. */
+const ONE_ROOM_MS = 50;
 /** A thread that uses less CPU time between two looks is waiting, not starved. */
 const WORKING_MS = 5;
 /** A loop of promises is often between two microtasks, where it has no stack. */
@@ -239,7 +241,8 @@ class Block {
   end() {
     if (this.#description) say({ Block: {} });
     if (this.#sample && !this.#sample.isInJob && this.#cpuMs >= SLOW_MS) {
-      tell({ type: "slow", sample: this.#sample, ms: this.#wallMs });
+      const isOneRoom = (this.#cpuMsByRoom.get(this.#sample.culprit) ?? 0) >= ONE_ROOM_MS;
+      tell({ type: "slow", sample: this.#sample, ms: this.#wallMs, isOneRoom });
     }
   }
 
