@@ -132,7 +132,7 @@ async function checkMembers(page) {
     await page.keyboard.press("Escape");
     await shows(page, "#keys tr", `${KEY}Pond${host}1 / 6`);
   });
-  await claim("the command line gives the same answers", () => {
+  await claim("the command line lists the same member, room and host", () => {
     const member = JSON.parse(command("rooms", "members", "Pond", KEY, "--json").stdout);
     assert.deepEqual([member.uid, member.node], [uid, host]);
     const room = JSON.parse(command("rooms", "user", uid, "--json").stdout);

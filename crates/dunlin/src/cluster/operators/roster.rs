@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::room::Room;
 use crate::session::Session;
 
-/// Sessions per list. Nobody reads more, and a lobby can have 100,000.
+/// Sessions per list. This bounds the response, since a lobby can have 100,000.
 const LISTED_MAX: usize = 1000;
 
 /// The members and spectators of a room.
