@@ -119,7 +119,8 @@ export class Room {
 
 /** @param {Room} room @param {string} kind @param {string} name @param {number} ms @param {unknown} data */
 function schedule(room, kind, name, ms, data) {
-  const [handler] = String(name).split(":");
+  const text = String(name);
+  const handler = text.includes(":") ? text.slice(0, text.indexOf(":")) : text;
   if (!Object.hasOwn(room.timers, handler)) throw new TypeError(`\`timers\` has no entry \`${handler}\``);
   if (!Number.isFinite(ms)) throw new TypeError("a timer's delay must be a number of milliseconds");
 

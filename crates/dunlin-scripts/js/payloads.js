@@ -61,6 +61,9 @@ export function setReplacer(convert) {
 /** Returns JSON that every parser accepts, and drops what JSON can't carry. @param {unknown} value */
 export const toJson = (value) => wellFormed(JSON.stringify(value, replacer));
 
+/** Same as `toJson`, and several times faster, for a value that needs no conversion. @param {unknown} value */
+export const plainJson = (value) => wellFormed(JSON.stringify(value));
+
 /** Cutting a string can leave half of a surrogate pair, which Rust rejects. @param {string} [json] */
 function wellFormed(json = "null") {
   if (!json.includes("\\ud")) return json;
@@ -83,10 +86,10 @@ export function setPlainWriter(write) {
 }
 
 /** Returns the text of a response or an event. @param {unknown} value @param {string} name */
-export const encodeShown = (value, name) => writePlain?.(value) ?? wellFormed(JSON.stringify(toShown(value, name)));
+export const encodeShown = (value, name) => writePlain?.(value) ?? plainJson(toShown(value, name));
 
 /** Returns the text of a payload for another handler. @param {unknown} value @param {string} name */
-export const encodeExact = (value, name) => writePlain?.(value) ?? toJson(toExact(value, name));
+export const encodeExact = (value, name) => writePlain?.(value) ?? plainJson(toExact(value, name));
 
 /** @param {string} text */
 export function decodePayload(text) {

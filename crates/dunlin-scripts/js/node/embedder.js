@@ -1,7 +1,7 @@
 // `NodeEmbedder`: sends one room's commands to the node. A command with a result blocks the whole process, so the
 // embedder serves what it can from the facts that came with the job. Read next: src/node/tenant.rs.
 
-import { toJson } from "../embedder.js";
+import { plainJson, toJson } from "../payloads.js";
 import { Handler } from "../runner.js";
 import { lastUse, usedByCallbacks } from "./context.js";
 import { places } from "./project.js";
@@ -94,7 +94,7 @@ export class NodeEmbedder {
       case "Broadcast":
         // The node rejects such a name, and the handler should see that error.
         if (!/^[^$]/.test(fields.event)) break;
-        return isCallback && fields.afterSync ? this.#deferred.push({ name, fields, body }) : this.#post(name, fields, body);
+        return isCallback && fields.afterSync ? this.#deferred.push({ name, fields, body }) : this.#postChecked(name, fields, body);
       case "Schedule":
       case "CancelTimer":
       case "DueTime":
@@ -153,7 +153,7 @@ export class NodeEmbedder {
       return this.#request(name, fields, body);
     }
 
-    if (name !== "DueTime") this.#post(name, fields, body);
+    if (name !== "DueTime") this.#postChecked(name, fields, body);
     return result;
   }
 
@@ -211,6 +211,11 @@ export class NodeEmbedder {
   /** @param {string} name @param {object} fields @param {string} body @param {number} operation The ID of one that it starts. */
   #post(name, fields, body, operation = 0) {
     send(Frame.COMMAND, this.#id, operation, `${toJson({ [name]: fields })}\n${body}`);
+  }
+
+  /** Same as `#post`, for fields whose types are known. @param {string} name @param {object} fields @param {string} body */
+  #postChecked(name, fields, body) {
+    send(Frame.COMMAND, this.#id, 0, `{"${name}":${plainJson(fields)}}\n${body}`);
   }
 
   /** @param {string} name @param {object} fields */
