@@ -30,10 +30,14 @@ pub(super) struct Outbox {
     batch: Mutex<Batch>,
     changes: Condvar,
     exchange_count: AtomicUsize,
+    operation_count: AtomicUsize,
 }
 
 /// A job whose reply is awaited, until this is dropped.
 pub(super) struct Exchange<'a>(&'a Outbox);
+
+/// A room's call or other operation, until this is dropped.
+pub(super) struct Operation<'a>(&'a Outbox);
 
 #[derive(Default)]
 struct Batch {
@@ -73,6 +77,7 @@ impl Outbox {
             batch: Mutex::default(),
             changes: Condvar::new(),
             exchange_count: AtomicUsize::new(0),
+            operation_count: AtomicUsize::new(0),
         })
     }
 
@@ -98,10 +103,17 @@ impl Outbox {
         has_space
     }
 
-    /// Sends the queued jobs, because the caller awaits one of them.
+    /// Records that a handler may be waiting for the node, so that its job doesn't keep the process busy.
+    pub(super) fn begin_operation(&self) -> Operation<'_> {
+        self.operation_count.fetch_add(1, Ordering::Relaxed);
+        Operation(self)
+    }
+
+    /// Sends the queued jobs, because the caller or a handler awaits one of them.
     pub(super) fn flush(&self) -> Exchange<'_> {
         // While the process is busy, the writer's delay collects the jobs of many rooms.
-        let is_lone = self.exchange_count.fetch_add(1, Ordering::Relaxed) == 0;
+        let waiting_count = self.operation_count.load(Ordering::Relaxed).min(1);
+        let is_lone = self.exchange_count.fetch_add(1, Ordering::Relaxed) <= waiting_count;
         let exchange = Exchange(self);
         let mut batch = self.batch.lock();
         if batch.bytes.is_empty() || batch.due == Due::Now {
@@ -197,6 +209,12 @@ impl Drop for Exchange<'_> {
     }
 }
 
+impl Drop for Operation<'_> {
+    fn drop(&mut self) {
+        self.0.operation_count.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::io::Read as _;
@@ -230,6 +248,24 @@ mod tests {
 
         outbox.close();
         writer.join().unwrap().unwrap();
+    }
+
+    #[test]
+    fn a_job_needs_no_writer_behind_a_handler_that_waits_for_it() {
+        let (ours, _theirs) = UnixStream::pair().unwrap();
+        let outbox = Outbox::new(ours).unwrap();
+        let is_written_at_once = || {
+            outbox.push(1, &Job::new(Kind::Message), Due::WithNext);
+            drop(outbox.flush());
+            outbox.batch.lock().bytes.is_empty()
+        };
+
+        let _handler = outbox.flush();
+        let operation = outbox.begin_operation();
+        assert!(is_written_at_once());
+
+        drop(operation);
+        assert!(!is_written_at_once());
     }
 
     #[test]

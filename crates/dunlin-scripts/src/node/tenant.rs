@@ -285,6 +285,7 @@ impl Tenant {
             let process = process.clone();
             // It runs outside the room, so it holds no job, and completes even if the room ends.
             tokio::spawn(async move {
+                let _running = process.outbox.begin_operation();
                 let (id, outcome) = operation.await;
                 tenant.settle(&process, chosen_id.unwrap_or(id), &outcome);
                 drop(counted);
@@ -297,7 +298,8 @@ impl Tenant {
         if process.tenant(self.id).is_some() {
             let job =
                 Job { number: id.cast_unsigned(), payload: outcome.as_bytes(), ..Job::new(Kind::Settle) };
-            process.outbox.push(self.id, &job, Due::Now);
+            process.outbox.push(self.id, &job, Due::WithNext);
+            drop(process.outbox.flush());
         } else if let Ok(Err::<Value, Value>(error)) = parse_json(outcome.as_bytes()) {
             self.embedder
                 .log("mistake", &format!("a call failed after its room had ended or moved: {error}"));
