@@ -190,6 +190,20 @@ test("the search for an ID runs no getter", (t) => {
   }
 });
 
+test("a shuffled list isn't searched for IDs, but a rebuilt one is", (t) => {
+  const lines = Array.from({ length: 1000 }, (_, id) => line(id));
+  const { replyLen } = partsOf(t, lines);
+  replyLen();
+  const reads = t.mock.method(Object, "getOwnPropertyDescriptor");
+
+  lines.sort((one, other) => ((one.id * 7919) % 1009) - ((other.id * 7919) % 1009));
+  replyLen();
+  assert.equal(reads.mock.callCount(), 0);
+
+  lines.splice(0, Infinity, ...lines.slice(1).map((item) => ({ ...item })));
+  assert.ok(replyLen() < 500 && reads.mock.callCount() > 0);
+});
+
 test("a list of numbers sends a few changes as an edit, and many as a whole", (t) => {
   const heights = new Float32Array(10_000);
   const { replyLen } = partsOf(t, heights);

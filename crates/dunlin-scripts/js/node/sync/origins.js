@@ -56,10 +56,12 @@ export class Origins {
     const isRebuilt = hasObjects && (runs ? runs.length === 0 : !old.some((item) => items.includes(item)));
     this.#isComplete = !isRebuilt;
     this.#items = isRebuilt ? [items[0], items.at(-1)] : items.slice();
-    const keptCount = runs?.reduce((sum, { count }) => sum + count, 0) ?? 0;
-    if (!hasObjects || 2 * keptCount >= Math.min(items.length, shadows.length)) return runs;
+    const keptCount = runs?.reduce((sum, run) => sum + run.count, 0) ?? 0;
+    const count = Math.min(items.length, shadows.length);
+    if (!hasObjects || 2 * keptCount >= count) return runs;
 
-    return Math.min(items.length, shadows.length) >= ITEMS_MIN ? this.#traceById(items, shadows, runs) : runs;
+    // The IDs of shuffled objects tell nothing that their identities haven't.
+    return count >= ITEMS_MIN && !isReordering(old, items) ? this.#traceById(items, shadows, runs) : runs;
   }
 
   /** @param {unknown[]} items @param {unknown[]} shadows @param {Run[] | undefined} runs The result without an ID. */
@@ -72,6 +74,14 @@ export class Origins {
     return this.#idKey === undefined ? runs : findRuns(byId(shadows, items, this.#idKey));
   }
 }
+
+/** Whether a list has kept its objects, judging by a few neighbors. @param {unknown[]} old @param {unknown[]} items */
+function isReordering(old, items) {
+  return samplesUpTo(items.length - 2).every((index) => old.includes(items[index]) && old.includes(items[index + 1]));
+}
+
+/** Returns evenly spaced indexes. @param {number} last */
+const samplesUpTo = (last) => Array.from({ length: SAMPLE_COUNT }, (_, index) => Math.floor((last * index) / (SAMPLE_COUNT - 1)));
 
 /** @param {unknown} item @param {any} key */
 const fieldOfItem = (item, key) => (isReference(item) ? Object.getOwnPropertyDescriptor(item, key)?.value : undefined);
@@ -97,8 +107,7 @@ function isInPlace(shadows, items, key) {
 
 /** Returns the key of a field that tells the items apart, and that they keep. @param {any[]} shadows @param {unknown[]} items */
 function findIdKey(shadows, items) {
-  const last = Math.min(items.length, shadows.length) - 1;
-  const samples = Array.from({ length: SAMPLE_COUNT }, (_, index) => Math.floor((last * index) / (SAMPLE_COUNT - 1)));
+  const samples = samplesUpTo(Math.min(items.length, shadows.length) - 1);
   /** @type {unknown[]} */
   const firstKeys = (shadows[0]?.shape?.keys ?? []).slice(0, FIELDS_MAX);
   const keys = [...new Set(["id", ...firstKeys])].filter((key) => {
