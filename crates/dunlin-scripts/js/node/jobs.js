@@ -1,6 +1,6 @@
 // `Jobs`: passes the node's jobs to their rooms, in order. Read next: room.js.
 
-import { describe } from "../describe.js";
+import { describe } from "../checks.js";
 import { explain } from "../errors.js";
 import { Handler } from "../runner.js";
 import { currentRoom, enterRoom, lastUse, usedByCallbacks } from "./context.js";

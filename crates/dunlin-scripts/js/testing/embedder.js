@@ -1,6 +1,6 @@
 // `TestEmbedder`: runs one instance of a room with the real runner. Each move replaces it.
 
-import { describe } from "../describe.js";
+import { describe } from "../checks.js";
 import { ANONYMOUS, ApiError, toJson } from "../embedder.js";
 import { classesOf, sourceOf } from "../node/state/classes.js";
 import { codec } from "../node/values.js";

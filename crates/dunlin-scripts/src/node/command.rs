@@ -30,12 +30,12 @@ const BOOT: &str = include_str!("../../js/node/boot.cjs");
 const MODULES: &[(&str, &str)] = embed![
     "js/api.js",
     "js/bytes.js",
+    "js/checks.js",
     "js/compile/compiler.js",
     "js/compile/enums.js",
     "js/compile/error.js",
     "js/compile/lines.js",
     "js/compile/settings.js",
-    "js/describe.js",
     "js/errors.js",
     "js/fields.js",
     "js/foreign.js",

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::bindings::bind;
 use super::fetch::Http;
 use super::random::replace_math_random;
-use super::sources::{DESCRIBE, GLOBALS, Imports, NATIVES, RUNNER, Sources};
+use super::sources::{CHECKS, GLOBALS, Imports, NATIVES, RUNNER, Sources};
 use super::unsupported::add_hint;
 use crate::embedder::Embedder;
 use crate::fault::Thrown;
@@ -189,7 +189,7 @@ impl Engine {
     /// Checks the script's classes, and returns their descriptions as JSON. Only this loads the code for that.
     pub(crate) fn describe(&mut self, sources: &Sources) -> Result<String, Thrown> {
         self.enter(SETUP_TIME, |runner| {
-            let describe: Function<'_> = evaluate(runner.ctx(), sources, DESCRIBE)?.get("describe")?;
+            let describe: Function<'_> = evaluate(runner.ctx(), sources, CHECKS)?.get("describe")?;
             describe.call((runner.0.get::<_, Object<'_>>("runner")?,))
         })
     }

@@ -21,7 +21,7 @@ use crate::fault::ScriptError;
 pub(crate) const NATIVES: &str = "dunlin:natives.js";
 pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
-pub(crate) const DESCRIBE: &str = "dunlin:describe.js";
+pub(crate) const CHECKS: &str = "dunlin:checks.js";
 const API: &str = "dunlin:api.js";
 const BUILT_IN: [(&str, &str); 21] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
@@ -29,7 +29,7 @@ const BUILT_IN: [(&str, &str); 21] = [
     (API, include_str!("../../js/api.js")),
     (NATIVES, include_str!("../../js/quickjs/natives.js")),
     (RUNNER, include_str!("../../js/quickjs/main.js")),
-    (DESCRIBE, include_str!("../../js/describe.js")),
+    (CHECKS, include_str!("../../js/checks.js")),
     ("dunlin:bytes.js", include_str!("../../js/bytes.js")),
     ("dunlin:errors.js", include_str!("../../js/errors.js")),
     ("dunlin:foreign.js", include_str!("../../js/foreign.js")),
@@ -339,7 +339,7 @@ mod tests {
     fn a_runtime_loads_the_checks_of_classes_only_to_describe_them() {
         let project = cyclic_project();
         let mut sources = read(project.path(), None);
-        for name in [DESCRIBE, "dunlin:hidden.js", "dunlin:unused.js"] {
+        for name in [CHECKS, "dunlin:hidden.js", "dunlin:unused.js"] {
             assert!(sources.built_in.remove(name).is_some());
         }
 
