@@ -21,6 +21,9 @@ use crate::error::{Error, Result};
 /// Shorter ticks are never logged as slow, because a busy machine can preempt a thread for this long.
 const LONG_TICK_MIN: Duration = Duration::from_millis(20);
 
+/// The runtime rounds each due time up by at most this much.
+const TIMER_RESOLUTION: Duration = Duration::from_millis(1);
+
 /// A tick counts as failing after this time and this many periods, so that a transient error doesn't.
 const FAILING_TIME_MIN: Duration = Duration::from_secs(1);
 const FAILING_PERIODS_MIN: u32 = 3;
@@ -74,7 +77,8 @@ impl<H: Clone> Ticks<H> {
         if let Some(share) = &mut self.share
             && share.period() == tick.period
         {
-            let delay = share.handle_tick(tick.delay + tick.time, members);
+            let lateness = tick.delay.saturating_sub(TIMER_RESOLUTION) + tick.time;
+            let delay = share.handle_tick(lateness, members);
             self.postpone(delay);
         }
     }

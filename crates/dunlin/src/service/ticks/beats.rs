@@ -27,10 +27,13 @@ const FULL_LOAD: usize = 100;
 const CROWDED_LOAD: usize = 2 * FULL_LOAD;
 /// A new room's members have yet to arrive, and even an empty room's tick takes time.
 const WEIGHT_MIN: usize = 10;
-/// A tick is late if it ends this long after its due time. Timers alone take up to 2 ms of that.
-const LATE_TIME: Duration = Duration::from_millis(5);
-/// A room updates its weight after this many ticks. It is *slow* if all of them were late, which a garbage
-/// collection or a busy moment doesn't cause.
+/// A room also leaves a beat on which all its ticks end this late. Few members can have a large world, and
+/// each of their inputs would wait for the whole beat.
+const CROWDED_TIME: Duration = Duration::from_millis(1);
+/// A room is *slow* if all its ticks end this late.
+const LATE_TIME: Duration = Duration::from_millis(4);
+/// A room reviews its beat after this many ticks. Only the earliest of them counts, so a garbage collection
+/// or a busy moment moves no room.
 const REVIEW_TICKS: u32 = 40;
 
 /// The beats of one node's rooms.
@@ -54,8 +57,8 @@ pub(super) struct BeatShare {
     beat: Beat,
     weight: usize,
     ticks_until_review: u32,
-    /// Whether all ticks since the last review were late.
-    is_slow: bool,
+    /// The least of all ticks since the last review.
+    lateness: Duration,
 }
 
 /// How far a room's first tick may be delayed.
@@ -104,7 +107,7 @@ impl Beats {
             beat,
             weight: WEIGHT_MIN,
             ticks_until_review: REVIEW_TICKS,
-            is_slow: true,
+            lateness: Duration::MAX,
         };
         (share, delay)
     }
@@ -139,17 +142,17 @@ impl BeatShare {
 
     /// Records a tick that has ended `lateness` after its due time. Returns the delay for the next one.
     pub(super) fn handle_tick(&mut self, lateness: Duration, members: impl FnOnce() -> usize) -> Duration {
-        self.is_slow &= lateness >= LATE_TIME;
+        self.lateness = self.lateness.min(lateness);
         self.ticks_until_review -= 1;
         if self.ticks_until_review > 0 {
             return Duration::ZERO;
         }
 
         // A slow room makes its beat crowded as soon as it has company.
-        let weight_min = if self.is_slow { CROWDED_LOAD } else { WEIGHT_MIN };
+        let weight_min = if self.lateness >= LATE_TIME { CROWDED_LOAD } else { WEIGHT_MIN };
         let weight = members().max(weight_min);
         let delay = self.review(weight);
-        self.is_slow = true;
+        self.lateness = Duration::MAX;
         self.ticks_until_review = if delay.is_zero() { REVIEW_TICKS } else { 1 };
         delay
     }
@@ -158,7 +161,7 @@ impl BeatShare {
     fn review(&mut self, weight: usize) -> Duration {
         let mut loads = self.beats.loads.lock();
         let others = release(&mut loads, self.beat, self.weight);
-        let is_crowded = others > 0 && others + weight > CROWDED_LOAD;
+        let is_crowded = others > 0 && (others + weight > CROWDED_LOAD || self.lateness >= CROWDED_TIME);
 
         // A smaller gain would keep the rooms of a busy node moving.
         let is_much_emptier = |beat: Beat| loads.get(&beat).is_none_or(|load| load * 2 <= others);
@@ -285,9 +288,21 @@ mod tests {
 
     #[test]
     fn rooms_that_are_slow_together_spread_until_they_are_on_time() {
-        let (_beats, mut rooms) = open(10, PERIOD);
-        play(&mut rooms, 10, |_| LATE_TIME * 2 / 5);
-        assert!((0..10).all(|index| company_of(&rooms, index) <= 1));
+        for time in [LATE_TIME * 2 / 5, CROWDED_TIME * 2 / 5] {
+            let (_beats, mut rooms) = open(10, PERIOD);
+            play(&mut rooms, 10, |_| time);
+            assert!((0..10).all(|index| company_of(&rooms, index) <= 1), "{time:?}");
+            assert_eq!(play(&mut rooms, 10, |_| time), 0);
+        }
+    }
+
+    #[test]
+    fn rooms_stay_once_no_beat_has_time_to_spare() {
+        for count in [35, 80, 120] {
+            let (_beats, mut rooms) = open(count, PERIOD);
+            play(&mut rooms, 10, |_| CROWDED_TIME / 5);
+            assert_eq!(play(&mut rooms, 10, |_| CROWDED_TIME / 5), 0, "{count}");
+        }
     }
 
     #[test]
