@@ -19,9 +19,10 @@ pub(in crate::room) const LONG_RUN: Duration = Duration::from_millis(50);
 const TICKS_PER_LOSS: u32 = 20;
 /// Repaying this takes 10 s, which is how long a room stays slow after its last long run.
 const DEBT_MAX: Duration = Duration::from_millis(500);
-/// A room is slow once it has stayed in debt for this time, with long runs in this many samples.
+/// A room is slow once it has stayed in debt for this time, and would have without its pauses.
 const SLOW_TIME: Duration = Duration::from_secs(2);
-const SLOW_SAMPLES_MIN: u32 = 3;
+/// This many of a room's worst samples count as pauses, which may be the machine's or the collector's.
+const PAUSES_MAX: usize = 2;
 /// The time constant of a room's moving average.
 const AVERAGE_TIME: Duration = Duration::from_secs(4);
 /// Slow rooms hold up a pool if, while one of them runs, the other threads are blocked at least this often.
@@ -79,7 +80,10 @@ struct Debtor {
     debt: Duration,
     /// The time since its first long run.
     age: Duration,
-    samples: u32,
+    /// The overruns of its worst samples, shortest first.
+    pauses: [Duration; PAUSES_MAX],
+    /// The overruns of all its other samples.
+    usual_overrun: Duration,
     /// These two decay alike, so their ratio is a moving average.
     blocked: Duration,
     observed: Duration,
@@ -182,7 +186,8 @@ impl Debtor {
             threads,
             debt: Duration::ZERO,
             age: Duration::ZERO,
-            samples: 0,
+            pauses: [Duration::ZERO; PAUSES_MAX],
+            usual_overrun: Duration::ZERO,
             blocked: Duration::ZERO,
             observed: Duration::ZERO,
             latest_run: Duration::ZERO,
@@ -203,14 +208,16 @@ impl Debtor {
 
     fn handle_runs(&mut self, runs: LongRuns) {
         // The first runs began before the observed time.
-        if self.samples > 0 {
+        if !self.age.is_zero() {
             self.blocked += runs.time;
         }
         self.latest_run = runs.latest;
 
         self.debt = (self.debt + runs.overrun).min(DEBT_MAX);
-        self.samples = self.samples.saturating_add(1);
-        self.is_slow = self.age >= SLOW_TIME && self.samples >= SLOW_SAMPLES_MIN;
+        self.usual_overrun += runs.overrun.min(self.pauses[0]);
+        self.pauses[0] = runs.overrun.max(self.pauses[0]);
+        self.pauses.sort_unstable();
+        self.is_slow |= self.age >= SLOW_TIME && self.usual_overrun >= self.age / TICKS_PER_LOSS;
     }
 
     fn share(&self) -> f64 {

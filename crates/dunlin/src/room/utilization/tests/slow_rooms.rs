@@ -86,6 +86,16 @@ fn two_pauses_make_no_room_slow() {
 }
 
 #[test]
+fn pauses_do_not_turn_harmless_long_runs_into_a_slow_room() {
+    for seconds in [1, 2] {
+        let mut model = Model::new(7, 0.002);
+        assert!(!model.run_beside(Pattern { run_ms: 900, period_ms: 1000, ..SLOW_TICK }, seconds));
+        assert!(!model.run_beside(Pattern { run_ms: 60, period_ms: 1000, ..SLOW_TICK }, 8));
+        assert!(model.run_beside(SLOW_TICK, 3), "the pauses hide a slow tick");
+    }
+}
+
+#[test]
 fn slow_rooms_hold_up_a_pool_only_if_they_block_all_of_its_threads() {
     let cases =
         [(1, 1, 350, true), (2, 1, 350, false), (2, 2, 350, true), (4, 4, 350, true), (4, 4, 1000, false)];
