@@ -19,7 +19,7 @@ mod survey;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use dunlin_cluster_proto::frame;
@@ -58,6 +58,8 @@ pub(super) struct Balance {
     is_stuck: AtomicBool,
     /// Set while this node may be [replacing](surge) one that is still running.
     is_extra: AtomicBool,
+    /// The most lasting hosts that this node has seen lately.
+    usual_size: AtomicUsize,
     /// Set by an operator's request, and cleared after the round that handles it.
     is_requested: AtomicBool,
     /// The outcome of the last round.
@@ -102,6 +104,7 @@ impl Balance {
             plans_relief,
             is_stuck: AtomicBool::new(false),
             is_extra: AtomicBool::new(true),
+            usual_size: AtomicUsize::new(0),
             is_requested: AtomicBool::new(false),
             states: Mutex::default(),
             ungathered: Mutex::default(),
@@ -173,7 +176,11 @@ impl Balance {
         if !self.plans_relief {
             return None;
         }
-        Some(Space { fill: self.monitor().fill(), is_extra: self.is_extra.load(Ordering::Relaxed) })
+        Some(Space {
+            fill: self.monitor().fill(),
+            is_extra: self.is_extra.load(Ordering::Relaxed),
+            usual_size: self.usual_size.load(Ordering::Relaxed),
+        })
     }
 
     fn monitor(&self) -> &Monitor {

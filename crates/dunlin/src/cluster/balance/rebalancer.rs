@@ -150,6 +150,7 @@ impl Rebalancer {
     fn limit_new_rooms(&mut self, balance: &Balance, survey: &Survey<'_>) {
         let quota = self.surge.handle_round(Instant::now(), &survey.surge_round());
         balance.is_extra.store(self.surge.is_extra(), Ordering::Relaxed);
+        balance.usual_size.store(self.surge.usual_size(), Ordering::Relaxed);
         balance.monitor().set_quota(quota);
 
         let had_quota = std::mem::replace(&mut self.has_quota, quota.is_some());

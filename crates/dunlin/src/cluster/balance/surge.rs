@@ -6,6 +6,8 @@
 //! node has left, or until it has served for so long that none is likely to. All nodes then share a **quota**
 //! of new rooms, because a node that sheds rooms to the extra one would otherwise admit others instead.
 //!
+//! A node that restarts only restores the cluster's size, which the others remember. It isn't extra.
+//!
 //! Invariants: the quota applies only to new rooms, and only in a cluster that would be crowded without its
 //! extra and stopping nodes. No node serves as an extra one for longer than [`RELEASE_TIME`].
 
@@ -20,6 +22,8 @@ use tokio::time::Instant;
 const EXTRA_TIME: Duration = Duration::from_secs(30);
 /// The same while the `version` labels differ, which only a deployment or a canary explains.
 const RELEASE_TIME: Duration = Duration::from_secs(300);
+/// How long the nodes remember a size that the cluster has lost. After that, it has shrunk for good.
+const VACANCY_TIME: Duration = Duration::from_secs(300);
 /// Below this fill, the rooms may cause too little of the load to tell what one more would need.
 const CROWDED_FILL: f64 = 0.75;
 /// So may fewer rooms than this.
@@ -33,6 +37,8 @@ pub(super) struct Space {
     /// The share of its space for rooms that is in use: 0 on an idle node, and at least 1 on a full one.
     pub(super) fill: f64,
     pub(super) is_extra: bool,
+    /// The most lasting hosts that the node has seen lately.
+    pub(super) usual_size: usize,
 }
 
 /// A node that runs some of this node's room services, or will once it has joined.
@@ -64,6 +70,8 @@ pub(super) struct Surge {
     room_fills: VecDeque<f64>,
     /// The further rounds in which the quota applies, even if the nodes have settled.
     rounds_left: usize,
+    /// The most lasting hosts within [`VACANCY_TIME`], and when it last saw that many.
+    usual_size: Option<(usize, Instant)>,
 }
 
 /// What an extra node waits for.
@@ -78,11 +86,15 @@ struct Extra {
 
 impl Surge {
     pub(super) fn new() -> Self {
-        Self { extra: Some(Extra::default()), room_fills: VecDeque::new(), rounds_left: 0 }
+        Self { extra: Some(Extra::default()), room_fills: VecDeque::new(), rounds_left: 0, usual_size: None }
     }
 
     pub(super) const fn is_extra(&self) -> bool {
         self.extra.is_some()
+    }
+
+    pub(super) fn usual_size(&self) -> usize {
+        self.usual_size.map_or(0, |(size, _)| size)
     }
 
     /// An operator has declared that the nodes have settled.
@@ -94,6 +106,7 @@ impl Surge {
     pub(super) fn handle_round(&mut self, now: Instant, round: &Round) -> Option<usize> {
         let was_extra = self.is_extra();
         self.extra.take_if(|extra| !extra.handle_round(now, round));
+        self.remember_size(now, round);
 
         let hosts: Vec<_> = round.hosts.iter().filter_map(|host| Some((host, host.space?))).collect();
         let rooms: usize = hosts.iter().map(|(host, _)| host.rooms).sum();
@@ -120,6 +133,14 @@ impl Surge {
         Some(share_of(((capacity - needed) / room_fill) as usize, round))
     }
 
+    fn remember_size(&mut self, now: Instant, round: &Round) {
+        let staying = round.hosts.iter().filter(|host| !host.is_stopping);
+        let size = staying.filter(|host| host.space.is_some_and(|space| !space.is_extra)).count();
+        if self.usual_size.is_none_or(|(usual, seen_at)| size >= usual || now >= seen_at + VACANCY_TIME) {
+            self.usual_size = Some((size, now));
+        }
+    }
+
     /// Returns what one room needs. A receiver's utilization shows a move only later, so the greatest of the
     /// latest estimates counts.
     fn room_fill(&mut self, fill: f64, rooms: usize) -> f64 {
@@ -142,11 +163,14 @@ impl Extra {
         self.older = others().filter(|host| !is_extra(host)).map(|host| host.node).collect();
         self.rank = others().filter(|host| is_extra(host) && host.node < round.own).count();
 
+        let usual_sizes = others().filter_map(|host| host.space).map(|space| space.usual_size);
+        let fills_vacancy = usual_sizes.max().is_some_and(|size| size > self.older.len() + self.rank);
+
         let time = if round.are_versions_mixed { RELEASE_TIME } else { EXTRA_TIME };
         let is_lasting = !round.is_joining && now >= *self.serves_since.get_or_insert(now) + time;
         // A cluster that is only starting has no rooms to keep space for.
         let is_empty = others().all(|host| host.space.is_some() && host.rooms == 0);
-        !(has_replaced || is_lasting || is_empty)
+        !(has_replaced || fills_vacancy || is_lasting || is_empty)
     }
 }
 

@@ -56,7 +56,11 @@ impl Cluster {
         let host = |node: &Node| Host {
             node: node.id,
             rooms: node.rooms,
-            space: Some(Space { fill: node.rooms as f64 / CAPACITY as f64, is_extra: node.surge.is_extra() }),
+            space: Some(Space {
+                fill: node.rooms as f64 / CAPACITY as f64,
+                is_extra: node.surge.is_extra(),
+                usual_size: node.surge.usual_size(),
+            }),
             is_stopping: node.is_stopping,
         };
         let hosts = self.nodes.iter().map(host).collect();
@@ -144,6 +148,21 @@ fn nodes_that_keep_arriving_do_not_prolong_each_others_wait() {
 }
 
 #[test]
+fn a_restarted_node_takes_new_rooms_at_once_unless_the_cluster_has_shrunk_for_good() {
+    for (downtime, lasting) in [(INTERVAL, 2), (VACANCY_TIME + INTERVAL, 1)] {
+        let mut cluster = Cluster::of(&[CAPACITY / 2; 2]);
+        cluster.nodes.remove(0);
+        cluster.run(downtime);
+
+        // Only one of them takes the lost node's place.
+        cluster.start();
+        cluster.start();
+        cluster.run(3 * INTERVAL);
+        assert_eq!(cluster.rooms(), lasting * CAPACITY, "after {downtime:?}");
+    }
+}
+
+#[test]
 fn an_operator_ends_the_wait() {
     let mut cluster = Cluster::of(&[CAPACITY; 2]);
     cluster.start();
@@ -171,7 +190,7 @@ fn rooms_that_their_receiver_has_not_measured_yet_still_count() {
     cluster.stop();
 
     let mut round = cluster.round(cluster.nodes[1].id);
-    round.hosts[1].space = Some(Space { fill: 0.1, is_extra: true });
+    round.hosts[1].space = Some(Space { fill: 0.1, is_extra: true, usual_size: 0 });
     assert_eq!(cluster.nodes[1].surge.handle_round(cluster.now, &round), Some(0));
     assert!(!cluster.nodes[1].surge.is_extra());
 }
