@@ -19,7 +19,7 @@ pub struct VoterGroup {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct DrainCost {
-    /// Why the drain is rejected unless it is forced: it loses the quorum, or that can't be ruled out.
+    /// Why the drain is rejected unless it is forced: it may lose a quorum that a later drain would keep.
     pub objection: Option<String>,
     /// What else happens to voters, clients, services and rooms.
     pub effects: Vec<String>,
@@ -77,10 +77,16 @@ impl DrainCost {
         let left = names.len();
         let quorum = size / 2 + 1;
         if left < quorum {
-            self.objection = Some(format!(
+            let loss = format!(
                 "The drain loses the quorum: it leaves {left} of {size} voters, and the registry needs \
                  {quorum}. Until enough voters run, no node can join, and keys get no new owners."
-            ));
+            );
+            // A group of one or two never has a voter to spare, so waiting wouldn't help.
+            if size == quorum {
+                self.effects.push(loss);
+            } else {
+                self.objection = Some(loss);
+            }
         } else if left == quorum {
             self.effects
                 .push(format!("It leaves {left} of {size} voters, so one more failure loses the quorum."));
@@ -158,11 +164,18 @@ mod tests {
         assert!(!needs_force(5, &["b", "c", "d"], &[]));
         assert!(!needs_force(3, &["b"], &["a"]), "a learner has no vote to lose");
 
-        assert!(needs_force(1, &[], &[]));
         assert!(needs_force(3, &["b"], &[]));
         assert!(needs_force(3, &["b", "b"], &[]), "a restarted voter counts once");
         assert!(needs_force(3, &["b", "c"], &["c"]), "a failed voter doesn't count");
         assert!(needs_force(0, &["b", "c"], &[]), "the group is unknown");
+    }
+
+    #[test]
+    fn a_group_that_never_has_a_spare_voter_drains_without_force_and_is_told_the_cost() {
+        for cost in [cost_of_voter(1, &[], &[]), cost_of_voter(2, &["b"], &[])] {
+            assert_eq!(cost.objection, None);
+            assert!(cost.effects[0].starts_with("The drain loses the quorum"), "{cost:?}");
+        }
     }
 
     #[test]
