@@ -117,7 +117,7 @@ async fn ask(
     match query {
         Query::Backup(args) => backup::run(voters("etcdctl snapshot save", "pg_dump")?, args, out).await,
         Query::Balance(args) => balance::run(registry, tls, args, out).await,
-        Query::Drain(args) => drain::run(registry, group().ok(), args, out).await,
+        Query::Drain(args) => drain::run(registry, group().ok(), tls, args, out).await,
         Query::Kv(args) => kv::run(registry, args, out).await,
         Query::Leader(args) => members::transfer(group()?, args).await,
         Query::Members(args) => members::members(group()?, args, out).await,

@@ -86,7 +86,8 @@ pub(super) fn listed(urls: &[String]) -> String {
     urls.iter().map(|url| masked_url(url)).collect::<Vec<_>>().join(", ")
 }
 
-fn voters(urls: &[String], tls: Option<&TlsConfig>) -> Result<RemoteRegistry> {
+/// Creates a client for the voters at these URLs.
+pub(super) fn voters(urls: &[String], tls: Option<&TlsConfig>) -> Result<RemoteRegistry> {
     let urls = urls.iter().map(String::as_str);
     Ok(match tls {
         None => RemoteRegistry::new(urls)?,
