@@ -157,6 +157,11 @@ impl Pool {
         Failure::Timeout { server: self.server(), time }
     }
 
+    /// Counts and explains the timeout of a statement that has waited for its turn outside the pool.
+    pub(crate) fn backlog_timeout(&self, statement: &str, time: Duration) -> Failure {
+        self.report_timeout(self.shared.stalls.cause_of_backlog(statement), time)
+    }
+
     async fn run(
         &self,
         statement: &str,
@@ -223,11 +228,15 @@ impl Pool {
 
     fn handle_timeout(&self, statement: &str, stage: Stage, time: Duration) -> Failure {
         let cause = self.shared.stalls.cause(statement, stage).unwrap_or(Cause::Silent);
-        metrics::counter!("dunlin_database_timeouts_total", "cause" => cause.label()).increment(1);
         if !matches!(cause, Cause::Locked(_)) {
             // After a failover the idle connections are dead too, and each would make a caller time out.
             self.shared.connections.close_idle();
         }
+        self.report_timeout(cause, time)
+    }
+
+    fn report_timeout(&self, cause: Cause, time: Duration) -> Failure {
+        metrics::counter!("dunlin_database_timeouts_total", "cause" => cause.label()).increment(1);
 
         let server = self.server();
         match cause {

@@ -79,7 +79,8 @@ impl Saves {
         let time = SAVE_TIME + size_allowance(len);
         let _permit = if len > SMALL_SAVE_LEN_MAX {
             // The semaphore is never closed.
-            timeout(time, self.large_permits.acquire()).await.map_err(|_| self.pool.timeout(time))?.ok()
+            let permit = timeout(time, self.large_permits.acquire()).await;
+            permit.map_err(|_| self.pool.backlog_timeout(SAVE, time))?.ok()
         } else {
             None
         };

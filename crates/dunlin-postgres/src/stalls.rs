@@ -105,6 +105,12 @@ impl Stalls {
         }
         Some(finding.cause(statement, stage))
     }
+
+    /// The cause for a statement that has waited for its turn outside the pool, and so asked for no probe.
+    /// Without a finding, the statements before it haven't stalled.
+    pub(crate) fn cause_of_backlog(&self, statement: &str) -> Cause {
+        self.cause(statement, Stage::Queued).unwrap_or(Cause::Exhausted)
+    }
 }
 
 impl Finding {
@@ -161,6 +167,15 @@ mod tests {
         assert_eq!(finding.cause("SELECT FROM rooms", Stage::Running), locked);
         assert_eq!(finding.cause("SELECT FROM items", Stage::Queued), locked);
         assert_eq!(finding.cause("SELECT FROM items", Stage::Running), Cause::Slow);
+    }
+
+    #[test]
+    fn a_backlog_is_blamed_on_the_database_only_if_a_probe_has_found_it_silent() {
+        let stalls = Stalls::default();
+        assert_eq!(stalls.cause_of_backlog("CALL"), Cause::Exhausted);
+
+        stalls.record("database", Finding::Silent);
+        assert_eq!(stalls.cause_of_backlog("CALL"), Cause::Silent);
     }
 
     #[test]
