@@ -8,6 +8,7 @@ import { assert, claim, commandLine, newPage, verdict, WAIT_MS } from "./claims.
 
 const DESKTOP = { width: 1280, height: 800 };
 const PHONE = { width: 390, height: 844 };
+const NARROW = { width: 320, height: 700 };
 const COUNTERS = ["lost", "duplicated", "reordered", "leaked"];
 /** After this time the demo restores a link that was cut. */
 const CUT_MS = 8_000;
@@ -130,7 +131,7 @@ async function checkPond(a, b) {
 
 async function checkLooks(browser) {
   for (const colorScheme of ["light", "dark"]) {
-    for (const [name, viewport] of [["desktop", DESKTOP], ["phone", PHONE]]) {
+    for (const [name, viewport] of [["desktop", DESKTOP], ["phone", PHONE], ["narrow", NARROW]]) {
       await claim(`${name}, ${colorScheme}: nothing overflows, and nothing moves where that is asked for`, async () => {
         const page = await openPage(browser, { viewport, colorScheme }, "static=1&tab=1");
         await waitFor(page, () => Object.keys(window.__pond().tadpoles).length >= 20 && window.__state.counters.answered > 0);
@@ -140,7 +141,7 @@ async function checkLooks(browser) {
         }));
         const last = await page.locator("[data-testid=drain-n3]").boundingBox();
         await shoot(page, `${name}-${colorScheme}`);
-        if (folder && name === "phone") {
+        if (folder && name !== "desktop") {
           await page.screenshot({ path: join(folder, `${name}-${colorScheme}-whole.png`), fullPage: true });
         }
         await page.context().close();
@@ -235,6 +236,21 @@ async function checkCut(a) {
     assert(restored - cut < CUT_MS, `the link returned by itself, after ${restored - cut} ms`);
     await assertZeros(a);
   });
+  await claim("a click on another link leaves the cut one alone, and draws no outline", async () => {
+    await a.locator('[data-link="n1-n2"] .link-label').click();
+    const outline = await a.locator('[data-link="n1-n2"]').evaluate((link) => getComputedStyle(link).outlineStyle);
+    await waitFor(a, () => {
+      const isCut = document.querySelector('[data-link="n1-n2"][data-phase="cut"]');
+      if (isCut) document.querySelector('[data-link="n2-n3"]').dispatchEvent(new MouseEvent("click"));
+      return Boolean(isCut);
+    });
+    await a.locator("#events .refused", { hasText: "between n1 and n2 before you cut another" }).waitFor();
+    await waitWhole(a);
+    const { events } = await state(a);
+    const [cut, restored] = ["cut", "restored"].map((verb) => Math.max(...events.filter(({ text }) => text.startsWith(`${verb} the link`)).map(({ at_ms }) => at_ms)));
+    assert(restored - cut >= CUT_MS - 1, `the link was restored after ${restored - cut} ms`);
+    assert(outline === "none", `the outline is ${outline}`);
+  });
   await claim("a link that is cut returns by itself", async () => {
     await action(a, "cut-link").click();
     await a.locator('.link[data-phase="cut"]').waitFor();
@@ -276,6 +292,32 @@ async function checkDrain(a) {
   });
 }
 
+async function checkWords(browser) {
+  const page = await openPage(browser, { viewport: NARROW });
+  await claim("only the four zeros must stay 0, and the page explains them and its terms", async () => {
+    const counters = await page.locator(".judge [data-counter] dt").allInnerTexts();
+    assert(String(counters) === String(COUNTERS), `the card has ${counters}`);
+    const terms = await page.locator(".terms dt").allInnerTexts();
+    const missing = [...COUNTERS, "gate", "drain", "term"].filter((term) => !terms.includes(term));
+    assert(missing.length === 0, `${missing} are not explained`);
+  });
+  await claim("on a phone, the log wraps its lines and scrolls to the oldest", async () => {
+    const isCut = await page.locator("#events span").evaluateAll((lines) => lines.some((line) => line.scrollWidth > line.clientWidth));
+    assert(!isCut, "a line is cut off");
+    await page.locator("#events").hover();
+    await page.mouse.wheel(0, 1000);
+    await waitFor(page, () => document.getElementById("events").scrollTop > 0);
+  });
+  await claim("the hint suggests a reload only while the page's node is up", async () => {
+    const { name } = (await state(page)).nodes.find(({ port }) => port === Number(new URL(url).port));
+    await action(page, "drain", name).last().dispatchEvent("click");
+    await waitFor(page, () => document.getElementById("reload-hint").hidden);
+    await waitWhole(page);
+    await waitFor(page, () => !document.getElementById("reload-hint").hidden);
+  });
+  await page.context().close();
+}
+
 async function checkSlow(a) {
   await claim("the slow client is ended by its node, and this page is not", async () => {
     const { me } = await state(a);
@@ -305,6 +347,7 @@ try {
   await checkKill(a);
   await checkCut(a);
   await checkDrain(a);
+  await checkWords(browser);
   await checkSlow(a);
   await claim("after all that nothing is lost, doubled, out of order or left behind", async () => {
     await assertZeros(b);

@@ -173,6 +173,8 @@ function show(snapshot) {
   $("leader").dataset.leader = snapshot.leader ?? "";
   $("leader").dataset.term = snapshot.term;
   showAdmin(snapshot.admin_port);
+  // A reload requests the page from the node that served it, even if the session has moved to another.
+  $("reload-hint").hidden = snapshot.nodes.some(({ port, phase }) => port === Number(location.port) && phase !== "up");
   if (isStatic) draw();
 }
 
@@ -244,14 +246,22 @@ async function press(route, body = {}) {
   try {
     await client?.request(route, body, { timeout: 5_000 });
   } catch (error) {
-    refused.push({ at_ms: last?.now_ms ?? 0, text: `${error.code}: ${error.message}` });
-    if (last) showEvents($("events"), last.events, refused);
+    refuse(`${error.code}: ${error.message}`);
   }
 }
 
+/** Adds a line to this page's log only. @param {string} text */
+function refuse(text) {
+  refused.push({ at_ms: last?.now_ms ?? 0, text });
+  if (last) showEvents($("events"), last.events, refused);
+}
+
+/** Only one link can be cut at a time, so a click on another one says which that is. */
 function toggleLink(one, other) {
-  if (last?.under_way.includes("cut-link")) press("Lab.restore");
-  else press("Lab.cut", { one, other });
+  const cut = last?.links.find(({ phase }) => phase === "cut");
+  if (!cut) press("Lab.cut", { one, other });
+  else if ([one, other].every((name) => name === cut.one || name === cut.other)) press("Lab.restore");
+  else refuse(`restore the link between ${cut.one} and ${cut.other} before you cut another`);
 }
 
 /** The link to cut: that between the leader and the next node, which affects Raft most. */
@@ -265,8 +275,9 @@ for (const button of document.querySelectorAll("[data-action]")) {
   button.disabled = true;
   button.addEventListener("click", () => {
     const { action, node } = button.dataset;
-    if (action === "cut-link") toggleLink(...linkToCut());
-    else press(ROUTES[action], node ? { node } : {});
+    if (action !== "cut-link") press(ROUTES[action], node ? { node } : {});
+    else if (last?.under_way.includes(action)) press("Lab.restore");
+    else toggleLink(...linkToCut());
   });
 }
 
