@@ -1,7 +1,8 @@
 // typescript.mjs: runs `dunlin dev` in a project of `dunlin new --typescript` or `--node`, and edits it while a browser plays.
 //
-// Usage: node typescript.mjs FOLDER PROJECT DUNLIN (new | playground). `new` plays the game and the finished
-// one of docs/typescript.md. `playground` checks reloads, exceptions and crashes. Logs and screenshots go to FOLDER.
+// Usage: node typescript.mjs FOLDER PROJECT DUNLIN (new | playground | routes). `new` plays the game and the finished
+// one of docs/typescript.md. `playground` checks reloads, exceptions and crashes. `routes` uses the rooms as simulated
+// clients, and breaks tabs, nodes and files. Logs and screenshots go to FOLDER.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
@@ -16,6 +17,7 @@ import { eventually } from "../processes/wait.mjs";
 import { launch } from "./chromium.mjs";
 import { claim, newPage, verdict } from "./claims.mjs";
 import { checkMovement } from "./movement.mjs";
+import { checkRecovery, checkRoutes } from "./typescript-playground.mjs";
 
 /** @import { AddressInfo } from "node:net" */
 /** @import { Page } from "playwright-core" */
@@ -227,13 +229,21 @@ async function checkEditsOnQuickJs(game, playground, isSameMatch) {
   });
 }
 
+async function checkPlayground() {
+  const playground = await open(playgroundUrl());
+  const openGame = () => open(url);
+  await checkRoutes({ playground, openGame, launcher, folder, isOnNode });
+  isRestarting = true;
+  await checkRecovery({ playground, openGame, launcher, folder, isOnNode });
+}
+
 /** Adapts the project to the launcher's address and to the checks, and returns the command that starts it. */
 function prepare() {
   const flags = ["--port=0", `--set=clients.listen=${launcher.address(0, "clients")}`, "--set=admin.listen=off"];
   if (isOnNode) {
     launcher.edit("vite.config.ts", /127\.0\.0\.1/g, launcher.host);
     launcher.edit("package.json", "--inspect", `--inspect=${inspector}`);
-    return ["npm", "run", part === "new" ? "dev" : "debug", "--", ...flags];
+    return ["npm", "run", part === "playground" ? "debug" : "dev", "--", ...flags];
   }
   if (part === "playground") {
     execFileSync(dunlin, ["certs"], { cwd: project });
@@ -242,7 +252,7 @@ function prepare() {
   return [launcher.program, "dev", "rooms.ts", ...flags];
 }
 
-assert(["new", "playground"].includes(part), `unknown part ${part}`);
+assert(["new", "playground", "routes"].includes(part), `unknown part ${part}`);
 // After a timeout, the launcher would kill only npm, and leave the playground and Vite running.
 process.prependListener("exit", () => {
   const leader = Number(launcher.process("dev").child.pid);
@@ -251,7 +261,8 @@ process.prependListener("exit", () => {
 await launcher.run("dev", prepare(), () => get(url).then(playgroundUrl), { detached: true, killSignal: "SIGINT" });
 const browser = await launch();
 const checksOfNew = isOnNode ? [checkGame, checkGuide] : [checkGame, checkServedSources, checkGuide];
-for (const check of part === "new" ? checksOfNew : [checkReloads]) await check();
+const checks = part === "new" ? checksOfNew : [part === "routes" ? checkPlayground : checkReloads];
+for (const check of checks) await check();
 await claim("the pages log no errors", () => assert(complaints.length === 0, complaints.join("; ")));
 await browser.close();
 await claim("Ctrl-C ends all processes", async () => {
