@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use futures_util::future::join_all;
 use serde::Deserialize;
-use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep};
 
 use crate::playground::account::subject;
@@ -189,29 +188,41 @@ impl Playground {
 
         let playground = Arc::clone(self);
         let id = self.begin_gate_fault(action);
-        self.spawn(async move { playground.run_gate_fault(id, fault, &slots, turn).await });
+        self.spawn(async move {
+            if playground.apply_gate_fault(id, fault, &slots).await {
+                playground.conclude(id, None).await;
+            }
+            drop(turn);
+        });
         Ok(id)
     }
 
     /// Restarts the nodes after their binary has changed.
-    pub(crate) async fn deploy(&self, nodes: &Nodes) {
-        let turn = Arc::clone(&self.gate_turn).lock_owned().await;
-        let id = self.begin_gate_fault(format!("{} with a new build", restart_of(nodes)));
-        self.run_gate_fault(id, GateFault::Restart, &nodes.slots, turn).await;
+    pub(crate) async fn deploy(self: &Arc<Self>, nodes: &Nodes) {
+        let _turn = self.gate_turn.lock().await;
+        self.restart_after_edit(format!("{} with a new build", restart_of(nodes)), &nodes.slots).await;
     }
 
     /// Starts the nodes that have failed with other sources than those with this fingerprint.
-    pub(crate) async fn recover(&self, nodes: &Nodes, fingerprint: u64) {
+    pub(crate) async fn recover(self: &Arc<Self>, nodes: &Nodes, fingerprint: u64) {
         if nodes.failed_before(fingerprint).is_empty() {
             return;
         }
 
-        let turn = Arc::clone(&self.gate_turn).lock_owned().await;
+        let _turn = self.gate_turn.lock().await;
         // The previous holder of the turn may have started them.
         let slots = nodes.failed_before(fingerprint);
         if !slots.is_empty() {
-            let id = self.begin_gate_fault("Start after an edit".to_owned());
-            self.run_gate_fault(id, GateFault::Restart, &slots, turn).await;
+            self.restart_after_edit("Start after an edit".to_owned(), &slots).await;
+        }
+    }
+
+    /// Returns before the summary is written, because a client may need the next edit to come back.
+    async fn restart_after_edit(self: &Arc<Self>, action: String, slots: &[Arc<Slot>]) {
+        let id = self.begin_gate_fault(action);
+        if self.apply_gate_fault(id, GateFault::Restart, slots).await {
+            let playground = Arc::clone(self);
+            self.spawn(async move { playground.conclude(id, None).await });
         }
     }
 
@@ -221,13 +232,8 @@ impl Playground {
         world.begin_fault(action, &clients)
     }
 
-    async fn run_gate_fault(
-        &self,
-        id: u32,
-        fault: GateFault,
-        slots: &[Arc<Slot>],
-        _turn: OwnedMutexGuard<()>,
-    ) {
+    /// Returns whether the nodes are running again. If one can't start, this writes the fault's summary.
+    async fn apply_gate_fault(&self, id: u32, fault: GateFault, slots: &[Arc<Slot>]) -> bool {
         // Start any node that is down first, so that it can take over the others' sessions.
         let mut slots = slots.to_vec();
         slots.sort_by_key(|slot| slot.phase() != Phase::Down);
@@ -245,14 +251,15 @@ impl Playground {
             if let Err(error) = slot.start().await {
                 let remark = format!("{error:#}; it starts again when you save a fix");
                 tracing::error!("{remark}");
-                return self.world.lock().end_fault(id, Some(remark));
+                self.world.lock().end_fault(id, Some(remark));
+                return false;
             }
             if slot.role.voter.is_some() && matches!(fault, GateFault::Crash { .. }) {
                 sleep(DETECTION).await;
             }
         }
 
-        self.conclude(id, None).await;
+        true
     }
 
     /// Waits for the affected clients to settle, then writes the fault's summary.
