@@ -47,6 +47,8 @@ pub(crate) struct Setting {
     has_tls: bool,
     /// Whether a web application runs.
     has_application: bool,
+    /// Whether dunlin takes rooms beyond its reserve of CPU time, as its peers do.
+    has_no_reserve: bool,
     /// The servers, if the trial is the game with synchronized state.
     arena: Option<Layout>,
 }

@@ -20,7 +20,7 @@ pub(super) fn trials(is_quick: bool) -> [Trial<Setting>; 5] {
         let name = format!("{PREFIX}{name}");
         let warm_up_ms = if is_quick { 500 } else { WARM_UP_MS };
         Trial {
-            setting: Setting { arena: Some(layout), ..Setting::default() },
+            setting: Setting { arena: Some(layout), has_no_reserve: true, ..Setting::default() },
             sides: vec![Ours, ColyseusBun],
             load: words(&format!("--warm-up-ms={warm_up_ms} {load}")),
             figures: figures(&name, &[COST, P50, P99, LOST]),

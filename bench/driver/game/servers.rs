@@ -83,6 +83,7 @@ pub(super) struct Setup<'a> {
     /// Files of the certificate and its key.
     pub(super) tls: Option<[PathBuf; 2]>,
     application: Option<Server>,
+    has_no_reserve: bool,
 }
 
 impl<'a> Setup<'a> {
@@ -95,7 +96,16 @@ impl<'a> Setup<'a> {
 
         let [clients, api, admin] = free_addrs()?;
         let api = if node_package(side).is_some() { clients } else { api };
-        Ok(Self { programs, side, clients, api, admin, tls, application })
+        Ok(Self {
+            programs,
+            side,
+            clients,
+            api,
+            admin,
+            tls,
+            application,
+            has_no_reserve: setting.has_no_reserve,
+        })
     }
 
     /// Starts the server, and waits for its API, which it opens last. `name` is that of its log.
@@ -125,6 +135,9 @@ impl<'a> Setup<'a> {
             format!("api.listen={}", self.api),
             format!("api.keys_file={}", write_keys(self.programs)?.display()),
         ];
+        if self.has_no_reserve {
+            settings.push("node.rejects_when_full=false".to_owned());
+        }
         if let Some([certificate, key]) = &self.tls {
             settings.push(format!("clients.tls.certificate={}", certificate.display()));
             settings.push(format!("clients.tls.key={}", key.display()));
