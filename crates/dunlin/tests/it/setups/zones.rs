@@ -28,6 +28,8 @@ const ZONES: u32 = 8;
 #[derive(Clone, Default)]
 struct Bank {
     gold: Arc<AtomicU32>,
+    /// How many more times zone 0 fails to open.
+    failing_openings: Arc<AtomicU32>,
     journal: Journal,
 }
 
@@ -134,10 +136,16 @@ impl Zone {
     }
 
     #[after_init]
-    async fn arrive(&mut self, State(bank): State<Bank>) {
+    async fn arrive(&mut self, room: Room, State(bank): State<Bank>) -> Result<()> {
+        if room.key() == "0" && bank.failing_openings.load(Ordering::Relaxed) > 0 {
+            bank.failing_openings.fetch_sub(1, Ordering::Relaxed);
+            return Err(Error::internal("the zone's map is missing"));
+        }
+
         if self.has_napped {
             bank.journal.note("moved");
         }
+        Ok(())
     }
 
     #[left]
