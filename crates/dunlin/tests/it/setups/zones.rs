@@ -1,5 +1,6 @@
 //! A world whose zones load a player's gold on entry, and slowly save it in `#[left]`.
 
+mod expiry;
 mod faults;
 mod sessions;
 mod stored;
