@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Rooms;
 use crate::error::Result;
+use crate::room::state::rejection;
 use crate::serializer::exact;
 use crate::service::BoxFuture;
 
@@ -67,7 +68,7 @@ impl<'a, T: DeserializeOwned> RoomList<'a, T> {
     ///
     /// # Errors
     ///
-    /// Code 503 while the node is starting or shutting down.
+    /// Code 503 while the node is starting, and once a single server has begun to stop the service's rooms.
     ///
     /// # Cancel safety
     ///
@@ -93,7 +94,15 @@ impl<'a, T: DeserializeOwned> RoomList<'a, T> {
 fn read_list<'a>(rooms: &'a Rooms, service: &'a str) -> BoxFuture<'a, Result<(List, Time)>> {
     Box::pin(async move {
         let app = rooms.cluster().app()?;
-        Ok(app.own_routes()?.parts().rooms.list(&app, service).await)
+        let services = &app.own_routes()?.parts().rooms;
+        let list = services.list(&app, service).await;
+
+        // A single server's rooms leave the list as it stops, although the saved ones will return.
+        let is_stopping = services.get(service).is_some_and(|local| local.table().lock().is_stopping);
+        if is_stopping && app.room_cluster.get().is_none() {
+            return Err(rejection::no_host("the node is stopping"));
+        }
+        Ok(list)
     })
 }
 

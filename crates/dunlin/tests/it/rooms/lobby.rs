@@ -3,12 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dunlin::{App, Error, ListedRoom, LocalClient, Msg, Result, Room, Rooms, Session, SessionId, service};
+use dunlin::{
+    App, ClientConfig, Error, ListedRoom, LocalClient, Msg, Result, Room, Rooms, Session, SessionId, State,
+    service,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{because, rejected, rejection};
+use crate::support::Journal;
 
 const PLACES: usize = 12;
 
@@ -171,4 +175,39 @@ async fn a_client_gets_the_list_in_pages_with_the_latest_information() {
     assert_eq!((pond.members, pond.members_max, pond.age.as_secs()), (1, PLACES, 60));
     assert_eq!(page(Some("pond")).await, (Some("sea".to_owned()), None));
     assert_eq!(page(Some("sea")).await, (None, None));
+}
+
+/// Lists its own service as it ends.
+#[derive(Default)]
+struct Kiosk {
+    has_visitor: bool,
+}
+
+#[service(room, ephemeral)]
+impl Kiosk {
+    #[request(enter = hall)]
+    async fn visit(&mut self, Msg(_visit): Msg<Visit>) -> Result<()> {
+        self.has_visitor = true;
+        Ok(())
+    }
+
+    #[shutdown]
+    async fn close(&mut self, rooms: Rooms, State(journal): State<Journal>) {
+        if self.has_visitor {
+            let page = rooms.list::<Value>("Kiosk").page(None, 9).await;
+            journal.note(format!("{:?}", page.map_err(|error| error.code())));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopping_server_fails_a_list_instead_of_returning_an_empty_one() {
+    let journal = Journal::default();
+    let server = App::for_tests().state(journal.clone()).rooms::<Kiosk>().local().await.unwrap();
+    let client = server.connect_with(ClientConfig::default()).await.unwrap();
+    let visit = Visit { hall: "a".to_owned(), is_refused: false };
+    client.request::<()>("Kiosk.visit", visit).await.unwrap();
+
+    server.stop().await;
+    assert_eq!(journal.entries(), ["Err(503)"]);
 }
