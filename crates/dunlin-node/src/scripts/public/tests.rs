@@ -88,6 +88,18 @@ fn a_source_map_keeps_the_text_of_the_page_but_not_of_the_rooms() {
 }
 
 #[test]
+fn a_source_map_keeps_no_text_if_the_rooms_may_be_bundled() {
+    let map = json!({ "sources": ["../page.ts", "../rules.ts"], "sourcesContent": ["page", "secret"] });
+    let root = directory(&[("a.js.map", &map.to_string())]);
+
+    for bundle in ["/app/dist/server.js", "/app/dist/server.mjs", "/app/dist/server.cjs"] {
+        let public = Public::load(&settings(root.path()), &[bundle.into()], &mut Vec::new()).unwrap();
+        let served: Value = serde_json::from_slice(&public.files["/a.js.map"].1).unwrap();
+        assert_eq!(served, json!({ "sources": map["sources"], "sourcesContent": [null, null] }), "{bundle}");
+    }
+}
+
+#[test]
 fn inline_source_maps_are_removed_and_reported() {
     let plain = "sourceMappingURL=data:application/json;base64,eyJ+/w==";
     let with_charset = "sourceMappingURL=data:application/json;charset=utf-8;base64,e30=";
