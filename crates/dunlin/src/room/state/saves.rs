@@ -173,11 +173,11 @@ impl Saves {
 
     /// Begins the pause after a save of `len` bytes. If it `may_postpone`, it can outlast the interval.
     pub(super) fn rest(&mut self, len: usize, may_postpone: bool, now: Instant) {
-        // A hastened save has no interval, so fractions of a second count for it.
-        let pause_ms = u64::try_from(len / (SAVE_RATE / 1_000)).unwrap_or(u64::MAX);
-        self.rested = now + Duration::from_millis(pause_ms).min(SAVE_PAUSE_MAX);
+        let pause = pause_after(len);
+        self.rested = now + pause;
         if may_postpone {
-            self.next = self.next.max(now + pause_after(len));
+            // Only whole seconds postpone a regular save, so that a small room stays in its group.
+            self.next = self.next.max(now + Duration::from_secs(pause.as_secs()));
         }
     }
 
@@ -221,7 +221,8 @@ impl Saves {
 
 /// How long a room rests after it has serialized `len` bytes, so that this takes a small share of its time.
 pub(in crate::room) fn pause_after(len: usize) -> Duration {
-    Duration::from_secs(u64::try_from(len / SAVE_RATE).unwrap_or(u64::MAX)).min(SAVE_PAUSE_MAX)
+    let pause_ms = len.saturating_mul(1_000) / SAVE_RATE;
+    Duration::from_millis(u64::try_from(pause_ms).unwrap_or(u64::MAX)).min(SAVE_PAUSE_MAX)
 }
 
 #[cfg(test)]
