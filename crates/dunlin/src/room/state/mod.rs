@@ -9,7 +9,6 @@
 //! - A member keeps its seat until `#[left]` is called, so the application never sees more than
 //!   `members_max`.
 //! - A reserved seat stays available to its user until it is used or expires, or the limit is lowered.
-//! - So does a seat that is held for a session while it leaves its previous room.
 //! - No session is both a member and a spectator.
 
 pub(super) mod blackout;
@@ -17,6 +16,7 @@ pub(super) mod codec;
 pub(super) mod event;
 mod expected;
 pub(super) mod followers;
+mod held;
 pub(super) mod life;
 pub(super) mod openings;
 pub(super) mod packed;
@@ -44,6 +44,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use tokio::time::Instant;
 
+use self::held::Hold;
 use self::reservations::Reservations;
 use crate::capacity::shrink_if_sparse;
 
@@ -165,15 +166,6 @@ struct Entrant<M> {
     removal: Option<Parting>,
 }
 
-/// A place for a session that will enter once it has left its previous room.
-#[derive(Debug, Clone)]
-struct Hold {
-    session: u64,
-    /// Unset for a guest or a spectator.
-    user: Option<Arc<str>>,
-    role: Role,
-}
-
 #[derive(Debug, Clone)]
 #[repr(C)] // Keeps the first three fields, which every call reads, in adjacent cache lines.
 pub(super) struct RoomState<M> {
@@ -288,14 +280,6 @@ impl<M: Member> RoomState<M> {
         self.members.len() + self.left.len() + self.seats.vacant() + self.count_held(Role::Member)
     }
 
-    fn count_held(&self, role: Role) -> usize {
-        self.held.iter().filter(|hold| hold.role == role).count()
-    }
-
-    fn is_held_for(&self, id: u64, role: Role) -> bool {
-        self.held.iter().any(|hold| hold.session == id && hold.role == role)
-    }
-
     /// Whether a seat is available to the session. That is always true for members and users with a
     /// reservation.
     pub(super) fn has_place(&mut self, member: &M, now: Instant) -> bool {
@@ -319,58 +303,6 @@ impl<M: Member> RoomState<M> {
     /// Whether an entering session has replaced one of its user's, or is a member itself.
     pub(super) fn is_returning(&self, id: u64) -> bool {
         self.successor == Some(id) || self.contains(id)
-    }
-
-    /// Holds a seat for a session until it is admitted, or until [`release`](Self::release).
-    pub(super) fn hold(&mut self, member: &M, now: Instant) -> Result<(), Full> {
-        if self.successor.take() != Some(member.id()) && !self.has_place(member, now) {
-            return Err(Full);
-        }
-        if !self.has_own_place(member) {
-            self.held.push(Hold { session: member.id(), user: member.user(), role: Role::Member });
-        }
-        Ok(())
-    }
-
-    /// Same as [`hold`](Self::hold), for a spectator.
-    pub(super) fn hold_for_spectator(&mut self, id: u64, spectators_max: usize) -> Result<(), Full> {
-        if !self.has_spectator_place(id, spectators_max) {
-            return Err(Full);
-        }
-        self.held.push(Hold { session: id, user: None, role: Role::Spectator });
-        Ok(())
-    }
-
-    /// The IDs of the sessions for which a seat is held, with their users.
-    pub(super) fn held_seats(&self) -> impl Iterator<Item = (u64, Option<&str>)> {
-        let seats = self.held.iter().filter(|hold| hold.role == Role::Member);
-        seats.map(|hold| (hold.session, hold.user.as_deref()))
-    }
-
-    /// Holds a seat that the room has held on its previous host.
-    pub(super) fn restore_held(&mut self, id: u64, user: Option<Arc<str>>) {
-        self.held.push(Hold { session: id, user, role: Role::Member });
-    }
-
-    /// If the room has no other place for `member`, frees a seat that is held for another session of its
-    /// user. That session may have been replaced long before its call gives up.
-    ///
-    /// `member` doesn't become a successor, because a successor doesn't wait for the user's previous room.
-    pub(super) fn take_over_hold(&mut self, member: &M, now: Instant) {
-        let Some(user) = member.user() else { return };
-        if self.successor == Some(member.id()) || self.has_place(member, now) {
-            return;
-        }
-
-        if let Some(index) = self.held.iter().position(|hold| hold.user.as_ref() == Some(&user)) {
-            self.held.remove(index);
-        }
-    }
-
-    /// Frees whatever is held for a session.
-    pub(super) fn release(&mut self, id: u64) {
-        self.held.retain(|hold| hold.session != id);
-        self.held.shrink_to_fit();
     }
 
     /// Guarantees the next admission to a session that replaced a member, even if the limit has been lowered.
@@ -478,15 +410,11 @@ impl<M: Member> RoomState<M> {
         }
 
         let occupied = self.members.len() + self.left.len() + usize::from(self.entering.is_some());
-        let mut free = members_max.saturating_sub(occupied);
+        let free = members_max.saturating_sub(occupied);
         let taken_before = self.taken();
 
         // These sessions come first, because they are already leaving their previous rooms.
-        self.held.retain(|Hold { role, .. }| {
-            let is_kept = *role == Role::Spectator || free > 0;
-            free = free.saturating_sub(usize::from(*role == Role::Member));
-            is_kept
-        });
+        let free = self.keep_held(free);
 
         self.seats.expire(now);
         self.seats.keep_vacant(free, self.entering.as_ref().and_then(M::user).as_deref());
