@@ -137,8 +137,8 @@ impl<'a> StoredSeats<'a> {
     }
 }
 
-/// Whether the error comes from the room's opening hooks, and isn't transient. The route runs no other code of
-/// the application that could fail it.
+/// Whether the error comes from the room's opening hooks, and isn't transient. The route runs no other code
+/// of the application that could fail it.
 fn is_failed_opening(error: &Error) -> bool {
     let transient =
         [Error::RATE_LIMITED, Error::CLOSED, Error::UNAVAILABLE, Error::TIMEOUT, Error::OVERLOADED];
