@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_never_has_a_spare_voter_drains_without_force_and_is_told_the_cost() {
+    fn a_group_that_never_has_a_spare_voter_drains_without_force_and_reports_the_cost() {
         for cost in [cost_of_voter(1, &[], &[]), cost_of_voter(2, &["b"], &[])] {
             assert_eq!(cost.objection, None);
             assert!(cost.effects[0].starts_with("The drain loses the quorum"), "{cost:?}");

@@ -87,7 +87,7 @@ async fn a_single_server_lists_and_ends_its_rooms_for_a_command_with_its_token()
     assert_eq!([&room["key"], &room["node"], &room["members"]], [&json!("pond"), &json!("solo"), &json!(1)]);
     let member: Value = serde_json::from_str(&rooms(folder, "members Match pond --json").unwrap()).unwrap();
     assert_eq!([&member["node"], &member["gate"]], ["solo", "solo"]);
-    assert_eq!(rooms(folder, "user nobody --json").unwrap(), "");
+    assert_eq!(rooms(folder, "user stranger --json").unwrap(), "");
     assert!(rooms(folder, "chat").unwrap().contains("chat:lake"));
     assert_eq!(rooms(folder, "--unreadable --json").unwrap(), "");
 

@@ -186,7 +186,7 @@ impl Engine {
         evaluated.map(|()| engine).map_err(|thrown| explain_start(sources, thrown))
     }
 
-    /// Checks the script's classes, and returns their descriptions as JSON. Only this loads the code for that.
+    /// Checks the script's classes, and returns their descriptions as JSON. Only this loads the checks.
     pub(crate) fn describe(&mut self, sources: &Sources) -> Result<String, Thrown> {
         self.enter(SETUP_TIME, |runner| {
             let describe: Function<'_> = evaluate(runner.ctx(), sources, CHECKS)?.get("describe")?;

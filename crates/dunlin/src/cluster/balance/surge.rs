@@ -3,7 +3,7 @@
 //!
 //! A deployment starts a node before it stops one, so the cluster briefly has more capacity than it will
 //! keep. A node can't know whether it replaces another one. So it counts itself as **extra** until an older
-//! node has left, or until it has served for so long that none is likely to. All nodes then share a **quota**
+//! node has left, or until a deployment would probably have stopped one. All nodes then share a **quota**
 //! of new rooms, because a node that sheds rooms to the extra one would otherwise admit others instead.
 //!
 //! A node that restarts only restores the cluster's size, which the others remember. It isn't extra.
