@@ -8,6 +8,7 @@
 
 use std::time::SystemTime;
 
+use bytes::Bytes;
 use dunlin::{Claims, Error, Groups, Result, Session, ShareError, State};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
@@ -41,7 +42,7 @@ impl Effects {
         route: &str,
         session: &Session,
         reply: Reply,
-    ) -> Result<Option<Payload>> {
+    ) -> Result<Option<Payload<Bytes>>> {
         let Reply {
             logout, uid, claims, expires_in, set, leave, join, push, body, body_base64, kick, ..
         } = reply;
