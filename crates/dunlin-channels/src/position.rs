@@ -6,6 +6,9 @@ use std::str::FromStr;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+/// Two numbers of up to 20 digits, and the hyphen.
+const TEXT_LEN_MAX: usize = 41;
+
 /// An item's sequence number and timestamp, written as `77-1798223400123456`.
 ///
 /// Items are numbered consecutively from 1, after an empty item 0. After a crash or a restore from backup, a
@@ -69,12 +72,35 @@ impl schemars::JsonSchema for Position {
 
 impl Serialize for Position {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        // A saved history has thousands of positions, and `collect_str` may allocate twice for each.
+        let mut text = [0; TEXT_LEN_MAX];
+        let mut len = 0;
+        for part in [itoa::Buffer::new().format(self.number), "-", itoa::Buffer::new().format(self.time_us)] {
+            text[len..len + part.len()].copy_from_slice(part.as_bytes());
+            len += part.len();
+        }
+        serializer.serialize_str(str::from_utf8(&text[..len]).expect("digits and a hyphen are UTF-8"))
     }
 }
 
 impl<'de> Deserialize<'de> for Position {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Position;
+
+    #[test]
+    fn a_position_of_any_length_serializes_as_it_displays() {
+        let values = [0, 9, 10, 1_798_223_400_123_456, u64::MAX];
+        for number in values {
+            for time_us in values {
+                let position = Position { number, time_us };
+                assert_eq!(serde_json::to_string(&position).unwrap(), format!("\"{position}\""));
+            }
+        }
     }
 }
