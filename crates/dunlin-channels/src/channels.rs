@@ -14,9 +14,10 @@ use serde_json::value::RawValue;
 use crate::channel::Channel;
 use crate::erasure::{self, Erase, Origin};
 use crate::failures::ChannelFailure;
-use crate::item::{Item, Published};
+use crate::item::Item;
 use crate::limits::{PUBLISHES_MAX, Sizes};
 use crate::name::split_name;
+use crate::pages::HistoryPage;
 use crate::payloads::{At, Key, Publish, PublishMany, ReadHistory, ReadMembers};
 use crate::position::Position;
 use crate::rejection;
@@ -34,20 +35,6 @@ use crate::store::HistoryStore;
 pub struct Channels {
     cluster: Cluster,
     namespaces: Option<Arc<Namespaces>>,
-}
-
-/// A page of a channel's history, oldest item first.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct HistoryPage {
-    /// At most 1,000 items and 256 KiB.
-    pub items: Vec<Published>,
-    /// Pass this as `before` or `after` to read the next page. `None` if there is none.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub next: Option<Position>,
-    /// Whether this is the oldest available page, and older items have been dropped.
-    #[serde(rename = "cut", default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_cut: bool,
 }
 
 /// A page of a channel's presence list, sorted by user ID.
@@ -311,10 +298,7 @@ impl Channels {
         let (namespace, key) = split_name(channel)?;
         let read = ReadHistory { key: key.to_owned(), before, after, limit: Some(limit) };
         match self.stored(namespace) {
-            Some((namespace, store)) => {
-                serde_json::from_slice(Box::pin(namespace.read_history(store, &read)).await?.body())
-                    .map_err(rejection::internal)
-            }
+            Some((namespace, store)) => Box::pin(namespace.read_history_page(store, &read)).await,
             None => self.call(namespace, "read_history", &read).await,
         }
     }

@@ -75,13 +75,14 @@ mod stored;
 mod token;
 mod traces;
 
-pub use self::channels::{Channels, HistoryPage, MembersPage, Removed};
+pub use self::channels::{Channels, MembersPage, Removed};
 pub use self::erasure::Erase;
 pub use self::event::ChannelEvent;
 pub use self::failures::ChannelFailure;
 pub use self::item::{Body, Item, Published};
 pub use self::limits::{ITEM_LEN_MAX, KEY_LEN_MAX, PAGE_COUNT_MAX, PAGE_LEN_MAX, STORE_TIMEOUT};
 pub use self::name::{NamespaceError, SERVICE_PREFIX, check_namespace, split_name};
+pub use self::pages::HistoryPage;
 pub use self::patterns::PatternError;
 pub use self::position::{Position, PositionError};
 pub use self::rules::{ChannelRules, Grant};

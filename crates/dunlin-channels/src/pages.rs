@@ -8,13 +8,29 @@ use std::fmt::Write as _;
 
 use dunlin::Result;
 use dunlin::service::Reply;
+use serde::{Deserialize, Serialize};
 
 use crate::entry::Entry;
 use crate::history::History;
+use crate::item::Published;
 use crate::limits::PAGE_LEN_MAX;
 use crate::payloads::{ReadHistory, Subscribe};
 use crate::position::Position;
 use crate::rejection;
+
+/// A page of a channel's history, oldest item first.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HistoryPage {
+    /// At most 1,000 items and 256 KiB.
+    pub items: Vec<Published>,
+    /// Pass this as `before` or `after` to read the next page. `None` if there is none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<Position>,
+    /// Whether this is the oldest available page, and older items have been dropped.
+    #[serde(rename = "cut", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cut: bool,
+}
 
 /// The items that a `subscribe` call needs from before the channel's in-memory history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,9 +133,51 @@ pub(crate) fn subscription(
 
 /// Builds the `history` response. `continues` means that the store may have more items in that direction.
 pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> Result<Reply> {
+    let Selection { entries, next, is_cut } = select(history, ask, continues)?;
+
+    let mut head = ask.after.map(|after| format!("\"after\":\"{after}\",")).unwrap_or_default();
+    if is_cut {
+        head.push_str(CUT);
+    }
+    if let Some(next) = next {
+        write!(head, "\"next\":\"{next}\",").ok();
+    }
+    Ok(with_items(&head, entries.iter().copied()))
+}
+
+/// Same as [`history`], for a caller on this node. It reuses the `items` from which `window` was built,
+/// instead of parsing their JSON.
+pub(crate) fn history_page(
+    window: &History,
+    mut items: Vec<Published>,
+    ask: &ReadHistory,
+    continues: bool,
+) -> Result<HistoryPage> {
+    let Selection { entries, next, is_cut } = select(window, ask, continues)?;
+
+    items.retain(|item| {
+        entries.binary_search_by_key(&item.position.number, |entry| entry.position.number).is_ok()
+    });
+    // Readers never see these.
+    for published in &mut items {
+        published.item.id = None;
+        published.item.author = None;
+    }
+    Ok(HistoryPage { items, next, is_cut })
+}
+
+/// The contents of a `history` response.
+struct Selection<'a> {
+    /// Oldest first.
+    entries: Vec<&'a Entry>,
+    next: Option<Position>,
+    is_cut: bool,
+}
+
+fn select<'a>(history: &'a History, ask: &ReadHistory, continues: bool) -> Result<Selection<'a>> {
     let entries = history.entries();
     let (number, count_max) = ask.range();
-    let (page, has_more, is_cut) = if let Some(after) = ask.after {
+    let (mut page, has_more, is_cut) = if let Some(after) = ask.after {
         let count = history.count_after(after).ok_or_else(rejection::unknown_position)?;
         let later = entries.range(entries.len() - count..);
         let page = take_page(later, count_max, |entry| !entry.is_erased());
@@ -135,17 +193,11 @@ pub(crate) fn history(history: &History, ask: &ReadHistory, continues: bool) -> 
         (page, has_more, is_cut)
     };
 
-    let mut head = ask.after.map(|after| format!("\"after\":\"{after}\",")).unwrap_or_default();
-    if is_cut {
-        head.push_str(CUT);
-    }
     let edge = if ask.after.is_some() { page.last() } else { page.first() };
-    if has_more && let Some(edge) = edge {
-        write!(head, "\"next\":\"{}\",", edge.position).ok();
-    }
+    let next = if has_more { edge.map(|edge| edge.position) } else { None };
 
-    let is_sent = |entry: &&Entry| if ask.after.is_some() { !entry.is_erased() } else { entry.has_content() };
-    Ok(with_items(&head, page.iter().copied().filter(is_sent)))
+    page.retain(|entry| if ask.after.is_some() { !entry.is_erased() } else { entry.has_content() });
+    Ok(Selection { entries: page, next, is_cut })
 }
 
 const CUT: &str = "\"cut\":true,";
@@ -185,4 +237,52 @@ fn with_items<'a>(head: &str, entries: impl Iterator<Item = &'a Entry> + Clone) 
     }
     text.push_str("]}");
     Reply::text(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::{HistoryPage, history, history_page};
+    use crate::entry::Notice;
+    use crate::history::{Capacity, History};
+    use crate::item::{Body, Item, Published};
+    use crate::payloads::ReadHistory;
+    use crate::position::Position;
+
+    const fn at(number: u64) -> Position {
+        Position { number, time_us: 10 * number }
+    }
+
+    fn random_item(rng: &mut fastrand::Rng, number: u64) -> Published {
+        let item = match rng.u8(..12) {
+            0 => Notice { positions: Vec::new(), all: true }.item(),
+            1 | 2 => Notice { positions: vec![at(rng.u64(..number))], all: false }.item(),
+            3 => Published::erased(at(number)).item,
+            _ => {
+                Item::new("said", Body::Bytes(Bytes::from_static(b"hi"))).id(number.to_string()).author("ann")
+            }
+        };
+        Published::new(at(number), item)
+    }
+
+    #[test]
+    fn a_page_of_stored_items_equals_the_parsed_response() {
+        for seed in 0..500 {
+            let mut rng = fastrand::Rng::with_seed(seed);
+            let items: Vec<_> = (4..24).map(|number| random_item(&mut rng, number)).collect();
+            let mut window = History::of(at(3), &items, Capacity { count: usize::MAX, len: usize::MAX });
+            window.expire(at(rng.u64(..8)).time_us);
+
+            let edge = Some(at(rng.u64(8..24)));
+            let (before, after) = if rng.bool() { (edge, None) } else { (None, edge) };
+            let ask = ReadHistory { key: "pond".to_owned(), before, after, limit: Some(rng.usize(1..24)) };
+            let continues = rng.bool();
+
+            let response = history(&window, &ask, continues).unwrap();
+            let parsed: HistoryPage = serde_json::from_slice(response.body()).unwrap();
+            let page = history_page(&window, items, &ask, continues).unwrap();
+            assert_eq!(format!("{page:?}"), format!("{parsed:?}"), "seed {seed}");
+        }
+    }
 }

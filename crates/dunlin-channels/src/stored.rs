@@ -8,7 +8,7 @@ use crate::entry::Entry;
 use crate::history::{Capacity, History};
 use crate::item::{Item, Published};
 use crate::limits::{APPEND_TIMEOUT, LAST_PAGES_MAX, PAGE_COUNT_MAX, START_AGE_MAX};
-use crate::pages::{self, Older, Window};
+use crate::pages::{self, HistoryPage, Older, Window};
 use crate::payloads::{Append, LiveTables, ReadHistory, Subscribe};
 use crate::position::Position;
 use crate::rejection;
@@ -17,6 +17,15 @@ use crate::store::{Appended, HistoryStore};
 
 const WHOLE: Capacity = Capacity { count: usize::MAX, len: usize::MAX };
 const MINUTE_US: u64 = 60_000_000;
+
+/// The part of a stored history from which a `history` response is selected.
+struct Excerpt {
+    window: History,
+    /// The items from which the window was built, including expired ones.
+    items: Vec<Published>,
+    /// Whether the store may have more items in the direction of the read.
+    continues: bool,
+}
 
 impl Namespace {
     /// Writes an item to the store, and delivers it to the channel if that is open.
@@ -107,6 +116,21 @@ impl Namespace {
     }
 
     pub(crate) async fn read_history(&self, store: &dyn HistoryStore, ask: &ReadHistory) -> Result<Reply> {
+        let Excerpt { window, continues, .. } = self.read_excerpt(store, ask).await?;
+        pages::history(&window, ask, continues)
+    }
+
+    /// Same as [`read_history`](Self::read_history), for a caller on this node.
+    pub(crate) async fn read_history_page(
+        &self,
+        store: &dyn HistoryStore,
+        ask: &ReadHistory,
+    ) -> Result<HistoryPage> {
+        let Excerpt { window, items, continues } = self.read_excerpt(store, ask).await?;
+        pages::history_page(&window, items, ask, continues)
+    }
+
+    async fn read_excerpt(&self, store: &dyn HistoryStore, ask: &ReadHistory) -> Result<Excerpt> {
         let name = &self.channel(&ask.key);
         let expiry_us = self.expiry_us();
 
@@ -114,21 +138,26 @@ impl Namespace {
             let exact = if self.is_start(after) { self.read_start(store, name).await? } else { Some(after) };
             let exact = exact.ok_or_else(rejection::unknown_position)?;
             let items = self.shared.limited(name, store.read_after(name, exact)).await?;
-            let mut window = self.window(name, after, &items.ok_or_else(rejection::unknown_position)?)?;
+            let items = items.ok_or_else(rejection::unknown_position)?;
+            let mut window = self.window(name, after, &items)?;
             window.expire(expiry_us);
-            return pages::history(&window, ask, !window.is_empty());
+            let continues = !window.is_empty();
+            return Ok(Excerpt { window, items, continues });
         }
 
         let (number, count_max) = ask.range();
-        let mut window = self.read_below(store, name, number, count_max).await?;
+        let mut page = self.shared.limited(name, store.read_before(name, number, count_max)).await?;
+        let mut window = self.window(name, page.before, &page.items)?;
         if count_max < PAGE_COUNT_MAX && !window.entries().iter().all(Entry::has_content) {
             // Erased items don't count toward the limit, so read a full page instead.
-            window = self.read_below(store, name, number, PAGE_COUNT_MAX).await?;
+            page = self.shared.limited(name, store.read_before(name, number, PAGE_COUNT_MAX)).await?;
+            window = self.window(name, page.before, &page.items)?;
         }
 
         window.expire(expiry_us);
         let before = window.position_before(0);
-        pages::history(&window, ask, before.number > 0 && before.time_us >= expiry_us)
+        let continues = before.number > 0 && before.time_us >= expiry_us;
+        Ok(Excerpt { window, items: page.items, continues })
     }
 
     pub(crate) async fn live_tables(&self, name: &str) -> Result<LiveTables> {
