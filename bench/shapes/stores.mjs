@@ -17,6 +17,18 @@ const PAGE = 100;
 /** The CPU time of the session's server process, in nanoseconds. The kernel updates it when the process sleeps. */
 const READ_CPU = "SELECT 'cpu', split_part(pg_read_file('/proc/self/schedstat', 0, 99), ' ', 1) FROM pg_sleep(0.001)";
 
+/** Creates copies of the store's tables, with their indexes, and fills one with channels. @param {number} count */
+const copyTables = (count) => [
+  "DROP TABLE IF EXISTS plain_channels, plain_items",
+  "CREATE TABLE plain_channels (LIKE dunlin.channels INCLUDING ALL) WITH (fillfactor = 80)",
+  "CREATE TABLE plain_items (LIKE dunlin.items INCLUDING ALL)",
+  `INSERT INTO plain_channels (name, last, time_us) SELECT 'log:many-' || n, 0, 0 FROM generate_series(1, ${count}) n`,
+];
+/** The least that numbered items need, in one statement: it advances each channel's position, and stores the item. */
+const APPEND_TO_COPIES = `WITH advanced AS (UPDATE plain_channels SET last = last + 1, time_us = time_us + 1 RETURNING *)
+  INSERT INTO plain_items (channel, number, time_us, previous_us, is_json, event, body)
+  SELECT name, last, time_us, time_us - 1, true, 'said', '${JSON.stringify(line(0))}' FROM advanced`;
+
 /** @param {Site} site */
 export const databaseUrl = (site, name = "dunlin") => `postgres://dunlin:hunter2@${site.host}:5432/${name}`;
 
@@ -122,6 +134,7 @@ export const STORES = [
         "ours": async () => (await publish()) / size,
         "temporary table": inserting(`CREATE TEMPORARY TABLE plain (${columns})`),
         "table with a key": inserting(`CREATE TABLE plain (${columns}, PRIMARY KEY (channel, number))`),
+        "the same tables": async () => (await sqlCpu(site, copyTables(size), [APPEND_TO_COPIES])) / size,
       };
     },
   },
@@ -135,6 +148,8 @@ export const STORES = [
       const channel = `log:${randomUUID()}`;
       await query(site, `SELECT count(dunlin.enqueue('${channel}', 'said', '${JSON.stringify(line(0))}')) FROM generate_series(1, ${size})`);
       await eventually(async () => assert.equal(Number(await query(site, "SELECT count(*) FROM dunlin.queue")), 0), 120_000);
+      // Without statistics, the baseline's plan would read and sort the whole channel.
+      await query(site, "ANALYZE dunlin.items");
 
       const { next: before } = await site.api("history", { channel, limit: PAGE });
       const select = `SELECT number, event, convert_from(body, 'UTF8') FROM dunlin.items
