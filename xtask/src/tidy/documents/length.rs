@@ -16,19 +16,19 @@ const ROOT_PAGES: [&str; 5] =
 /// The cap of each part, by its title in the table of contents. Raise one for a new topic, not for more
 /// detail.
 const WORDS_MAX: &[(&str, usize)] = &[
-    ("Start", 6_270),
-    ("Servers", 7_950),
-    ("Rooms", 18_580),
-    ("Web apps", 11_650),
-    ("Clients", 6_050),
-    ("Libraries", 3_250),
-    ("Operating", 25_900),
-    ("Migrating", 8_800),
+    ("Start", 6_210),
+    ("Servers", 7_630),
+    ("Rooms", 18_620),
+    ("Web apps", 11_560),
+    ("Clients", 6_000),
+    ("Libraries", 3_220),
+    ("Operating", 15_790),
+    ("Migrating", 8_730),
     ("Reference", 22_600),
-    ("Commands, settings and metrics", 14_600),
-    ("Client protocol", 8_730),
-    (ROOT, 9_000),
-    (CONTRIBUTORS, 18_500),
+    ("Commands, settings and metrics", 13_650),
+    ("Client protocol", 6_760),
+    (ROOT, 8_960),
+    (CONTRIBUTORS, 18_010),
 ];
 
 /// The file of that table.
