@@ -16,6 +16,7 @@ use std::marker::PhantomData;
 use serde::de::value::{MapAccessDeserializer, MapDeserializer, SeqAccessDeserializer};
 use serde::de::{DeserializeOwned, Error, IgnoredAny, MapAccess, SeqAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 
 pub(crate) use self::id::Id;
 use crate::base64::Base64;
@@ -168,8 +169,8 @@ pub(crate) fn optional_ids<'de, D: Deserializer<'de>>(
 /// Returns the `body_base64` field if it is set. An empty payload is valid, such as a Protobuf message
 /// without fields, so it counts as unset only alongside a non-null `body`.
 #[must_use]
-pub(crate) fn body_base64(body: Option<&[u8]>, body_base64: Option<Base64>) -> Option<Base64> {
-    let has_body = body.is_some_and(|body| body != b"null");
+pub(crate) fn body_base64(body: Option<&RawValue>, body_base64: Option<Base64>) -> Option<Base64> {
+    let has_body = body.is_some_and(|body| body.get() != "null");
     body_base64.filter(|Base64(bytes)| !(has_body && bytes.is_empty()))
 }
 

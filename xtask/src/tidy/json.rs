@@ -29,7 +29,6 @@ const CRATES: [(&str, &[&str]); 5] = [
         "dunlin-api",
         &[
             "adapter/pushes.rs",
-            "http_services/long_reply.rs",
             "http_services/reply.rs",
             "lenient.rs",
             "pusher/service.rs",

@@ -98,7 +98,7 @@ impl Application {
     ///
     /// Returns the error for the client if the application didn't handle the call or its reply can't be
     /// applied.
-    pub(crate) async fn call(&self, request: Request<'_>) -> Result<Option<Payload<Bytes>>> {
+    pub(crate) async fn call(&self, request: Request<'_>) -> Result<Option<Payload>> {
         let reply = self.ask(&request).await?;
         self.effects.apply(request.route, request.session, reply).await
     }

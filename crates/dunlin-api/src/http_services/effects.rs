@@ -8,7 +8,6 @@
 
 use std::time::SystemTime;
 
-use bytes::Bytes;
 use dunlin::{Claims, Error, Groups, Result, Session, ShareError, State};
 use dunlin_files::chain;
 use dunlin_net::LogLimit;
@@ -42,7 +41,7 @@ impl Effects {
         route: &str,
         session: &Session,
         reply: Reply,
-    ) -> Result<Option<Payload<Bytes>>> {
+    ) -> Result<Option<Payload>> {
         let Reply {
             logout, uid, claims, expires_in, set, leave, join, push, body, body_base64, kick, ..
         } = reply;

@@ -189,7 +189,7 @@ impl Event {
         let is_for_channels = self.is_for_channels();
         let Self { name, body, body_base64, group, user, users, session, except_caller, .. } = self;
         let [group, user, session] = [group, user, session].map(Field::into_name);
-        let body_base64 = lenient::body_base64(body.as_ref().map(|body| body.get().as_bytes()), body_base64);
+        let body_base64 = lenient::body_base64(body.as_deref(), body_base64);
         let body = body.unwrap_or_else(|| RawValue::NULL.to_owned());
 
         if is_for_channels {

@@ -56,7 +56,9 @@ async fn respond(application: &Application, mut call: Call) -> Result<Reply> {
 
     Ok(match application.call(request).await? {
         // The field that the serializer doesn't use may be present but unset.
-        Some(Payload::Json(json)) if is_json || json != "null" => Reply::text(json),
+        Some(Payload::Json(json)) if is_json || json.get() != "null" => {
+            Reply::text(Box::<str>::from(json).into_string())
+        }
         Some(Payload::Bytes(Base64(bytes))) if !bytes.is_empty() => Reply::raw(bytes),
         _ if is_json => Reply::text("{}"),
         _ => Reply::empty(),

@@ -58,7 +58,7 @@ impl HttpLogin {
         let body = envelope.encode()?;
         let request = Request { route: ROUTE, kind, url, session, call: None, body, is_idempotent: false };
         match self.application.call(request).await? {
-            Some(Payload::Json(json)) => dunlin_wire::parse_json(&json).map_err(internal),
+            Some(Payload::Json(json)) => dunlin_wire::parse_json(json.get().as_bytes()).map_err(internal),
             // Handshakes are JSON regardless of the services' serializer.
             Some(Payload::Bytes(_)) | None => Ok(Value::Null),
         }

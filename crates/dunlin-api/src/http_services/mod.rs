@@ -8,7 +8,7 @@
 //! - `response.rs`: response classification. `rejection.rs`: the client's error for a 4xx. `diagnosis.rs`:
 //!   log messages.
 //! - `reply.rs`: reply fields. `effects.rs`: their effects on the session. `event.rs`: events for clients on
-//!   any node. `long_reply.rs`: reads a long `body` in one scan.
+//!   any node.
 //! - `application.rs`: concurrency limits, deadlines and retries. `circuits.rs`: circuit breakers, built on
 //!   the state machine in `breaker.rs`.
 //! - `endpoint.rs`, `transport.rs`: signed requests, and connections.
@@ -31,7 +31,6 @@ mod exchanges;
 mod handler;
 mod headers;
 mod login;
-mod long_reply;
 mod meter;
 mod rejection;
 mod reply;

@@ -10,7 +10,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -18,7 +17,6 @@ use serde_json::{Map, Value, json};
 
 use crate::base64::Base64;
 use crate::http_services::event::Event;
-use crate::http_services::long_reply::LongReply;
 use crate::http_services::request::Kind;
 use crate::lenient::{self, Id, ParseError};
 
@@ -57,9 +55,9 @@ pub(crate) struct Reply {
     /// Events for clients.
     #[serde(deserialize_with = "lenient::list")]
     pub(crate) push: Vec<Event>,
-    /// The response to the client as JSON, which may be `null`.
+    /// The response to the client, which may be `null`.
     #[serde(deserialize_with = "present")]
-    pub(crate) body: Option<Bytes>,
+    pub(crate) body: Option<Box<RawValue>>,
     /// Replaces `body` for a service with a non-JSON serializer.
     pub(crate) body_base64: Option<Base64>,
     /// Ends the session with this reason, after the response.
@@ -124,7 +122,7 @@ impl Reply {
 
     /// Parses a response body. An empty body is a reply with no fields, unless that would admit a client.
     pub(crate) fn parse(body: &[u8], kind: Kind) -> Result<Self, ReplyError> {
-        let mut reply = Self::parse_fields(body).map_err(|error| Self::explain(body, kind, error))?;
+        let mut reply: Self = lenient::parse(body).map_err(|error| Self::explain(body, kind, error))?;
 
         // `null`, `[]` or nothing often means that a route found no user, or forgot to return its rejection.
         let last = body.trim_ascii_end().last();
@@ -169,17 +167,6 @@ impl Reply {
         Ok(reply)
     }
 
-    fn parse_fields(document: &[u8]) -> Result<Self, ParseError> {
-        // An error must give its position in the whole document.
-        if let Some(LongReply { body, fields }) = LongReply::split(document)
-            && let Ok(reply) = lenient::parse::<Self>(&fields)
-        {
-            // A slice would keep the whole buffer alive in a client's queue, which counts only its length.
-            return Ok(Self { body: Some(Bytes::copy_from_slice(body)), ..reply });
-        }
-        lenient::parse(document)
-    }
-
     fn check_claims(&self) -> Result<(), ReplyError> {
         let Some(claims) = &self.claims else { return Ok(()) };
         if self.uid.is_none() {
@@ -199,7 +186,7 @@ impl Reply {
             || self.claims.is_some()
             || expires_in.is_some()
             || !(set.is_empty() && leave.is_empty() && join.is_empty() && push.is_empty())
-            || body.as_deref().is_some_and(|body| body != b"null")
+            || body.as_ref().is_some_and(|body| body.get() != "null")
             || body_base64.as_ref().is_some_and(|Base64(bytes)| !bytes.is_empty())
             || kick.as_ref().is_some_and(|reason| !reason.is_empty())
     }
@@ -244,9 +231,8 @@ fn claims<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Map<Strin
 }
 
 /// Distinguishes a `null` field from a missing one.
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Bytes>, D::Error> {
-    let json = Box::<RawValue>::deserialize(deserializer)?;
-    Ok(Some(Box::<str>::from(json).into_string().into()))
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::deserialize(deserializer).map(Some)
 }
 
 /// Reads any value. `null`, `""`, `[]` and `{}` are unset.
@@ -295,31 +281,6 @@ mod tests {
                 assert!(Reply::parse(body.as_bytes(), kind).is_err(), "{kind:?}: {body}");
             }
             assert!(Reply::parse(b"{}\n", kind).is_ok(), "{kind:?}");
-        }
-    }
-
-    #[test]
-    fn a_long_reply_is_read_like_a_short_one() {
-        let long = "x".repeat(10_000);
-        for template in [
-            r#"{"body":["TEXT"]}"#,
-            r#"{"uid":7,"body" : {"a": "TEXT\ud83d"} ,"join":["pond"]}"#,
-            r#"{"body":null,"kick":"TEXT"}"#,
-            r#"{"body":-1.5e3,"kick":"TEXT"}"#,
-            r#"{"body":"TEXT","body_base64":""}"#,
-            r#"{"body":"TEXT","uid":0}"#,
-            r#"{"body":"TEXT","body":1}"#,
-            r#"{"body":"TEXT","members":1}"#,
-            r#"{"body":["TEXT"].5}"#,
-            r#"{"body":["TEXT",]}"#,
-            r#"{"body":"TEXT"}}"#,
-            r#"{"body":"TEXT""#,
-        ] {
-            let read = |text: &str| {
-                let reply = parse(&template.replace("TEXT", text)).ok()?;
-                Some(format!("{reply:?}").replace(text, "TEXT"))
-            };
-            assert_eq!(read(&long), read("xxx"), "{template}");
         }
     }
 

@@ -74,10 +74,10 @@ pub(crate) struct Envelope<'a> {
     body_base64: Option<&'a Base64>,
 }
 
-/// A payload: raw JSON or arbitrary bytes. A reply's JSON is only passed on, so it is kept as [`Bytes`].
+/// A payload: raw JSON or arbitrary bytes.
 #[derive(Debug)]
-pub(crate) enum Payload<J = Box<RawValue>> {
-    Json(J),
+pub(crate) enum Payload {
+    Json(Box<RawValue>),
     Bytes(Base64),
 }
 

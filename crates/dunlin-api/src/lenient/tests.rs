@@ -1,6 +1,5 @@
 //! Documents as frameworks write them.
 
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::*;
@@ -97,10 +96,10 @@ fn errors_name_the_field() {
 
 #[test]
 fn empty_bytes_are_a_payload_unless_there_is_a_body() {
-    let body = b"1".as_slice();
+    let body = RawValue::from_string("1".to_owned()).unwrap();
     let (empty, bytes) = (Some(Base64::default()), Some(Base64("a".into())));
-    assert_eq!(body_base64(Some(body), empty.clone()), None);
-    assert_eq!(body_base64(Some(body), bytes.clone()), bytes);
-    assert_eq!(body_base64(Some(b"null".as_slice()), empty.clone()), empty);
+    assert_eq!(body_base64(Some(&body), empty.clone()), None);
+    assert_eq!(body_base64(Some(&body), bytes.clone()), bytes);
+    assert_eq!(body_base64(Some(RawValue::NULL), empty.clone()), empty);
     assert_eq!(body_base64(None, empty.clone()), empty);
 }

@@ -131,7 +131,7 @@ impl Publish {
 
     /// Splits the command into `channel`, `channels`, and the item.
     pub(crate) fn prepare(self) -> (String, Option<Vec<String>>, Item) {
-        let bytes = lenient::body_base64(Some(self.body.get().as_bytes()), self.body_base64);
+        let bytes = lenient::body_base64(Some(&self.body), self.body_base64);
         let mut item =
             Item::new(self.event, bytes.map_or(Body::Json(self.body), |Base64(bytes)| Body::Bytes(bytes)));
         item.id = self.id;

@@ -95,7 +95,7 @@ impl Push {
         let Self { event, body, body_base64, except, .. } = self;
         let except =
             limited("except", except)?.iter().map(|id| session_id("except", id)).collect::<Result<_>>()?;
-        let body_base64 = lenient::body_base64(Some(body.get().as_bytes()), body_base64);
+        let body_base64 = lenient::body_base64(Some(&body), body_base64);
         Ok(reach::Push::raw(event, payload(&body, body_base64.as_ref()), to, except))
     }
 }
