@@ -12,14 +12,13 @@ use std::sync::Arc;
 
 use dunlin_cluster_proto::rooms::{FindMode, RoomKey};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 
 use super::abandoned::{GiveUpSeats, repeat_until_done};
 use super::{Located, RoomTarget, mounted_of, room_key};
 use crate::context::{CallOptions, Cluster};
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
-use crate::room::limits::{ATTEMPTS_MAX, LISTED_SEATS_MAX, REOPEN_PAUSE};
+use crate::room::limits::{ATTEMPTS_MAX, LISTED_SEATS_MAX};
 use crate::room::state::rejection;
 use crate::room::store::RoomStoreError;
 use crate::room::store::seats::SeatList;
@@ -89,19 +88,12 @@ impl<'a> StoredSeats<'a> {
 
     /// Returns whether a room still has a seat of the user, or `None` if it can't tell yet.
     async fn give_up_in(&self, cluster: &Cluster, key: &str) -> Result<Option<bool>> {
-        let mut result = Box::pin(self.ask(cluster, key)).await;
-        // Skipping a room makes its hook run late, so a single failure isn't enough.
-        if result.as_ref().is_err_and(is_failed_opening) {
-            sleep(REOPEN_PAUSE).await;
-            result = Box::pin(self.ask(cluster, key)).await;
-        }
-
-        match result {
+        match Box::pin(self.ask(cluster, key)).await {
             Ok(has_seat) => Ok(Some(has_seat)),
             // The room has ended, or its host's release of the service has no hook.
             Err(error) if error.code() == Error::NOT_FOUND => Ok(Some(false)),
             // It waits for an operator, which its players must not have to.
-            Err(error) if rejection::needs_operator(&error) || is_failed_opening(&error) => Ok(Some(true)),
+            Err(error) if rejection::needs_operator(&error) => Ok(Some(true)),
             Err(error) if error.code() == Error::UNAVAILABLE && !error.has_reason(&["not_loaded"]) => {
                 Ok(None)
             }
@@ -135,14 +127,6 @@ impl<'a> StoredSeats<'a> {
             _ => Ok(is_here),
         }
     }
-}
-
-/// Whether the error comes from the room's opening hooks, and isn't transient. The route runs no other code
-/// of the application that could fail it.
-fn is_failed_opening(error: &Error) -> bool {
-    let transient =
-        [Error::RATE_LIMITED, Error::CLOSED, Error::UNAVAILABLE, Error::TIMEOUT, Error::OVERLOADED];
-    error.code() != Error::NOT_FOUND && !transient.contains(&error.code())
 }
 
 pub(in crate::room) fn route() -> RouteSpec {

@@ -29,8 +29,6 @@ const ZONES: u32 = 8;
 #[derive(Clone, Default)]
 struct Bank {
     gold: Arc<AtomicU32>,
-    /// How many more times zone 0 fails to open.
-    failing_openings: Arc<AtomicU32>,
     journal: Journal,
 }
 
@@ -137,16 +135,10 @@ impl Zone {
     }
 
     #[after_init]
-    async fn arrive(&mut self, room: Room, State(bank): State<Bank>) -> Result<()> {
-        if room.key() == "0" && bank.failing_openings.load(Ordering::Relaxed) > 0 {
-            bank.failing_openings.fetch_sub(1, Ordering::Relaxed);
-            return Err(Error::internal("the zone's map is missing"));
-        }
-
+    async fn arrive(&mut self, State(bank): State<Bank>) {
         if self.has_napped {
             bank.journal.note("moved");
         }
-        Ok(())
     }
 
     #[left]

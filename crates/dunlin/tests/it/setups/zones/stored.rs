@@ -1,7 +1,6 @@
 //! A zone that reopens from its save must not overwrite what its player has done in another zone since.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin::{App, ClientConfig, LocalClient, Node, RoomStore, TestCluster};
@@ -180,21 +179,6 @@ async fn an_unreadable_zone_keeps_its_player_out_of_no_other() {
     log_in_as(&after, "bob").await;
     assert_eq!(enter(&after, 1).await, 0);
     assert_eq!(rejected(&after, "Zone.enter", zone(0)).await, because(503, "not_loaded"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_zone_that_fails_to_open_is_retried_and_keeps_its_player_out_of_no_other() {
-    for (failures, gold) in [(1, 1), (u32::MAX, 0)] {
-        let (bank, shelf) = (Bank::default(), Shelf::default());
-        let server = start_server(&bank, &shelf).await;
-        let _before = loot_first_zone(&server).await;
-        server.abort();
-        bank.failing_openings.store(failures, Ordering::Relaxed);
-
-        let server = start_server(&bank, &shelf).await;
-        let after = log_in(&server, "bob").await;
-        assert_eq!(enter(&after, 1).await, gold, "{failures} failures");
-    }
 }
 
 #[tokio::test(start_paused = true)]
