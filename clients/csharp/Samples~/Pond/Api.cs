@@ -12,7 +12,7 @@ namespace Pond
     public sealed partial class PondGameClient : dn::DunlinClient
     {
         /// <summary>Creates a client, which connects with its first update.</summary>
-        public PondGameClient(string url, dn::ClientOptions? options = null) : base(url, options, "ee7cc11b") { }
+        public PondGameClient(string url, dn::ClientOptions? options = null) : base(url, options, "8ade322a") { }
 
         public api::LobbyService Lobby => new(this);
         public api::PondService Pond => new(this);
@@ -50,7 +50,6 @@ namespace Pond
         internal PondState(dn::DunlinClient client, dn::Request request, dn::SyncOptions<dn::JsonValue> options)
             : base(client, request, options) { }
 
-        public dn::StateList<string> Bots => new dn::StateList<string>(Value.Field("bots"), static item => item.AsString());
         public dn::StateMap<api::DucklingView> Ducklings => new dn::StateMap<api::DucklingView>(Value.Field("ducklings"), static item => new api::DucklingView(item));
         public dn::StateMap<api::DuckView> Ducks => new dn::StateMap<api::DuckView>(Value.Field("ducks"), static item => new api::DuckView(item));
         public api::ConfirmationView Inputs => new api::ConfirmationView(Value.Field("inputs"));

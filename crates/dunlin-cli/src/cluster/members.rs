@@ -363,13 +363,13 @@ mod tests {
             table.ends_with(&format!("\n\ngate has a fault: {reason}\nbackend is unfit: {reason}\n")),
             "{table}"
         );
+        let backend: Value = serde_json::from_str(shown(true).await.lines().nth(1).unwrap()).unwrap();
+        assert_eq!(backend["faults"], json!([{ "kind": "room_store", "reason": reason, "is_own": true }]));
 
         let mut report = NodeReport::default();
         report.slow_rooms.push("Match swamp".to_owned());
         announced[1].reporter().report(report, true).await.unwrap();
         let table = shown(false).await;
         assert!(table.contains("\nbackend is held up by the slow room Match swamp;"), "{table}");
-        let backend: Value = serde_json::from_str(shown(true).await.lines().nth(1).unwrap()).unwrap();
-        assert_eq!(backend["faults"], json!([{ "kind": "room_store", "reason": reason, "is_own": true }]));
     }
 }

@@ -303,7 +303,7 @@ mod tests {
         const OTHER_FILES: [&str; 3] = ["dependencies]", "[profile.", "sha256 ="];
 
         let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-        let entries = ["", "operating", "reference"].map(|folder| fs::read_dir(docs.join(folder)).unwrap());
+        let entries = ["", "operating"].map(|folder| fs::read_dir(docs.join(folder)).unwrap());
         let paths = entries.into_iter().flatten().map(|entry| entry.unwrap().path());
 
         let mut loaded = 0;

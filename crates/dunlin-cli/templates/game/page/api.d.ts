@@ -74,7 +74,6 @@ export interface Api {
       readonly ponds: { readonly [key: string]: number };
     };
     Pond: {
-      readonly bots: readonly string[];
       readonly ducklings: { readonly [key: string]: Duckling };
       readonly ducks: { readonly [key: string]: Duck };
       readonly inputs: Confirmation;

@@ -23,8 +23,8 @@ impl Inn {
     }
 }
 
-/// Long enough for a new node to conclude that it replaces no other.
-const SCALE_OUT_TIME: Duration = Duration::from_secs(35);
+/// A new node concludes after 30 s that it replaces no other. The quota then ends within four rounds of 2 s.
+const SCALE_OUT_TIME: Duration = Duration::from_secs(30 + 4 * 2 + 1);
 
 type Visit = Result<u32, (u32, Value)>;
 
