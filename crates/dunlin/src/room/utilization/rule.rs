@@ -290,6 +290,8 @@ impl Rule {
     /// Unlike the utilization, this leaves out the memory that stays behind if the node's rooms move.
     pub(super) fn fill(&self) -> f64 {
         let Shares { cpu, memory } = self.shares();
+        // A slow room's load says nothing about what further rooms would need.
+        let cpu = if self.is_held_up() { cpu.min(self.calm.utilization) } else { cpu };
         let by_cpu = if self.ignores_measured_cpu && self.simulated.is_none() { 0.0 } else { cpu / FULL };
         let by_memory = (memory - self.idle_memory) / (FULL - self.idle_memory).max(ROOM_MEMORY_MIN);
         by_cpu.max(by_memory).max(f64::from(self.shortage.is_some()))

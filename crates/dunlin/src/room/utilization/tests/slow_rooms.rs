@@ -131,3 +131,16 @@ fn neighbors_need_what_they_did_before_they_were_held_up() {
 
     assert!((model.rule.room_share() - 0.03).abs() < 0.001, "{}", model.rule.room_share());
 }
+
+#[test]
+fn a_slow_room_does_not_use_up_the_quota_of_a_deployment() {
+    let mut model = Model { cores: 1.0, ..Model::new(10, 0.01) };
+    model.run_beside(NO_ROOM, 3);
+    let calm_fill = model.rule.fill();
+    // The time after an `await` isn't attributed to a room.
+    model.other = 0.6;
+    model.run_beside(SLOW_TICK, 10);
+
+    assert!(model.is_held_up());
+    assert!(model.rule.fill() <= calm_fill + 0.01, "{} after {calm_fill}", model.rule.fill());
+}
