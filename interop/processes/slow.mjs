@@ -48,6 +48,7 @@ class Rig extends Launcher {
 
     const shared = { ...engine, "scripts.main": "rooms.ts", "clients.guests": "true", "cluster.voters.1": this.#voter };
     const voter = { "cluster.voter.id": 1, "cluster.voter.dir": "voter" };
+    /** @type {Launcher["describe"]} */
     this.describe = (id) => ({
       listeners: ["clients", "admin", "cluster"],
       settings: { "node.name": id, ...shared, ...(id === "a" ? voter : {}) },
