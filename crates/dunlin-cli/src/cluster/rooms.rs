@@ -4,8 +4,8 @@ mod failing;
 mod hosts;
 mod members;
 
-use std::collections::BTreeMap;
-use std::io::Write;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Write, stderr};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -64,7 +64,9 @@ async fn run_on(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result
         (Some(RoomsCommand::User { uid }), None) => members::of_user(hosts, uid, args.at.json, out).await?,
         (None, _) if args.failing => failing::list(hosts, args, out).await?,
         (Some(RoomsCommand::Move { node }), None) => move_rooms(hosts, node, args.at.json, out).await?,
-        (Some(RoomsCommand::End { service, key }), None) => end(hosts, service, key).await?,
+        (Some(RoomsCommand::End { service, key }), None) => {
+            end(hosts, service, key, args.at.json, out).await?
+        }
         (None, _) if args.unreadable => list_unreadable(hosts, args, out).await?,
         (None, service) => list(hosts, service.as_deref(), args.at.json, out).await?,
     }
@@ -125,6 +127,13 @@ async fn list(hosts: &Hosts, name: Option<&str>, is_json: bool, out: &mut impl W
     let (service, key) = name.map(|name| meant(hosts, name)).unzip();
     let mut rooms = hosts.rooms(service).await?;
     rooms.retain(|(room, _)| key.flatten().is_none_or(|key| room.key == key));
+    if rooms.is_empty()
+        && let Some(service) = service
+        && let Some(warning) = unknown_service_warning(hosts, service)
+    {
+        writeln!(stderr(), "warning: {warning}").ok();
+    }
+
     rooms.sort_by(|(one, _), (other, _)| (&one.service, &one.key).cmp(&(&other.service, &other.key)));
     if is_json {
         return rooms.iter().try_for_each(|(room, node)| {
@@ -137,6 +146,26 @@ async fn list(hosts: &Hosts, name: Option<&str>, is_json: bool, out: &mut impl W
         });
     }
     print_line(out, format_args!("{}", tables(rooms)))
+}
+
+/// Explains why a service has no rooms, if its name may be misspelled.
+fn unknown_service_warning(hosts: &Hosts, service: &str) -> Option<String> {
+    let services = hosts.services();
+    if services.contains(&service) {
+        return None;
+    }
+    // A single server's settings don't name its room services.
+    if matches!(hosts, Hosts::Single { .. }) {
+        return Some(format!("found no open room of `{service}`; list all rooms with `dunlin rooms`"));
+    }
+
+    let names: BTreeSet<&str> = services
+        .into_iter()
+        .map(|name| name.strip_prefix(SERVICE_PREFIX).unwrap_or(name))
+        .filter(|name| !name.starts_with('$'))
+        .collect();
+    let known = if names.is_empty() { "none".to_owned() } else { Vec::from_iter(names).join(", ") };
+    Some(format!("no running node has the room service or namespace `{service}`; they have {known}"))
 }
 
 async fn list_unreadable(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result<()> {
@@ -187,7 +216,7 @@ fn tables(rooms: Vec<(RunningRoom, Host)>) -> String {
     }
 }
 
-async fn end(hosts: &Hosts, service: &str, key: &str) -> Result<()> {
+async fn end(hosts: &Hosts, service: &str, key: &str, is_json: bool, out: &mut impl Write) -> Result<()> {
     let meant = match meant(hosts, service) {
         (meant, None) => meant,
         (_, Some(_)) => service,
@@ -197,6 +226,12 @@ async fn end(hosts: &Hosts, service: &str, key: &str) -> Result<()> {
             "{service} has no room `{key}`; list its rooms with `dunlin rooms {service} [--unreadable | --failing]`"
         );
     }
+    if is_json {
+        return Ok(());
+    }
+    print_line(out, format_args!("ended {service} {}", escaped(format_args!("{key}"))))?;
+    let note = "a finished room stays listed, without members, for as long as it keeps its result";
+    writeln!(stderr(), "note: {note}").ok();
     Ok(())
 }
 
@@ -349,6 +384,19 @@ mod tests {
         assert_eq!(output(&registry, "rooms user bob --json").await.unwrap(), "");
         let error = output(&registry, "rooms members Table pond").await.unwrap_err();
         assert!(error.to_string().contains("no open room `pond`"), "{error}");
+        assert!(error.to_string().contains("if its host has failed"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn only_an_unknown_service_gets_a_warning_with_the_known_ones() {
+        let registry = MemoryRegistry::new();
+        let _one = node("one", &registry).await;
+        let (nodes, _) = read_nodes(&registry, false).await.unwrap();
+        let hosts = Hosts::Cluster { operator: Operator::new(None, Duration::from_secs(5)).unwrap(), nodes };
+
+        assert_eq!(unknown_service_warning(&hosts, "Table"), None);
+        let warning = unknown_service_warning(&hosts, "Tabel").unwrap();
+        assert!(warning.contains("`Tabel`; they have Farm, Maze, Table, chat"), "{warning}");
     }
 
     #[tokio::test]
@@ -408,7 +456,7 @@ mod tests {
         let is_moved = |room: &Value| room["node"] == "two" && room["members"] == 1;
         until(&|rooms| rooms.len() == 2 && rooms.iter().all(is_moved)).await;
 
-        output(&registry, "rooms end Table lake").await.unwrap();
+        assert_eq!(output(&registry, "rooms end Table lake").await.unwrap(), "ended Table lake\n");
         until(&|rooms| rooms.len() == 1).await;
         let error = output(&registry, "rooms end Table lake").await.unwrap_err();
         assert!(error.to_string().contains("has no room `lake`"), "{error}");

@@ -101,7 +101,12 @@ async fn a_single_server_lists_and_ends_its_rooms_for_a_command_with_its_token()
         let error = rooms(folder, line).unwrap_err();
         assert!(error.contains(wanted), "{error}");
     }
-    rooms(folder, "end Match pond").unwrap();
+    for (line, wanted) in [("Macth", "no open room of `Macth`"), ("user stranger", "waits in the store")] {
+        let args: Vec<_> = "rooms --config dunlin.toml".split(' ').chain(line.split(' ')).collect();
+        let hint = text(&dunlin(folder, &args).stderr);
+        assert!(hint.contains(wanted), "{hint}");
+    }
+    assert_eq!(rooms(folder, "end Match pond").unwrap(), "ended Match pond\n");
 }
 
 #[tokio::test]

@@ -12,6 +12,10 @@ use super::hosts::Hosts;
 use crate::cluster::columns::Columns;
 use crate::cluster::print_line;
 
+/// Why a room may be missing, since nodes know only their open rooms.
+const STORED_ROOM_HINT: &str = "if its host has failed, a saved room waits in the store until a player or a \
+                                call opens it again";
+
 pub(super) async fn of_room(
     hosts: &Hosts,
     service: &str,
@@ -20,7 +24,10 @@ pub(super) async fn of_room(
     out: &mut impl Write,
 ) -> Result<()> {
     let Some((host, roster)) = hosts.roster(service, key).await? else {
-        bail!("found no open room `{key}` of {service}; list its rooms with `dunlin rooms {service}`");
+        bail!(
+            "found no open room `{key}` of {service}; {STORED_ROOM_HINT}; list the open ones with \
+             `dunlin rooms {service}`"
+        );
     };
     let listed = roster.members.len();
     if listed < roster.count {
@@ -46,8 +53,13 @@ pub(super) async fn of_room(
 }
 
 pub(super) async fn of_user(hosts: &Hosts, uid: &str, is_json: bool, out: &mut impl Write) -> Result<()> {
+    let rooms = hosts.rooms_of_user(uid).await?;
+    if rooms.is_empty() && !is_json {
+        writeln!(stderr(), "note: `{uid}` is in no open room; {STORED_ROOM_HINT}").ok();
+    }
+
     let mut columns = Columns::new(["SERVICE", "KEY", "STATE", "HOST"]);
-    for UserRoom { service, key, is_connected } in hosts.rooms_of_user(uid).await? {
+    for UserRoom { service, key, is_connected } in rooms {
         // The room may have ended in the meantime.
         let host = hosts.roster(&service, &key).await?.map(|(host, _)| host);
 
