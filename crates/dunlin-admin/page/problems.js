@@ -46,7 +46,7 @@ const STEPS = {
   parked: "Deploy a fix first, and then release the room. Or delete it, with its saved state.",
   struck: "Deploy a fix. The third strike parks a room.",
   unsavable: "Deploy a release that can save this value. Until then, a crash takes the room back to its last good save.",
-  slow: "Spread its work over several ticks, or end the room. Rooms that wait for it move to other nodes.",
+  slow: "Spread its work over several ticks, or end the room. Only once slow rooms block all room threads does that time count as used, and do their neighbors move.",
   queue: "Look for a transaction that keeps a channel locked, and for errors in the nodes' logs.",
   circuit: "Check the web application's log, and the node's network path to it.",
   certificate: "Renew the certificate, and replace its file.",
