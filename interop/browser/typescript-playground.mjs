@@ -159,14 +159,17 @@ export async function checkRecovery({ playground, openGame, launcher, isOnNode }
 
   // Vite reloads its pages itself.
   if (isOnNode) return;
-  await claim("a page whose script has a syntax error reloads after the fix", async () => {
+  await claim("a page whose script has a syntax error shows it, and reloads after the fix", async () => {
     const game = await openGame();
     await shows(game, "#ducks .you");
     // The error is expected, so it is no complaint.
     game.removeAllListeners("pageerror");
     await Promise.all([game.waitForEvent("pageerror"), launcher.edit("page/game.js", "const SEATS = ", "const SEATS = = ")]);
     assert.equal(await game.locator("#ducks li").count(), 0);
+    await shows(game, "dunlin-error", /game\.js:\d+: .*SyntaxError/);
     launcher.edit("page/game.js", "= = ", "= ");
     await shows(game, "#ducks .you");
+    // The first version is back. A count of its reloads would delay the next one.
+    assert.deepEqual(await game.evaluate(() => Object.keys(sessionStorage).filter((key) => key.startsWith("reloads of"))), []);
   });
 }

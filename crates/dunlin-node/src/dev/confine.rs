@@ -6,11 +6,16 @@
 
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::config::{AdminSection, ClusterSection, Config, OFF, Problem, StoreSection};
 
 /// Any free port. The playground binds the configured ports and proxies their connections.
 const LOOPBACK: &str = "127.0.0.1:0";
+
+/// Clients come back at a random time within the drain window, or within a second if it is shorter. A page
+/// reloads only then, and a few tabs need no spreading.
+const DRAIN_WINDOW_MAX: Duration = Duration::from_millis(200);
 
 /// The node settings that the playground controls.
 #[derive(Debug)]
@@ -29,6 +34,7 @@ pub(super) fn confine(config: Config, role: &Role<'_>) -> Result<Config, Problem
     config.node.services = None;
     // No load balancer has to notice a shutdown, and the delay would slow down every reload.
     config.node.stop_delay = None;
+    config.clients.drain_window.0 = config.clients.drain_window.0.min(DRAIN_WINDOW_MAX);
 
     // The playground's proxy inspects packets, and is the only way to reach a node.
     let clients = &mut config.clients;
@@ -121,6 +127,14 @@ mod tests {
             confined(settings, Some("temporary"), Some("voter")).unwrap_err().message.contains("--store")
         );
         assert!(confined(settings, None, Some("voter")).unwrap().store.postgres_url_file.is_some());
+    }
+
+    #[test]
+    fn clients_are_not_told_to_wait_for_seconds_after_a_restart() {
+        for settings in ["", "clients.drain_window = '10s'"] {
+            let window = confined(settings, None, None).unwrap().clients.drain_window.0;
+            assert!(window <= Duration::from_secs(1), "{window:?}");
+        }
     }
 
     /// Any other value of that section requires the `scripts` feature.
