@@ -111,7 +111,7 @@ await withPlayground("chat", { program: chat, cwd: chatFolder, flags: ["-c", "du
     await page.getByRole("button", { name: "Chat.say", exact: true }).press("Enter");
     await page.getByLabel("body", { exact: true }).fill(HTML);
     await page.keyboard.press("Enter");
-    const line = await page.locator('.line[data-client="bob"][data-kind="push"] code').innerText();
+    const line = await page.locator('.line[data-client="bob"][data-kind="push"]', { hasText: "onLine" }).locator("code").innerText();
     deepStrictEqual(JSON.parse(line), { from: "ann", text: HTML });
     deepStrictEqual([await page.locator("main img").count(), await page.evaluate("window.hacked")], [0, undefined]);
     await page.getByRole("tab", { name: "Live" }).press("End");
