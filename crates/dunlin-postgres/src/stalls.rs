@@ -17,8 +17,9 @@ use crate::limits::FINDING_AGE_MAX;
 /// prefers one that isn't blocked itself, and omits that process's statement, which contains data.
 pub(crate) const LOCK_WAITS: &str = "SELECT DISTINCT ON (w.query) w.query, concat(
     'process ', blocker.pid, ' of role ' || b.usename, ' on ' || (
-        SELECT l.relation::regclass::text FROM pg_locks l
-        WHERE l.pid = w.pid AND l.relation IS NOT NULL AND (NOT l.granted OR l.locktype = 'tuple') LIMIT 1
+        SELECT format('%s.%I', c.relnamespace::regnamespace, c.relname)
+        FROM pg_locks l JOIN pg_class c ON c.oid = l.relation
+        WHERE l.pid = w.pid AND (NOT l.granted OR l.locktype = 'tuple') LIMIT 1
     )
 )
 FROM pg_stat_activity w
