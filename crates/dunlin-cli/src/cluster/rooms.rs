@@ -65,7 +65,7 @@ async fn run_on(hosts: &Hosts, args: &RoomsArgs, out: &mut impl Write) -> Result
         (None, _) if args.failing => failing::list(hosts, args, out).await?,
         (Some(RoomsCommand::Move { node }), None) => move_rooms(hosts, node, args.at.json, out).await?,
         (Some(RoomsCommand::End { service, key }), None) => {
-            end(hosts, service, key, args.at.json, out).await?
+            end(hosts, service, key, args.at.json, out).await?;
         }
         (None, _) if args.unreadable => list_unreadable(hosts, args, out).await?,
         (None, service) => list(hosts, service.as_deref(), args.at.json, out).await?,
