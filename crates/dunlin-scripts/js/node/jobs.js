@@ -182,7 +182,8 @@ export class Jobs {
 
   /** @param {NodeRoom} room @param {Job} job @param {number} ms */
   #measure(room, job, ms) {
-    if (this.usage.timesJobs) this.usage.countJob(room.id, ms);
+    // A slow room's first job precedes the timing, and would count as the load of all rooms.
+    if (this.usage.timesJobs || ms > BLOCKING_MS) this.usage.countJob(room.id, ms);
     if (job.kind === Handler.MESSAGE) room.quiet?.handleRun(job.number, ms);
     if (ms < NOTABLE_MS) return;
 

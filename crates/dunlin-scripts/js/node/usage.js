@@ -29,7 +29,7 @@ function memoryLimit(declared) {
 }
 
 export class Usage {
-  /** Whether to call `countJob`. */
+  /** Whether to call `countJob` for short jobs too. */
   timesJobs = false;
   /** Milliseconds in the current interval, by room. @type {Map<number, number>} */
   #times = new Map();

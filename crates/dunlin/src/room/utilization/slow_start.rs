@@ -86,7 +86,8 @@ impl SlowStart {
         let Some(step) = self.step else { return Forecast::Unknown };
 
         let is_predictive = step.room_share * step.rooms as f64 >= PREDICTIVE_THREADS_MIN;
-        if is_predictive && step.room_share * rooms as f64 >= FULL {
+        // The new room counts too. If rooms are large, it would use up the margin for a probe's error.
+        if is_predictive && step.room_share * (rooms + 1) as f64 > FULL {
             return if step.measured_for >= CERTAIN_TIME { Forecast::TooMany } else { Forecast::Doubtful };
         }
         if rooms < step.rooms * GROWTH_MAX { Forecast::Fits } else { Forecast::Unknown }

@@ -160,6 +160,13 @@ fn a_burst_that_fits_opens_completely() {
 }
 
 #[test]
+fn a_burst_stops_before_the_room_that_would_overfill_the_node() {
+    let mut crowd = Crowd::new(0.125);
+    crowd.burst(150);
+    assert_eq!((crowd.running, crowd.rejected), (6, 144));
+}
+
+#[test]
 fn rooms_that_are_slow_to_open_delay_others_but_reject_none() {
     let mut crowd = Crowd { opening_ms: 5000, ..Crowd::new(0.001) };
     crowd.burst(100);
