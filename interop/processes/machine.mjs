@@ -20,12 +20,14 @@ import { childrenOf } from "./tree.mjs";
 const JIFFY_MS = 10;
 /** A node's estimate covers this time. */
 const ESTIMATE_MS = 2000;
-/** It takes about a hundredth of its core. */
+/**
+ * It takes about a hundredth of its core. Like a room's work, MD5 is one chain of dependent steps. A loop in JavaScript
+ * would also measure V8, whose code can become three times slower in the middle of a trial.
+ */
 const PROBE = `
-  const cells = new Int32Array(1024);
-  function work() {
-    for (let step = 0; step < 500_000; step++) cells[step & 1023] += step;
-  }
+  const { hash } = require("node:crypto");
+  const bytes = Buffer.alloc(256 << 10);
+  const work = () => hash("md5", bytes);
   for (let count = 0; count < 50; count++) work();
 
   setInterval(() => {
