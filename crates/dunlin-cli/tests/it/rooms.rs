@@ -87,7 +87,7 @@ async fn a_single_server_lists_and_ends_its_rooms_for_a_command_with_its_token()
     assert_eq!([&room["key"], &room["node"], &room["members"]], [&json!("pond"), &json!("solo"), &json!(1)]);
     let member: Value = serde_json::from_str(&rooms(folder, "members Match pond --json").unwrap()).unwrap();
     assert_eq!([&member["node"], &member["gate"]], ["solo", "solo"]);
-    assert_eq!(rooms(folder, "user stranger --json").unwrap(), "");
+    assert_eq!(rooms(folder, "user zoe --json").unwrap(), "");
     assert!(rooms(folder, "chat").unwrap().contains("chat:lake"));
     assert_eq!(rooms(folder, "--unreadable --json").unwrap(), "");
 
@@ -101,7 +101,7 @@ async fn a_single_server_lists_and_ends_its_rooms_for_a_command_with_its_token()
         let error = rooms(folder, line).unwrap_err();
         assert!(error.contains(wanted), "{error}");
     }
-    for (line, wanted) in [("Macth", "no open room of `Macth`"), ("user stranger", "waits in the store")] {
+    for (line, wanted) in [("Macth", "no open room of `Macth`"), ("user zoe", "waits in the store")] {
         let args: Vec<_> = "rooms --config dunlin.toml".split(' ').chain(line.split(' ')).collect();
         let hint = text(&dunlin(folder, &args).stderr);
         assert!(hint.contains(wanted), "{hint}");

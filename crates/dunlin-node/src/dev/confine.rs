@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_not_told_to_wait_for_seconds_after_a_restart() {
+    fn clients_do_not_wait_for_seconds_after_a_restart() {
         for settings in ["", "clients.drain_window = '10s'"] {
             let window = confined(settings, None, None).unwrap().clients.drain_window.0;
             assert!(window <= Duration::from_secs(1), "{window:?}");

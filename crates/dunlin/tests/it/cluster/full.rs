@@ -314,5 +314,6 @@ async fn a_burst_of_heavy_rooms_stops_at_the_capacity() {
     };
     let (entered, ()) = tokio::join!(entering, measuring);
 
-    assert_eq!(entered.into_iter().filter(|has_entered| *has_entered).count(), 5);
+    // A fifth room would bring the node to 0.85.
+    assert_eq!(entered.into_iter().filter(|has_entered| *has_entered).count(), 4);
 }
