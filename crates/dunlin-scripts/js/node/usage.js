@@ -21,6 +21,7 @@ const SPACIOUS_SHARE_MAX = 0.8;
 const LARGE_SHARE_MIN = 0.45;
 /** The share of the heap, or of the memory if that is less, that the parts' shadows may take. */
 const SHADOWS_SHARE_MAX = 0.1;
+const NO_INTERVAL = { elapsed_us: 0, busy_us: 0, cpu_us: 0, busiest_room: 0, busiest_lead_us: 0 };
 
 /** The tightest limit of the settings, the container and the machine, in bytes. @param {number | null} declared */
 function memoryLimit(declared) {
@@ -36,7 +37,7 @@ export class Usage {
   #loop = performance.eventLoopUtilization();
   #cpu = process.cpuUsage();
   /** The last interval, as in dunlin's `ExternalUsage`. */
-  #interval = { elapsed_us: 0, busy_us: 0, cpu_us: 0, busiest_room: 0, busiest_lead_us: 0 };
+  #interval = NO_INTERVAL;
   /** The heap's bytes once the project has loaded, before all rooms. @type {number | undefined} */
   #emptyBytes;
   heapMax = heapLimit();
@@ -74,15 +75,21 @@ export class Usage {
     };
 
     this.timesJobs = utilization >= TIMED_FROM;
-    this.#times.clear();
-    this.#loop = performance.eventLoopUtilization();
-    this.#cpu = process.cpuUsage();
+    this.#startInterval();
     this.report();
   }
 
-  /** Starts the reports. Earlier ones would make the project's own data look like that of rooms. */
+  #startInterval() {
+    this.#times.clear();
+    this.#loop = performance.eventLoopUtilization();
+    this.#cpu = process.cpuUsage();
+  }
+
+  /** Starts the reports. The project's own data, and the time that it took to load, must not look like that of rooms. */
   handleLoaded() {
     this.#emptyBytes = heapBytes();
+    this.#interval = NO_INTERVAL;
+    this.#startInterval();
     this.report();
   }
 

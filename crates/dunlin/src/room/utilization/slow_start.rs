@@ -20,8 +20,13 @@ const UNSETTLED_ROOMS_MAX: usize = 4;
 const GROWTH_MAX: usize = 4;
 /// A room's cost is the mean of the probes in this time.
 const COST_TIME: Duration = Duration::from_millis(800);
-/// Probes that cover less time may show only the rooms' first ticks, whose code is still cold.
+/// Probes that cover less time may be too high, because the rooms' code is still cold. They may also be too
+/// low, because they miss the ticks that haven't finished, and a room's load begins only with its players.
 const CERTAIN_TIME: Duration = Duration::from_millis(400);
+/// Until then, they let rooms fill only this share, so that they can be wrong by half.
+const UNCERTAIN_SHARE_MAX: f64 = FULL / 2.0;
+/// The first rooms are measured for this long, because their first probe may show none of their load.
+const FIRST_STEP_TIME: Duration = Duration::from_millis(200);
 
 /// What the ticks have needed since the previous probe.
 #[derive(Debug, Clone, Copy)]
@@ -87,10 +92,16 @@ impl SlowStart {
 
         let is_predictive = step.room_share * step.rooms as f64 >= PREDICTIVE_THREADS_MIN;
         // The new room counts too. If rooms are large, it would use up the margin for a probe's error.
-        if is_predictive && step.room_share * (rooms + 1) as f64 > FULL {
-            return if step.measured_for >= CERTAIN_TIME { Forecast::TooMany } else { Forecast::Doubtful };
+        let needed = step.room_share * (rooms + 1) as f64;
+        let is_certain = step.measured_for >= CERTAIN_TIME;
+        if is_predictive && needed > FULL {
+            return if is_certain { Forecast::TooMany } else { Forecast::Doubtful };
         }
-        if rooms < step.rooms * GROWTH_MAX { Forecast::Fits } else { Forecast::Unknown }
+
+        let is_measured = step.rooms > UNSETTLED_ROOMS_MAX || step.measured_for >= FIRST_STEP_TIME;
+        let has_margin = is_certain || needed <= UNCERTAIN_SHARE_MAX;
+        let is_within_step = rooms < step.rooms * GROWTH_MAX;
+        if is_measured && has_margin && is_within_step { Forecast::Fits } else { Forecast::Unknown }
     }
 
     fn measure_step(&self) -> Option<Step> {

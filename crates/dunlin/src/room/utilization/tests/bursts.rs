@@ -17,6 +17,8 @@ struct Crowd {
     cost: f64,
     /// How long a room takes from its admission to its first tick.
     opening_ms: usize,
+    /// Until this time, the rooms' ticks cost nothing.
+    loaded_from_ms: usize,
     /// The greatest relative error of a probe.
     noise: f64,
     rng: fastrand::Rng,
@@ -45,6 +47,7 @@ impl Crowd {
             rule: Rule::default(),
             cost,
             opening_ms: 30,
+            loaded_from_ms: 0,
             noise: 0.0,
             rng: fastrand::Rng::with_seed(1),
             now_ms: 0,
@@ -115,7 +118,7 @@ impl Crowd {
     }
 
     fn needed(&self) -> f64 {
-        self.running as f64 * self.cost
+        if self.now_ms <= self.loaded_from_ms { 0.0 } else { self.running as f64 * self.cost }
     }
 }
 
@@ -164,6 +167,17 @@ fn a_burst_stops_before_the_room_that_would_overfill_the_node() {
     let mut crowd = Crowd::new(0.125);
     crowd.burst(150);
     assert_eq!((crowd.running, crowd.rejected), (6, 144));
+}
+
+#[test]
+fn first_rooms_whose_load_begins_late_do_not_let_a_burst_overload_the_node() {
+    for cost in [0.16, 0.12, 0.08] {
+        for loaded_from_ms in (0..=200).step_by(20) {
+            let mut crowd = Crowd { loaded_from_ms, ..Crowd::new(cost) };
+            crowd.burst(150);
+            assert!(crowd.needed() <= 0.97, "{cost}, {loaded_from_ms}: {}", crowd.running);
+        }
+    }
 }
 
 #[test]
