@@ -44,47 +44,20 @@ pub struct Kick {
     pub reason: String,
 }
 
-impl Kick {
-    /// Returns the IDs of the sessions that were still open. Kicking copies too covers a session whose next
-    /// gate has already responded.
-    fn end(&self, app: &AppContext, spared: Option<u64>) -> BTreeSet<u64> {
-        let mut kicked = BTreeSet::new();
-        for session in self.client.known_sessions(app) {
-            let id = session.id().get();
-            if spared != Some(id) && session.kick(self.reason.clone()).is_ok() {
-                kicked.insert(id);
-            }
-        }
-        kicked
-    }
-}
-
 impl Request for Kick {
     const KIND: &'static str = "kick";
     type Response = BTreeSet<u64>;
 
+    /// Returns the IDs of the sessions that were still open. Kicking copies too covers a session whose next
+    /// gate has already responded.
     fn run(&self, app: &AppContext) -> BTreeSet<u64> {
-        self.end(app, None)
-    }
-
-    fn merge(&self, sum: &mut BTreeSet<u64>, other: BTreeSet<u64>) {
-        sum.extend(other);
-    }
-}
-
-/// Ends all but one of a user's sessions.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct KickOthers {
-    pub(crate) kick: Kick,
-    pub(crate) spared: u64,
-}
-
-impl Request for KickOthers {
-    const KIND: &'static str = "kick_others";
-    type Response = BTreeSet<u64>;
-
-    fn run(&self, app: &AppContext) -> BTreeSet<u64> {
-        self.kick.end(app, Some(self.spared))
+        let mut kicked = BTreeSet::new();
+        for session in self.client.known_sessions(app) {
+            if session.kick(self.reason.clone()).is_ok() {
+                kicked.insert(session.id().get());
+            }
+        }
+        kicked
     }
 
     fn merge(&self, sum: &mut BTreeSet<u64>, other: BTreeSet<u64>) {

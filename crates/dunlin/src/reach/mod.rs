@@ -3,12 +3,13 @@
 //! [`Reach`], which reports the nodes that it has missed instead of failing.
 //!
 //! - `push.rs`: an event and its recipients.
-//! - `request.rs` runs a request on all nodes, and merges their responses. `change.rs`, `members.rs` and
-//!   `list.rs` define the requests.
+//! - `request.rs` runs a request on all nodes, and merges their responses. `change.rs`, `kick_others.rs`,
+//!   `members.rs` and `list.rs` define the requests.
 //!
 //! Knows nothing of links: `cluster/reach.rs` carries both kinds between nodes.
 
 mod change;
+mod kick_others;
 mod list;
 mod members;
 mod push;
@@ -23,8 +24,8 @@ use std::time::Duration;
 use dunlin_ids::NodeId;
 use futures_util::future::try_join_all;
 
-pub(crate) use self::change::KickOthers;
 pub use self::change::{Attributes, AttributesSet, Client, Kick};
+pub(crate) use self::kick_others::kick_others;
 pub use self::list::{
     GroupCounts, GroupList, GroupMembers, ListedSession, Online, SessionFilter, SessionList,
 };

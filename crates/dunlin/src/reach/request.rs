@@ -6,7 +6,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Reached;
-use super::change::{Attributes, Kick, KickOthers};
+use super::change::{Attributes, Kick};
+use super::kick_others::{KickLower, ListRanks, RaiseRank};
 use super::list::{GroupCounts, GroupList, GroupMembers, Online, SessionList};
 use super::members::{CloseGroup, HasMember, Membership, Removal};
 use crate::context::AppContext;
@@ -111,9 +112,11 @@ pub(crate) fn serve(app: &AppContext, kind: &str, body: &[u8]) -> Result<Served>
         GroupMembers::KIND => serve_as::<GroupMembers>,
         HasMember::KIND => serve_as::<HasMember>,
         Kick::KIND => serve_as::<Kick>,
-        KickOthers::KIND => serve_as::<KickOthers>,
+        KickLower::KIND => serve_as::<KickLower>,
+        ListRanks::KIND => serve_as::<ListRanks>,
         Membership::KIND => serve_as::<Membership>,
         Online::KIND => serve_as::<Online>,
+        RaiseRank::KIND => serve_as::<RaiseRank>,
         Removal::KIND => serve_as::<Removal>,
         SessionList::KIND => serve_as::<SessionList>,
         _ => return Err(Error::unknown_route()),

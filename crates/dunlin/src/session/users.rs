@@ -16,7 +16,7 @@ use crate::context::{AppContext, runtime_unix_ms};
 use crate::error::{Error, Result};
 use crate::event::Event;
 use crate::group::{Delivery, deliver};
-use crate::reach::{self, Client, Kick, KickOthers, Online, Push, Reach, Reached, Recipients, Scope};
+use crate::reach::{self, Client, Kick, Online, Push, Reach, Reached, Recipients, Scope};
 use crate::service::BoxFuture;
 
 /// A recheck is stored on every node, so its user ID needs a limit. HTTP services have the same one.
@@ -286,7 +286,7 @@ impl Users {
     /// Kicks the other sessions of `session`'s user, and returns their number. Does nothing if `session` has
     /// no uid or has closed. With [`App::logins`](crate::App::logins), each new login does this automatically.
     ///
-    /// Two sessions that call this at the same time can kick each other. `App::logins` keeps one of them.
+    /// If several of a user's sessions call this at the same time, exactly one of them stays.
     ///
     /// As with [`kick`](Self::kick), the clients first receive this node's earlier broadcasts.
     ///
@@ -299,15 +299,12 @@ impl Users {
     /// Same as [`kick`](Self::kick).
     pub async fn kick_others(&self, session: &Session, reason: &str) -> Result<usize> {
         let Some(uid) = session.uid() else { return Ok(0) };
-        let kick = Kick { client: Client::User(uid.to_string()), reason: reason.to_owned() };
-        let request = KickOthers { kick, spared: session.id().get() };
         flush_broadcasts(session.app()).await;
         // A later login may have kicked this session meanwhile, and must not be kicked in turn.
         if session.is_closed() {
             return Ok(0);
         }
-        let kicked = reach::ask_all(session.app(), Scope::Gates, &request).await?;
-        Ok(kicked.complete("kick the user's other sessions")?.len())
+        Box::pin(reach::kick_others(session, &uid, reason)).await
     }
 }
 

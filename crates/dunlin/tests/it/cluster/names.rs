@@ -145,6 +145,44 @@ async fn kicking_a_users_other_sessions_reaches_other_gates() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_of_two_sessions_that_kick_each_other_at_once_stays() {
+    for routes in [["A.replace", "B.replace"], ["B.replace", "A.replace"], ["C.replace", "C.replace"]] {
+        for stall in [("A", "B"), ("B", "A"), ("C", "A"), ("B", "C")] {
+            let cluster = start(&["A", "B", "C"]).await;
+            let one = member(&cluster, "A", "ann").await;
+            let other = member(&cluster, "B", "ann").await;
+
+            cluster.cut_one_way(stall.0, stall.1);
+            let healing = async {
+                sleep(2 * MOMENT).await;
+                cluster.heal();
+            };
+            let (of_one, of_other, ()) = tokio::join!(
+                one.request::<usize>(routes[0], ()),
+                other.request::<usize>(routes[1], ()),
+                healing
+            );
+            sleep(MOMENT).await;
+
+            let sessions = cluster.node("C").users().find("ann").await.unwrap();
+            assert_eq!(sessions.len(), 1, "{routes:?}, {stall:?}: {of_one:?}, {of_other:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_session_that_has_kicked_others_is_kicked_by_a_later_call() {
+    let cluster = start(&["A", "B"]).await;
+    let mut previous = member(&cluster, "A", "ann").await;
+    for gate in ["B", "A", "B"] {
+        let next = member(&cluster, gate, "ann").await;
+        assert_eq!(next.request::<usize>("A.replace", ()).await.unwrap(), 1, "{gate}");
+        assert_eq!(previous.closed().await, LocalEnd::Kicked { reason: "replaced".to_owned() });
+        previous = next;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_count_or_a_kick_that_misses_a_node_is_an_error() {
     let cluster = start(&["A", "B"]).await;
     let bob = member(&cluster, "B", "bob").await;
