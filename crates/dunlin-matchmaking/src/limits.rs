@@ -44,6 +44,8 @@ pub(crate) const LIMITED_PAUSE: Duration = Duration::from_secs(5);
 pub(crate) const RETURN_TIME: Duration = Duration::from_secs(5);
 /// When an unstarted match cancels itself. This is a fallback: a live queue cancels it sooner.
 pub(crate) const GATHER_TIME: Duration = Duration::from_secs(20);
+/// The failed returns to a match that free a player. After the first, a retry or a new token may succeed.
+pub(crate) const FAILED_RETURNS_MAX: u8 = 2;
 /// Maximum matches that a queue opens per tick. It opens them concurrently.
 pub(crate) const MATCHES_PER_TICK_MAX: usize = 256;
 /// Maximum length of a party ID in bytes. The ID may come from a client.

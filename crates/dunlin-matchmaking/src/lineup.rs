@@ -2,13 +2,15 @@
 //!
 //! Invariant: a match either starts or is canceled, never both, because its own room decides both.
 
+use std::collections::BTreeMap;
+
 use dunlin::{Error, Result, Room, RoomRef, Rooms, Session};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::calls::{is_unknown_route, reason};
 use crate::current::CurrentMatch;
-use crate::limits::{GATHER_TIME, SEAT_TIME};
+use crate::limits::{FAILED_RETURNS_MAX, GATHER_TIME, SEAT_TIME};
 use crate::ticket::Player;
 
 /// Name of the timer that cancels a match that never starts.
@@ -23,6 +25,9 @@ pub struct Lineup<T> {
     /// The route that calls `handle`, if [`CurrentMatch`] tracks the players.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tracked_at: Option<String>,
+    /// How often in a row each player has failed to return to the started match.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    failed_returns: BTreeMap<String, u8>,
 }
 
 /// A call from a queue to one of its matches. Pass it to [`Lineup::handle`].
@@ -43,7 +48,7 @@ pub(crate) enum Step<T> {
     /// Cancels an unstarted match if any `due` user hasn't entered.
     Check {
         due: Vec<String>,
-        /// If this user is on no team, the call fails with 404.
+        /// If this user is on no team, or is free for another match, the call fails with 404.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         player: Option<String>,
         /// If another queue opened the match, the call fails with 404.
@@ -91,7 +96,9 @@ impl<T> Lineup<T> {
                 Progress::Gathering
             }
             Step::Check { .. } if self.teams.is_empty() => return Err(Error::not_found("no such match")),
-            Step::Check { player: Some(user), .. } if self.team_of(&user).is_none() => {
+            Step::Check { player: Some(user), .. }
+                if self.team_of(&user).is_none() || self.is_free(&user) =>
+            {
                 return Err(not_a_player());
             }
             Step::Check { queue: Some(queue), .. } if queue != self.queue => {
@@ -110,11 +117,13 @@ impl<T> Lineup<T> {
     ///
     /// # Errors
     ///
-    /// Code 403 if the user is on no team.
+    /// Code 403 if the user is on no team, or is free and hasn't passed [`readmit`](Self::readmit).
     pub fn enter(&mut self, room: &Room, rooms: &Rooms, route: &str, user: &str) -> Result<bool> {
-        if self.team_of(user).is_none() {
+        if self.team_of(user).is_none() || self.is_free(user) {
             return Err(Error::forbidden("the match is for other players"));
         }
+        self.failed_returns.remove(user);
+
         let members = room.members();
         let starts =
             !self.has_started && self.users().all(|other| other == user || has_user(&members, other));
@@ -128,6 +137,51 @@ impl<T> Lineup<T> {
         Ok(starts)
     }
 
+    /// Counts a player's failure to return to a started match. Call it if your join handler rejects a player
+    /// with an error that clients don't retry.
+    ///
+    /// After two failures in a row, the user is free for another match, because each search would only lead
+    /// back to this one. The user stays on the team, and can return through [`readmit`](Self::readmit).
+    pub fn handle_failed_return(&mut self, room: &Room, user: &str) {
+        let is_held = self.has_started && self.tracked_at.is_some() && self.team_of(user).is_some();
+        if !is_held || self.is_free(user) || has_user(&room.members(), user) {
+            return;
+        }
+
+        *self.failed_returns.entry(user.to_owned()).or_default() += 1;
+        if self.is_free(user) {
+            // The user can now join another match, so a crash shouldn't admit them here without a claim.
+            drop(room.save());
+        }
+    }
+
+    /// Makes this the user's [`CurrentMatch`] again, if [failed returns](Self::handle_failed_return) have
+    /// freed that user. Call it before [`enter`](Self::enter).
+    ///
+    /// # Errors
+    ///
+    /// Same as [`CurrentMatch::find`], plus code 409 with the reason `in_match` if the user has got another
+    /// match meanwhile.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future early leaves the user free.
+    pub async fn readmit(&mut self, room: &Room, rooms: &Rooms, user: &str) -> Result<()> {
+        let is_free = self.is_free(user);
+        let Some(route) = self.tracked_at.as_ref().filter(|_| is_free) else { return Ok(()) };
+        if !CurrentMatch::claim(rooms, route, room.key(), user).await? {
+            return Err(conflict("the user is already in a match", "in_match"));
+        }
+
+        self.failed_returns.insert(user.to_owned(), FAILED_RETURNS_MAX - 1);
+        drop(room.save());
+        Ok(())
+    }
+
+    fn is_free(&self, user: &str) -> bool {
+        self.failed_returns.get(user).is_some_and(|count| *count >= FAILED_RETURNS_MAX)
+    }
+
     /// Permanently removes a player from a started match, and the user's sessions from the room. The user can
     /// no longer enter, and is free for another match.
     ///
@@ -139,6 +193,7 @@ impl<T> Lineup<T> {
         for team in &mut self.teams {
             team.retain(|player| player.user != user);
         }
+        self.failed_returns.remove(user);
         dismiss(room, user);
         Ok(())
     }
@@ -175,6 +230,7 @@ impl<T> Lineup<T> {
         if let Some(place) = self.teams.iter_mut().flatten().find(|other| other.user == leaver) {
             *place = player;
         }
+        self.failed_returns.remove(leaver);
         dismiss(room, leaver);
         Ok(())
     }
@@ -217,7 +273,13 @@ impl<T> Lineup<T> {
 
 impl<T> Default for Lineup<T> {
     fn default() -> Self {
-        Self { queue: String::new(), teams: Vec::new(), has_started: false, tracked_at: None }
+        Self {
+            queue: String::new(),
+            teams: Vec::new(),
+            has_started: false,
+            tracked_at: None,
+            failed_returns: BTreeMap::new(),
+        }
     }
 }
 

@@ -121,6 +121,11 @@ impl Thrown {
     }
 }
 
+/// Whether `joinRoom` gives up its search if a queue's match rejects the player with this error.
+pub(crate) fn ends_search(error: &Error) -> bool {
+    !matches!(error.code(), 408 | 429 | 502..=599)
+}
+
 impl From<Thrown> for Error {
     fn from(thrown: Thrown) -> Self {
         let strike = if thrown.is_strike { Some(Strike::new(thrown.to_string())) } else { None };

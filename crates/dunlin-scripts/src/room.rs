@@ -23,7 +23,7 @@ use crate::blocking::block_on;
 use crate::calls::{Calls, Unfinished};
 use crate::class::Class;
 use crate::embedder::{Handles, is_server};
-use crate::fault::Thrown;
+use crate::fault::{Thrown, ends_search};
 use crate::handler::Handler;
 use crate::joining::{TimeoutGuard, clean_up};
 use crate::limits::{INPUT_LEN_MAX, TICKLESS_HANDLER_TIME};
@@ -375,7 +375,16 @@ impl ScriptRoom {
         {
             self.free_player(session);
         }
-        Ok(result?)
+
+        let is_strike = result.as_ref().is_err_and(|thrown| thrown.is_strike);
+        let result = result.map_err(Error::from);
+        if !is_strike
+            && result.as_ref().is_err_and(ends_search)
+            && let (Some(lineup), Some(user)) = (&mut self.lineup, session.uid())
+        {
+            lineup.handle_failed_return(room, &user);
+        }
+        result
     }
 
     pub(crate) async fn leave(&mut self, session: &Session, why: Left) -> Result<()> {

@@ -51,6 +51,7 @@ impl Joining {
                 value.create(Some(call.session()), &payload).await?;
             }
             matches::check_player(value, call.session())?;
+            matches::readmit(value, room, call.session()).await?;
             let result = value.join(room, call.session(), &payload, &auth).await?;
             matches::enter(value, room, call.session())?;
             Ok(Reply::text(if self.returns_key { Value::from(room.key()).to_string() } else { result }))
@@ -130,7 +131,15 @@ impl EntryPoints {
                 .run(target, move |value, room, call| joining.run(value, room, call, String::new()));
         }
 
+        let class = &self.service.class;
         let admit = self.auth.clone().admit(&request);
+        let admit: BoxFuture<'static, Result<String>> = match &target {
+            RoomTarget::Join(key) if !class.options.queues.is_empty() => {
+                let session = request.call().session().clone();
+                Box::pin(matches::report_rejection(admit, session, class.name.clone(), key.clone()))
+            }
+            _ => Box::pin(admit),
+        };
         request.run_after(target, admit, move |value, room, call, auth| joining.run(value, room, call, auth))
     }
 

@@ -1,8 +1,10 @@
 //! A room that a queue opens: its [`Lineup`], and the start of its game.
 //!
 //! Invariants: only the lineup's players enter; `onMatchStart` runs once they all are members; a match whose
-//! `onMatchStart` keeps failing ends without a start.
+//! `onMatchStart` keeps failing ends without a start; a player who keeps failing to return can get another
+//! match.
 
+use std::future::ready;
 use std::time::Duration;
 
 use dunlin::service::{Call, Reply, RoomRoute, RoomTarget};
@@ -14,6 +16,7 @@ use serde_json::{Value, json};
 use super::{Mount, nothing};
 use crate::class::HAS_STARTED;
 use crate::embedder::is_server;
+use crate::fault::ends_search;
 use crate::handler::Handler;
 use crate::limits::START_ATTEMPTS_MAX;
 use crate::payload::parse;
@@ -24,6 +27,8 @@ pub(super) const LINE_UP: &str = "queue:line_up";
 /// The route that runs `onMatchStart`, and the name of its deadline. Both are stored.
 const START: &str = "queue:start";
 const START_DEADLINE: &str = "$start";
+/// The route that learns of a user whom `onAuth` has rejected outside the room.
+const REJECTED: &str = "queue:rejected";
 
 pub(super) fn add_to(mount: &mut Mount<'_>) {
     let route = RoomRoute::default().internal();
@@ -32,6 +37,11 @@ pub(super) fn add_to(mount: &mut Mount<'_>) {
     });
     mount.route_with(START, route, |request| {
         request.run(RoomTarget::OfSession, |value, room, _| Box::pin(start(value, room)))
+    });
+    mount.route_with(REJECTED, route, |request| {
+        request.run(RoomTarget::OfSession, |value, room, call| {
+            Box::pin(ready(handle_rejected(value, room, call)))
+        })
     });
     mount.synced_with(
         HAS_STARTED,
@@ -67,6 +77,43 @@ pub(super) fn check_player(value: &ScriptRoom, session: &Session) -> Result<()> 
         return Ok(());
     }
     Err(Error::forbidden("the match is for other players"))
+}
+
+/// Takes back a player whom failed returns have freed, before `onJoin` runs.
+pub(super) async fn readmit(value: &mut ScriptRoom, room: &Room, session: &Session) -> Result<()> {
+    let (Some(lineup), Some(user)) = (&mut value.lineup, session.uid()) else { return Ok(()) };
+    let rooms = session.extract::<Rooms>()?;
+    // Boxed to keep the enclosing future small, since every join allocates it.
+    Box::pin(lineup.readmit(room, &rooms, &user)).await
+}
+
+/// Reports to the room with this key if `admit` rejects a user. The call's own timeout bounds the wait.
+pub(super) async fn report_rejection(
+    admit: impl Future<Output = Result<String>>,
+    session: Session,
+    service: String,
+    key: String,
+) -> Result<String> {
+    let result = admit.await;
+    if result.as_ref().is_err_and(ends_search)
+        && let Some(user) = session.uid()
+        && let Ok(rooms) = session.extract::<Rooms>()
+    {
+        let room = rooms.room(key);
+        let route = format!("{service}.{REJECTED}");
+        let user = user.to_string();
+        // The room may not exist. If it is out of reach, the user's next attempt counts instead.
+        room.call::<()>(&route, &user).await.ok();
+    }
+    result
+}
+
+fn handle_rejected(value: &mut ScriptRoom, room: &Room, call: &Call) -> Result<Reply> {
+    let user = parse::<String>(call)?;
+    if let Some(lineup) = &mut value.lineup {
+        lineup.handle_failed_return(room, &user);
+    }
+    Ok(nothing())
 }
 
 /// Counts a player whose `onJoin` has succeeded.

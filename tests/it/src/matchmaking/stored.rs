@@ -41,6 +41,14 @@ fn a_stored_lineup_keeps_its_teams() {
 
 /// This was first written by 0.2.0.
 #[test]
+fn a_stored_lineup_keeps_its_failed_returns() {
+    read::<Lineup<u32>>(
+        r#"{"queue":"duel","teams":[[{"user":"ann","data":3}]],"has_started":true,"failed_returns":{"ann":2}}"#,
+    );
+}
+
+/// This was first written by 0.2.0.
+#[test]
 fn a_stored_current_match_keeps_its_seats() {
     read::<CurrentMatch>(
         r#"{"claim":null,"seats":[{"user":"ann","service":"Table","key":"573a","wish":{"mode":1}}]}"#,

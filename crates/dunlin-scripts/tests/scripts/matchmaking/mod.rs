@@ -128,6 +128,50 @@ async fn a_player_whom_a_running_match_rejects_can_search_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_player_who_fails_twice_to_return_is_free_and_can_return_until_getting_another_match() {
+    for (fault, code) in [("auth", 403), ("authBug", 500), ("joinBug", 500)] {
+        let app = app("static options = { queues: { solo: {} } };
+            static onAuth(_, { fault }) { if (fault === 'authBug') throw new TypeError('a bug'); return fault !== 'auth' }
+            onJoin(_, { fault }) { if (fault === 'joinBug') throw new TypeError('a bug'); return 'in' }
+            onMatchStart() {}");
+        let solo = json!({ "mode": "Game.solo" });
+        let (ann, cat) = (connect(&app, "ann").await, connect(&app, "cat").await);
+        let (mut of_ann, of_cat) = (search(&ann, &solo), search(&cat, &solo));
+        let key = reach(&mut of_ann, "found").await;
+        let good = json!({ "room": key });
+        let bad = json!({ "room": key, "fault": fault });
+        let mut room = ann.sync("Game.joinExisting", &good);
+        assert_eq!(ask(&cat, "joinExisting", &good).await, "in");
+        started(&mut room).await;
+        drop(of_cat);
+
+        let current = async |client: &LocalClient| {
+            client.request::<Value>("CurrentMatch.find", ()).await.unwrap()["key"].take()
+        };
+        let fail_twice = async |previous: LocalClient| {
+            drop(previous);
+            pass(120).await;
+            let cat = connect(&app, "cat").await;
+            for expected in [&key, &Value::Null] {
+                assert_eq!(ask(&cat, "joinExisting", &bad).await, code, "{fault}");
+                assert_eq!(current(&cat).await, *expected, "{fault}");
+            }
+            cat
+        };
+
+        let cat = fail_twice(cat).await;
+        assert_eq!(ask(&cat, "joinExisting", &good).await, "in");
+        assert_eq!(current(&cat).await, key);
+
+        let cat = fail_twice(cat).await;
+        let dan = connect(&app, "dan").await;
+        let (mut of_cat, _of_dan) = (search(&cat, &solo), search(&dan, &solo));
+        assert_ne!(reach(&mut of_cat, "found").await, key);
+        assert_eq!(ask(&cat, "joinExisting", &good).await, 409);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_match_that_locks_itself_still_admits_its_players() {
     let app = app("static options = { queues: { solo: {} } };
         onCreate() { this.setMaxClients(0) }
