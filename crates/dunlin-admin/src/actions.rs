@@ -1,12 +1,14 @@
 //! Admin actions. Each is logged and recorded as an event, even if it is rejected.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::Json;
-use dunlin::{Node, NodeRecord, NodeTable};
-use dunlin_registry::nodes::{ask_to_stop, mark_stopping, named};
+use dunlin::{Node, NodeRecord, NodeRole, NodeTable};
+use dunlin_registry::RegistryError;
+use dunlin_registry::nodes::{KnownStops, ask_to_stop, ask_to_stop_after, mark_stopping, named};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
@@ -20,7 +22,7 @@ use crate::voters::group_of;
 use crate::{LABEL, PortState};
 
 /// Timeout for registry requests.
-const ASK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
+const ASK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Parameters of an action.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -37,8 +39,7 @@ pub(crate) struct ActionArgs {
     /// Service and key of a room.
     service: String,
     key: String,
-    /// Whether to drain a node even if that loses the quorum. Older nodes reject the field.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    /// Whether to drain a node even if that loses the quorum.
     force: bool,
 }
 
@@ -84,11 +85,18 @@ pub(crate) async fn preview_drain(
         return Ok(Json(DrainCost::of_single_server()));
     }
     let (node, record) = find(&shared, &args.node)?;
-    Ok(Json(drain_cost(&shared, &node, &record).await))
+    let (cost, _) = drain_cost(&shared, &node, &record, OTHER_TIMEOUT).await;
+    Ok(Json(cost))
 }
 
-/// Returns the cost of draining the node with this record, as a `local` node of its cluster sees it.
-async fn drain_cost(shared: &PortState, local: &Node, record: &NodeRecord) -> DrainCost {
+/// Returns the cost of draining the node with this record, as a `local` node of its cluster sees it. Also
+/// returns the stop requests that it includes, if the registry responds within `read_timeout`.
+async fn drain_cost(
+    shared: &PortState,
+    local: &Node,
+    record: &NodeRecord,
+    read_timeout: Duration,
+) -> (DrainCost, Option<KnownStops>) {
     let Reports { statuses, dead, .. } = Reports::collect(shared).await;
     let mut table = NodeTable::clone(&local.cluster().nodes());
     let voters = group_of(&voter_lines(shared, &statuses, &table, &dead));
@@ -102,11 +110,14 @@ async fn drain_cost(shared: &PortState, local: &Node, record: &NodeRecord) -> Dr
             table.set_draining(own.node_id());
         }
     }
-    if let Some(registry) = local.registry() {
-        // A node must be able to drain itself while the registry is down.
-        timeout(OTHER_TIMEOUT, mark_stopping(&registry, &mut table)).await.ok();
-    }
-    DrainCost::of(record, &table, &voters)
+
+    let known = match local.registry() {
+        Some(registry) => {
+            timeout(read_timeout, mark_stopping(&registry, &mut table)).await.ok().and_then(Result::ok)
+        }
+        None => None,
+    };
+    (DrainCost::of(record, &table, &voters), known)
 }
 
 /// Returns this process's node with that name, if it isn't part of a cluster.
@@ -123,26 +134,53 @@ async fn drain(shared: &PortState, args: &ActionArgs) -> Result<String, Rejectio
     }
 
     let (node, record) = find(shared, &args.node)?;
-    if !args.force
-        && let Some(objection) = drain_cost(shared, &node, &record).await.objection
-    {
-        return Err((
-            StatusCode::CONFLICT,
-            format!("{objection} To drain {} anyway, set `force`.", record.name),
-        ));
-    }
-
-    let here = shared.here();
     let is_it = |node: &Arc<Node>| node.record().is_some_and(|own| own.id == record.id);
-    if let Some((name, node)) = here.iter().find(|(_, node)| is_it(node)) {
-        node.ask_to_stop();
-        return Ok(format!("{name} drains"));
-    }
+    let local = shared.here().into_iter().map(|(_, node)| node).find(is_it);
 
-    let registry = node.registry().ok_or_else(|| unavailable("this node is not part of a cluster"))?;
-    match timeout(ASK_TIMEOUT, ask_to_stop(&registry, record.id)).await {
-        Ok(Ok(())) => Ok(format!("asked {} to drain", record.name)),
-        Ok(Err(error)) => Err(unavailable(&error.to_string())),
+    // A node of this process needs the registry only to protect the quorum.
+    let may_lose_quorum = !args.force && record.roles().any(|role| role == NodeRole::Voter);
+    let asked = if may_lose_quorum {
+        ask_voter_to_stop(shared, &node, &record).await
+    } else if local.is_none() {
+        let registry = node.registry().ok_or_else(|| unavailable("this node is not part of a cluster"))?;
+        in_time(ask_to_stop(&registry, record.id)).await
+    } else {
+        Ok(())
+    };
+
+    match (local, asked) {
+        // A node must be able to drain itself while the registry is down.
+        (Some(local), Ok(()) | Err((StatusCode::SERVICE_UNAVAILABLE, _))) => {
+            local.ask_to_stop();
+            Ok(format!("{} drains", record.name))
+        }
+        (None, Ok(())) => Ok(format!("asked {} to drain", record.name)),
+        (_, Err(rejection)) => Err(rejection),
+    }
+}
+
+/// Fails with 409 if the drain loses the quorum, and with 503 if the registry is unavailable.
+async fn ask_voter_to_stop(shared: &PortState, local: &Node, record: &NodeRecord) -> Result<(), Rejection> {
+    // Each further round means that another voter's drain has come first.
+    loop {
+        let (cost, known) = drain_cost(shared, local, record, ASK_TIMEOUT).await;
+        if let Some(objection) = cost.objection {
+            let message = format!("{objection} To drain {} anyway, set `force`.", record.name);
+            return Err((StatusCode::CONFLICT, message));
+        }
+
+        let (Some(registry), Some(known)) = (local.registry(), known) else {
+            return Err(unavailable("cannot read the stop requests from the registry"));
+        };
+        if in_time(ask_to_stop_after(&registry, record, known)).await? {
+            return Ok(());
+        }
+    }
+}
+
+async fn in_time<T>(request: impl Future<Output = Result<T, RegistryError>>) -> Result<T, Rejection> {
+    match timeout(ASK_TIMEOUT, request).await {
+        Ok(result) => result.map_err(|error| unavailable(&error.to_string())),
         Err(_) => Err(unavailable("the registry request timed out")),
     }
 }

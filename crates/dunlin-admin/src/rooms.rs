@@ -32,8 +32,7 @@ pub(crate) struct RoomQuery {
 pub(crate) struct RoomLine {
     service: String,
     key: String,
-    /// The name of the host. A node of an older release omits it.
-    #[serde(default)]
+    /// The name of the host.
     node: String,
     members: usize,
     members_max: usize,

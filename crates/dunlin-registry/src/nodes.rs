@@ -37,7 +37,7 @@ pub use self::question::Question;
 pub use self::record::{NodeRecord, NodeRole, NodeState, RoomService};
 pub use self::removal::removed_early;
 pub use self::report::{FaultKind, NodeFault, NodeReport, RoomVersion};
-pub use self::stop::{ask_to_stop, mark_stopping, stop_asked};
+pub use self::stop::{KnownStops, ask_to_stop, ask_to_stop_after, mark_stopping, stop_asked};
 pub use self::table::{NodeTable, key_of, named};
 pub use self::watch::Nodes;
 

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use dunlin::TlsConfig;
 use dunlin_admin::{DrainCost, VoterGroup};
 use dunlin_registry::grpc::RemoteRegistry;
-use dunlin_registry::nodes::{Nodes, ask_to_stop, mark_stopping};
+use dunlin_registry::nodes::{Nodes, ask_to_stop_after, mark_stopping};
 use dunlin_registry::store::Member;
 use dunlin_registry::{Consistency, Registry};
 use futures_util::future::join_all;
@@ -53,23 +53,31 @@ async fn drain(
     args: &DrainArgs,
     out: &mut impl Write,
 ) -> Result<()> {
-    let mut table =
-        Nodes::read(registry, Consistency::Linearizable).await.context("cannot list the nodes")?;
-    mark_stopping(registry, &mut table).await.context("cannot list the nodes")?;
-    let node = one_node(&table, &args.name)?;
+    // Each further round means that another voter's drain has come first.
+    let (name, cost) = loop {
+        let mut table =
+            Nodes::read(registry, Consistency::Linearizable).await.context("cannot list the nodes")?;
+        let known = mark_stopping(registry, &mut table).await.context("cannot list the nodes")?;
+        let node = one_node(&table, &args.name)?;
 
-    let cost = DrainCost::of(node, &table, voters);
-    if let Some(objection) = &cost.objection
-        && !args.force
-    {
-        bail!("cannot drain {} without --force. {objection} `dunlin members` lists the voters.", node.name);
-    }
-    ask_to_stop(registry, node.node_id()).await.context("cannot ask the node to stop")?;
+        let cost = DrainCost::of(node, &table, voters);
+        if let Some(objection) = &cost.objection
+            && !args.force
+        {
+            bail!(
+                "cannot drain {} without --force. {objection} `dunlin members` lists the voters.",
+                node.name
+            );
+        }
+        if ask_to_stop_after(registry, node, known).await.context("cannot ask the node to stop")? {
+            break (node.name.clone(), cost);
+        }
+    };
 
     if args.at.json {
         return print_line(out, format_args!("{}", json!(cost)));
     }
-    print_line(out, format_args!("Asked {} to drain.", node.name))?;
+    print_line(out, format_args!("Asked {name} to drain."))?;
     cost.objection.iter().chain(&cost.effects).try_for_each(|line| print_line(out, format_args!("{line}")))
 }
 

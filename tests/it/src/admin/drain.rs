@@ -80,3 +80,24 @@ async fn the_drain_of_a_second_voter_of_three_is_rejected_unless_it_is_forced() 
     first.stop().await;
     second.stop().await;
 }
+
+#[tokio::test]
+async fn only_one_of_two_simultaneous_drains_of_three_voters_is_accepted() {
+    let port = Port::new(loopback()).await;
+    let dir = tempfile::tempdir().unwrap();
+    let addrs = free_addrs(3);
+    let (first, second, third) = tokio::join!(
+        start_voter(1, &addrs, dir.path()),
+        start_voter(2, &addrs, dir.path()),
+        start_voter(3, &addrs, dir.path()),
+    );
+    port.admin.watch("n1", &first);
+    await_cost(&port, "leaves 2 of 3 voters").await;
+
+    let (one, other) =
+        tokio::join!(port.act("drain", json!({ "node": "n2" })), port.act("drain", json!({ "node": "n3" })),);
+    let mut statuses = [one.0, other.0];
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 409], "{}; {}", one.1, other.1);
+    tokio::join!(first.stop(), second.stop(), third.stop());
+}
