@@ -185,9 +185,7 @@ impl Rooms {
         let Ok(app) = self.cluster.app() else { return Vec::new() };
         let Ok(routes) = app.own_routes() else { return Vec::new() };
 
-        let mut rooms = routes.parts().rooms.struck_rooms();
-        rooms.retain(|room| room.service == service);
-        rooms
+        routes.parts().rooms.struck_rooms(service)
     }
 
     /// Gives all rooms that open from now on a token greater than `stored`. Open rooms keep their tokens, so

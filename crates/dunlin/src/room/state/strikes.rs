@@ -167,6 +167,16 @@ impl Strikes {
     pub(in crate::room) fn all(&self, now_ms: u64) -> impl Iterator<Item = (&RoomKey, &StrikeRecord)> {
         self.records.iter().filter(move |(_, record)| !record.is_forgiven(now_ms))
     }
+
+    /// Same as [`all`](Self::all), but visits only one service's records.
+    pub(in crate::room) fn of_service(&self, now_ms: u64, service: &str) -> Vec<(RoomKey, StrikeRecord)> {
+        let records = self.records.range(RoomKey::new(service, "")..);
+        records
+            .take_while(|(key, _)| *key.service == *service)
+            .filter(|(_, record)| !record.is_forgiven(now_ms))
+            .map(|(key, record)| (key.clone(), record.clone()))
+            .collect()
+    }
 }
 
 #[cfg(test)]
@@ -192,6 +202,19 @@ mod tests {
         strikes.handle_strike(0, &room("a", 3), "a loop", Exposure::Players);
         assert!(is_parked(&strikes, u64::MAX, "a"));
         assert!(!is_parked(&strikes, 0, "b"));
+    }
+
+    #[test]
+    fn a_service_lists_only_its_own_recent_strikes() {
+        let mut strikes = Strikes::default();
+        for (service, key) in [("Duel", "z"), ("Game", "b"), ("Game", "a"), ("Games", "a")] {
+            let room = RoomId { key: RoomKey::new(service, key), token: RoomToken::new(1, 1) };
+            strikes.handle_strike(0, &room, "a loop", Exposure::Players);
+        }
+
+        let keys: Vec<_> = strikes.of_service(0, "Game").into_iter().map(|(key, _)| key).collect();
+        assert_eq!(keys, [room("a", 1).key, room("b", 1).key]);
+        assert!(strikes.of_service(ms(STRIKE_TIME), "Game").is_empty());
     }
 
     #[test]

@@ -11,10 +11,12 @@ use serde::{Deserialize, Serialize};
 
 use super::LocalServices;
 use super::table::Table;
+use crate::context::runtime_unix_ms;
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
 use crate::room::limits::CAUSE_LEN_MAX;
 use crate::room::state::saves::Saved;
+use crate::room::state::strikes::StrikeRecord;
 use crate::room::store::storage::Storage;
 
 /// A room whose code keeps failing or is slow, or whose value can't be saved.
@@ -79,7 +81,7 @@ impl LocalServices {
     /// Lists the cluster's rooms with strikes, and this node's unsavable and slow ones, sorted by service and
     /// key.
     pub(crate) fn failing(&self) -> Vec<FailingRoom> {
-        let mut rooms = self.struck_rooms();
+        let mut rooms: Vec<_> = self.strike_records().into_iter().map(struck_room).collect();
         for service in self.services(|_| true).into_values() {
             rooms.extend(service.table().unsavable_rooms());
         }
@@ -89,16 +91,9 @@ impl LocalServices {
         rooms
     }
 
-    pub(in crate::room) fn struck_rooms(&self) -> Vec<FailingRoom> {
-        let rooms = self.strike_records().into_iter().map(|(room, record)| FailingRoom {
-            service: room.service.to_string(),
-            key: room.key.to_string(),
-            condition: if record.is_parked() { RoomCondition::Parked } else { RoomCondition::Struck },
-            strikes: record.strikes,
-            cause: record.cause,
-            was_untouched: record.was_untouched,
-        });
-        rooms.collect()
+    pub(in crate::room) fn struck_rooms(&self, service: &str) -> Vec<FailingRoom> {
+        let records = self.board.strikes.lock().of_service(runtime_unix_ms(), service);
+        records.into_iter().map(struck_room).collect()
     }
 
     fn slow_rooms(&self) -> Vec<FailingRoom> {
@@ -158,6 +153,17 @@ impl LocalServices {
         shared.map_err(|error| {
             Error::unavailable("only this node has released the room so far").with_cause(error)
         })
+    }
+}
+
+fn struck_room((room, record): (RoomKey, StrikeRecord)) -> FailingRoom {
+    FailingRoom {
+        service: room.service.to_string(),
+        key: room.key.to_string(),
+        condition: if record.is_parked() { RoomCondition::Parked } else { RoomCondition::Struck },
+        strikes: record.strikes,
+        cause: record.cause,
+        was_untouched: record.was_untouched,
     }
 }
 
