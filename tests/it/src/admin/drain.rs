@@ -99,5 +99,7 @@ async fn only_one_of_two_simultaneous_drains_of_three_voters_is_accepted() {
     let mut statuses = [one.0, other.0];
     statuses.sort_unstable();
     assert_eq!(statuses, [200, 409], "{}; {}", one.1, other.1);
-    tokio::join!(first.stop(), second.stop(), third.stop());
+    third.stop().await;
+    first.stop().await;
+    second.stop().await;
 }
