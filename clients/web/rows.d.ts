@@ -62,8 +62,8 @@ export interface Rows<Row, Response = any> {
 /**
  * Subscribes to a channel, and calls `load` at first and after changes. Changes share a load, which starts
  * after a random delay of up to 250 ms, at most four times a second. A whole row needs no load, unless its
- * key cannot be compared exactly or its fields differ from those that `load` returns. The list loads even
- * without a node.
+ * key cannot be compared exactly, its fields differ from those that `load` returns, one of its numbers may have
+ * been rounded, or the list is empty. The list loads even without a node.
  *
  * It first loads within 300 ms, and again once subscribed, so it can't miss a change. If `load` throws an error whose
  * status is 401 or 403, the list drops its rows.

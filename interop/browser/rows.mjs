@@ -183,6 +183,8 @@ await withDatabase(process.argv.slice(2), async ({ project, db }) => {
       CREATE TRIGGER live AFTER INSERT OR UPDATE OR DELETE ON ${table}
       FOR EACH ROW EXECUTE FUNCTION dunlin.publish_row('board:{board}', 'body')`);
   }
+  // The first row of an empty list causes a load, which the checks would count.
+  await converge(db, [], "the first rows");
   const random = generator(SEED);
   const fork = () => generator(random(2 ** 31));
   const pages = [...nodes, ...nodes].map((node) => new Page(db, project.hostOf(node).address, fork()));

@@ -270,6 +270,50 @@ for (const [kind, options, row] of [["with other fields", { table: "issues" }, {
   });
 }
 
+/** Replaces the row 1 with one that has this JSON as its `value`. Returns the shown rows and the number of loads. */
+async function changeValue(loaded, json) {
+  await admit();
+  await finish([{ id: 1, value: loaded }]);
+
+  number += 1;
+  const body = `{"table":"issues","key":{"id":1},"row":{"id":1,"value":${json}}}`;
+  socket.push("$channel.item", Buffer.from(`{"channel":"org:a","position":"${position()}","event":"row","body":${body}}`));
+  await settle();
+  await wait(250);
+  return [handle.value.rows, loads.length];
+}
+
+for (const [loaded, json] of [
+  ["7", "9007199254740993"],
+  [7, "9007199254740993"],
+  [{ ids: [] }, '{"ids":[9007199254740993]}'],
+  ["12.50", "13.00"],
+  ["7", "0.10000000000000000001"],
+  [null, "0.10000000000000000001"],
+]) {
+  test(`${json} causes a load where the route has returned ${JSON.stringify(loaded)}`, async () => {
+    client.on("error", ({ code }) => assert.equal(code, "inexact"));
+    assert.deepEqual(await changeValue(loaded, json), [[{ id: 1, value: loaded }], 2]);
+  });
+}
+
+for (const [loaded, json] of [["7", "8"], [null, "8"], [0.5, "0.30000000000000004"], ["1.5", '"2.5"'], [{}, '{"x":[0.5]}']]) {
+  test(`${json} needs no load where the route has returned ${JSON.stringify(loaded)}`, async () => {
+    assert.deepEqual(await changeValue(loaded, json), [[{ id: 1, value: JSON.parse(json) }], 1]);
+  });
+}
+
+test("the first row of an empty list comes from the route", async () => {
+  await admit();
+  await finish([]);
+  await change({ id: 1 }, { id: 1, author_id: 7 });
+  await wait(250);
+  assert.deepEqual([handle.value.rows, loads.length], [[], 2]);
+
+  await finish([{ id: 1, author: "ann" }]);
+  assert.deepEqual(handle.value.rows, [{ id: 1, author: "ann" }]);
+});
+
 test("rows with other fields cause loads and one warning", async (t) => {
   const warn = t.mock.method(console, "warn", () => {});
   const WebSocket = fakeWebSocket();
