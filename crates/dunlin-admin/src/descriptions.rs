@@ -285,6 +285,10 @@ const CHANNELS: Section = &[
         "Subscriptions, by `namespace` and `result`: `new`, `recovered`, `reset` (the client may have \
          missed items), `refused`.",
     ),
+    (
+        "dunlin_channel_bookmarks_expired_total",
+        "Pusher subscriptions whose client wasn't recognized again in time, by `namespace`.",
+    ),
     ("dunlin_channel_history_bytes", "Memory used by all histories, up to `store.history_memory_max`."),
     (
         "dunlin_channel_store_up",

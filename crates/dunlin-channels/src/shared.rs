@@ -286,6 +286,10 @@ impl Namespace {
             .increment(1);
     }
 
+    pub(crate) fn count_expired_bookmark(&self) {
+        counter!("dunlin_channel_bookmarks_expired_total", "namespace" => self.name.clone()).increment(1);
+    }
+
     /// Checks the store's health: returns the last poll's result, or tries `expire` before the first poll.
     pub(crate) fn check_store(self: Arc<Self>) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(async move {

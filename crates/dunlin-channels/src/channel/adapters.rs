@@ -179,6 +179,10 @@ impl Channel {
         while let Some(session) = bookmarks.next_expired(now, now_s) {
             self.members.handle_left(session, None);
             has_new_traces = true;
+            // A client that returns with another mark finds no trace either, so this is the only sign.
+            if let Some(place) = &self.place {
+                place.namespace.count_expired_bookmark();
+            }
         }
         if has_new_traces && self.members.session_count() == 0 {
             self.keep_position(room);

@@ -6,6 +6,7 @@ use dunlin::{Admitted, App};
 use dunlin_api::{Pusher, Sse};
 use dunlin_channels::{ChannelRules, WithChannels as _};
 use fastrand::Rng;
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -190,6 +191,29 @@ async fn a_bookmark_that_is_not_taken_ends_its_subscription_after_half_a_minute(
     assert_eq!(query(&nodes.node("b"), "/channels", "").await, json!({"channels": {}}));
     let mut socket = Socket::connect(&nodes.node("b")).await;
     assert_eq!(socket.subscribe("private-a", None).await, ["dunlin:reset={}"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_bookmarks_that_no_client_takes_count_as_expired() {
+    let recorder = DebuggingRecorder::new();
+    let snapshotter = recorder.snapshotter();
+    let _recording = dunlin::metrics::set_default_local_recorder(&recorder);
+
+    // The client returns to only one of its two channels.
+    let mut nodes = Nodes::start(app).await;
+    bookmarked(&mut nodes).await;
+    let mut socket = Socket::connect(&nodes.node("b")).await;
+    assert_eq!(socket.subscribe("private-a", None).await, ["n=1"]);
+    pause(35.0).await;
+
+    let mut expired = Vec::new();
+    for (key, _, _, value) in snapshotter.snapshot().into_vec() {
+        if key.key().name() == "dunlin_channel_bookmarks_expired_total" {
+            let labels: String = key.key().labels().map(dunlin::metrics::Label::value).collect();
+            expired.push((labels, value));
+        }
+    }
+    assert_eq!(expired, [("pusher-presence".to_owned(), DebugValue::Counter(1))]);
 }
 
 #[tokio::test(start_paused = true)]
