@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use dunlin::{
     App, CallError, Error, Left, LocalClient, Msg, Result, Room, RoomCondition, RoomEnded, RoomLost,
-    RoomOpened, RoomStore, Session, State, TestCluster, Uid, service,
+    RoomOpened, RoomStore, Session, State, Uid, service,
 };
 use dunlin_client::StayEnd;
 use serde::{Deserialize, Serialize, Serializer, ser};
@@ -457,9 +457,10 @@ async fn a_ticking_room_is_only_written_while_it_changes_or_has_calls() {
     assert!(saves_in(3).await >= 1, "the call would count as undone");
 }
 
+#[cfg(feature = "cluster")]
 #[tokio::test(start_paused = true)]
 async fn a_cluster_without_a_store_lists_a_room_for_as_long_as_it_could_not_move() {
-    let mut cluster = TestCluster::new();
+    let mut cluster = dunlin::TestCluster::new();
     cluster.start("a", gate().rooms::<Bomb>()).await.unwrap();
     let ann = logged_in(cluster.connect("a").await.unwrap(), "ann").await;
     ann.request::<u32>("Bomb.add", "1").await.unwrap();
