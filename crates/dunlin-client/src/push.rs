@@ -38,8 +38,8 @@ impl Push {
 /// The pushes of one subscription, oldest first.
 ///
 /// The queue is bounded (see [`ClientBuilder::push_queue`](crate::ClientBuilder::push_queue)). While it is
-/// full, new pushes are dropped and counted in [`Pushes::dropped`]. A subscription survives reconnects and
-/// does not keep the client open.
+/// full, new pushes are dropped, logged and counted in [`Pushes::dropped`]. A subscription survives
+/// reconnects and does not keep the client open.
 ///
 /// # Examples
 ///
@@ -187,7 +187,13 @@ impl Subscriber {
         match self.sender.try_send(push.clone()) {
             Ok(()) => true,
             Err(TrySendError::Full(_)) => {
-                self.dropped.fetch_add(1, Ordering::Relaxed);
+                let dropped = self.dropped.fetch_add(1, Ordering::Relaxed) + 1;
+                // Doubling the interval keeps a stalled reader from flooding the log.
+                if dropped.is_power_of_two() {
+                    let route = &*push.route;
+                    let hint = "read faster, or use `push_backpressure`";
+                    tracing::warn!(route, dropped, hint, "dropped a push, because its queue is full");
+                }
                 true
             }
             Err(TrySendError::Closed(_)) => false,
