@@ -434,7 +434,8 @@ fn is_member(room: &Room, user: &str) -> bool {
 
 fn remove_users(room: &Room, users: impl IntoIterator<Item: AsRef<str>>) {
     for member in users.into_iter().flat_map(|user| room.members_of_uid(user.as_ref())) {
-        room.remove(&member);
+        // The final state has the match that the player goes to.
+        room.remove_after_sync(&member);
     }
 }
 

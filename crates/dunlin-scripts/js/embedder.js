@@ -120,10 +120,11 @@ export class Client {
     this.#link.push("Send", { slot: this.#slot, event, afterSync: Boolean(options?.afterSync) }, data);
   }
 
-  /** @param {unknown} [code] Colyseus' close code. */
-  leave(code) {
-    if (typeof code === "number") throw new TypeError("`leave` takes no code: `send` an event with the reason first");
-    this.#link.command("Remove", { slot: this.#slot });
+  /** @param {{ afterSync?: boolean } | number} [options] A number is Colyseus' close code. */
+  leave(options) {
+    if (typeof options === "number") throw new TypeError("`leave` takes no code: `send` an event with the reason first");
+    this.#link.checkOptions("leave", options, SEND_OPTIONS);
+    this.#link.command("Remove", { slot: this.#slot, afterSync: Boolean(options?.afterSync) });
   }
 }
 

@@ -38,7 +38,7 @@ enum Command {
     Identify { slot: Slot },
     Claims { slot: Slot },
     Send { slot: Slot, event: String, after_sync: bool },
-    Remove { slot: Slot },
+    Remove { slot: Slot, after_sync: bool },
     Broadcast { event: String, except: Option<Vec<Slot>>, after_sync: bool },
     Schedule { kind: TimerKind, name: String, handler: String, ms: u64 },
     DueTime { name: String },
@@ -311,10 +311,11 @@ impl Embedder {
             Command::Send { slot, event, after_sync } => {
                 self.send(slot, &Push::new(event, body)?, after_sync).map(nothing)?
             }
-            Command::Remove { slot } => {
+            Command::Remove { slot, after_sync } => {
                 let room = self.room()?;
                 self.clients.lock().joiner.take_if(|joiner| *joiner == slot);
                 let is_removed = match self.session(slot) {
+                    Some(session) if after_sync => room.remove_after_sync(&session),
                     Some(session) => room.remove(&session),
                     None => false,
                 };

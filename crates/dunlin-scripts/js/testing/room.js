@@ -458,7 +458,7 @@ export class TestRoom {
     for (const [session, why] of server.leavers) {
       server.leavers.delete(session);
       if (why === "removed") server.reservations.handleRemoved(session, [...server.members], this.maxClients);
-      await this.#attempt(() => this.#sync(session));
+      if (why !== "removed" || session.hasLastRound) await this.#attempt(() => this.#sync(session));
       await this.#runOnLeave(session, why, [...server.members, ...server.leavers.keys()]);
       server.handleSync();
     }

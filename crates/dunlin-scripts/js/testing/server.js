@@ -36,6 +36,8 @@ export class Session {
   joined;
   /** The session with which its client has continued after a crash. @type {Session | undefined} */
   successor;
+  /** Whether it receives a final state once the room has removed it. */
+  hasLastRound = false;
 
   /** @param {number} slot @param {string | undefined} userId */
   constructor(slot, userId) {
@@ -144,6 +146,7 @@ export class FakeServer {
         return this.#push(everyone.filter(({ slot }) => !fields.except?.includes(slot)), fields, body);
       }
       case "Remove":
+        session.hasLastRound = fields.afterSync;
         return this.remove(session, "removed");
       case "Schedule":
         return this.clock.set(fields, body);

@@ -104,7 +104,7 @@ function testLeaving(host) {
     await becomes(host, () => ann.view.notes, ["bob closed, 1 left"]);
   });
 
-  test("a removed client keeps the state from before `onLeave`", async () => {
+  test("a client that leaves with `afterSync` keeps the state from before `onLeave`", async () => {
     const { room, ann, bob } = await seat(host);
     assert.equal(await ann.request("kick", "bob"), 1);
     await becomes(host, () => [bob.isMember, bob.view.notes], [false, ["kick"]]);
@@ -112,6 +112,14 @@ function testLeaving(host) {
 
     await room.join("cat", { mood: "shy" });
     await becomes(host, () => ann.view.notes, ["kick", "bob removed, 1 left", "cat removed, 1 left"]);
+  });
+
+  test("a removed client doesn't see what the handler changes next", async () => {
+    const { ann, bob } = await seat(host);
+
+    await ann.request("confide", "bob");
+    await becomes(host, () => [bob.isMember, ann.view.notes], [false, ["secret", "bob removed, 1 left"]]);
+    assert.deepEqual(bob.view.notes, []);
   });
 
   test("`end` sends the final state, and then runs `onLeave` and `onDispose`", async () => {

@@ -171,8 +171,8 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         self
     }
 
-    /// Sends no final state to removed or replaced sessions: every [`Room::remove`] acts like
-    /// [`Room::remove_at_once`].
+    /// Makes every [`Room::remove`] act like [`Room::remove_at_once`], and sends replaced sessions no final
+    /// state or queued events.
     #[must_use]
     pub fn removes_at_once(mut self) -> Self {
         self.options.parting = Parting::AtOnce;

@@ -103,7 +103,7 @@ impl Table {
 
     #[request]
     async fn quit(&mut self, room: Room, session: Session) -> Result<()> {
-        room.remove(&session);
+        room.remove_after_sync(&session);
         self.board.round += 1;
         Ok(())
     }

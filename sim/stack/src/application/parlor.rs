@@ -67,7 +67,7 @@ impl Parlor {
         self.has_stale_timer |= moves != self.moves || self.seated.is_none();
         self.is_out = true;
         for member in room.members() {
-            room.remove(&member);
+            room.remove_after_sync(&member);
         }
         Ok(())
     }

@@ -40,7 +40,7 @@ export class Table extends Room {
   onJoin(client: Client, { room, mood }: { room: string; mood?: string }, auth: { at: Date }) {
     if (mood === "rude") throw new ApiError(422, "be nice");
     if (mood === "loud") this.broadcast("hello", client.userId);
-    if (mood === "shy") client.leave();
+    if (mood === "shy") client.leave({ afterSync: true });
     return { ...auth, at: auth.at.getTime(), hasKey: room === this.key, others: this.clients.length };
   }
 
@@ -83,8 +83,12 @@ export class Table extends Room {
     },
     kick: (_: Client, userId: string) => {
       this.state.notes.push("kick");
-      this.clients.find((client) => client.userId === userId)?.leave();
+      this.clients.find((client) => client.userId === userId)?.leave({ afterSync: true });
       return this.clients.length;
+    },
+    confide: (_: Client, outsider: string) => {
+      this.clients.find((client) => client.userId === outsider)?.leave();
+      this.state.notes.push("secret");
     },
     schedule: (_: Client, [method, name, ms, data]: [TimerMethod, string, number, unknown?]) => {
       const earliest = this.time + ms;

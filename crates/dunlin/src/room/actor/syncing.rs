@@ -6,7 +6,7 @@ use super::Actor;
 use super::draining::Drain;
 use super::mounted::MountedService;
 use crate::context::{ms, runtime_unix_ms};
-use crate::room::handle::{Farewell, Room, SyncRequest};
+use crate::room::handle::{Room, SyncRequest};
 use crate::room::limits::FINAL_STATES_LEN_MAX;
 use crate::room::state::packed::{FinalState, Finished, PackedMember, PackedSync};
 use crate::room::sync::Syncer;
@@ -63,7 +63,7 @@ impl Actor {
         self.syncer.as_ref()?.due()
     }
 
-    /// Sends removed sessions their final state and events, and then notifies them of their removal.
+    /// Sends removed sessions their final state, if any, and their events. Then it notifies them.
     pub(super) async fn send_farewells(&mut self) {
         if self.instance.room.has_farewells() {
             Box::pin(self.send_pending_farewells()).await;
@@ -75,9 +75,12 @@ impl Actor {
         self.drain(Drain::Posted).await;
         let farewells = self.instance.room.take_farewells();
 
-        let leavers: Vec<_> = farewells.iter().map(|Farewell { session, .. }| session.clone()).collect();
-        self.drain(Drain::Parts(&leavers)).await;
-        self.with_syncer(|syncer, value| syncer.finish_for(value, &farewells));
+        let with_last_round = farewells.iter().filter(|farewell| farewell.has_last_round);
+        let leavers: Vec<_> = with_last_round.map(|farewell| farewell.session.clone()).collect();
+        if !leavers.is_empty() {
+            self.drain(Drain::Parts(&leavers)).await;
+            self.with_syncer(|syncer, value| syncer.finish_for(value, &leavers));
+        }
         self.instance.room.send_farewells(farewells);
     }
 

@@ -55,7 +55,7 @@ pub(crate) use self::scheduled::{DueCall, RoomAddress, due_call};
 pub(super) use self::seating::SeatWatch;
 use self::slot::ActorSlot;
 use self::syncing::Inbox;
-pub(super) use self::syncing::{Farewell, SyncRequest};
+pub(super) use self::syncing::SyncRequest;
 pub(super) use self::ticking::TickTime;
 use self::users::SeatRecords;
 use super::state::life::{self, Life, Rules};
@@ -378,16 +378,28 @@ impl Room {
     /// Removes a member or spectator, and sends it [`RoomLeft`](crate::RoomLeft). For a member, `#[left]`
     /// runs next. Returns `false` if the session isn't in the room.
     ///
-    /// With synchronized state, the session first receives its parts as they are after the current call, tick
-    /// or hook, and the events queued for that round. **That includes what the handler changes after the
-    /// removal.** Use [`remove_at_once`](Self::remove_at_once) if the session must not see those changes. A
-    /// session that is entering with the current call receives its response and then leaves.
+    /// The session receives no further [synchronized state](macro@crate::service), not even the changes since
+    /// the last round. It does receive the events that were queued for the next round, and those that the
+    /// current call, tick or hook still [pushes](Self::push_after_sync) to it. A session that is entering with
+    /// the current call receives its response and then leaves.
     pub fn remove(&self, session: &Session) -> bool {
-        self.remove_with(session, self.0.table.options.parting)
+        let parting = match self.0.table.options.parting {
+            Parting::WithLastState | Parting::WithEvents => Parting::WithEvents,
+            Parting::AtOnce => Parting::AtOnce,
+        };
+        self.remove_with(session, parting)
     }
 
-    /// Same as [`remove`](Self::remove), but without a final state: the session receives no further patches,
-    /// and none of the events queued for the next round.
+    /// Same as [`remove`](Self::remove), but the session first receives its parts as they are after the
+    /// current call, tick or hook. Use it to show a player the move that has put them out of the game.
+    ///
+    /// That state includes what the handler changes after the removal. The parts run before `#[left]`.
+    pub fn remove_after_sync(&self, session: &Session) -> bool {
+        self.remove_with(session, Parting::WithLastState)
+    }
+
+    /// Same as [`remove`](Self::remove), but the session receives none of the events that are queued for the
+    /// next round.
     pub fn remove_at_once(&self, session: &Session) -> bool {
         self.remove_with(session, Parting::AtOnce)
     }

@@ -149,7 +149,7 @@ impl Room {
         drop(locked);
 
         if let Some(mut inbox) = self.inbox() {
-            inbox.handle_left(member, None);
+            inbox.handle_left(member);
         }
         self.handle_connection_change();
         self.wake();

@@ -225,10 +225,10 @@ impl Room {
 
     pub(super) fn leave_with(&self, session: &Session, why: Left, parting: Parting) -> bool {
         let mut event = RoomLeft::new(&self.0.table.name, self.key(), why);
-        let has_last_round = event.is_some() && parting == Parting::WithLastState;
+        let has_farewell = event.is_some() && parting != Parting::AtOnce;
 
-        // Lock the inbox first, so that the room's task sees the last round before it runs `#[left]`.
-        let inbox = if has_last_round { self.open_inbox() } else { self.inbox() };
+        // Lock the inbox first, so that the room's task sees the farewell before it runs `#[left]`.
+        let inbox = if has_farewell { self.open_inbox() } else { self.inbox() };
         let mut locked = self.lock();
         let Some(role) = locked.state.remove(session.id().get(), why) else { return false };
         locked.clearances.remove(session.id());
@@ -240,9 +240,12 @@ impl Room {
         // A closed session has already left the group, so an error is expected.
         self.0.group.remove(session).ok();
         if let Some(mut inbox) = inbox {
-            // With a last round, the room's task sends the event after that round.
-            let deferred_event = if has_last_round { event.take() } else { None };
-            inbox.handle_left(session, deferred_event);
+            // The room's task sends the event at the end of the farewell.
+            if has_farewell && let Some(notice) = event.take() {
+                inbox.add_farewell(session, notice, parting);
+            } else {
+                inbox.handle_left(session);
+            }
         }
 
         if role == Role::Member {
@@ -251,8 +254,8 @@ impl Room {
             // No hook runs for a spectator, so nothing else would update a part that shows them.
             self.request_round();
         }
-        if has_last_round {
-            // The gate forgets the seat now, so a crash before that round would go unnoticed.
+        if has_farewell {
+            // The gate forgets the seat now, so a crash before the farewell would go unnoticed.
             session.expect_pushes();
         }
         self.end_membership(session, why);

@@ -17,8 +17,8 @@ use crate::room::limits::SYNC_EVENTS_MAX;
 use crate::room::state::event::{RoomCalled, RoomLeft, RoomOpened};
 use crate::room::state::packed::{Opening, PackedRoom};
 use crate::room::state::receipts::Receipts;
-use crate::room::state::rejection;
 use crate::room::state::session_rooms::SessionRooms;
+use crate::room::state::{Parting, rejection};
 use crate::service::{Call, CallKind};
 use crate::session::{Outgoing, PushContent, PushError, SendQueue, Session, SessionId};
 
@@ -48,9 +48,11 @@ pub(in crate::room) struct WaitingEvent {
     receivers: Option<Vec<Session>>,
 }
 
-/// A removed session that has yet to receive its final state, its events and `$room.left`.
+/// A removed session that has yet to receive its events and `$room.left`.
 pub(in crate::room) struct Farewell {
     pub(in crate::room) session: Session,
+    /// Whether its final state precedes them.
+    pub(in crate::room) has_last_round: bool,
     events: EventQueue,
     notice: RoomLeft,
 }
@@ -100,14 +102,22 @@ impl SyncCalls {
 }
 
 impl Inbox {
-    /// Records that a session has left. With a `notice`, it receives a last round and the events queued so
-    /// far.
-    pub(super) fn handle_left(&mut self, session: &Session, notice: Option<RoomLeft>) {
+    /// Records that a session has left, and takes part in no further round.
+    pub(super) fn handle_left(&mut self, session: &Session) {
         self.receipts.handle_left(session.id().get());
-        let Some(notice) = notice else {
-            self.calls.requests.retain(|(other, _)| other.id() != session.id());
-            return self.calls.left.push(session.id());
-        };
+        self.calls.requests.retain(|(other, _)| other.id() != session.id());
+        self.calls.left.push(session.id());
+    }
+
+    /// Records that a session has left, and still receives the events queued so far.
+    pub(super) fn add_farewell(&mut self, session: &Session, notice: RoomLeft, parting: Parting) {
+        let has_last_round = parting == Parting::WithLastState;
+        if has_last_round {
+            self.receipts.handle_left(session.id().get());
+        } else {
+            self.handle_left(session);
+        }
+
         let is_receiver = |receivers: &Vec<Session>| receivers.iter().any(|other| other.id() == session.id());
         let mut events = EventQueue::default();
         for event in &self.events.queued {
@@ -115,7 +125,7 @@ impl Inbox {
                 events.append(event.clone());
             }
         }
-        self.farewells.push(Farewell { session: session.clone(), events, notice });
+        self.farewells.push(Farewell { session: session.clone(), has_last_round, events, notice });
     }
 
     fn farewell_of(&mut self, session: &Session) -> Option<&mut Farewell> {
@@ -279,7 +289,8 @@ impl Room {
     /// actor.
     pub(in crate::room) fn request_snapshot(&self, session: &Session, why: SyncRequest) -> Result<()> {
         let mut inbox = self.open_inbox().ok_or_else(rejection::not_in_room)?;
-        let is_in_room = self.includes(session) || inbox.farewell_of(session).is_some();
+        let has_last_round = inbox.farewell_of(session).is_some_and(|farewell| farewell.has_last_round);
+        let is_in_room = self.includes(session) || has_last_round;
         // A closed session can keep its seat. If it subscribed, it would receive the pushes that are meant
         // for the session's next copy, which has the same ID.
         if !is_in_room || session.is_closed() {
@@ -397,7 +408,7 @@ impl Room {
 
     /// Sends removed sessions their last events, followed by `$room.left`.
     pub(in crate::room) fn send_farewells(&self, farewells: Vec<Farewell>) {
-        for Farewell { session, events, notice } in farewells {
+        for Farewell { session, events, notice, .. } in farewells {
             for event in events.queued {
                 self.send_event(&event, Some(std::slice::from_ref(&session)), |_| true);
             }

@@ -88,6 +88,8 @@ pub enum Left {
 pub(super) enum Parting {
     /// A last sync round, and the events queued for it.
     WithLastState,
+    /// Only those events. The round would show what the room has changed since the removal.
+    WithEvents,
     AtOnce,
 }
 

@@ -17,7 +17,7 @@ use super::rounds::{Reach, Report, Rounds, Source};
 use crate::context::ms;
 use crate::group::{deliver, sort_for_delivery};
 use crate::room::handle::node::meter::SyncMeter;
-use crate::room::handle::{Farewell, Room, SyncRequest, TickTime};
+use crate::room::handle::{Room, SyncRequest, TickTime};
 use crate::room::state::packed::PackedSync;
 use crate::service::{AnyValue, is_application_name};
 use crate::session::{Outgoing, Session};
@@ -163,13 +163,13 @@ impl Syncer {
     }
 
     /// Sends removed sessions their final state.
-    pub(in crate::room) fn finish_for(&mut self, value: &AnyValue, farewells: &[Farewell]) {
+    pub(in crate::room) fn finish_for(&mut self, value: &AnyValue, leavers: &[Session]) {
         self.take_calls();
         // A hook may have changed the value without `handle_change` being called.
         self.changes += 1;
         let now = self.now();
         let mut source = RoomSource { value, parts: &mut self.parts, changes: self.changes };
-        let ids = farewells.iter().map(|farewell| farewell.session.id().get());
+        let ids = leavers.iter().map(|session| session.id().get());
         let (pushes, report) = self.rounds.run_last(now, ids, &mut source);
         self.send_round(pushes, &report);
     }

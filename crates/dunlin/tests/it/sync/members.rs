@@ -39,7 +39,7 @@ impl Duel {
     async fn join(&mut self, room: Room, session: Session, Msg(key): Msg<String>) -> Result<()> {
         self.ranks.insert(session.id(), 1);
         match &*key {
-            "deal" | "end" | "remove" => {
+            "deal" | "end" | "remove" | "kick" => {
                 room.broadcast_after_sync(&All)?;
                 room.multicast_after_sync(&Own, |other| *other == session)?;
             }
@@ -47,7 +47,8 @@ impl Duel {
         }
         match &*key {
             "end" => room.end(),
-            "remove" => assert!(room.remove(&session)),
+            "remove" => assert!(room.remove_after_sync(&session)),
+            "kick" => assert!(room.remove(&session)),
             "expel" => assert!(room.remove_at_once(&session)),
             _ => {}
         }
@@ -62,10 +63,33 @@ impl Duel {
     #[request]
     async fn lose(&mut self, room: Room, session: Session) -> Result<()> {
         room.broadcast_after_sync(&All)?;
-        room.remove(&session);
+        room.remove_after_sync(&session);
         self.ranks.insert(session.id(), 7);
         room.push_after_sync(&session, &Own)?;
         room.broadcast_after_sync(&Late)?;
+        Ok(())
+    }
+
+    #[request]
+    async fn quit(&mut self, room: Room, session: Session) -> Result<()> {
+        room.broadcast_after_sync(&All)?;
+        room.remove(&session);
+        self.ranks.insert(session.id(), 7);
+        room.broadcast_after_sync(&Late)?;
+        Ok(())
+    }
+
+    #[request]
+    async fn reveal(&mut self, room: Room, Msg(ends): Msg<bool>) -> Result<()> {
+        for spectator in room.spectators() {
+            room.remove(&spectator);
+            room.push_after_sync(&spectator, &Own)?;
+        }
+
+        self.left.push("secret".to_owned());
+        if ends {
+            room.end();
+        }
         Ok(())
     }
 
@@ -132,7 +156,8 @@ async fn the_first_state_precedes_the_events_of_the_entry_and_an_end_in_the_ente
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removed_member_gets_its_last_state_and_the_events_up_to_its_removal_before_the_notice() {
+async fn a_member_that_is_removed_after_sync_gets_its_last_state_and_the_events_up_to_its_removal_before_the_notice()
+ {
     let app = duels();
     let node = app.local().await.unwrap();
     let (ann, bob) = (Viewer::enter(&node, "Duel", "pond").await, Viewer::enter(&node, "Duel", "pond").await);
@@ -143,10 +168,43 @@ async fn a_removed_member_gets_its_last_state_and_the_events_up_to_its_removal_b
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_member_gets_the_events_up_to_its_removal_but_no_later_state() {
+    let app = duels();
+    let node = app.local().await.unwrap();
+    let ann = Viewer::enter(&node, "Duel", "pond").await;
+    ann.act("quit", ()).await;
+    assert_eq!(ann.take_kinds(), ["onAll", "$room.left"]);
+    assert_eq!(ann.value()["rank"], 1);
+
+    assert_eq!(
+        pushes_of_entry(app.connect().await.unwrap(), "kick").await,
+        ["$room.opened", "onAll", "onOwn", "$room.left"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_spectator_does_not_see_what_the_handler_reveals_next() {
+    for ends in [false, true] {
+        let app = duels();
+        let node = app.local().await.unwrap();
+        let ann = Viewer::enter(&node, "Duel", "pond").await;
+        let cid = app.connect().await.unwrap();
+        let mut seen = cid.sync::<Value>("Duel.watch", "pond");
+        seen.changed().await.unwrap();
+
+        ann.act("reveal", ends).await;
+        assert_eq!(ann.value()["left"], json!(["secret"]), "ends: {ends}");
+        assert_eq!(seen.ended().await, StayEnd::Removed, "ends: {ends}");
+        assert_eq!(seen.get().unwrap()["left"], json!([]), "ends: {ends}");
+        assert_eq!(cid.try_push().unwrap().route, "onOwn", "ends: {ends}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_that_is_removed_at_once_gets_nothing_that_changes_afterwards() {
     let by_option =
         resumable(App::for_tests().rooms_as("Duel", Duel::default, |rooms| rooms.removes_at_once()));
-    for (app, method) in [(duels(), "cheat"), (by_option, "lose")] {
+    for (app, method) in [(duels(), "cheat"), (by_option, "quit")] {
         let node = app.local().await.unwrap();
         let ann = Viewer::enter(&node, "Duel", "pond").await;
         ann.act(method, ()).await;

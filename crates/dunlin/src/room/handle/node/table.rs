@@ -45,7 +45,7 @@ pub(crate) struct Options {
     pub(in crate::room) rooms_per_minute_max: Option<usize>,
     /// Whether a session can replace an older session of the same user.
     pub(in crate::room) replaces_sessions: bool,
-    /// The default for removed and replaced sessions. `Room::remove_at_once` overrides it.
+    /// What a replaced session receives. `Room::remove` sends no more than this, and never the state.
     pub(in crate::room) parting: Parting,
     /// With this task, members stay when their user logs out.
     pub(in crate::room) on_logout: Option<MemberTask>,
