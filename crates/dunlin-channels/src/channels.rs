@@ -238,6 +238,9 @@ impl Channels {
     /// With a room store, this opens and saves every stored channel. A custom store must implement
     /// `RoomStore::room_keys`, or `HistoryStore`'s `erase` and `channels_of`.
     ///
+    /// Each node with channels also deletes the lists of the user's last rooms, for those of its services in
+    /// which the user has no seat.
+    ///
     /// # Errors
     ///
     /// 503 if a node with channels, the registry or a store is unreachable for 6 s. Only some items may be

@@ -152,6 +152,12 @@ fn store_of(own: &Namespaces) -> Option<&dyn HistoryStore> {
 
 impl OfUser {
     async fn apply(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
+        let count = self.erase_items(cluster, own).await?;
+        cluster.erase_seat_lists(&self.uid).await?;
+        Ok(count)
+    }
+
+    async fn erase_items(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<usize> {
         let Some((own, shared)) = own.zip(own.and_then(Namespaces::shared)) else { return Ok(0) };
 
         let is_by = Entry::is_by(&self.uid);

@@ -104,8 +104,8 @@ pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const SEAT_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// Rooms in a user's stored list. It has several only while several of the user's sessions have seats.
 pub(super) const LISTED_SEATS_MAX: usize = 16;
-/// When a user's list expires, if the rooms don't outlive their members. The store wakes and ends those
-/// within an hour of a crash, so this only has to exceed the time for which a player stays in one room.
+/// When a user's list expires. The store wakes a room with abandoned seats, which then leave, so this only has
+/// to exceed the time for which a player stays in one room.
 pub(super) const SEAT_LIST_TIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// How long all of a room's players are offline before a matchmaker avoids it. A reload takes less.
 pub(super) const DESERTED_TIME: Duration = Duration::from_secs(3);

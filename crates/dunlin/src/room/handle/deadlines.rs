@@ -35,7 +35,10 @@ impl Room {
             let wake_ms = runtime_unix_ms().saturating_add(u64::try_from(wait.as_millis()).ok()?);
             Some(wake_ms - wake_ms % WAKE_STEP_MS)
         });
-        let cleanup_ms = if locked.life.outlives_members() {
+
+        // A stored seat's leave hook must run before its user's list of seats expires.
+        let has_listed_seats = self.0.table.orders_switches() && !locked.seat_records.is_empty();
+        let cleanup_ms = if locked.life.outlives_members() && !has_listed_seats {
             None
         } else {
             Some(cleanup_time(runtime_unix_ms(), locked.life.idle, locked.identity.number))

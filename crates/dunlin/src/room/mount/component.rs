@@ -19,9 +19,9 @@ impl RoomComponent {
         let table = &self.0.table;
         let Some(storage) = table.storage().cloned() else { return Ok(()) };
 
-        let ends_rooms =
-            storage.can_wake && table.options.wakes && !table.options.survival.outlives_members();
-        let room_time = if ends_rooms { Some(Duration::ZERO) } else { table.options.expires };
+        // A room that the store wakes gives up its abandoned seats.
+        let ends_seats = storage.can_wake && table.options.wakes;
+        let room_time = if ends_seats { Some(Duration::ZERO) } else { table.options.expires };
         if let Some(room_time) = room_time
             && table.orders_switches()
         {

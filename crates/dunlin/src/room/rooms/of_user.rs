@@ -1,11 +1,13 @@
-//! [`Users::rooms`]: the rooms in which a user has a seat, on all nodes.
+//! [`Users::rooms`]: the rooms in which a user has a seat, on all nodes. Also erases the stored lists of
+//! those.
 
 use serde::{Deserialize, Serialize};
 
-use crate::context::AppContext;
-use crate::error::Result;
+use crate::context::{AppContext, Cluster};
+use crate::error::{Error, Result};
 use crate::reach::{Request, Scope, ask_all};
 use crate::room::handle::users::SeatStatus;
+use crate::service::BoxFuture;
 use crate::session::Users;
 
 /// A room in which a user has a seat.
@@ -47,6 +49,38 @@ impl Users {
         });
         rooms.dedup_by(|later, first| later.service == first.service && later.key == first.key);
         Ok(rooms)
+    }
+}
+
+impl Cluster {
+    /// Deletes the stored lists of the user's last rooms, for this node's services. A list stays while its
+    /// user has a seat, whose leave hook the next entry must wait for.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if the store fails, or if the node isn't running.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-channels`.
+    pub fn erase_seat_lists<'a>(&'a self, uid: &'a str) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let app = self.app()?;
+            let rooms = &app.own_routes()?.parts().rooms;
+            let Some(storage) = &rooms.storage else { return Ok(()) };
+
+            let services = rooms.services(|service| service.is_saved() && service.table().orders_switches());
+            for service in services.keys() {
+                let is_seated_here = rooms.seats_of(uid).iter().any(|(room, _)| room.service() == service);
+                let is_seated_elsewhere =
+                    app.cluster.get().is_some_and(|cluster| !cluster.hosts_of_seats(service, uid).is_empty());
+                if is_seated_here || is_seated_elsewhere {
+                    continue;
+                }
+
+                storage.remove_unused_seats(service, uid).await.map_err(|error| {
+                    Error::unavailable("cannot erase the list of the user's rooms").with_cause(error)
+                })?;
+            }
+            Ok(())
+        })
     }
 }
 

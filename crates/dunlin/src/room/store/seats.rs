@@ -71,6 +71,32 @@ impl Storage {
         within(SAVE_TIME, self.store.save_in_order(&service, &key, id, Some(value.into()))).await
     }
 
+    /// Deletes the user's list, unless the save of a listed room may still have a seat of the user.
+    pub(in crate::room) async fn remove_unused_seats(
+        &self,
+        service: &str,
+        user: &str,
+    ) -> Result<(), RoomStoreError> {
+        let list = self.load_seats(service, user).await?;
+        if list.rooms.is_empty() {
+            return Ok(());
+        }
+        for key in &list.rooms {
+            if self.may_have_seat(&RoomKey::new(service, key.as_str()), user).await? {
+                return Ok(());
+            }
+        }
+
+        // This number loses to that of a list which an entry has saved since.
+        let id = SaveId { token: TOKEN, number: list.saved_at_ms.saturating_add(1) };
+        let service = service_of_lists(service);
+        let key = key_of(user);
+        match within(SAVE_TIME, self.store.save_in_order(&service, &key, id, None)).await {
+            Err(RoomStoreError::Superseded) => Ok(()),
+            removed => removed,
+        }
+    }
+
     /// Returns `false` if the room's save certainly has no seat of the user. This doesn't disturb the room.
     pub(in crate::room) async fn may_have_seat(
         &self,

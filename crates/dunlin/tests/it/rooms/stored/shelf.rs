@@ -128,7 +128,7 @@ impl RoomStore for Shelf {
     async fn remove(&self, service: &str, key: &str, token: RoomToken) -> Result<(), RoomStoreError> {
         self.work(|content| {
             content.entry(service, key, token)?;
-            content.rooms.remove(&(service.to_owned(), key.to_owned()));
+            content.rows_of(service).remove(&(service.to_owned(), key.to_owned()));
             Ok(())
         })
         .await

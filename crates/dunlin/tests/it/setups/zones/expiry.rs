@@ -53,8 +53,8 @@ impl RoomStore for Recorder {
 }
 
 #[tokio::test(start_paused = true)]
-async fn lists_of_seats_expire_30_days_after_their_rooms_do() {
-    for (can_wake, expected) in [(true, &["Camp 37", "Zone 30"][..]), (false, &["Camp 37"][..])] {
+async fn lists_of_seats_expire_30_days_after_their_seats_do() {
+    for (can_wake, expected) in [(true, &["Camp 30", "Farm 30", "Zone 30"][..]), (false, &["Camp 37"][..])] {
         let expiries = Journal::default();
         let app = App::for_tests()
             .state(Bank::default())

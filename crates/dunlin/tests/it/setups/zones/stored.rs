@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::sessions::{enter, enter_with_retries, log_in, log_in_as};
 use super::{Bank, Zone, with_world, zone};
+use crate::rooms::stored::deadlines::calendar::Calendar;
 use crate::rooms::stored::{Ledger, Mood, Shelf};
 use crate::rooms::{because, rejected};
 use crate::setups::game;
@@ -163,6 +164,58 @@ async fn an_entry_does_not_reopen_a_previous_room_whose_save_has_no_seat() {
     let before = token().await;
     bob.request::<u32>("Farm.enter", zone(2)).await.unwrap();
     assert_eq!(token().await, before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_saved_room_that_no_one_calls_after_a_crash_still_runs_its_leave_hook() {
+    let (bank, calendar) = (Bank::default(), Calendar::default());
+    let start = async || {
+        let app = world(&bank, &calendar);
+        let app = app.rooms_as("Duel", Zone::default, |rooms| rooms.saved(Duration::from_secs(1)));
+        app.local().await.unwrap()
+    };
+    let server = start().await;
+    let bob = log_in(&server, "bob").await;
+    bob.request::<u32>("Duel.enter", zone(0)).await.unwrap();
+    bob.request::<()>("Duel.loot", ()).await.unwrap();
+    sleep(UNTIL_SAVED).await;
+    server.abort();
+
+    let _server = start().await;
+    sleep(Duration::from_secs(30 * 60)).await;
+    assert_eq!(bank.journal.entries(), ["enter 0", "Closed 0"]);
+    assert_eq!((bank.gold(), calendar.waiting()), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_deletes_a_users_list_of_seats_once_no_save_has_a_seat() {
+    const SHA1_OF_BOB: &str = "48181acd22b3edaebc8a447868a7df7ce629920a";
+    let (bank, ledger) = (Bank::default(), Ledger::default());
+    let survives_erasure = async |node: &Node| {
+        node.cluster().erase_seat_lists("bob").await.unwrap();
+        ledger.text(SHA1_OF_BOB).is_some()
+    };
+
+    // The ledger doesn't tell services apart, so this server has only one that lists its seats.
+    let start = async || {
+        let app = App::for_tests().state(bank.clone()).route("Login.as", game::log_in);
+        app.rooms::<Zone>().room_store(ledger.clone()).local().await.unwrap()
+    };
+    let server = start().await;
+    let _before = loot_first_zone(&server).await;
+    assert!(survives_erasure(&server).await, "the seat is in an open room");
+    server.abort();
+
+    let server = start().await;
+    assert!(survives_erasure(&server).await, "the seat is in a save");
+    let after = log_in(&server, "bob").await;
+    enter(&after, 1).await;
+    loot_and_leave(&after).await;
+    sleep(UNTIL_SAVED).await;
+    assert!(!survives_erasure(&server).await);
+
+    assert_eq!(enter(&after, 2).await, 2);
+    assert!(ledger.text(SHA1_OF_BOB).is_some());
 }
 
 #[tokio::test(start_paused = true)]

@@ -35,7 +35,7 @@ impl Calendar {
     }
 
     /// Number of rooms with a wake time.
-    pub(super) fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.rows.lock().unwrap().values().filter(|row| row.wake_at.is_some()).count()
     }
 
