@@ -87,7 +87,8 @@ impl Actor {
                 }
 
                 let service = &*self.mounted.table.name;
-                tracing::info!(service, error = %chain(&error), "a room could not be opened");
+                let key = room.key();
+                tracing::info!(service, key, error = %chain(&error), "a room could not be opened");
                 return self.fail_opening(&error, Event::NotOpened { is_initialized: stage != Stage::Init });
             }
         }

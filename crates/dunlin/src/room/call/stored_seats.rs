@@ -11,14 +11,16 @@ use std::future::ready;
 use std::sync::Arc;
 
 use dunlin_cluster_proto::rooms::{FindMode, RoomKey};
+use dunlin_files::chain;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::abandoned::{GiveUpSeats, repeat_until_done};
 use super::{Located, RoomTarget, mounted_of, room_key};
 use crate::context::{CallOptions, Cluster};
 use crate::error::{Error, Result};
 use crate::room::handle::Room;
-use crate::room::limits::{ATTEMPTS_MAX, LISTED_SEATS_MAX};
+use crate::room::limits::{ATTEMPTS_MAX, FAILED_OPENING_WAIT, LISTED_SEATS_MAX};
 use crate::room::state::rejection;
 use crate::room::store::RoomStoreError;
 use crate::room::store::seats::SeatList;
@@ -90,15 +92,72 @@ impl<'a> StoredSeats<'a> {
     async fn give_up_in(&self, cluster: &Cluster, key: &str) -> Result<Option<bool>> {
         match Box::pin(self.ask(cluster, key)).await {
             Ok(has_seat) => Ok(Some(has_seat)),
+            Err(error) if is_failed_opening(&error) => {
+                Box::pin(self.await_failed_room(key, &error)).await?;
+                Ok(Some(false))
+            }
             // The room has ended, or its host's release of the service has no hook.
             Err(error) if error.code() == Error::NOT_FOUND => Ok(Some(false)),
             // It waits for an operator, which its players must not have to.
-            Err(error) if rejection::needs_operator(&error) => Ok(Some(true)),
+            Err(error) if rejection::needs_operator(&error) => {
+                self.log_skipped(key, &error);
+                Ok(Some(true))
+            }
             Err(error) if error.code() == Error::UNAVAILABLE && !error.has_reason(&["not_loaded"]) => {
                 Ok(None)
             }
             Err(error) => Err(error),
         }
+    }
+
+    /// Waits until a room that has failed to open has saved the user's leave. Such a room runs its members'
+    /// hooks as it ends. Skipping it without that proof would let a later hook overwrite newer data.
+    async fn await_failed_room(&self, key: &str, error: &Error) -> Result<()> {
+        let app = self.next.app()?;
+        let room = RoomKey::new(self.next.service().clone(), key);
+        let leaving = repeat_until_done(&app, || self.check_save(&room));
+        if let Ok(left) = timeout(FAILED_OPENING_WAIT, leaving).await {
+            return left;
+        }
+
+        if let Some(left_out) = self.next.table().blocking_seats.admit() {
+            let service = &**self.next.service();
+            let user = self.seats.user();
+            let hint = "fix the room's opening hook; a custom store must also implement `stored_token`";
+            tracing::error!(
+                service,
+                key,
+                user,
+                error = chain(error),
+                hint,
+                left_out,
+                "a user cannot enter a room because their previous one fails to open"
+            );
+        }
+        Err(rejection::previous_room())
+    }
+
+    /// Returns `None` while the room's save may have a seat of the user.
+    async fn check_save(&self, room: &RoomKey) -> Result<Option<()>> {
+        let has_seat = self.storage.may_have_seat(room, self.seats.user()).await;
+        Ok(if has_seat.map_err(rejection::not_listed)? { None } else { Some(()) })
+    }
+
+    fn log_skipped(&self, key: &str, error: &Error) {
+        let Some(left_out) = self.next.table().skipped_seats.admit() else { return };
+        let service = &**self.next.service();
+        let user = self.seats.user();
+        let hint =
+            "if the room opens again, its leave hook runs with older data; `dunlin rooms end` skips it";
+        tracing::warn!(
+            service,
+            key,
+            user,
+            error = chain(error),
+            hint,
+            left_out,
+            "a user has moved on from a parked or unreadable room"
+        );
     }
 
     async fn ask(&self, cluster: &Cluster, key: &str) -> Result<bool> {
@@ -126,6 +185,18 @@ impl<'a> StoredSeats<'a> {
             }
             _ => Ok(is_here),
         }
+    }
+}
+
+/// Whether the error comes from the room's opening hooks, and isn't transient. The route runs no other code
+/// of the application that could fail it.
+fn is_failed_opening(error: &Error) -> bool {
+    match error.code() {
+        Error::NOT_FOUND => error.is_from_application() && !error.has_reason(&["no_room"]),
+        Error::RATE_LIMITED | Error::CLOSED | Error::UNAVAILABLE | Error::TIMEOUT | Error::OVERLOADED => {
+            false
+        }
+        _ => true,
     }
 }
 

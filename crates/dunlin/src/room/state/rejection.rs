@@ -95,6 +95,11 @@ pub(in crate::room) fn not_listed(cause: impl Into<Box<dyn std::error::Error + S
     rejected(Error::UNAVAILABLE, "the store cannot record the user's seat", "not_loaded").with_cause(cause)
 }
 
+pub(in crate::room) fn previous_room() -> Error {
+    let message = "the user's previous room cannot open, and has not confirmed the leave";
+    rejected(Error::UNAVAILABLE, message, "previous_room")
+}
+
 pub(in crate::room) fn parked() -> Error {
     rejected(
         Error::UNAVAILABLE,

@@ -29,6 +29,8 @@ const ZONES: u32 = 8;
 #[derive(Clone, Default)]
 struct Bank {
     gold: Arc<AtomicU32>,
+    /// The code with which zone 0 fails to open, unless it is 0.
+    opening_error: Arc<AtomicU32>,
     journal: Journal,
 }
 
@@ -135,10 +137,16 @@ impl Zone {
     }
 
     #[after_init]
-    async fn arrive(&mut self, State(bank): State<Bank>) {
+    async fn arrive(&mut self, room: Room, State(bank): State<Bank>) -> Result<()> {
+        let code = bank.opening_error.load(Ordering::Relaxed);
+        if room.key() == "0" && code != 0 {
+            return Err(Error::new(code, "the zone's map is missing"));
+        }
+
         if self.has_napped {
             bank.journal.note("moved");
         }
+        Ok(())
     }
 
     #[left]

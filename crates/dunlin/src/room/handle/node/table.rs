@@ -153,6 +153,9 @@ pub(crate) struct Table {
     /// Rate limits for logging timers that an idle room drops, and timers with an undecodable payload.
     pub(in crate::room) dropped_timers: LogLimit<60>,
     pub(in crate::room) undecodable_timers: LogLimit,
+    /// Rate limits for logging a stored seat that an entry has to skip, and one that it can't get past.
+    pub(in crate::room) skipped_seats: LogLimit,
+    pub(in crate::room) blocking_seats: LogLimit,
     /// Sequence number of the last room that was opened without a directory.
     last: AtomicU64,
 }
@@ -220,6 +223,8 @@ impl Table {
             unsynced: ErrorLimit::default(),
             dropped_timers: LogLimit::default(),
             undecodable_timers: LogLimit::default(),
+            skipped_seats: LogLimit::default(),
+            blocking_seats: LogLimit::default(),
             last: AtomicU64::new(0),
         }
     }

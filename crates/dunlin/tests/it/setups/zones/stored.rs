@@ -1,6 +1,7 @@
 //! A zone that reopens from its save must not overwrite what its player has done in another zone since.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dunlin::{App, ClientConfig, LocalClient, Node, RoomStore, TestCluster};
@@ -8,6 +9,7 @@ use tokio::time::sleep;
 
 use super::sessions::{enter, enter_with_retries, log_in, log_in_as};
 use super::{Bank, Zone, with_world, zone};
+use crate::logs::Lines;
 use crate::rooms::stored::deadlines::calendar::Calendar;
 use crate::rooms::stored::{Ledger, Mood, Shelf};
 use crate::rooms::{because, rejected};
@@ -220,6 +222,7 @@ async fn an_erasure_deletes_a_users_list_of_seats_once_no_save_has_a_seat() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unreadable_zone_keeps_its_player_out_of_no_other() {
+    let (lines, _guard) = Lines::caught();
     let (bank, shelf) = (Bank::default(), Shelf::default());
     let server = start_server(&bank, &shelf).await;
     let _before = loot_first_zone(&server).await;
@@ -231,7 +234,51 @@ async fn an_unreadable_zone_keeps_its_player_out_of_no_other() {
     let after = server.connect_with(ClientConfig::default()).await.unwrap();
     log_in_as(&after, "bob").await;
     assert_eq!(enter(&after, 1).await, 0);
+    assert!(lines.with("has moved on from")[0].contains(r#"service="Zone" key="0" user="bob""#));
     assert_eq!(rejected(&after, "Zone.enter", zone(0)).await, because(503, "not_loaded"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_zone_that_keeps_failing_to_open_neither_locks_its_player_out_nor_overwrites_newer_data() {
+    for code in [404, 500] {
+        let (bank, ledger) = (Bank::default(), Ledger::default());
+        let server = world(&bank, &ledger).local().await.unwrap();
+        let _before = loot_first_zone(&server).await;
+        server.abort();
+        bank.opening_error.store(code, Ordering::Relaxed);
+
+        let server = world(&bank, &ledger).local().await.unwrap();
+        let after = log_in(&server, "bob").await;
+        assert_eq!(enter(&after, 1).await, 1, "{code}");
+        loot_and_leave(&after).await;
+
+        bank.opening_error.store(0, Ordering::Relaxed);
+        reopen_first_zone(&server).await;
+        assert_eq!(bank.gold(), 2, "{code}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failing_zone_whose_save_cannot_be_checked_is_reported_to_its_player_and_in_the_log() {
+    let (lines, _guard) = Lines::caught();
+    let (bank, shelf) = (Bank::default(), Shelf::default());
+    let server = start_server(&bank, &shelf).await;
+    let _before = loot_first_zone(&server).await;
+    server.abort();
+    bank.opening_error.store(500, Ordering::Relaxed);
+
+    let server = start_server(&bank, &shelf).await;
+    let after = server.connect_with(ClientConfig::default()).await.unwrap();
+    log_in_as(&after, "bob").await;
+    assert_eq!(rejected(&after, "Zone.enter", zone(1)).await, because(503, "previous_room"));
+    let logged = lines.with("their previous one fails to open");
+    assert!(
+        logged[0].contains(r#"key="0" user="bob""#) && logged[0].contains("map is missing"),
+        "{logged:?}"
+    );
+
+    bank.opening_error.store(0, Ordering::Relaxed);
+    assert_eq!(enter(&after, 1).await, 1);
 }
 
 #[tokio::test(start_paused = true)]
