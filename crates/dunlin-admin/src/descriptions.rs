@@ -230,6 +230,10 @@ const ROOMS: Section = &[
         "Failures, by `kind` (`timer`, `deadline`, or `callback` for a `setTimeout` on Node) and `reason`: \
          `error` (each failed attempt), `dropped` (the room ended first, or moved without its callback).",
     ),
+    (
+        "dunlin_room_leaves_failed_total",
+        "Leave hooks that failed, panicked or timed out. The log names the room and the user.",
+    ),
     ("dunlin_room_wakeups_failed_total", "Failed attempts to open a stored room for its deadline."),
     (
         "dunlin_room_moves_total",

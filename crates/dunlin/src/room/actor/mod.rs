@@ -42,7 +42,7 @@ use super::state::life::{Beginning, Effect, Event};
 use super::state::packed::{Finished, PackedRoom};
 use super::sync::Syncer;
 use super::utilization::Ticket;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::service::{
     AnyValue, AppParts, Code, Stage, Ticks, hand_over_timers, is_application_name, run_limited,
 };
@@ -257,7 +257,9 @@ impl Actor {
         for hook in &self.mounted.left {
             let work = hook(value, &leaver, room, &self.parts);
             let outcome = run_limited("hook", Some((Code::Hook, room.service())), &self.parts, work).await;
-            log_hook(&self.mounted.table.name, outcome.and_then(|outcome| outcome));
+            if let Err(error) | Ok(Err(error)) = outcome {
+                report_failed_leave(room, &leaver.session, &error);
+            }
         }
         room.forget_seat(leaver.session.id());
         if room.table().orders_switches() && leaver.session.uid().is_some() {
@@ -279,6 +281,15 @@ async fn let_other_rooms_go(parts: &AppParts) {
     if parts.tasks.is_room_thread() {
         hand_over_timers().await;
     }
+}
+
+/// The member has left all the same: the hook may have had effects, so a retry could repeat them.
+fn report_failed_leave(room: &Room, leaver: &Session, error: &Error) {
+    let service = &**room.service();
+    let key = room.key();
+    let user = leaver.uid();
+    metrics::counter!("dunlin_room_leaves_failed_total", "service" => service.to_owned()).increment(1);
+    tracing::error!(service, key, user = user.as_deref(), error = %chain(error), "a room's leave hook failed");
 }
 
 fn log_hook(service: &Arc<str>, outcome: Result<()>) {

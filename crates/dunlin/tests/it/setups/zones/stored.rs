@@ -282,6 +282,20 @@ async fn a_failing_zone_whose_save_cannot_be_checked_is_reported_to_its_player_a
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_failed_leave_hook_is_logged_with_its_room_and_user_and_blocks_no_later_entry() {
+    let (lines, _guard) = Lines::caught();
+    let server = start_server(&Bank::default(), &Shelf::default()).await;
+    let bob = loot_first_zone(&server).await;
+    bob.request::<()>("Zone.jam", ()).await.unwrap();
+    bob.request::<bool>("Zone.expel", ()).await.unwrap();
+    sleep(Duration::from_secs(60)).await;
+
+    let logged = lines.with("a room's leave hook failed");
+    assert!(logged[0].contains(r#"service="Zone" key="0" user="bob""#), "{logged:?}");
+    assert_eq!(enter(&bob, 1).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_store_that_is_down_rejects_a_switch_and_leaves_the_player_its_seat() {
     let (bank, shelf) = (Bank::default(), Shelf::default());
     let server = start_server(&bank, &shelf).await;
