@@ -286,5 +286,5 @@ async fn a_save_that_waits_for_a_blocked_process_does_not_blame_its_room() {
 
     pass(150).await;
     log.assert_has(r#"cannot fetch a room's changes from the process that runs it service="Game" key="a""#);
-    assert!(!log.has("a room hook failed") && !log.has("cannot serialize"));
+    assert!(!log.has("hook failed") && !log.has("cannot serialize"));
 }

@@ -106,8 +106,8 @@ pub(super) const SEAT_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 pub(super) const LISTED_SEATS_MAX: usize = 16;
 /// How long an entry waits for a listed room that has failed to open, and so is running its leave hooks.
 pub(super) const FAILED_OPENING_WAIT: Duration = Duration::from_secs(2);
-/// When a user's list expires. The store wakes a room with abandoned seats, which then leave, so this only has
-/// to exceed the time for which a player stays in one room.
+/// When a user's list expires. The store wakes a room with abandoned seats, which then leave, so this only
+/// has to exceed the time for which a player stays in one room.
 pub(super) const SEAT_LIST_TIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// How long all of a room's players are offline before a matchmaker avoids it. A reload takes less.
 pub(super) const DESERTED_TIME: Duration = Duration::from_secs(3);

@@ -287,9 +287,10 @@ async fn let_other_rooms_go(parts: &AppParts) {
 fn report_failed_leave(room: &Room, leaver: &Session, error: &Error) {
     let service = &**room.service();
     let key = room.key();
-    let user = leaver.uid();
+    let uid = leaver.uid();
+    let user = uid.as_deref();
     metrics::counter!("dunlin_room_leaves_failed_total", "service" => service.to_owned()).increment(1);
-    tracing::error!(service, key, user = user.as_deref(), error = %chain(error), "a room's leave hook failed");
+    tracing::error!(service, key, user, error = %chain(error), "a room's leave hook failed");
 }
 
 fn log_hook(service: &Arc<str>, outcome: Result<()>) {

@@ -380,8 +380,8 @@ impl Room {
     ///
     /// The session receives no further [synchronized state](macro@crate::service), not even the changes since
     /// the last round. It does receive the events that were queued for the next round, and those that the
-    /// current call, tick or hook still [pushes](Self::push_after_sync) to it. A session that is entering with
-    /// the current call receives its response and then leaves.
+    /// current call, tick or hook still [pushes](Self::push_after_sync) to it. A session that is entering
+    /// with the current call receives its response and then leaves.
     pub fn remove(&self, session: &Session) -> bool {
         let parting = match self.0.table.options.parting {
             Parting::WithLastState | Parting::WithEvents => Parting::WithEvents,

@@ -156,8 +156,7 @@ async fn the_first_state_precedes_the_events_of_the_entry_and_an_end_in_the_ente
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_removed_after_sync_gets_its_last_state_and_the_events_up_to_its_removal_before_the_notice()
- {
+async fn a_removal_after_sync_sends_the_last_state_and_the_events_up_to_it_before_the_notice() {
     let app = duels();
     let node = app.local().await.unwrap();
     let (ann, bob) = (Viewer::enter(&node, "Duel", "pond").await, Viewer::enter(&node, "Duel", "pond").await);
