@@ -1,36 +1,31 @@
-//! Generates the tables of commands and flags in `docs/cli.md`, and checks that the page has them.
+//! Generates the table that ends each command's section in `docs/cli.md`, and checks that the page has it.
 
 use std::collections::{BTreeMap, HashMap};
 
 use clap::{Arg, Command, CommandFactory as _};
 
-use super::{Cli, NAME};
+use super::Cli;
 
-/// The page's lines so far.
+const HEADER: &str = "| argument | description |\n|---|---|\n";
+
+/// What the page's previous tables have shown.
 #[derive(Default)]
 struct Tables {
-    lines: Vec<String>,
     /// The command that first showed each flag's row. Later commands refer to it.
     owners: HashMap<String, String>,
 }
 
 impl Tables {
-    /// Adds a command's section, and then those of its subcommands.
-    fn add(&mut self, parent: &str, command: &Command) {
-        let name = format!("{parent} {}", command.get_name());
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        self.lines.push(format!("### {name}\n\n{about}.\n"));
-
-        let rows = self.rows(&name, command);
-        if !rows.is_empty() {
-            self.lines.push("| argument | default | description |\n|---|---|---|".to_owned());
-            self.lines.extend(rows);
-            self.lines.push(String::new());
-        }
-
+    /// Returns a command's rows, and then each subcommand's below a row with its name.
+    fn rows_with_subcommands(&mut self, name: &str, command: &Command) -> Vec<String> {
+        let mut rows = self.rows(name, command);
         for subcommand in subcommands(command) {
-            self.add(&name, subcommand);
+            let name = format!("{name} {}", subcommand.get_name());
+            let about = subcommand.get_about().map(ToString::to_string).unwrap_or_default();
+            rows.push(format!("| **`{name}`** | {about}. |"));
+            rows.extend(self.rows_with_subcommands(&name, subcommand));
         }
+        rows
     }
 
     /// Returns a row for each of the command's own arguments, and one for those it shares with another.
@@ -49,8 +44,8 @@ impl Tables {
         }
 
         for (owner, flags) in shared {
-            let anchor = owner.replace(' ', "-");
-            rows.push(format!("| {} |  | Same as in [`{owner}`](#{anchor}). |", flags.join(", ")));
+            let anchor = owner.split(' ').next().unwrap_or_default();
+            rows.push(format!("| {} | Same as in [`{owner}`](#{anchor}). |", flags.join(", ")));
         }
         rows
     }
@@ -73,11 +68,14 @@ fn row(argument: &Arg) -> String {
         let names: Vec<_> = choices.iter().map(|choice| format!("`{}`", choice.get_name())).collect();
         sentences.push(format!("One of {}.", names.join(", ")));
     }
+    if !defaults.is_empty() {
+        sentences.push(format!("Default: {}.", defaults.join(", ")));
+    }
     if let Some(variable) = argument.get_env() {
         sentences.push(format!("Variable: `{}`.", variable.display()));
     }
 
-    format!("| `{}` | {} | {} |", syntax(argument), defaults.join(", "), sentences.join(" "))
+    format!("| `{}` | {} |", syntax(argument), sentences.join(" "))
 }
 
 /// Returns an argument as a user types it, such as `-c, --config FILE`, or `[KEY]` if it can be left out.
@@ -100,12 +98,14 @@ fn syntax(argument: &Arg) -> String {
 fn the_flags_in_the_documentation_are_current() {
     // Building the command would copy each global flag to every subcommand.
     let cli = Cli::command();
-    let mut tables = Tables::default();
-    for command in subcommands(&cli) {
-        tables.add(NAME, command);
-    }
-
-    let shown = tables.lines.join("\n");
     let page = include_str!("../../../../docs/cli.md");
-    assert!(page.ends_with(&shown), "put this at the end of docs/cli.md:\n{shown}");
+    let mut tables = Tables::default();
+
+    for command in subcommands(&cli) {
+        let name = command.get_name();
+        let table = format!("{HEADER}{}\n", tables.rows_with_subcommands(name, command).join("\n"));
+        let heading = format!("{name}\n");
+        let section = page.split("\n## ").find(|section| section.starts_with(&heading)).unwrap_or_default();
+        assert!(section.ends_with(&table), "put this at the end of `## {name}` in docs/cli.md:\n{table}");
+    }
 }
