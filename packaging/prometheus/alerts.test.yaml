@@ -38,7 +38,12 @@ tests:
         alertname: DunlinVoterMissing
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: "voters are missing: only 0 up" }
+            exp_annotations:
+              summary: "voters are missing: only 0 up"
+              description: &VoterMissing >-
+                A voter isn't running or isn't being scraped. With three voters, one more failure loses the quorum.
+                Restart it, or run `dunlin members replace` if its disk is lost (see docs/operating/registry.md). If you
+                switched the registry to etcd or PostgreSQL, this alert clears an hour after you removed the voters.
 
   - name: A room of n1 is overloaded from the tenth minute to the twentieth. Another route has rare long waits, and a third many short ones.
     interval: 1m
@@ -121,17 +126,31 @@ tests:
         alertname: DunlinNodeGone
         exp_alerts:
           - exp_labels: { job: dunlin, instance: n1, severity: page }
-            exp_annotations: { summary: "the admin port of n1 is unreachable" }
+            exp_annotations:
+              summary: "the admin port of n1 is unreachable"
+              description: &NodeGone >-
+                If the node is running, clients may be unaffected: Prometheus's target page shows why the scrape fails,
+                such as a wrong admin token. Otherwise, the other nodes take over, so check that the gates aren't at
+                their connection limits. In a crash loop, look for `cannot start the node` in the log: without a quorum,
+                a node exits after join_timeout.
       - eval_time: 25m
         alertname: DunlinVoterStopped
         exp_alerts:
           - exp_labels: { node: n3, severity: page }
-            exp_annotations: { summary: "voter n3 stopped because of an error" }
+            exp_annotations:
+              summary: "voter n3 stopped because of an error"
+              description: &VoterStopped >-
+                Its disk failed, its log is corrupt, or it was removed from the group. The process logs `voter stopped
+                after a fatal error` with the cause, and shuts down. While a quorum remains, its rooms and clients move
+                to the other nodes. If it stops again after a restart, replace the disk or the voter before another one
+                fails (see docs/operating/registry.md).
       - eval_time: 25m
         alertname: DunlinVoterMissing
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: "voters are missing: only 2 up" }
+            exp_annotations:
+              summary: "voters are missing: only 2 up"
+              description: *VoterMissing
       - eval_time: 25m
         alertname: DunlinSnapshotsFail
         exp_alerts:
@@ -174,17 +193,33 @@ tests:
         alertname: DunlinApplicationUnreached
         exp_alerts:
           - exp_labels: { service: Chat, severity: page }
-            exp_annotations: { summary: "the web app behind Chat keeps failing, so its circuit breaker is open" }
+            exp_annotations:
+              summary: "the web app behind Chat keeps failing, so its circuit breaker is open"
+              description: &ApplicationUnreached >-
+                Clients receive 503. The log line `the web application is unavailable` shows the cause. Check that the
+                app is running and that every gate can reach its url. Calls resume on their own. This alert also
+                resolves after five minutes without calls.
       - eval_time: 12m
         alertname: DunlinApplicationFails
         exp_alerts:
           - exp_labels: { service: Shop, severity: ticket }
-            exp_annotations: { summary: "over 5% of calls to the web app behind Shop fail" }
+            exp_annotations:
+              summary: "over 5% of calls to the web app behind Shop fail"
+              description: &ApplicationFails >-
+                Check the outcome label of dunlin_http_service_calls_total. With application_error, the app returned 5xx
+                or an invalid reply: the node logs the start of the response, and checks for clock skew after a 401 or
+                403. With timeout, look for slow queries or too few workers, or raise the service's timeout. With
+                overloaded, both requests_max and waiting_max are exhausted: add workers, and raise requests_max to
+                match.
       - eval_time: 14m
         alertname: DunlinEventsWait
         exp_alerts:
           - exp_labels: { endpoint: app, severity: ticket }
-            exp_annotations: { summary: "webhook app is not accepting events" }
+            exp_annotations:
+              summary: "webhook app is not accepting events"
+              description: &EventsWait >-
+                Your app is over a minute behind. The log line `webhook delivery failed` shows the cause; check the URL
+                and secret. Nodes retry, but one that shuts down loses its unsent events and exits with code 6.
       - { eval_time: 20m, alertname: DunlinEventsWait, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinEventsLost, exp_alerts: [] }
 
@@ -216,7 +251,12 @@ tests:
         alertname: DunlinItemsDropped
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: "items queued from SQL were dropped, because their IDs were in use" }
+            exp_annotations:
+              summary: "items queued from SQL were dropped, because their IDs were in use"
+              description: &ItemsDropped >-
+                No client received them. The log line `dropped an item queued from SQL` and the cluster page name the
+                channel and the ID. The body isn't kept, so publish it again with a new ID. A trigger that passes the
+                row's key to dunlin.enqueue as the ID causes this at each update.
       - { eval_time: 30m, alertname: DunlinItemsDropped, exp_alerts: [] }
 
   - name: One room is parked, two can't be saved, and a script leaks and throws.
@@ -295,7 +335,12 @@ tests:
         alertname: DunlinRoomsBlocked
         exp_alerts:
           - exp_labels: { instance: g1, severity: page }
-            exp_annotations: { summary: "all room threads on g1 are blocked" }
+            exp_annotations:
+              summary: "all room threads on g1 are blocked"
+              description: &RoomsBlocked >-
+                Long ticks or handlers occupy them, so the node's other rooms freeze too. The log line `a tick took
+                longer than its period` names the room, and dunlin_call_seconds shows the route. Split up the work, or
+                move it to spawn_blocking.
       - { eval_time: 20m, alertname: DunlinRoomsBlocked, exp_alerts: [] }
 
   - name: A shard of one node hangs for ten minutes, and one of another node for eight seconds.
@@ -347,7 +392,13 @@ tests:
         alertname: DunlinSavesBehind
         exp_alerts:
           - exp_labels: { instance: g1, severity: page }
-            exp_annotations: { summary: "saves on g1 are falling behind" }
+            exp_annotations:
+              summary: "saves on g1 are falling behind"
+              description: &SavesBehind >-
+                They keep taking over 2 s, or never finish. A crash would undo that much more, and publishers to
+                channels in a directory wait that long. If the log says `saves are falling behind`, the node also
+                rejects new rooms. dunlin_room_saves_overdue shows the backlog. Check the disk or the database's load
+                and locks, or save less often.
       - { eval_time: 20m, alertname: DunlinSavesBehind, exp_alerts: [] }
 
   - name: One node loses its database for ten minutes. Another one fails in one poll and one save.
@@ -371,7 +422,12 @@ tests:
         alertname: DunlinSavesFail
         exp_alerts:
           - exp_labels: { instance: g1, service: Farm, severity: page }
-            exp_annotations: { summary: "g1 cannot save Farm rooms" }
+            exp_annotations:
+              summary: "g1 cannot save Farm rooms"
+              description: &SavesFail >-
+                Fix the store before you restart the node, or users lose the unsaved changes. Publishing to channels
+                that are stored in a directory fails with 503. The log line `cannot update a room in the store` shows
+                the cause, usually a full disk or a database failure.
       - { eval_time: 20m, alertname: DunlinStoreDown, exp_alerts: [] }
       - { eval_time: 20m, alertname: DunlinSavesFail, exp_alerts: [] }
 
@@ -388,12 +444,25 @@ tests:
         alertname: DunlinTimersFail
         exp_alerts:
           - exp_labels: { service: Match, severity: ticket }
-            exp_annotations: { summary: "timers or deadlines failed in Match" }
+            exp_annotations:
+              summary: "timers or deadlines failed in Match"
+              description: &TimersFail >-
+                The log line `a room's scheduled call failed` shows the route, key and cause. A deadline is retried
+                after retry_in_s, so fix the cause or deploy a corrected handler. A timer is not retried. If the log
+                says `dropped a deadline because its room ended first`, a node shut down with a room that it could
+                neither move nor save. If it says `this timer is dropped`, a TypeScript room moved or stopped with a
+                pending setTimeout or setInterval: replace the logged line with setTimer.
       - eval_time: 14m
         alertname: DunlinDeadlinesLate
         exp_alerts:
           - exp_labels: { service: Chess, severity: ticket }
-            exp_annotations: { summary: "deadlines are late because stored Chess rooms cannot be opened" }
+            exp_annotations:
+              summary: "deadlines are late because stored Chess rooms cannot be opened"
+              description: &DeadlinesLate >-
+                Nodes retry every few seconds. The log line `cannot open a room for its deadline` shows the key and
+                cause: usually a value that this release can't read, a failing `#[after_init]`, a blocked room, or a
+                node that has reached rooms_max. After a crash, the attempt (route `$wake`) can also time out until the
+                lost node is replaced.
       - { eval_time: 30m, alertname: DunlinTimersFail, exp_alerts: [] }
       - { eval_time: 30m, alertname: DunlinDeadlinesLate, exp_alerts: [] }
 
@@ -413,18 +482,31 @@ tests:
         alertname: DunlinQueueStalled
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "items queued from SQL have been waiting for 5m 0s" }
+            exp_annotations:
+              summary: "items queued from SQL have been waiting for 5m 0s"
+              description: &QueueStalled >-
+                Clients see stale data. If dunlin_channel_items_total is growing, the nodes are working through a bulk
+                change. If the log says `cannot publish a channel's rows in dunlin.queue`, fix the cause or delete the
+                row. Otherwise, look for a blocking transaction in pg_stat_activity, a full disk or a read-only
+                database.
       - { eval_time: 20m, alertname: DunlinQueueStalled, exp_alerts: [] }
       - eval_time: 10m
         alertname: DunlinVoterMissing
         exp_alerts:
           - exp_labels: { severity: ticket }
-            exp_annotations: { summary: "voters are missing: only 4 up" }
+            exp_annotations:
+              summary: "voters are missing: only 4 up"
+              description: *VoterMissing
       - eval_time: 10m
         alertname: DunlinRegistryRelayed
         exp_alerts:
           - exp_labels: { node: n1, kind: registry, severity: page }
-            exp_annotations: { summary: "n1 reaches the registry only through another node" }
+            exp_annotations:
+              summary: "n1 reaches the registry only through another node"
+              description: &RegistryRelayed >-
+                It logs `relaying through another node`. Users don't notice yet, but usually most nodes are affected
+                (otherwise DunlinNodeUnfit fires) and depend on the few that still have a connection. Look for a
+                firewall, stale DNS after a failover, or a database that is out of connections.
 
   - name: A process counts a loss before its first scrape. Two voters restart during five elections.
     interval: 1m
@@ -457,7 +539,12 @@ tests:
         alertname: DunlinDiskSlow
         exp_alerts:
           - exp_labels: { instance: a, node: n1, severity: ticket }
-            exp_annotations: { summary: "Raft log syncs on a take over 100 ms or hang" }
+            exp_annotations:
+              summary: "Raft log syncs on a take over 100 ms or hang"
+              description: &DiskSlow >-
+                Every registry write waits for a quorum of syncs. If one hangs, the log says `the disk is stalled`. Look
+                for other writers, exhausted burst credits, a lost network volume or a failing disk. A leader that falls
+                2 s behind hands over by itself; otherwise, use `dunlin leader transfer`.
 
   - name: A standalone server crashes twice and returns. Another is deployed once, and a third is in a cluster.
     interval: 1m
@@ -501,7 +588,14 @@ tests:
         alertname: DunlinRoomsLost
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+            exp_annotations:
+              summary: "rooms were lost, along with their unsaved changes"
+              description: &RoomsLost >-
+                Check the source label of dunlin_room_losses_total. With host, this node lost a room, and the log line
+                `lost a room` shows the service, key and cause. With stop, which needs a working registry, another node
+                lost rooms during shutdown and logged the same line: raise node.stop_timeout, or fix the store. If
+                neither has grown, a node crashed, and its last values of dunlin_rooms show the services. Saved rooms
+                continue from their last save, and channels in a database lose no items.
       - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
 
   - name: The only node crashes with rooms, and returns between two scrapes.
@@ -516,7 +610,9 @@ tests:
         alertname: DunlinRoomsLost
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+            exp_annotations:
+              summary: "rooms were lost, along with their unsaved changes"
+              description: *RoomsLost
       - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
 
   - name: A node is killed while it drains, which only the members of its rooms notice.
@@ -531,7 +627,9 @@ tests:
         alertname: DunlinRoomsLost
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+            exp_annotations:
+              summary: "rooms were lost, along with their unsaved changes"
+              description: *RoomsLost
       - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
 
   - name: A node crashes with nothing but stored channels.
@@ -565,7 +663,9 @@ tests:
         alertname: DunlinRoomsLost
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+            exp_annotations:
+              summary: "rooms were lost, along with their unsaved changes"
+              description: *RoomsLost
       - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
 
   - name: A shutdown reports lost rooms.
@@ -578,7 +678,9 @@ tests:
         alertname: DunlinRoomsLost
         exp_alerts:
           - exp_labels: { severity: page }
-            exp_annotations: { summary: "rooms were lost, along with their unsaved changes" }
+            exp_annotations:
+              summary: "rooms were lost, along with their unsaved changes"
+              description: *RoomsLost
       - { eval_time: 23m, alertname: DunlinRoomsLost, exp_alerts: [] }
 
   - name: One node rejects a call and a connection every four minutes, and another one all the time.
@@ -602,7 +704,14 @@ tests:
         alertname: DunlinConnectionsShed
         exp_alerts:
           - exp_labels: { job: dunlin, instance: b, node: b, severity: page }
-            exp_annotations: { summary: "b has hit a limit and rejects connections" }
+            exp_annotations:
+              summary: "b has hit a limit and rejects connections"
+              description: &ConnectionsShed >-
+                The log line `rejected connections over a limit` says which: connections_max,
+                connections_per_address_max, accepts_per_second_max or file descriptors. If all clients have the same
+                address, make your load balancer forward client addresses. If clients are reconnecting after an outage,
+                or a few addresses are attacking you, the limit is doing its job. If traffic has grown, raise the limit
+                or add gates.
 
   - name: Gauges are outdated on a node that has lost the database, and no longer calls the web app.
     interval: 30s
@@ -617,7 +726,9 @@ tests:
         alertname: DunlinApplicationUnreached
         exp_alerts:
           - exp_labels: { service: Chat, severity: page }
-            exp_annotations: { summary: "the web app behind Chat keeps failing, so its circuit breaker is open" }
+            exp_annotations:
+              summary: "the web app behind Chat keeps failing, so its circuit breaker is open"
+              description: *ApplicationUnreached
       - { eval_time: 10m, alertname: DunlinApplicationUnreached, exp_alerts: [] }
 
   - name: A webhook event is lost, and a scrape fails ten minutes later.
@@ -630,7 +741,11 @@ tests:
         alertname: DunlinEventsLost
         exp_alerts:
           - exp_labels: { endpoint: app, severity: page }
-            exp_annotations: { summary: "events for webhook app were lost" }
+            exp_annotations:
+              summary: "events for webhook app were lost"
+              description: &EventsLost >-
+                The queue overflowed, or your app kept rejecting an event. Your app receives events.lost, and should
+                repair its state as docs/server-api.md describes.
       - { eval_time: 25m, alertname: DunlinEventsLost, exp_alerts: [] }
 
   - name: A reset breaks a link and one scrape, and all rooms stay.
@@ -659,7 +774,11 @@ tests:
         alertname: DunlinCapacityLow
         exp_alerts:
           - exp_labels: { instance: a, severity: ticket }
-            exp_annotations: { summary: "a uses over 70% of its CPU or memory" }
+            exp_annotations:
+              summary: "a uses over 70% of its CPU or memory"
+              description: &CapacityLow >-
+                A node is full at 80%. dunlin_node_resource_utilization shows whether CPU or memory is short. Add a node
+                before the next peak; docs/capacity.md says how many you need.
       - { eval_time: 22m, alertname: DunlinNodeFull, exp_alerts: [] }
       - eval_time: 31m
         alertname: DunlinNodeFull
@@ -670,7 +789,12 @@ tests:
         alertname: DunlinTicksSkipped
         exp_alerts:
           - exp_labels: { instance: a, service: Pond, severity: page }
-            exp_annotations: { summary: "rooms of Pond on a skip over 10% of their ticks" }
+            exp_annotations:
+              summary: "rooms of Pond on a skip over 10% of their ticks"
+              description: &TicksSkipped >-
+                Players see stutter or slow motion. First look for a slow room with `dunlin rooms --failing`. Compare
+                dunlin_room_tick_seconds with the tick's period, and move slow work out of the room. If
+                dunlin_node_utilization is near or above 1, add a node.
       - { eval_time: 38m, alertname: DunlinNodeFull, exp_alerts: [] }
       - { eval_time: 38m, alertname: DunlinTicksSkipped, exp_alerts: [] }
       - { eval_time: 42m, alertname: DunlinCapacityLow, exp_alerts: [] }

@@ -1,5 +1,6 @@
 # Alerts for dunlin. Each says what to do in its description, or has a runbook in docs/operating/alerts.md.
 # The rules expect a scrape job named dunlin. Adjust the thresholds to your cluster.
+# After a change, run `promtool test rules alerts.test.yaml`.
 groups:
   - name: dunlin-nodes
     rules:
@@ -19,6 +20,11 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "the admin port of {{ $labels.instance }} is unreachable"
+          description: >-
+            If the node is running, clients may be unaffected: Prometheus's target page shows why the scrape fails, such
+            as a wrong admin token. Otherwise, the other nodes take over, so check that the gates aren't at their
+            connection limits. In a crash loop, look for `cannot start the node` in the log: without a quorum, a node
+            exits after join_timeout.
       - alert: DunlinNodeNotReady
         expr: dunlin_ready == 0
         for: 2m
@@ -103,7 +109,9 @@ groups:
       - alert: DunlinRoomsLost
         # A crashed node can't count its rooms. So the second part looks for a process that had rooms and is gone,
         # while others report a crash or tell members of a loss. A broken link causes such reports too, but ends no
-        # process. A deployment ends processes, but causes no reports.
+        # process. A deployment ends processes, but causes no reports. The two must coincide within about three minutes,
+        # so an unrelated fault during a deployment can fire this. A crashed node whose only rooms opened after its last
+        # scrape fires just DunlinNodeCrashed.
         expr: |
           sum (
             increase(dunlin_room_losses_total{source!="member"}[10m]) > 0
@@ -127,6 +135,12 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "rooms were lost, along with their unsaved changes"
+          description: >-
+            Check the source label of dunlin_room_losses_total. With host, this node lost a room, and the log line `lost
+            a room` shows the service, key and cause. With stop, which needs a working registry, another node lost rooms
+            during shutdown and logged the same line: raise node.stop_timeout, or fix the store. If neither has grown, a
+            node crashed, and its last values of dunlin_rooms show the services. Saved rooms continue from their last
+            save, and channels in a database lose no items.
       - alert: DunlinTimersFail
         # increase() misses the failure that creates the series. Idle rooms drop ordinary timers by design.
         expr: |
@@ -140,6 +154,12 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "timers or deadlines failed in {{ $labels.service }}"
+          description: >-
+            The log line `a room's scheduled call failed` shows the route, key and cause. A deadline is retried after
+            retry_in_s, so fix the cause or deploy a corrected handler. A timer is not retried. If the log says `dropped
+            a deadline because its room ended first`, a node shut down with a room that it could neither move nor save.
+            If it says `this timer is dropped`, a TypeScript room moved or stopped with a pending setTimeout or
+            setInterval: replace the logged line with setTimer.
       - alert: DunlinSessionsNotMoved
         expr: |
           sum (
@@ -193,6 +213,10 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.node }} reaches the registry only through another node"
+          description: >-
+            It logs `relaying through another node`. Users don't notice yet, but usually most nodes are affected
+            (otherwise DunlinNodeUnfit fires) and depend on the few that still have a connection. Look for a firewall,
+            stale DNS after a failover, or a database that is out of connections.
   - name: dunlin-voters
     rules:
       - alert: DunlinNoLeader
@@ -206,6 +230,11 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "voter {{ $labels.node }} stopped because of an error"
+          description: >-
+            Its disk failed, its log is corrupt, or it was removed from the group. The process logs `voter stopped after
+            a fatal error` with the cause, and shuts down. While a quorum remains, its rooms and clients move to the
+            other nodes. If it stops again after a restart, replace the disk or the voter before another one fails (see
+            docs/operating/registry.md).
       - alert: DunlinDiskFull
         expr: dunlin_raft_disk_full == 1
         for: 1m
@@ -233,6 +262,10 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "voters are missing: only {{ $value }} up"
+          description: >-
+            A voter isn't running or isn't being scraped. With three voters, one more failure loses the quorum. Restart
+            it, or run `dunlin members replace` if its disk is lost (see docs/operating/registry.md). If you switched
+            the registry to etcd or PostgreSQL, this alert clears an hour after you removed the voters.
       - alert: DunlinLeaderChanges
         # During a deployment, each restarting voter may transfer leadership once.
         expr: |
@@ -262,6 +295,10 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "Raft log syncs on {{ $labels.instance }} take over 100 ms or hang"
+          description: >-
+            Every registry write waits for a quorum of syncs. If one hangs, the log says `the disk is stalled`. Look for
+            other writers, exhausted burst credits, a lost network volume or a failing disk. A leader that falls 2 s
+            behind hands over by itself; otherwise, use `dunlin leader transfer`.
   - name: dunlin-calls
     rules:
       - alert: DunlinPanics
@@ -278,6 +315,9 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} uses over 70% of its CPU or memory"
+          description: >-
+            A node is full at 80%. dunlin_node_resource_utilization shows whether CPU or memory is short. Add a node
+            before the next peak; docs/capacity.md says how many you need.
       - alert: DunlinNodeFull
         # A node at its limit admits a room whenever another one ends, so the gauge alternates.
         expr: |
@@ -295,6 +335,10 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "rooms of {{ $labels.service }} on {{ $labels.instance }} skip over 10% of their ticks"
+          description: >-
+            Players see stutter or slow motion. First look for a slow room with `dunlin rooms --failing`. Compare
+            dunlin_room_tick_seconds with the tick's period, and move slow work out of the room. If
+            dunlin_node_utilization is near or above 1, add a node.
       - alert: DunlinOverload
         # Rejected rooms count as overloads too, but DunlinNodeFull reports them.
         expr: rate(dunlin_overloads_total[2m]) > 0 unless on (instance) rate(dunlin_rooms_rejected_total[2m]) > 0
@@ -387,6 +431,10 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "all room threads on {{ $labels.instance }} are blocked"
+          description: >-
+            Long ticks or handlers occupy them, so the node's other rooms freeze too. The log line `a tick took longer
+            than its period` names the room, and dunlin_call_seconds shows the route. Split up the work, or move it to
+            spawn_blocking.
       - alert: DunlinShardBlocked
         expr: rate(dunlin_shard_blocked_seconds_total[2m]) > 0.05
         for: 3m
@@ -424,6 +472,11 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.node }} has hit a limit and rejects connections"
+          description: >-
+            The log line `rejected connections over a limit` says which: connections_max, connections_per_address_max,
+            accepts_per_second_max or file descriptors. If all clients have the same address, make your load balancer
+            forward client addresses. If clients are reconnecting after an outage, or a few addresses are attacking you,
+            the limit is doing its job. If traffic has grown, raise the limit or add gates.
       - alert: DunlinHandshakesFail
         expr: |
           rate(dunlin_handshakes_refused_total[5m]) + rate(dunlin_handshakes_timed_out_total[5m]) + rate(dunlin_origins_refused_total[5m])
@@ -472,6 +525,11 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "calls from {{ $labels.instance }} to the channel database keep failing"
+          description: >-
+            Publishing to stored channels fails with 503. Usually the database is rejecting writes: look for a full
+            disk, a read-only server after a failover, or a transaction that keeps a channel locked. After timeouts, the
+            cause in dunlin_database_timeouts_total tells a lock from an exhausted pool, and the log names the process
+            that holds the lock.
       - alert: DunlinQueueStalled
         # A node that can't reach the database keeps reporting the last value that it read.
         expr: max(dunlin_channel_queue_oldest_seconds unless dunlin_channel_store_up == 0) > 30
@@ -479,6 +537,10 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "items queued from SQL have been waiting for {{ humanizeDuration $value }}"
+          description: >-
+            Clients see stale data. If dunlin_channel_items_total is growing, the nodes are working through a bulk
+            change. If the log says `cannot publish a channel's rows in dunlin.queue`, fix the cause or delete the row.
+            Otherwise, look for a blocking transaction in pg_stat_activity, a full disk or a read-only database.
       - alert: DunlinItemsDropped
         # A node that has just started may report items before its first scrape.
         expr: |
@@ -489,6 +551,10 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "items queued from SQL were dropped, because their IDs were in use"
+          description: >-
+            No client received them. The log line `dropped an item queued from SQL` and the cluster page name the
+            channel and the ID. The body isn't kept, so publish it again with a new ID. A trigger that passes the row's
+            key to dunlin.enqueue as the ID causes this at each update.
       - alert: DunlinStoreSlow
         expr: histogram_quantile(0.9, sum by (instance, kind, le) (rate(dunlin_store_seconds_bucket[5m]))) > 1
         for: 5m
@@ -505,18 +571,32 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "saves on {{ $labels.instance }} are falling behind"
+          description: >-
+            They keep taking over 2 s, or never finish. A crash would undo that much more, and publishers to channels in
+            a directory wait that long. If the log says `saves are falling behind`, the node also rejects new rooms.
+            dunlin_room_saves_overdue shows the backlog. Check the disk or the database's load and locks, or save less
+            often.
       - alert: DunlinSavesFail
         expr: sum by (instance, service) (rate(dunlin_room_saves_total{result="error"}[2m])) > 0
         for: 3m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.instance }} cannot save {{ $labels.service }} rooms"
+          description: >-
+            Fix the store before you restart the node, or users lose the unsaved changes. Publishing to channels that
+            are stored in a directory fails with 503. The log line `cannot update a room in the store` shows the cause,
+            usually a full disk or a database failure.
       - alert: DunlinDeadlinesLate
         expr: sum by (service) (rate(dunlin_room_wakeups_failed_total[2m])) > 0
         for: 3m
         labels: { severity: ticket }
         annotations:
           summary: "deadlines are late because stored {{ $labels.service }} rooms cannot be opened"
+          description: >-
+            Nodes retry every few seconds. The log line `cannot open a room for its deadline` shows the key and cause:
+            usually a value that this release can't read, a failing `#[after_init]`, a blocked room, or a node that has
+            reached rooms_max. After a crash, the attempt (route `$wake`) can also time out until the lost node is
+            replaced.
   - name: dunlin-applications
     rules:
       - alert: DunlinApplicationUnreached
@@ -530,6 +610,10 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "the web app behind {{ $labels.service }} keeps failing, so its circuit breaker is open"
+          description: >-
+            Clients receive 503. The log line `the web application is unavailable` shows the cause. Check that the app
+            is running and that every gate can reach its url. Calls resume on their own. This alert also resolves after
+            five minutes without calls.
       - alert: DunlinApplicationFails
         expr: |
           sum by (service) (rate(dunlin_http_service_calls_total{outcome=~"application_error|timeout|overloaded"}[5m]))
@@ -538,12 +622,20 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "over 5% of calls to the web app behind {{ $labels.service }} fail"
+          description: >-
+            Check the outcome label of dunlin_http_service_calls_total. With application_error, the app returned 5xx or
+            an invalid reply: the node logs the start of the response, and checks for clock skew after a 401 or 403.
+            With timeout, look for slow queries or too few workers, or raise the service's timeout. With overloaded,
+            both requests_max and waiting_max are exhausted: add workers, and raise requests_max to match.
       - alert: DunlinEventsWait
         expr: max by (endpoint) (dunlin_webhook_oldest_seconds) > 60
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "webhook {{ $labels.endpoint }} is not accepting events"
+          description: >-
+            Your app is over a minute behind. The log line `webhook delivery failed` shows the cause; check the URL and
+            secret. Nodes retry, but one that shuts down loses its unsent events and exits with code 6.
       - alert: DunlinEventsLost
         # increase() misses the first loss, which creates the series. A failed scrape doesn't make a series new.
         expr: |
@@ -555,3 +647,6 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "events for webhook {{ $labels.endpoint }} were lost"
+          description: >-
+            The queue overflowed, or your app kept rejecting an event. Your app receives events.lost, and should repair
+            its state as docs/server-api.md describes.

@@ -1,5 +1,5 @@
 // Finds what is wrong in a state, each with its cause and the operator's next step. Pure.
-// The steps are short forms of those in docs/operating/alerts.md.
+// The steps are short forms of those in packaging/prometheus/alerts.yaml and docs/operating/alerts.md.
 
 import { failingRoomsOf } from "./failures.js";
 import { span } from "./figures.js";
