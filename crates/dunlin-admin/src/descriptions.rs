@@ -383,6 +383,10 @@ const VOTERS: Section = &[
     ("dunlin_registry_has_leader", "Same as `dunlin_raft_has_leader`."),
     ("dunlin_registry_committed_index", "Same as `dunlin_raft_committed_index`."),
     ("dunlin_registry_applied_index", "Same as `dunlin_raft_applied_index`."),
+];
+
+/// The transport is a library of its own, so its crate's docs show this table.
+const RAFT_TRANSPORT: Section = &[
     ("dunlin_network_peer_sent_bytes_total", "Raft bytes sent `to` another voter."),
     ("dunlin_network_peer_received_bytes_total", "Raft bytes received `from` another voter."),
     ("dunlin_network_peer_sent_failures_total", "Failures to send a Raft message to another voter."),
@@ -417,7 +421,7 @@ const PROCESS: Section = &[
 ];
 
 fn descriptions() -> impl Iterator<Item = (&'static str, &'static str)> {
-    SECTIONS.iter().copied().flatten().copied()
+    SECTIONS.iter().copied().flatten().chain(RAFT_TRANSPORT).copied()
 }
 
 /// Registers all help texts with the global recorder. It stores one per name, whatever the metric's type.
@@ -444,15 +448,21 @@ mod tests {
         let names: BTreeSet<&str> = descriptions().map(|(name, _)| name).collect();
         assert_eq!(names.len(), descriptions().count());
 
-        let page =
-            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/metrics.md")).unwrap();
-        for section in SECTIONS {
+        check_page("docs/metrics.md", SECTIONS);
+        check_page("crates/dunlin-rafthttp/docs/metrics.md", &[RAFT_TRANSPORT]);
+    }
+
+    fn check_page(path: &str, sections: &[Section]) {
+        let page = std::fs::read_to_string(format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        for section in sections {
             let mut table = "| Metric | Meaning |\n|---|---|\n".to_owned();
             for (name, text) in *section {
                 writeln!(table, "| `{name}` | {text} |").unwrap();
             }
-            assert!(page.contains(&table), "put this into docs/metrics.md:\n{table}");
+            assert!(page.contains(&table), "put this into {path}:\n{table}");
         }
-        assert_eq!(page.lines().filter(|line| line.starts_with("| `")).count(), names.len());
+
+        let rows = page.lines().filter(|line| line.starts_with("| `")).count();
+        assert_eq!(rows, sections.iter().copied().flatten().count(), "{path}");
     }
 }

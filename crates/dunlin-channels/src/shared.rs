@@ -245,7 +245,9 @@ impl Namespace {
         let cause = "a removal took `*` literally; a wildcard needs a separator before it";
         self.shared.failures.add(channel, cause.to_owned());
         if self.shared.literal_stars.admit().is_some() {
-            tracing::warn!(channel, "{cause}");
+            let hint = "the user keeps access to other channels; remove them again with a wildcard such as \
+                        `org:acme/*`, or set literal_removals if you meant one channel";
+            tracing::warn!(channel, hint, "{cause}");
         }
     }
 

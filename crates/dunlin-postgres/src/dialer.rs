@@ -162,6 +162,7 @@ impl Dialer {
             Ok(Ok(target)) => self.target = Arc::new(target),
             Ok(Err(error)) if self.unread.admit().is_some() => tracing::warn!(
                 error = chain(&error),
+                hint = "fix them before the old password or certificate expires",
                 "cannot reload the database connection files; new connections use their previous contents"
             ),
             _ => {}

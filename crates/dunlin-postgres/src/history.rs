@@ -278,6 +278,8 @@ impl Postgres {
                 channel,
                 count = skipped.len(),
                 error = chain(&failure),
+                hint = "later rows wait too; `>` stands for joins and an empty name for reloads of whole \
+                        tables, and both affect every namespace with live tables",
                 "cannot publish a channel's rows in dunlin.queue; they wait until you fix or delete them"
             );
         }

@@ -31,7 +31,8 @@ impl ScriptLog {
             }
             "slow" => {
                 if let Some(left_out) = self.delays.admit("", text) {
-                    tracing::warn!(service, key, cause = text, left_out, "a script is slow");
+                    let hint = "compute in a worker thread, and don't await a database in onTick";
+                    tracing::warn!(service, key, cause = text, hint, left_out, "a script is slow");
                 }
             }
             "debug" => tracing::debug!(target: CONSOLE, service, key, "{text}"),

@@ -219,12 +219,13 @@ impl Application {
                 if (*is_misconfigured || !self.has_replied.load(Ordering::Relaxed))
                     && self.rejection_log_limit.admit().is_some() =>
             {
+                let hint = "check the secret, the route, and the app's CSRF and host name checks";
                 tracing::warn!(
                     service,
                     route,
                     %url,
                     reason,
-                    "the web application rejected a call; check the setup"
+                    hint, "the web application rejected a call; check the setup"
                 );
             }
             Outcome::Denied(error) | Outcome::Rejected { error, .. } => {

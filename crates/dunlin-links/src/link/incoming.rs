@@ -305,9 +305,11 @@ impl IncomingLinks {
 
         if !self.is_member(NodeId(hello.node)).await {
             if self.rejection_log.admit().is_some() {
+                let hint = "it uses a copy of the database, or will register again after its lease expired";
                 tracing::warn!(
                     node = hello.name,
                     url = hello.url,
+                    hint,
                     "rejected a link from a node that is not in the registry"
                 );
             }

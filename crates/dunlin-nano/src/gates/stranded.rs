@@ -66,9 +66,11 @@ impl Gates {
             // Give up on a gate that has died, since its next process may use the same session IDs.
             while let Some(connection) = Connection::open_unless_refused(&self.node, addr).await {
                 if close_all(&connection, sessions).await {
+                    let hint = "behind a dunlin gate, clients follow rooms that move";
                     tracing::warn!(
                         gate = addr,
                         sessions = sessions.len(),
+                        hint,
                         "disconnected a nano gate's clients that can no longer reach their rooms or groups"
                     );
                     return self.siblings.report_ended(addr, sessions);

@@ -330,6 +330,9 @@ mod tests {
             ("| `channels.NAME.", "| `http_services.NAME."),
             ("| `clients.login.", "| `http_services.NAME."),
             ("| `webhooks.NAME.", "| `http_services.NAME."),
+            ("| `admin.tls.", "| `clients.tls."),
+            ("| `api.tls.", "| `clients.tls."),
+            ("| `http_services.NAME.tls.", "| `clients.tls."),
         ];
         let is_repeated = |row: &str| {
             row.ends_with("| Same as in `http_services`. |\n")

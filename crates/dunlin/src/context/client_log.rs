@@ -119,11 +119,13 @@ impl ClientLog {
         let Some(left_out) = self.kept_sessions.admit() else { return };
         let (session, user) = who(session);
         let user = user.map(display);
+        let hint = "see \"Clients during a restart\" in docs/clusters.md for alternatives";
         tracing::info!(
             part,
             name,
             session,
             user,
+            hint,
             left_out,
             "a session cannot move to another gate: it has node-local state"
         );

@@ -215,11 +215,12 @@ impl LocalService for MountedService {
             }
             Err(error) => {
                 let service = &*self.table.name;
+                let hint = "keep the room's type and scheduled routes compatible between releases";
                 tracing::error!(
                     service,
                     key = &**key,
                     %error,
-                    "cannot deserialize a room from another node, so it stays there"
+                    hint, "cannot deserialize a room from another node, so it stays there"
                 );
                 false
             }

@@ -54,9 +54,11 @@ impl AppParts {
         let key = room.key();
         counter!("dunlin_room_pauses_total", "service" => service.to_owned()).increment(1);
         if let Some(left_out) = self.pauses.admit() {
+            let hint = "check the registry, or raise cluster.timing.lease_ttl if the machine stalls";
             tracing::warn!(
                 service,
                 key,
+                hint,
                 left_out,
                 "a strict room is paused, because its node's lease was not renewed or confirmed in time"
             );

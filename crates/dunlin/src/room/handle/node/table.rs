@@ -351,11 +351,12 @@ impl Table {
         if let Some(left_out) = self.unwritable.admit() {
             let service = &*self.name;
             let key = room.key();
+            let hint = "the value is too large, or can't be read back";
             tracing::error!(
                 service,
                 key,
                 %error,
-                left_out,
+                hint, left_out,
                 "cannot serialize a room as JSON, so it cannot be moved or saved"
             );
         }
@@ -420,7 +421,16 @@ impl Table {
         let Some(left_out) = self.unsynced.admit(part.unwrap_or_default(), error) else { return false };
         let service = &*self.name;
         let key = room.key();
-        tracing::error!(service, key, part, error, left_out, "cannot send a room's state to its members");
+        let hint = "the part panics, can't be serialized or is too large; clients see it in $failed";
+        tracing::error!(
+            service,
+            key,
+            part,
+            error,
+            hint,
+            left_out,
+            "cannot send a room's state to its members"
+        );
         true
     }
 
