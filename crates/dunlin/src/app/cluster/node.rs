@@ -117,7 +117,7 @@ impl Node {
     }
 
     /// Waits until this node's voter stops unexpectedly, and returns the cause. Never returns without a
-    /// voter.
+    /// voter. A program that doesn't use `run_until_signal` keeps running after such a failure.
     ///
     /// # Cancel safety
     ///
