@@ -54,7 +54,7 @@ use proc_macro::TokenStream;
 /// | `in_memory` | a room moves, but is never saved | it is saved every 2 s, if there is a store |
 /// | `gathers` | in a cluster, members reconnect to the room's host | they stay on their gates |
 /// | `saved = "10s"` | a room outlives its last member in the store, and is saved at this interval | its record is deleted when it ends |
-/// | `rejoin = "10s"` | logged-in members keep their seats this long after a crash | 30 s |
+/// | `rejoin = "10s"` | logged-in members keep their seats this long after a crash | 30 s, or off with `ephemeral` and `in_memory` |
 /// | `lingers = "10m"` | the key stays finished this long after `Room::end` | its final state lasts 10 minutes, and the key reopens once all members know |
 /// | `version = 2, migrate = Self::migrate` | the type's version, and the function that converts rooms from older versions. See `EarlierRoom` | version 1 |
 /// | `writes = 1, downgrade = Self::downgrade` | writes an older version to allow a rollback | `version` |
