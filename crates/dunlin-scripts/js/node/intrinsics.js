@@ -1,12 +1,85 @@
-// Keeps clients from adding fields to the built-in objects that all rooms of a process share.
+// Keeps a client's key from changing the built-in objects that all rooms of a process share.
 //
-// In `votes[poll][name] = 1`, the poll `__proto__` or `constructor` leads to such an object, and a field that is added
-// there, such as `isAdmin`, seems to exist everywhere. Freezing would also break `object.toString = ...` in packages.
+// In `votes[poll][name] = 1`, the poll `__proto__` or `constructor` leads to such an object. A field that is
+// added there, such as `isAdmin`, seems to exist everywhere, and a method that is overwritten or deleted
+// breaks every room.
+//
+// Freezing would break packages, because `object.toString = ...` fails if the inherited property is
+// read-only. So each method becomes an accessor, whose setter gives an heir a property of its own.
 
 /** Call it after the project has loaded its polyfills. */
 export function closeIntrinsics() {
-  for (const { prototype } of [Object, Array]) {
-    const members = Object.values(Object.getOwnPropertyDescriptors(prototype)).map(({ value }) => value);
-    for (const shared of [prototype, ...members]) Object.preventExtensions(shared);
+  guardArrayPrototype();
+
+  for (const owner of [Object.prototype, Array.prototype, Function.prototype, Object, Array]) {
+    for (const name of Object.getOwnPropertyNames(owner)) lock(owner, name);
+    restoreFastProperties(owner);
   }
+  for (const prototype of [Object.prototype, Array.prototype]) Object.preventExtensions(prototype);
+}
+
+/** @param {object} owner @param {string} name */
+function lock(owner, name) {
+  const { value, writable, configurable } = Object.getOwnPropertyDescriptor(owner, name) ?? {};
+  if (!configurable) return;
+  if (typeof value === "function") Object.preventExtensions(value);
+
+  // Redefining it would make V8 run `map`, `filter` and `slice` over ten times slower.
+  if (owner === Array.prototype && name === "constructor") return;
+  if (!writable || typeof value !== "function") {
+    Object.defineProperty(owner, name, { configurable: false });
+    return;
+  }
+
+  /** @this {unknown} @param {unknown} replacement */
+  function set(replacement) {
+    if (this === owner) rejectWrite(name, replacement);
+    else Reflect.defineProperty(Object(this), name, { value: replacement, writable: true, enumerable: true, configurable: true });
+  }
+  // Without this mark, the package get-intrinsic would take the getter for the method.
+  const get = Object.assign(() => value, { originalValue: value });
+  Object.defineProperty(owner, name, { get, set, configurable: false });
+}
+
+/**
+ * A function is ignored, because a late polyfill may assign one for a method that exists.
+ * @param {string} name
+ * @param {unknown} value
+ */
+function rejectWrite(name, value) {
+  if (typeof value === "function") return;
+
+  throw new TypeError(`cannot overwrite the built-in \`${name}\`, which all rooms share; use a Map for keys from clients`);
+}
+
+/** `Array.prototype.constructor` stays writable, so `array.__proto__` returns a read-only view. */
+function guardArrayPrototype() {
+  const { get, set, configurable } = Object.getOwnPropertyDescriptor(Object.prototype, "__proto__") ?? {};
+  // Node's flags can remove or freeze the accessor.
+  if (!get || !set || !configurable) return;
+
+  /** @type {unknown[]} */
+  const view = new Proxy(Array.prototype, {
+    set: (target, name, value, receiver) => receiver !== view && Reflect.set(target, name, value, receiver),
+    deleteProperty: () => false,
+  });
+  Object.defineProperty(Object.prototype, "__proto__", {
+    get() {
+      const prototype = get.call(this);
+      return prototype === Array.prototype ? view : prototype;
+    },
+    set(prototype) {
+      set.call(this, prototype === view ? Array.prototype : prototype);
+    },
+  });
+}
+
+/**
+ * V8 turns an object with redefined properties into a hash table, which makes `Array.isArray` several times
+ * slower. It undoes that for a prototype in use.
+ * @param {object} owner
+ */
+function restoreFastProperties(owner) {
+  const heir = Object.create(owner);
+  for (let reads = 0; reads < 20; reads++) void heir.absent;
 }
