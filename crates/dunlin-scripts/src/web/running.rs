@@ -46,7 +46,13 @@ impl Running {
         // Otherwise the rooms have moved to one of those nodes, where the requests reach them.
         if cluster.other_nodes_with(Matchmaker::NAME).is_empty() {
             self.is_closed.store(true, Ordering::SeqCst);
-            drop(timeout(self.wait_max, self.requests.write()).await);
+            if timeout(self.wait_max, self.requests.write()).await.is_err() {
+                tracing::warn!(
+                    waited = ?self.wait_max,
+                    "closing the rooms while requests to the web app are still running, so their calls to \
+                     rooms will fail; raise `node.stop_timeout`"
+                );
+            }
         }
     }
 }

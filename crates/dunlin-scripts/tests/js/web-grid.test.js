@@ -160,6 +160,20 @@ test("a deployment without a cluster: a response that has begun still opens a ro
   assert.deepEqual(await server.run.closed, [0, null], server.run.output);
 });
 
+test("a deployment without a cluster: a route that outlasts the rooms fails, and the log names the setting", async (t) => {
+  const project = createProject(t, { "rooms.ts": ROOMS });
+  const server = await serve(t, project);
+  const creating = server.send("POST /games");
+  await server.run.printed(/paused games/);
+
+  server.run.child.kill("SIGTERM");
+  await server.run.printed(/requests to the web app are still running.*node\.stop_timeout/);
+  await sleep(1000);
+  project.write("go", "");
+  assert.equal((await creating).status, 503);
+  await server.run.closed;
+});
+
 test("a deployment: an event stream that responds to a POST finishes, because no browser repeats it", async (t) => {
   const project = createProject(t, { "rooms.ts": ROOMS });
   const server = await serve(t, project);
