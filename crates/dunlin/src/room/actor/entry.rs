@@ -1,6 +1,7 @@
 //! [`Entry`]: seats a session whose entering handler has succeeded.
 //!
-//! Invariant: no push from the room overtakes the response to the entering call.
+//! Invariant: no push from the room overtakes the response to the entering call. In a service that is
+//! ordered per room, that holds for the pushes that name their room.
 
 use std::sync::Arc;
 
@@ -74,8 +75,13 @@ impl<'a> Entry<'a> {
         entry.inform_gate();
         room.send_opened(call, room_call.is_creator);
         if call.is_followed() {
+            // A room's own buffer holds only pushes that name the room, so this snapshot can overtake the
+            // response. The client then ignores it, and its `$sync` must cause another.
+            let may_overtake = room.table().order.is_some();
+            let request = if may_overtake { SyncRequest::Asked } else { SyncRequest::Entered };
+
             // This fails if the service has no parts, which the client learns from `$sync`.
-            room.request_snapshot(session, SyncRequest::Entered).ok();
+            room.request_snapshot(session, request).ok();
         }
         entry
     }

@@ -62,7 +62,7 @@ pub(in crate::room) struct Farewell {
 pub(in crate::room) enum SyncRequest {
     /// It has entered, and its client announced that it subscribes to the state.
     Entered,
-    /// It has called `$sync`, or has followed the room to this node.
+    /// It has called `$sync`, has followed the room to this node, or has entered a room with its own order.
     Asked,
 }
 

@@ -205,6 +205,22 @@ async fn a_call_that_overtakes_an_announced_call_does_not_take_its_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_snapshot_follows_the_first_sync_because_that_of_the_entry_can_overtake_the_response() {
+    let app = signs("board");
+    let client = app.connect().await.unwrap();
+    let count_patches =
+        || std::iter::from_fn(|| client.try_push()).filter(|push| push.route == "$patch").count();
+    client.notify("$member.follow", ()).await.unwrap();
+    client.request::<()>("Sign.open", json!({ "board": "pond", "seconds": 0 })).await.unwrap();
+    sleep(Duration::from_millis(200)).await;
+    assert_eq!(count_patches(), 1);
+
+    client.request_raw("Sign.$sync", r#"{"room":"pond"}"#).await.unwrap();
+    sleep(Duration::from_millis(200)).await;
+    assert_eq!(count_patches(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_misspelled_field_is_logged_when_a_client_enters() {
     let (lines, _guard) = Lines::caught();
     for (field, warnings) in [("board", 0), ("baord", 1)] {
