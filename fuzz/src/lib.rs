@@ -1,4 +1,4 @@
-//! What the targets of entrances share: a connection without an agent, and the signatures of an application.
+//! Shared by the protocol adapters' targets: a connection without an agent, and an app's signatures.
 
 use dunlin::internal::adapter::{Action, Effects, ProtocolAdapter, Request};
 use dunlin_api::Pusher;
@@ -9,7 +9,7 @@ use ring::hmac::{self, HMAC_SHA256, Key};
 pub const UNIX_SECONDS: u64 = 1_800_000_000;
 const SECRET: &str = "the secret of the shop";
 
-/// An entrance, and its outputs that were not taken.
+/// A protocol adapter, and the outputs that haven't been taken yet.
 pub struct Connection {
     adapter: Box<dyn ProtocolAdapter>,
     pub out: Vec<u8>,
