@@ -340,12 +340,13 @@ export function rooms(table, state, now, before) {
 /**
  * Single rooms.
  * @param {HTMLTableElement} table
- * @param {{service: string, key: string, node: string, members: number, members_max: number, age_s: number}[]} found
+ * @param {{service: string, key: string, node: string, members: number, members_max: number, age_s: number,
+ *   is_finished: boolean}[]} found
  */
 export function roomKeys(table, found) {
-  const rows = found.map(({ service, key, node, members, members_max: max, age_s: age }) => ({
+  const rows = found.map(({ service, key, node, members, members_max: max, age_s: age, is_finished: isFinished }) => ({
     attributes: { "data-key": `${service}\n${key}`, "data-room": key },
-    cells: [roomLink(service, key), name(service), name(node || "–"), `${members} / ${max}`, span(age)],
+    cells: [roomLink(service, key), name(service), name(node || "–"), isFinished ? "finished" : `${members} / ${max}`, span(age)],
   }));
   fill(table, ["key", "service", "host", "members", "age"], rows, "no room has a matching key");
 }

@@ -37,6 +37,7 @@ pub(crate) struct RoomLine {
     members: usize,
     members_max: usize,
     age_s: u64,
+    is_finished: bool,
 }
 
 impl RoomLine {
@@ -48,6 +49,7 @@ impl RoomLine {
             members: room.count(),
             members_max: room.members_max(),
             age_s: room.age().as_secs(),
+            is_finished: room.is_finished(),
         }
     }
 }

@@ -137,8 +137,15 @@ async fn list(hosts: &Hosts, name: Option<&str>, is_json: bool, out: &mut impl W
     rooms.sort_by(|(one, _), (other, _)| (&one.service, &one.key).cmp(&(&other.service, &other.key)));
     if is_json {
         return rooms.iter().try_for_each(|(room, node)| {
-            let RunningRoom { service, key, members, age_s, .. } = room;
-            let mut line = json!({ "service": service, "key": key, "node": node.name, "members": members, "age_s": age_s });
+            let RunningRoom { service, key, members, age_s, is_finished, .. } = room;
+            let mut line = json!({
+                "service": service,
+                "key": key,
+                "node": node.name,
+                "members": members,
+                "age_s": age_s,
+                "is_finished": is_finished,
+            });
             if let (Some(line), Some(channel)) = (line.as_object_mut(), channel(room)) {
                 line.insert("channel".to_owned(), channel.into());
             }
@@ -202,7 +209,7 @@ fn tables(rooms: Vec<(RunningRoom, Host)>) -> String {
     let mut channels = Columns::new(["CHANNEL", "NODE", "SUBSCRIPTIONS", "AGE"]);
     let mut columns = Columns::new(["SERVICE", "KEY", "NODE", "MEMBERS", "AGE"]);
     for (room, Host { name: node, .. }) in rooms {
-        let members = room.members.to_string();
+        let members = if room.is_finished { "finished".to_owned() } else { room.members.to_string() };
         let age = format_duration(Duration::from_secs(room.age_s)).to_string();
         match channel(&room) {
             Some(name) => channels.add([escaped(format_args!("{name}")), node, members, age]),
@@ -229,10 +236,7 @@ async fn end(hosts: &Hosts, service: &str, key: &str, is_json: bool, out: &mut i
     if is_json {
         return Ok(());
     }
-    print_line(out, format_args!("ended {service} {}", escaped(format_args!("{key}"))))?;
-    let note = "a finished room stays listed, without members, for as long as it keeps its result";
-    writeln!(stderr(), "note: {note}").ok();
-    Ok(())
+    print_line(out, format_args!("ended {service} {}", escaped(format_args!("{key}"))))
 }
 
 #[cfg(test)]
@@ -267,6 +271,17 @@ mod tests {
     impl Farm {
         #[request(enter)]
         async fn join(&mut self, Msg(_farm): Msg<String>) -> dunlin::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[derive(Default, Serialize, Deserialize)]
+    struct Race;
+
+    #[dunlin::service(room, in_memory, lingers = "10m")]
+    impl Race {
+        #[request(enter)]
+        async fn join(&mut self, Msg(_race): Msg<String>) -> dunlin::Result<()> {
             Ok(())
         }
     }
@@ -313,7 +328,7 @@ mod tests {
         (config.timing.lease_ttl, config.timing.silence_max) =
             (Duration::from_secs(60), Duration::from_secs(30));
         let app = App::for_tests().rooms::<Table>().channels("chat", ChannelRules::anyone());
-        let app = app.rooms::<Farm>().rooms::<Maze>().room_store(Damaged(true.into()));
+        let app = app.rooms::<Farm>().rooms::<Maze>().rooms::<Race>().room_store(Damaged(true.into()));
         let app = app.route("Login.as", |session: dunlin::Session, Msg(uid): Msg<String>| async move {
             session.bind(uid).await?;
             Ok(())
@@ -388,6 +403,30 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_finished_room_is_marked() {
+        let registry = MemoryRegistry::new();
+        let one = node("one", &registry).await;
+        let client = dunlin_client::Client::connect(&format!("ws://{}", one.addrs()[0])).await.unwrap();
+        client.request::<_, Value>("Race.join", &"first").await.unwrap();
+        let is_finished = async || {
+            let line = output(&registry, "rooms Race --json").await.unwrap();
+            serde_json::from_str::<Value>(&line).unwrap()["is_finished"].as_bool().unwrap()
+        };
+        assert!(!is_finished().await);
+
+        output(&registry, "rooms end Race first").await.unwrap();
+        let polling = async {
+            while !is_finished().await {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(20), polling).await.unwrap();
+
+        let table = output(&registry, "rooms Race").await.unwrap();
+        assert!(table.contains("first  one   finished"), "{table}");
+    }
+
+    #[tokio::test]
     async fn only_an_unknown_service_gets_a_warning_with_the_known_ones() {
         let registry = MemoryRegistry::new();
         let _one = node("one", &registry).await;
@@ -396,7 +435,7 @@ mod tests {
 
         assert_eq!(unknown_service_warning(&hosts, "Table"), None);
         let warning = unknown_service_warning(&hosts, "Tabel").unwrap();
-        assert!(warning.contains("`Tabel`; they have Farm, Maze, Table, chat"), "{warning}");
+        assert!(warning.contains("`Tabel`; they have Farm, Maze, Race, Table, chat"), "{warning}");
     }
 
     #[tokio::test]

@@ -70,6 +70,8 @@ pub struct RunningRoom {
     pub members: usize,
     /// Seconds since the room opened, including its time on other nodes.
     pub age_s: u64,
+    /// Whether the room has ended, and only keeps its key and its final state.
+    pub is_finished: bool,
 }
 
 /// The result of [`Operator::move_rooms`].
@@ -346,6 +348,7 @@ fn list(mut rooms: Vec<Room>, service: Option<&str>, after: Option<&(String, Str
         key: room.key().to_owned(),
         members: room.count(),
         age_s: room.age().as_secs(),
+        is_finished: room.is_finished(),
     };
     rooms.iter().take(PAGE_LEN).map(running).collect()
 }

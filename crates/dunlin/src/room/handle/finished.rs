@@ -34,6 +34,13 @@ impl Room {
         self.0.over.notify_waiters();
     }
 
+    /// Whether the room has ended, and only keeps its key and its final state.
+    #[doc(hidden)] // Hidden because only operators see such a room. It runs no handler.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.lock().finished.is_some()
+    }
+
     /// Whether the room is finished and still handles calls for its key on this node.
     pub(in crate::room) fn is_lingering(&self) -> bool {
         self.lock().life.lingers_until().is_some_and(|until| Instant::now() < until)
