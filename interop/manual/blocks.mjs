@@ -2,6 +2,9 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 
+/** The recipes for TypeScript rooms, by their path from docs/. */
+export const RECIPES = "../crates/dunlin-scripts/docs/recipes.md";
+
 /** @param {string} page in docs/ */
 const read = (page) => readFileSync(new URL(`../../docs/${page}`, import.meta.url), "utf8");
 

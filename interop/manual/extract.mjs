@@ -1,7 +1,7 @@
 // extract.mjs: writes the code of the TypeScript guides into the `dunlin new --node` project in the working directory.
 import assert from "node:assert/strict";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
-import { blocksOf, gameAfter, guideBlocks } from "./blocks.mjs";
+import { blocksOf, gameAfter, guideBlocks, RECIPES } from "./blocks.mjs";
 
 const { line, typedCalls, test } = guideBlocks();
 for (const [path, code] of Object.entries(gameAfter())) writeFileSync(path, code);
@@ -16,7 +16,7 @@ writeFileSync("dunlin.toml", readFileSync("dunlin.toml", "utf8").replace(/^\[scr
 const RUN_ELSEWHERE = ["race.ts", "lounge.ts", "camp.ts"];
 
 const examples = [];
-for (const code of blocksOf("typescript-rooms.md", "ts")) {
+for (const code of [...blocksOf("typescript-rooms.md", "ts"), ...blocksOf(RECIPES, "ts")]) {
   // errors.test.js of dunlin-scripts runs the recipe for Sentry.
   if (code.startsWith("// in rooms.ts\n")) continue;
 

@@ -15,7 +15,7 @@ import { after, afterEach, before, beforeEach, test } from "node:test";
 import { compileFunction } from "node:vm";
 import { Launcher } from "../processes/launcher.mjs";
 import { eventually } from "../processes/wait.mjs";
-import { blocksOf } from "./blocks.mjs";
+import { blocksOf, RECIPES } from "./blocks.mjs";
 
 const MODULES = ["dunlin", "sync", "channels", "changes", "pusher", "react"];
 const library = Object.assign({}, ...(await Promise.all(MODULES.map((name) => import(resolve(`node_modules/@dunlin/client/${name}.js`))))));
@@ -52,7 +52,7 @@ const SKIPPED = {
   "http-services.md": /client\.stay|catch \(error\)|fetchToken|express-session/,
   "coming-from-pusher.md": /new Echo|function onMissedEvents|const orders/,
 };
-for (const code of blocksOf("typescript-rooms.md", "js")) unused.add(code);
+for (const code of [...blocksOf("typescript-rooms.md", "js"), ...blocksOf(RECIPES, "js")]) unused.add(code);
 for (const [page, skipped] of Object.entries(SKIPPED)) {
   for (const code of blocksOf(page, "js")) {
     if (!skipped.test(code)) unused.add(code);
@@ -396,7 +396,7 @@ test("webhooks tell which sessions a crash has closed", async () => {
 });
 
 test("Sentry's preload leaves only uncaught errors to `onError`", () => {
-  const code = block("typescript-rooms.md", "js", "Sentry.init");
+  const code = block(RECIPES, "js", "Sentry.init");
   unused.delete(code);
   writeFileSync("instrument.mjs", code);
 

@@ -1,4 +1,4 @@
-// Runs the rooms of docs/typescript-rooms.md, with a move after each step.
+// Runs the rooms of docs/typescript-rooms.md and its recipes, with a move after each step.
 import { ApiError, rooms } from "dunlin";
 import { open, serve } from "dunlin/testing";
 import { expect, test, vi } from "vitest";

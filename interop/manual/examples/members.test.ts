@@ -49,7 +49,7 @@ function unusedBy(paths: string[]) {
   return [...declaredMembers()].filter(([, declaration]) => !used.has(declaration)).map(([name]) => name);
 }
 
-test("each member of dunlin.d.ts has an example in docs/typescript-rooms.md", () => {
+test("each member of dunlin.d.ts has an example in docs/typescript-rooms.md or its recipes", () => {
   expect(unusedBy(examples)).toEqual([]);
 });
 

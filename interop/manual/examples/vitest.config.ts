@@ -1,4 +1,4 @@
-// Fails unless the tests run each line and function of the rooms in docs/typescript-rooms.md.
+// Fails unless the tests run each line and function of the rooms in docs/typescript-rooms.md and its recipes.
 import { defineConfig } from "vitest/config";
 import examples from "./examples.json" with { type: "json" };
 

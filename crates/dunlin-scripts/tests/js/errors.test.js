@@ -90,7 +90,7 @@ test("a frequent `ApiError` of 500 or more hides no other", async (t) => {
 });
 
 test("the manual's recipe gives Sentry each exception, and its console integration keeps working", async (t) => {
-  const manual = readFileSync(new URL("../../../../docs/typescript-rooms.md", import.meta.url), "utf8");
+  const manual = readFileSync(new URL("../../docs/recipes.md", import.meta.url), "utf8");
   const [instrument, recipe] = ["// instrument.mjs", "// in rooms.ts"].map((head) => manual.slice(manual.indexOf(head)).split("```")[0]);
   const transport = `transport: () => ({
     send: async ([, [[, event]]]) => void process.stdout.write("sent " + JSON.stringify([event.message ?? event.exception?.values[0].value, event.tags?.handler]) + "\\n"),
