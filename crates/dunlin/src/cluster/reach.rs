@@ -7,6 +7,7 @@
 //! - `sending.rs` sends. `subscribers.rs` tracks who wants what, and `journal.rs` keeps the recent pushes.
 //! - `receiving.rs` delivers. `sources.rs` announces this node's groups, and `source.rs` follows one sender.
 //! - `joins.rs` keeps a session from being a member twice, and `moves.rs` moves it between gates.
+//! - `takeovers.rs` holds broadcasts back during a join, and `positions.rs` says which ones to skip.
 //! - `flushes.rs` keeps a join, a leave or a kick behind an earlier broadcast.
 //! - `seats.rs` announces the users that have seats in this node's rooms.
 //! - `keys.rs` derives the digests of names, and `frames.rs` converts pushes.
@@ -20,12 +21,14 @@ mod joins;
 mod journal;
 mod keys;
 mod moves;
+mod positions;
 mod receiving;
 mod seats;
 mod sending;
 mod source;
 mod sources;
 mod subscribers;
+mod takeovers;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -36,10 +39,10 @@ use dunlin_registry::nodes::{NodeRecord, NodeTable};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
-use self::joins::Takeovers;
 use self::moves::Transits;
 use self::sources::Sources;
 use self::subscribers::Subscribers;
+use self::takeovers::Takeovers;
 use super::mesh::delivery::notify;
 use super::mesh::{Mesh, is_gate};
 use super::subsystem::{Link, Sender, Subsystem};

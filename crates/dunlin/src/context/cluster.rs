@@ -92,9 +92,12 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     /// Called when a named group may have gained its first member on this node, or lost its last.
     fn handle_group_changed(&self, group: &str);
 
-    /// Called after each addition to a named group. The future ends when the join can be acknowledged.
-    fn handle_join(&self, group: &LocalGroup, new_member: Option<&Session>)
-    -> Option<BoxFuture<'static, ()>>;
+    /// Called before each addition to a named group. The future ends the session's membership on any other
+    /// node. Await it after that of [`handle_join`](Self::handle_join), or drop it if nothing was added.
+    fn begin_takeover(&self, group: &LocalGroup, session: &Session) -> Option<BoxFuture<'static, ()>>;
+
+    /// Called after each addition to a named group. The future ends when all senders know of the group.
+    fn handle_join(&self, group: &LocalGroup) -> Option<BoxFuture<'static, ()>>;
 
     /// Sends a push to its recipients on all nodes, without waiting for them. If it's for a group, the
     /// `author`'s later joins and leaves don't overtake it.

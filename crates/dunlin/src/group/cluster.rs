@@ -40,7 +40,7 @@ impl LocalGroup {
         self.0.members.lock().expected += 1;
         let expected = ExpectedMember(self.clone());
 
-        let joining = self.app().and_then(|app| app.cluster.get()?.handle_join(self, None));
+        let joining = self.app().and_then(|app| app.cluster.get()?.handle_join(self));
         if let Some(joining) = joining {
             joining.await;
         }

@@ -74,16 +74,29 @@ impl Group {
     /// Returns [`GroupError::Closed`] if the group is closed, [`GroupError::SessionClosed`] if the session
     /// is, or [`GroupError::NoClient`].
     pub fn add(&self, session: &Session) -> Result<(), GroupError> {
-        let is_new = self.local.add(session)?;
-
         let app = session.app();
-        let new_member = if is_new { Some(session) } else { None };
-        if let Some(cluster) = app.cluster.get()
-            && session.trial().is_none()
-            && let Some(joining) = cluster.handle_join(&self.local, new_member)
-        {
-            self.track(session, Box::pin(joining.map(Ok)));
+        let Some(cluster) = app.cluster.get().filter(|_| session.trial().is_none()) else {
+            return self.local.add(session).map(drop);
+        };
+
+        // The takeover begins first, so that no broadcast finds the new member without it.
+        let takeover = cluster.begin_takeover(&self.local, session);
+        let is_new = self.local.add(session)?;
+        let takeover = takeover.filter(|_| is_new);
+        let confirmation = cluster.handle_join(&self.local);
+        if confirmation.is_none() && takeover.is_none() {
+            return Ok(());
         }
+
+        let joining = async move {
+            if let Some(confirmation) = confirmation {
+                confirmation.await;
+            }
+            if let Some(takeover) = takeover {
+                takeover.await;
+            }
+        };
+        self.track(session, Box::pin(joining.map(Ok)));
         Ok(())
     }
 

@@ -156,12 +156,12 @@ impl NodeCluster for ClusterHub {
         self.reach.handle_group_changed(group);
     }
 
-    fn handle_join(
-        &self,
-        group: &LocalGroup,
-        new_member: Option<&Session>,
-    ) -> Option<BoxFuture<'static, ()>> {
-        self.reach.handle_join(group, new_member)
+    fn begin_takeover(&self, group: &LocalGroup, session: &Session) -> Option<BoxFuture<'static, ()>> {
+        self.reach.begin_takeover(group, session)
+    }
+
+    fn handle_join(&self, group: &LocalGroup) -> Option<BoxFuture<'static, ()>> {
+        self.reach.handle_join(group)
     }
 
     fn broadcast(&self, push: &Push, author: Option<SessionId>) -> Result<(), BroadcastError> {

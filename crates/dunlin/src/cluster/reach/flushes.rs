@@ -88,7 +88,7 @@ impl ClusterReach {
         });
     }
 
-    fn flush(
+    pub(super) fn flush(
         &self,
         kind: &str,
         is_asked: impl Fn(NodeId, &HashSet<Key>) -> bool,

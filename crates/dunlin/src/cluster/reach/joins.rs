@@ -2,30 +2,38 @@
 //! other node, which would deliver each broadcast a second time.
 //!
 //! The node that added the session last *takes over*. Its membership is certain to be alive, whereas the
-//! other one's may be about to end with its node.
+//! other one's may be about to end with its node. It holds other nodes' broadcasts back until the previous
+//! holder has named its positions, and continues from those. If a stall defeats that, the member receives a
+//! gap notice.
 //!
 //! Invariant: a node gives a membership up only once the other one receives all broadcasts that it doesn't.
 //! When in doubt it keeps its own, because a duplicate is better than a silent loss.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use dunlin_cluster_proto::frame::ReachRequest;
+use dunlin_ids::NodeId;
 use dunlin_links::Peer;
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::ClusterReach;
+use super::flushes::FLUSH;
 use super::keys::{self, Key};
+use super::positions::{Position, Positions};
 use super::receiving::respond;
+use super::takeovers::Backlog;
+use super::{ClusterReach, State, report_gaps};
 use crate::context::AppContext;
-use crate::group::LocalGroup;
-use crate::reach::Scope;
+use crate::group::{Effect, LocalGroup};
+use crate::reach::{RESPONSE_TIMEOUT, Scope};
 use crate::service::BoxFuture;
 use crate::session::{Session, SessionId};
 
-/// The kind of request whose body is a [`Takeover`].
+/// The kind of request whose body is a [`Takeover`]. A node that gives the membership up responds with its
+/// [`Positions`], and any other with nothing.
 pub(super) const TAKEOVER: &str = "takeover";
 
 #[derive(Serialize, Deserialize)]
@@ -37,39 +45,15 @@ struct Takeover {
     gate: u64,
 }
 
-/// This node's new members that may still be members on another node.
-#[derive(Default)]
-pub(super) struct Takeovers(HashMap<Key, Vec<SessionId>>);
-
-/// A takeover in progress. Dropping it removes its entry.
+/// A takeover in progress. Dropping it sends its backlog, and removes its entry.
 struct RunningTakeover {
     reach: Weak<ClusterReach>,
+    id: u64,
     group: LocalGroup,
     key: Key,
     session: Session,
-}
-
-impl Takeovers {
-    /// Returns the IDs of those members of a group.
-    pub(super) fn members(&self, app: &AppContext, name: &str, key: Key) -> Vec<u64> {
-        let Some(sessions) = self.0.get(&key) else { return Vec::new() };
-        let Some(group) = app.groups.find(name) else { return Vec::new() };
-        sessions.iter().filter(|id| group.member(**id).is_some()).map(|id| id.get()).collect()
-    }
-
-    fn contains(&self, key: Key, session: SessionId) -> bool {
-        self.0.get(&key).is_some_and(|sessions| sessions.contains(&session))
-    }
-
-    fn remove(&mut self, key: Key, session: SessionId) {
-        let Some(sessions) = self.0.get_mut(&key) else { return };
-        if let Some(index) = sessions.iter().position(|id| *id == session) {
-            sessions.swap_remove(index);
-        }
-        if sessions.is_empty() {
-            self.0.remove(&key);
-        }
-    }
+    /// Where the previous holders have stopped.
+    delivered: Vec<Positions>,
 }
 
 impl ClusterReach {
@@ -79,46 +63,53 @@ impl ClusterReach {
         }
     }
 
-    /// Returns what remains to do before a join can be acknowledged, if anything.
-    pub(in crate::cluster) fn handle_join(
-        &self,
-        group: &LocalGroup,
-        new_member: Option<&Session>,
-    ) -> Option<BoxFuture<'static, ()>> {
+    /// Returns a future that waits until all senders know of the group, or `None` if they do.
+    pub(in crate::cluster) fn handle_join(&self, group: &LocalGroup) -> Option<BoxFuture<'static, ()>> {
         let app = self.mesh.app.upgrade()?;
         let key = group.digest(keys::of_group);
-        let new_member = new_member.filter(|session| session.is_on_other_nodes());
         let nodes = self.mesh.nodes();
         let now = Instant::now();
 
         let mut state = self.state.lock();
         state.sources.handle_nodes(now, &nodes, &self.mesh.record);
         state.sources.update(now, &app.groups, [group.name()].into_iter());
-        let confirmation = state.sources.confirmation(now, key);
+        state.sources.confirmation(now, key)
+    }
+
+    /// Returns `None` if the session can't become a member twice.
+    pub(in crate::cluster) fn begin_takeover(
+        &self,
+        group: &LocalGroup,
+        session: &Session,
+    ) -> Option<BoxFuture<'static, ()>> {
+        if !session.is_on_other_nodes() || group.member(session.id()).is_some() {
+            return None;
+        }
 
         // A move merges the memberships of the two gates itself.
-        let Some(session) = new_member else { return confirmation };
-        let may_be_second = state.subscribers.has_holder(key) && !state.transits.is_moving(session.id());
-        if !may_be_second {
-            return confirmation;
+        let key = group.digest(keys::of_group);
+        let mut state = self.state.lock();
+        if !state.subscribers.has_holder(key) || state.transits.is_moving(session.id()) {
+            return None;
         }
-        state.takeovers.0.entry(key).or_default().push(session.id());
+        let id = state.takeovers.begin(key, session.id());
         drop(state);
 
-        let reach = self.weak.clone();
-        let takeover = RunningTakeover { reach, group: group.clone(), key, session: session.without_call() };
-        Some(Box::pin(async move {
-            if let Some(confirmation) = confirmation {
-                confirmation.await;
-            }
-            takeover.run().await;
-        }))
+        let takeover = RunningTakeover {
+            reach: self.weak.clone(),
+            id,
+            group: group.clone(),
+            key,
+            session: session.without_call(),
+            delivered: Vec::new(),
+        };
+        Some(Box::pin(takeover.run()))
     }
 
     pub(super) fn handle_takeover(&self, app: &AppContext, peer: &Arc<Peer>, request: &ReachRequest) {
         let id = request.id;
         let takeover = serde_json::from_slice::<Takeover>(&request.body).ok();
-        let takeover = takeover.filter(|takeover| self.member_to_give_up(takeover).is_some());
+        let takeover = takeover.filter(|takeover| self.can_give_up(app, takeover));
         let (Some(takeover), Some(runtime)) = (takeover, app.runtime()) else {
             return respond(peer, id, Bytes::new());
         };
@@ -131,57 +122,166 @@ impl ClusterReach {
             if let Some(flushing) = flushing {
                 flushing.await;
             }
-            if let Some((group, member)) =
-                reach.upgrade().and_then(|reach| reach.member_to_give_up(&takeover))
-            {
-                // The group may have closed in the meantime.
-                group.remove(&member).ok();
+            let Some(reach) = reach.upgrade() else { return };
+            let Some(positions) = reach.give_up(&takeover) else {
+                return respond(&peer, id, Bytes::new());
+            };
+
+            // The other node's first pushes must not overtake this one's last.
+            let gate = NodeId(takeover.gate);
+            if let Some(flushing) = reach.flush(FLUSH, |node, _| node == gate) {
+                flushing.await;
             }
-            respond(&peer, id, Bytes::new());
+            let body = serde_json::to_vec(&positions).expect("positions have only numbers and flags");
+            respond(&peer, id, body.into());
         });
     }
 
-    fn member_to_give_up(&self, takeover: &Takeover) -> Option<(LocalGroup, Session)> {
+    fn can_give_up(&self, app: &AppContext, takeover: &Takeover) -> bool {
+        let state = self.state.lock();
+        self.member_to_give_up(app, &state, takeover).is_some()
+    }
+
+    /// Ends a membership under the lock that a push holds to find its recipients, so the positions are exact.
+    fn give_up(&self, takeover: &Takeover) -> Option<Positions> {
+        let app = self.mesh.app.upgrade()?;
+        let state = self.state.lock();
+        let (group, member) = self.member_to_give_up(&app, &state, takeover)?;
+        let effect = group.release(&member).ok().filter(|effect| *effect != Effect::Unchanged)?;
+
+        let mut positions = state.sources.positions(member.id());
+        let number = state.subscribers.journal().last_number();
+        positions.insert(self.mesh.id(), Position { number, is_linked: true });
+        drop(state);
+
+        // Hooks are application code, so they run after unlocking.
+        if effect == Effect::FirstOrLast {
+            group.report_change();
+        }
+        Some(positions)
+    }
+
+    fn member_to_give_up(
+        &self,
+        app: &AppContext,
+        state: &State,
+        takeover: &Takeover,
+    ) -> Option<(LocalGroup, Session)> {
         let id = SessionId::of(takeover.session);
-        let group = self.mesh.app.upgrade()?.groups.find(&takeover.group)?;
+        let group = app.groups.find(&takeover.group)?;
         let member = group.member(id)?;
         let is_same = member.generation() == takeover.generation && self.gate_of(&member) == takeover.gate;
 
         // Two nodes that add the session at once must not both give it up.
-        let state = self.state.lock();
         let is_settled =
-            !state.transits.is_moving(id) && !state.takeovers.contains(keys::of_group(&takeover.group), id);
+            !state.transits.is_moving(id) && !state.takeovers.contains(group.digest(keys::of_group), id);
         if is_same && is_settled { Some((group, member)) } else { None }
     }
 
     fn gate_of(&self, session: &Session) -> u64 {
         session.gate().unwrap_or_else(|| self.mesh.id()).0
     }
+
+    fn positions_of(&self, session: &Session) -> Positions {
+        self.state.lock().sources.positions(session.id())
+    }
+
+    /// Notifies a member if a node gives it up after the takeover has ended. Both have delivered to it since.
+    fn watch_late_responses(&self, session: Session, responses: Vec<oneshot::Receiver<Bytes>>) {
+        // No link survives a longer stall, and its loss has its own notice.
+        let time = self.mesh.waits.absence;
+        let watches = responses.into_iter().map(move |response| {
+            let session = session.clone();
+            async move {
+                if let Ok(Ok(body)) = timeout(time, response).await
+                    && !body.is_empty()
+                {
+                    report_gaps(&[session]);
+                }
+            }
+        });
+        let watching = join_all(watches);
+        self.mesh.links.spawn(async move { drop(watching.await) });
+    }
 }
 
 impl RunningTakeover {
-    async fn run(self) {
-        let Self { reach, group, session, .. } = &self;
-        let Some(reach) = reach.upgrade() else { return };
-        if group.member(session.id()).is_none() {
+    async fn run(mut self) {
+        let Some(reach) = self.reach.upgrade() else { return };
+        if self.group.member(self.session.id()).is_none() {
             return;
         }
 
+        let deadline = Instant::now() + RESPONSE_TIMEOUT * reach.mesh.waits.slowness;
+        let was_on_gate = !self.session.is_remote();
+        let first = reach.positions_of(&self.session);
+        self.delivered = self.ask_holders(&reach, deadline).await;
+        if self.delivered.is_empty() {
+            return;
+        }
+
+        // Pushes that the previous holder has delivered may still be on their way here.
+        if self.lags(&reach) {
+            let flushing = reach.state.lock().sources.flush(Instant::now());
+            if let Some(flushing) = flushing {
+                timeout_at(deadline, flushing).await.ok();
+            }
+        }
+
+        // A session that has left this gate has received its backlog before the positions were known.
+        let has_departed = was_on_gate && self.session.is_remote();
+        let may_lack = self.delivered.iter().any(|positions| positions.is_behind(&first));
+        if may_lack || has_departed || self.lags(&reach) {
+            report_gaps(std::slice::from_ref(&self.session));
+        }
+    }
+
+    /// Returns the positions of the nodes that have given the membership up in time.
+    async fn ask_holders(&self, reach: &ClusterReach, deadline: Instant) -> Vec<Positions> {
         let takeover = Takeover {
-            group: group.name().to_owned(),
-            session: session.id().get(),
-            generation: session.generation(),
-            gate: reach.gate_of(session),
+            group: self.group.name().to_owned(),
+            session: self.session.id().get(),
+            generation: self.session.generation(),
+            gate: reach.gate_of(&self.session),
         };
         let body = serde_json::to_vec(&takeover).expect("a takeover has only a text and numbers");
-        reach.ask(Scope::Holders(group.name()), TAKEOVER, body.into()).await;
+        let responses = reach.send_request(Scope::Holders(self.group.name()), TAKEOVER, body.into());
+
+        let mut delivered = Vec::new();
+        let mut late = Vec::new();
+        for (_, mut response) in responses {
+            let outcome = timeout_at(deadline, &mut response).await;
+            match outcome {
+                Ok(Ok(body)) => delivered.extend(serde_json::from_slice::<Positions>(&body).ok()),
+                Ok(Err(_)) => {}
+                Err(_) => late.push(response),
+            }
+        }
+
+        if !late.is_empty() {
+            reach.watch_late_responses(self.session.clone(), late);
+        }
+        delivered
+    }
+
+    /// Whether a previous holder has delivered pushes that this node may have yet to receive.
+    fn lags(&self, reach: &ClusterReach) -> bool {
+        let own = reach.positions_of(&self.session);
+        self.delivered.iter().any(|positions| own.is_behind(positions))
+    }
+
+    fn drain_or_end(&self) -> Option<Backlog> {
+        let reach = self.reach.upgrade()?;
+        let mut state = reach.state.lock();
+        state.takeovers.drain_or_end(self.key, self.id)
     }
 }
 
 impl Drop for RunningTakeover {
     fn drop(&mut self) {
-        if let Some(reach) = self.reach.upgrade() {
-            reach.state.lock().takeovers.remove(self.key, self.session.id());
+        // More pushes can arrive while the lock is released.
+        while let Some(backlog) = self.drain_or_end() {
+            backlog.send(&self.session, &self.delivered);
         }
     }
 }

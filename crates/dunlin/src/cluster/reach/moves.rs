@@ -137,6 +137,7 @@ impl ClusterReach {
 
         let mut names = Vec::new();
         let mut emptied = Vec::new();
+        let mut backlogs = Vec::new();
         for group in groups {
             match group.release(session) {
                 Ok(Effect::Changed) => {}
@@ -144,12 +145,18 @@ impl ClusterReach {
                 Ok(Effect::Unchanged) | Err(_) => continue,
             }
             names.push(group.name().to_owned());
+            backlogs.extend(state.takeovers.depart(group.digest(keys::of_group), session.id()));
         }
 
         let mut positions = state.sources.depart(session.id());
         let number = state.subscribers.journal().last_number();
         positions.push(SenderPosition { sender: self.mesh.id().0, number, is_unlinked: false });
         drop(state);
+
+        // The positions include these pushes, so the next gate doesn't fetch them.
+        for backlog in backlogs {
+            backlog.send(&session.without_call(), &[]);
+        }
 
         // Hooks are application code, so they run after unlocking.
         for group in emptied {

@@ -29,9 +29,10 @@ impl ClusterReach {
         let mut state = self.state.lock();
         let (sessions, arriving) = state.transits.recipients(&app, &push);
         let mut skipped = state.sources.source(Instant::now(), peer.node_id()).handle_push(number, &push);
+        skipped.sessions.extend(arriving);
+        state.takeovers.hold(&app, (peer.node_id(), number), &push, &mut skipped);
         drop(state);
 
-        skipped.sessions.extend(arriving);
         let mut delivery = push.send_counted(&app, &sessions, &skipped.sessions);
         if request != 0 {
             delivery.queued += skipped.deferred;

@@ -92,6 +92,7 @@ impl ClusterReach {
         // The members can change meanwhile, so only one from before and after is certain to be a recipient.
         let mut state = self.state.lock();
         let held_author = author.filter(is_member);
+        let earlier_joiners = state.takeovers.members(app, push, &keys);
         let (sessions, skipped) = state.transits.recipients(app, push);
         let held_author = held_author.filter(|id| is_member(id) && !skipped.contains(id));
         frame.except.extend(held_author.map(SessionId::get));
@@ -101,8 +102,10 @@ impl ClusterReach {
             let foreign = sessions.iter().filter(|session| session.is_remote() && session.is_served_here());
             frame.except.extend(foreign.map(|session| session.id().get()));
         }
-        for (name, key) in push.to.groups().iter().zip(&keys) {
-            frame.except.extend(state.takeovers.members(app, name, *key));
+        for id in state.takeovers.members(app, push, &keys) {
+            if earlier_joiners.contains(&id) || sessions.iter().any(|session| session.id().get() == id) {
+                frame.except.push(id);
+            }
         }
 
         state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
@@ -117,15 +120,16 @@ impl ClusterReach {
         kind: &str,
         body: Bytes,
     ) -> BoxFuture<'static, Reached<Vec<Bytes>>> {
+        self.collect(self.send_request(scope, kind, body))
+    }
+
+    pub(super) fn send_request(&self, scope: Scope<'_>, kind: &str, body: Bytes) -> Vec<Response> {
         let nodes = self.mesh.nodes();
         let now = Instant::now();
 
         let mut state = self.state.lock();
         state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
-        let responses = state.subscribers.ask(now, scope, kind, body);
-        drop(state);
-
-        self.collect(responses)
+        state.subscribers.ask(now, scope, kind, body)
     }
 
     fn collect(&self, responses: Vec<Response>) -> BoxFuture<'static, Reached<Vec<Bytes>>> {

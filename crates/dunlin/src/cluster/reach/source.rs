@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use super::keys::Key;
 use super::moves::Recipient;
+use super::positions::Position;
 use crate::reach::Push;
 use crate::session::{Session, SessionId};
 
@@ -219,6 +220,13 @@ impl Source {
         }
         self.advance(number);
         skipped
+    }
+
+    /// Returns how far this node has passed the sender's pushes on to a session.
+    pub(super) fn position(&self, session: SessionId) -> Position {
+        let latest = self.number.unwrap_or(0);
+        let number = self.cursors.get(&session).map_or(latest, |cursor| cursor.number.min(latest));
+        Position { number, is_linked: matches!(self.link, SourceLink::Open(_)) }
     }
 
     fn advance(&mut self, number: u64) {

@@ -16,6 +16,7 @@ use tokio::time::{Instant, timeout};
 
 use super::keys::{self, CLIENTS, Key};
 use super::moves::Recipient;
+use super::positions::Positions;
 use super::seats::SeatKeys;
 use super::source::Source;
 use super::{may_have_sessions, other_nodes};
@@ -224,6 +225,14 @@ impl Sources {
         {
             oldest.remove();
         }
+    }
+
+    pub(super) fn positions(&self, session: SessionId) -> Positions {
+        let mut positions = Positions::default();
+        for (node, source) in &self.by_node {
+            positions.insert(*node, source.position(session));
+        }
+        positions
     }
 
     /// Forgets a session that moves away, and returns how far it has received each sender's pushes.

@@ -2,6 +2,7 @@
 
 mod failures;
 mod order;
+mod takeovers;
 
 use std::time::Duration;
 

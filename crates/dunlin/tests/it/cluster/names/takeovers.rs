@@ -1,0 +1,87 @@
+//! A second node adds a member while broadcasts are on their way to it.
+
+use dunlin::{LocalClient, TestCluster};
+use tokio::time::sleep;
+
+use super::{MOMENT, call, line, member, pond, received, start};
+
+const NODES: [&str; 4] = ["Gate", "A", "B", "Sender"];
+
+/// Connects a client to `Gate`, and adds it to the group on `holder`.
+async fn member_on(cluster: &TestCluster, holder: &str) -> LocalClient {
+    let client = cluster.connect("Gate").await.unwrap();
+    call(&client, &format!("{holder}.join")).await;
+    sleep(MOMENT).await;
+    client
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_receives_each_broadcast_once_and_in_order_while_another_node_takes_it_over() {
+    let lines: Vec<String> = (0..20).map(|number| number.to_string()).collect();
+
+    for (old, new) in [("A", "B"), ("Gate", "B"), ("A", "Gate")] {
+        for sender in ["Sender", old] {
+            let stalls = [(new, old), (old, new), (sender, old), (sender, new), (old, "Gate")];
+            for (from, to) in stalls.into_iter().filter(|(from, to)| from != to) {
+                let cluster = start(&NODES).await;
+                let bob = member(&cluster, new, "bob").await;
+                let ann = member_on(&cluster, old).await;
+
+                cluster.cut_one_way(from, to);
+                let sending = async {
+                    for text in &lines {
+                        pond(&cluster, sender).broadcast(&line(text)).unwrap();
+                        sleep(MOMENT / 5).await;
+                    }
+                };
+                let joining = async {
+                    sleep(MOMENT / 2).await;
+                    call(&ann, &format!("{new}.join")).await;
+                };
+                let healing = async {
+                    sleep(2 * MOMENT).await;
+                    cluster.heal();
+                };
+                tokio::join!(sending, joining, healing);
+
+                let case = format!("from {old} to {new}, sent by {sender}, stalled from {from} to {to}");
+                assert_eq!(received(&ann).await, lines, "{case}");
+                assert_eq!(received(&bob).await, lines, "{case}");
+                assert_eq!(pond(&cluster, old).local().count(), 0, "{case}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_holder_that_responds_too_late_causes_a_notice_only_for_its_own_member() {
+    let cluster = start(&NODES).await;
+    let ann = member_on(&cluster, "A").await;
+    let newcomer = cluster.connect("Gate").await.unwrap();
+    let _bob = member(&cluster, "B", "bob").await;
+
+    cluster.cut_one_way("B", "A");
+    let sending = async {
+        sleep(MOMENT).await;
+        pond(&cluster, "Sender").broadcast(&line("hi")).unwrap();
+    };
+    tokio::join!(call(&ann, "B.join"), call(&newcomer, "B.join"), sending);
+    cluster.heal();
+
+    assert_eq!(received(&ann).await, ["hi", "hi", "gap"]);
+    assert_eq!(received(&newcomer).await, ["hi"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_learns_of_a_broadcast_that_reaches_its_previous_holder_too_late() {
+    let cluster = start(&NODES).await;
+    let ann = member_on(&cluster, "A").await;
+
+    cluster.cut_one_way("Sender", "A");
+    pond(&cluster, "Sender").broadcast(&line("lost")).unwrap();
+    call(&ann, "B.join").await;
+    cluster.heal();
+    pond(&cluster, "Sender").broadcast(&line("next")).unwrap();
+
+    assert_eq!(received(&ann).await, ["gap", "next"]);
+}
