@@ -356,7 +356,8 @@ impl Calls {
         }
         let Some(key) = call.key else { return Ok((selected, None)) };
         let key = CallKey::new(service_name(call.route), key);
-        let keeper = self.keys.keeper(key, selected.node(&self.mesh)).await;
+        let first = || self.mesh.target_of(app, call, avoided).map(|target| target.node(&self.mesh));
+        let keeper = self.keys.keeper(key, first).await?;
         let is_keeper =
             |target: &Target| Some(target.node(&self.mesh)) == keeper && target.takes_calls(avoided);
         let target = self.mesh.targets(app, call.route).into_iter().find(is_keeper);

@@ -41,6 +41,8 @@ const FIND: &str = "$keys.find";
 const HOPS_MAX: usize = 4;
 /// Timeout for asking one node. It exceeds what that node's directory needs; see `CLAIM_TIMEOUT` there.
 const FIND_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause before a lookup is retried, if it has led to a node without a link.
+const FIND_PAUSE: Duration = Duration::from_millis(200);
 /// How long a lookup waits for a starting node's directory.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval during that wait.
@@ -54,6 +56,9 @@ pub(super) struct Keys {
     /// Unset on a node without services, and until some node dispatches by key.
     node: OnceLock<Arc<KeyNode>>,
 }
+
+/// A lookup has led to a node that this one has no link to.
+struct Unlinked;
 
 impl Keys {
     pub(super) fn new(mesh: Arc<Mesh>) -> Self {
@@ -112,36 +117,68 @@ impl Keys {
     }
 
     /// Returns a key's keeper, for one of this node's own calls.
-    pub(super) async fn keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
+    pub(super) async fn keeper(
+        &self,
+        key: CallKey,
+        first: impl Fn() -> Result<NodeId>,
+    ) -> Result<Option<NodeId>> {
         match self.known.get(key) {
-            Some(known) if known.is_none_or(|node| self.mesh.has_node(node)) => known,
+            Some(known) if known.is_none_or(|node| self.mesh.has_node(node) && self.is_linked(node)) => {
+                Ok(known)
+            }
             _ => self.find_keeper(key, first).await,
         }
     }
 
-    /// Looks up and caches a key's keeper, starting at `first`, which the hash selects. `None` means that the
-    /// hash decides for now.
-    async fn find_keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
-        let keeper = self.search_keeper(key, first).await;
-        self.known.insert(key, keeper);
-        keeper
+    /// Looks up and caches a key's keeper, starting at the `first` node, which the hash selects. `None` means
+    /// that the hash decides for now.
+    ///
+    /// Fails if only other nodes can reach the keeper, because a second node would split the key's state.
+    async fn find_keeper(&self, key: CallKey, first: impl Fn() -> Result<NodeId>) -> Result<Option<NodeId>> {
+        let mut deadline = None;
+        loop {
+            let node = first()?;
+            if let Ok(keeper) = self.search_keeper(key, node).await {
+                self.known.insert(key, keeper);
+                return Ok(keeper);
+            }
+
+            // If the keeper has crashed, the key's owner may notice that later than this node.
+            let now = Instant::now();
+            if now >= *deadline.get_or_insert(now + self.mesh.waits.progress) {
+                return Err(
+                    Error::unavailable("the node that keeps this key cannot be reached").undelivered()
+                );
+            }
+            sleep(FIND_PAUSE).await;
+        }
     }
 
-    async fn search_keeper(&self, key: CallKey, first: NodeId) -> Option<NodeId> {
+    async fn search_keeper(&self, key: CallKey, first: NodeId) -> Result<Option<NodeId>, Unlinked> {
         let mut node = first;
         for _ in 0..HOPS_MAX {
             let keeper = if node == self.mesh.id() {
-                self.node.get()?.find(key).await?
+                let Some(own) = self.node.get() else { return Ok(None) };
+                own.find(key).await
             } else {
-                ask_keeper(&self.mesh, node, key).await?
+                ask_keeper(&self.mesh, node, key).await
             };
+            let Some(keeper) = keeper else {
+                return if self.is_linked(node) { Ok(None) } else { Err(Unlinked) };
+            };
+
             // Only trust a node that names itself. It then keeps the key for a while.
             if keeper == node {
-                return Some(node);
+                return Ok(Some(node));
             }
             node = keeper;
         }
-        None
+        Ok(None)
+    }
+
+    fn is_linked(&self, node: NodeId) -> bool {
+        node == self.mesh.id()
+            || self.mesh.links.peer(node).is_some_and(|peer| peer.is_up() || peer.takes_calls())
     }
 
     /// Returns the call's keeper and key, or else the node that the hash selects. Calls `on_lookup`
@@ -162,8 +199,8 @@ impl Keys {
             self.known.get(key).and_then(|known| known.map_or(Some(None), |node| usable(node).map(Some)));
         if keeper.is_none() {
             on_lookup();
-            let first = self.mesh.target(call, choice)?.node(&self.mesh);
-            keeper = Some(self.find_keeper(key, first).await.and_then(usable));
+            let first = || self.mesh.target(call, choice).map(|target| target.node(&self.mesh));
+            keeper = Some(self.find_keeper(key, first).await?.and_then(usable));
         }
         let Some(target) = keeper.flatten() else {
             return Ok((self.mesh.target(call, choice)?, None));

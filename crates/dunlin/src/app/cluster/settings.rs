@@ -84,6 +84,8 @@ impl App {
     /// as other nodes start and stop. If its node shuts down or crashes, the key starts over on another node,
     /// without the state that your handlers kept in memory. A handler that can't find the key's state should
     /// return an error that makes the client enter again.
+    ///
+    /// If this node has no link to a key's node but the others do, the key's calls fail with code 503.
     #[must_use]
     pub fn dispatch_by(self, service: &str, key: impl Fn(&Call) -> Vec<u8> + Send + Sync + 'static) -> Self {
         self.with_dispatch(service, Dispatch::Key(Arc::new(key)))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{App, CallOptions, LocalClient, Policy, TestCluster};
+use dunlin::{App, CallError, CallOptions, LocalClient, Policy, TestCluster};
 use dunlin_links::core::{Candidate, choose};
 use tokio::time::sleep;
 
@@ -121,6 +121,30 @@ async fn only_the_keys_of_a_node_that_stops_or_dies_begin_again_elsewhere() {
     cluster.stop("two").await;
     let last = places(&ann).await;
     assert!(stayed("two", &after, &last), "{after:?} {last:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gate_without_a_link_to_a_keys_node_does_not_start_the_key_on_a_second_one() {
+    let seen = Arc::default();
+    let cluster = with_two(&seen).await;
+    let ann = cluster.connect("gate").await.unwrap();
+    let before = places(&ann).await;
+    let key = before.iter().position(|node| node == "one").unwrap();
+
+    cluster.cut("gate", "one");
+    sleep(Duration::from_millis(3_500)).await;
+    let own = cluster.node("gate").cluster();
+    let options = CallOptions::default().key(key.to_string());
+    let (of_client, of_node) = tokio::join!(
+        ann.request::<String>("Room.name", key),
+        own.call_with::<String>("Room.name", &(), &options)
+    );
+    assert!(matches!(of_client, Err(CallError::Server { code: 503, .. })), "{of_client:?}");
+    assert_eq!(of_node.unwrap_err().code(), 503);
+
+    cluster.heal();
+    sleep(Duration::from_secs(4)).await;
+    assert_eq!(places(&ann).await, before);
 }
 
 #[tokio::test(start_paused = true)]
