@@ -47,6 +47,12 @@ test("a reloaded tab is the same guest, and a duplicated one is another", async 
   assert.deepEqual((await logIn(t)).user, user);
 });
 
+test("a stored guest logs in with its secret", async (t) => {
+  // A real page stored this entry. Never regenerate it.
+  openTab(new Map([["dunlin:guest", '{"secret":"3916403688-2206964222-3470525915-642420291","isInUse":false}']]));
+  assert.deepEqual((await logIn(t)).user, { secret: "3916403688-2206964222-3470525915-642420291" });
+});
+
 test("a hidden tab that the phone has ended is the same guest", async (t) => {
   const items = new Map();
   openTab(items);

@@ -35,6 +35,10 @@ fn released_migrations_are_unchanged() {
         (include_str!("../../../crates/dunlin-postgres/src/migrations/11.sql"), 0x52b1_6fba),
         (include_str!("../../../crates/dunlin-postgres/src/migrations/12.sql"), 0x0861_cb0f),
         (include_str!("../../../crates/dunlin-postgres/src/migrations/13.sql"), 0xf43c_ab23),
+        (include_str!("../../../crates/dunlin-postgres/src/migrations/14.sql"), 0x21ea_eed3),
+        (include_str!("../../../crates/dunlin-postgres/src/migrations/15.sql"), 0xcffd_ebc4),
+        (include_str!("../../../crates/dunlin-postgres/src/migrations/16.sql"), 0x38c0_293b),
+        (include_str!("../../../crates/dunlin-postgres/src/migrations/17.sql"), 0xa683_15c0),
     ];
     for (version, (sql, hash)) in (1..).zip(released) {
         let is_unchanged = digest(&SHA256, sql.as_bytes()).as_ref().starts_with(&u32::to_be_bytes(hash));

@@ -19,3 +19,4 @@ mod support;
 mod tables;
 mod vaults;
 mod voters;
+mod zones;

@@ -60,3 +60,24 @@ fn a_stored_copy_of_only_the_npm_packages_is_updated_and_stays_one() {
         assert!(!project.path().join(COPY).join("crates/dunlin").exists());
     }
 }
+
+#[test]
+fn stored_web_modules_are_updated_unless_they_were_edited() {
+    for fixture in fixtures("modules.tar.gz") {
+        let project = tempfile::tempdir().unwrap();
+        tar::Archive::new(GzDecoder::new(File::open(fixture).unwrap())).unpack(project.path()).unwrap();
+
+        let module = project.path().join("page/dunlin.js");
+        let original = fs::read(&module).unwrap();
+        fs::write(&module, "edited").unwrap();
+        let rejection = text(&dunlin(project.path(), &["source"]).stderr);
+        assert!(rejection.contains("were edited") && rejection.contains("page/dunlin.js"), "{rejection}");
+
+        fs::write(&module, original).unwrap();
+        let output = dunlin(project.path(), &["source"]);
+        assert!(output.status.success(), "{}", text(&output.stderr));
+        let is_current =
+            fs::read(&module).unwrap() == fs::read(root().join("clients/web/dunlin.js")).unwrap();
+        assert!(is_current, "the module wasn't updated");
+    }
+}

@@ -20,7 +20,7 @@ fn app() -> App {
 }
 
 /// Reconnects as an `EventSource` does, and reads up to the one item that it has missed in `log:lake`.
-async fn check_event_id(node: &Node, id: &str) {
+pub(super) async fn check_event_id(node: &Node, id: &str) {
     let mut stream = BufReader::new(node.connect_stream().unwrap());
     let request = format!(
         "GET /events?channel=log:pond&channel=log:lake HTTP/1.1\r\nHost: a\r\nLast-Event-ID: {id}\r\n\r\n"

@@ -16,7 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// The folders in the order of their releases, each with the start of a SHA-256 hash of its files.
-const RELEASES: [(&str, u32); 9] = [
+const RELEASES: [(&str, u32); 10] = [
     ("c3559cd", 0x2be5_f576),
     ("b0d6e39", 0xe290_590c),
     ("84bf08c", 0x1b3b_d6de),
@@ -26,6 +26,7 @@ const RELEASES: [(&str, u32); 9] = [
     ("ace54ed", 0xc99e_ff4e),
     ("159b6a0", 0x133a_e364),
     ("18c45de", 0x5ca2_062e),
+    ("e1c365b", 0xafa0_d00b),
 ];
 
 pub(super) const SERVED: Set = Set::new(&["served"], "c3559cd", "c3559cd");
@@ -48,16 +49,19 @@ pub(super) const SCRIPTED: Set =
 pub(super) const DESKS: Set = Set::new(&["desks"], "ace54ed", "159b6a0");
 pub(super) const JOURNAL: Set = Set::new(&["journal"], "ace54ed", "159b6a0");
 pub(super) const TABLES: Set = Set::new(&["tables.sql.gz"], "ace54ed", "159b6a0");
-pub(super) const JOINS: Set = Set::new(&["joins.sql.gz"], "18c45de", "18c45de");
+pub(super) const JOINS: Set = Set::new(&["joins.sql.gz"], "18c45de", "e1c365b");
 pub(super) const STRUCK: Set =
     Set::new(&["struck", "struck.sql.gz", "struck-cluster.sql.gz"], "18c45de", "18c45de");
+pub(super) const ZONES: Set =
+    Set::new(&["zones", "zones.sql.gz", "zones-cluster.sql.gz", "zones.json"], "e1c365b", "e1c365b");
 
 // The `stored` modules of `dunlin-scripts` and `dunlin-cli` read these, since they need Node or the command.
 const CHEST: Set = Set::new(&["chest"], "ace54ed", "159b6a0");
 const SOURCE: Set = Set::new(&["source"], "2d1f146", "2d1f146");
 const NPM_PACKAGES: Set = Set::new(&["npm-packages.tar.gz"], "18c45de", "18c45de");
+const MODULES: Set = Set::new(&["modules.tar.gz"], "e1c365b", "e1c365b");
 
-const SETS: [Set; 22] = [
+const SETS: [Set; 24] = [
     SERVED,
     SINGLE,
     GROUP,
@@ -77,10 +81,15 @@ const SETS: [Set; 22] = [
     TABLES,
     JOINS,
     STRUCK,
+    ZONES,
     CHEST,
     SOURCE,
     NPM_PACKAGES,
+    MODULES,
 ];
+
+/// How the files of a `FileStore` begin that a node reads without changing them.
+const READ_WITHOUT_TOKEN: [&str; 2] = ["_revocations-", "_seats_"];
 
 /// Files and folders that belong together, and the range of releases that have them.
 #[derive(Clone, Copy)]
@@ -171,7 +180,8 @@ impl Fixture {
         // Each opening of a room has a new token, which is in the room's file.
         let now = read_all(&copy);
         for (file, bytes) in read_all(&self.path(name)) {
-            assert!(now.get(&file) != Some(&bytes), "the test never opened {name}/{file}");
+            let is_room = !READ_WITHOUT_TOKEN.iter().any(|start| file.starts_with(start));
+            assert!(!is_room || now.get(&file) != Some(&bytes), "the test never opened {name}/{file}");
         }
     }
 }

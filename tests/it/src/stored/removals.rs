@@ -13,7 +13,7 @@ use super::support::{FORTY_YEARS, call, gate_with_log, login_with, unix_time};
 /// A Unix time before all stored removals.
 const BEFORE_REMOVALS: u64 = 1_700_000_000;
 
-fn rules(namespace: &str) -> ChannelRules {
+pub(super) fn rules(namespace: &str) -> ChannelRules {
     ChannelRules::matching(&[&format!("{namespace}:{{uid}}/*")]).unwrap().removal_lasts(FORTY_YEARS)
 }
 
@@ -31,6 +31,14 @@ async fn codes(node: &Arc<Node>, issued: u64, channels: &[&str]) -> Vec<u32> {
     codes
 }
 
+/// Asserts that Ann was removed from `own:ann/notes` and `own:ann/team/*`.
+pub(super) async fn check_wildcard_removal(node: &Arc<Node>) {
+    let channels = ["own:ann/notes", "own:ann/team/a", "own:ann/other"];
+    assert_eq!(codes(node, BEFORE_REMOVALS, &channels).await, [403, 403, 200]);
+    // No claim decides here, so a newer token changes nothing.
+    assert_eq!(codes(node, unix_time().as_secs(), &channels).await, [403, 403, 200]);
+}
+
 /// The oldest of these dumps has only the plain record of `own:ann/team/*`, which states no scope.
 #[tokio::test]
 #[ignore = "needs PostgreSQL: runs alone"]
@@ -39,11 +47,7 @@ async fn with_postgres_a_wildcard_removal_of_each_release_denies_older_tokens() 
     for fixture in SCRIPTED.fixtures() {
         let app = gate_with_log().channels("own", rules("own"));
         let node = server.restore(&fixture, "scripted.sql.gz").serve(app).await;
-
-        let channels = ["own:ann/notes", "own:ann/team/a", "own:ann/other"];
-        assert_eq!(codes(&node, BEFORE_REMOVALS, &channels).await, [403, 403, 200]);
-        // No claim decides here, so a newer token changes nothing.
-        assert_eq!(codes(&node, unix_time().as_secs(), &channels).await, [403, 403, 200]);
+        check_wildcard_removal(&node).await;
         node.stop().await;
     }
 }

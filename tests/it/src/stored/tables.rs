@@ -4,8 +4,8 @@ use dunlin::Node;
 use serde_json::{Value, json};
 
 use super::database::Server;
-use super::fixtures::{ARENAS, JOINS, SCRIPTED, TABLES};
-use super::support::{becomes, gate_with_log, items};
+use super::fixtures::{ARENAS, JOINS, SCRIPTED, TABLES, ZONES};
+use super::support::{becomes, gate_with_log, items, texts};
 
 /// Waits until a channel's items have these events, tables, keys and titles.
 async fn has_rows(node: &Node, channel: &str, expected: Value) {
@@ -130,6 +130,28 @@ async fn with_postgres_stored_joins_keep_publishing_and_a_queued_recheck_is_carr
         reloads(&node, "log:new/issues", "issues", Value::Null).await;
         reloads(&node, "log:notes", "notes", json!(["4"])).await;
         becomes(async || database.sql("SELECT count(*) FROM dunlin.orders"), vec!["0".to_owned()]).await;
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn with_postgres_stored_whole_rows_and_hidden_keys_are_published_and_a_conflict_is_consumed() {
+    let row = |id: u32, title: &str| json!(["row", "drafts", id, title]);
+    let server = Server::start();
+    for fixture in ZONES.fixtures() {
+        let database = server.restore(&fixture, "zones.sql.gz");
+        assert_eq!(database.sql("SELECT kind FROM dunlin.orders"), ["conflict"]);
+        let node = database.serve(gate_with_log()).await;
+
+        // The table has row-level security.
+        reloads(&node, "log:salaries", "salaries", Value::Null).await;
+        database.sql("INSERT INTO drafts VALUES (3, 'a', 'new', 'secret')");
+        has_rows(&node, "log:drafts/a/rows", json!([row(1, "stored"), row(2, "queued"), row(3, "new")]))
+            .await;
+
+        becomes(async || database.sql("SELECT count(*) FROM dunlin.orders"), vec!["0".to_owned()]).await;
+        assert_eq!(texts(&node, "log:orders").await, json!(["first"]));
         node.stop().await;
     }
 }
