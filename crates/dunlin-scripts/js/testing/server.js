@@ -146,7 +146,7 @@ export class FakeServer {
         return this.#push(everyone.filter(({ slot }) => !fields.except?.includes(slot)), fields, body);
       }
       case "Remove":
-        session.hasLastRound = fields.afterSync;
+        if (!this.leavers.has(session)) session.hasLastRound = fields.afterSync;
         return this.remove(session, "removed");
       case "Schedule":
         return this.clock.set(fields, body);

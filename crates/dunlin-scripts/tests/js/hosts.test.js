@@ -116,10 +116,22 @@ function testLeaving(host) {
 
   test("a removed client doesn't see what the handler changes next", async () => {
     const { ann, bob } = await seat(host);
+    await becomes(host, () => bob.view?.notes, []);
 
     await ann.request("confide", "bob");
     await becomes(host, () => [bob.isMember, ann.view.notes], [false, ["secret", "bob removed, 1 left"]]);
     assert.deepEqual(bob.view.notes, []);
+  });
+
+  test("only the first `leave` decides whether a client receives a last state", async () => {
+    for (const afterSync of [false, true]) {
+      const { ann, bob } = await seat(host);
+      await becomes(host, () => bob.view?.notes, []);
+
+      await ann.request("kickTwice", ["bob", afterSync]);
+      await becomes(host, () => [bob.isMember, ann.view.notes], [false, ["kick", "bob removed, 1 left"]]);
+      assert.deepEqual(bob.view.notes, afterSync ? ["kick"] : []);
+    }
   });
 
   test("`end` sends the final state, and then runs `onLeave` and `onDispose`", async () => {

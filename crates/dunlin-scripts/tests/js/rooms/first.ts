@@ -90,6 +90,12 @@ export class Table extends Room {
       this.clients.find((client) => client.userId === outsider)?.leave();
       this.state.notes.push("secret");
     },
+    kickTwice: (_: Client, [userId, afterSync]: [string, boolean]) => {
+      const client = this.clients.find((other) => other.userId === userId)!;
+      client.leave({ afterSync });
+      client.leave({ afterSync: !afterSync });
+      this.state.notes.push("kick");
+    },
     schedule: (_: Client, [method, name, ms, data]: [TimerMethod, string, number, unknown?]) => {
       const earliest = this.time + ms;
       const due = this[method](name, ms, data) ?? this.dueTime(name)!;
