@@ -16,17 +16,17 @@ const ROOT_PAGES: [&str; 5] =
 /// The cap of each part, by its title in the table of contents. Raise one for a new topic, not for more
 /// detail.
 const WORDS_MAX: &[(&str, usize)] = &[
-    ("Start", 6_210),
-    ("Servers", 7_630),
-    ("Rooms", 18_620),
-    ("Web apps", 11_560),
-    ("Clients", 6_000),
-    ("Libraries", 3_220),
-    ("Operating", 15_790),
-    ("Migrating", 8_730),
-    ("Reference", 22_600),
-    ("Commands, settings and metrics", 13_650),
-    ("Client protocol", 6_760),
+    ("Start", 6_130),
+    ("Servers", 7_190),
+    ("Rooms", 16_130),
+    ("Web apps", 10_740),
+    ("Clients", 5_890),
+    ("Libraries", 3_090),
+    ("Operating", 12_790),
+    ("Migrating", 8_450),
+    ("Reference", 10_680),
+    ("Commands, settings and metrics", 12_300),
+    ("Client protocol", 6_610),
     (ROOT, 8_960),
     (CONTRIBUTORS, 18_010),
 ];
