@@ -336,6 +336,9 @@ impl Channels {
     /// The [common errors](Channels), and 503 if a node with channels or the registry is unreachable for 6 s.
     /// Also 503 if the log is unavailable or full. The reachable nodes have still removed the user. Retry to
     /// make that complete and durable.
+    ///
+    /// Code 400 with the reason `no_separator` if a final `*` follows no separator, unless `literal_removals`
+    /// is set. The user is then removed only from the channel with exactly that name.
     #[doc(alias = "unsubscribe", alias = "revoke")]
     pub async fn remove(&self, channel: &str, uid: &str) -> Result<Removed> {
         let removal = Removal::new(channel, uid);

@@ -48,6 +48,12 @@ pub(crate) fn removed() -> Error {
     rejected(Error::FORBIDDEN, "the user was removed from this channel", "removed")
 }
 
+pub(crate) fn no_separator() -> Error {
+    let message = "the user was removed from only one channel, because a wildcard needs a separator, as in \
+                   `org:acme/*`; set literal_removals if the `*` is part of the name";
+    rejected(Error::BAD_REQUEST, message, "no_separator")
+}
+
 pub(crate) fn irrevocable(cause: &Irrevocable) -> Error {
     rejected(Error::FORBIDDEN, cause.to_string(), "irrevocable_token")
 }

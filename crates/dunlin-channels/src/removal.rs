@@ -127,6 +127,25 @@ impl Removal {
         Some(if is_literal { Scope::Literal } else { Scope::Wildcard })
     }
 
+    /// Returns the scope by this node's rules, or else by those of the nodes that have the namespace.
+    async fn scope(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<Option<Scope>> {
+        match self.local_scope(own) {
+            Some(scope) => Ok(Some(scope)),
+            None => self.remote_scope(cluster).await,
+        }
+    }
+
+    /// Whether the name would be a wildcard if a separator preceded its final `*`.
+    async fn lacks_separator(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<bool> {
+        let Some(stem) = self.channel.strip_suffix('*') else { return Ok(false) };
+        if strip_wildcard(&self.channel).is_some() {
+            return Ok(false);
+        }
+
+        let separated = Self::new(&format!("{stem}/*"), &self.uid);
+        Ok(separated.scope(cluster, own).await? == Some(Scope::Wildcard))
+    }
+
     /// Returns the removal from the root channel, if this is a wildcard that has one.
     fn root(&self, scope: Scope) -> Option<Self> {
         if scope != Scope::Wildcard {
@@ -143,12 +162,15 @@ impl Removal {
     /// `own` contains this node's namespaces.
     pub(crate) async fn run(&self, cluster: &Cluster, own: Option<&Namespaces>) -> Result<Removed> {
         split_name(&self.channel)?;
-        let scope = match self.local_scope(own) {
-            Some(scope) => Some(scope),
-            None => self.remote_scope(cluster).await?,
-        };
+        let scope = self.scope(cluster, own).await?;
+        let lacks_separator = self.lacks_separator(cluster, own).await?;
 
         let named = self.run_in_scope(cluster, own, scope);
+        if lacks_separator {
+            // Remove first, or a user could evade removals by choosing such a name for a channel.
+            named.await?;
+            return Err(rejection::no_separator());
+        }
         let Some(root) = scope.and_then(|scope| self.root(scope)) else { return named.await };
 
         // Even if one node is unreachable, the others must apply both removals at once.

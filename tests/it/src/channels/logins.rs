@@ -357,12 +357,12 @@ async fn a_wildcard_removal_overrules_a_running_check() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_star_without_a_separator_is_literal() {
+async fn a_star_without_a_separator_fails_and_is_no_wildcard() {
     for name in ["chat:7*", "chat:*"] {
         let node = chat(ChannelRules::users().removal_lasts(HOUR)).local().await.unwrap();
         let ann = Member::connect(&node, "ann", false).await;
         ann.call("subscribe", json!({"key": "7/a"})).await.unwrap();
-        assert_eq!(channels(&node).remove(name, "ann").await.unwrap().count, 0, "{name}");
+        assert_eq!(channels(&node).remove(name, "ann").await.unwrap_err().code(), 400, "{name}");
         ann.call("subscribe", json!({"key": "7/b"})).await.unwrap();
         assert_eq!(channels(&node).failures()[0].channel, name);
     }

@@ -136,6 +136,29 @@ async fn nodes_with_different_rules_agree_on_a_removal() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_star_without_a_separator_removes_from_one_channel_and_fails_unless_removals_are_literal() {
+    for rules in Rules::ALL {
+        for origin in ["host", "bare"] {
+            let mut cluster = TestCluster::new();
+            cluster.start("host", rules.app()).await.unwrap();
+            cluster.start("bare", App::for_tests()).await.unwrap();
+            cluster.settle().await;
+            let mut ann = Member::connect(cluster.node("host"), "ann", false).await;
+            for key in ["7*", "7/a"] {
+                ann.call("subscribe", json!({ "key": key })).await.unwrap();
+            }
+
+            let result = channels(cluster.node(origin)).remove("chat:7*", "ann").await;
+
+            let outcome = result.map(|removed| removed.count).map_err(|error| error.code());
+            let expected = if rules.has_wildcards() { Err(400) } else { Ok(1) };
+            assert_eq!(outcome, expected, "{rules:?}, {origin}");
+            assert_eq!(ann.pushed("$channel.removed").await.len(), 1, "{rules:?}, {origin}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_receiver_decides_the_scope_of_a_request_without_one() {
     for receiver in Rules::ALL {
         let mut cluster = TestCluster::new();
