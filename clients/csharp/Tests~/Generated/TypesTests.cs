@@ -47,6 +47,12 @@ namespace Dunlin.Tests
             Assert.Equal("{}", new Odd.Deep().ToString());
         }
 
+        public static void A_128_bit_integer_is_exact_or_fails()
+        {
+            Assert.Equal("{\"vast\":18446744073709551615}", Odd.Deep.FromJson(Json("{'vast':18446744073709551615}")).ToString());
+            Assert.Throws<FormatException>(() => Odd.Deep.FromJson(Json("{'vast':18446744073709551617}")));
+        }
+
         public static void A_view_reads_as_empty_before_the_snapshot_and_follows_it_afterwards()
         {
             var gate = new FakeGate();

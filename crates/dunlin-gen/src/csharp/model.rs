@@ -342,18 +342,19 @@ fn form(shape: &Shape) -> (Form<'_>, bool) {
     (form, is_optional)
 }
 
-/// `usize` is used for counts, which are signed in C#. C# 9 has no 128-bit integers, so those are rounded.
+/// `usize` is used for counts, which are signed in C#. C# 9 has no 128-bit integers, so those get 64 bits,
+/// as in synchronized state, and reading a larger value throws.
 fn keyword(number: &Number) -> &'static str {
     match (number.is_integer, number.format.as_deref()) {
         (false, Some("float")) => "float",
-        (false, _) | (_, Some("int128" | "uint128")) => "double",
+        (false, _) => "double",
         (_, Some("uint8")) => "byte",
         (_, Some("int8")) => "sbyte",
         (_, Some("uint16")) => "ushort",
         (_, Some("int16")) => "short",
         (_, Some("uint32")) => "uint",
         (_, Some("int32")) => "int",
-        (_, Some("uint64")) => "ulong",
+        (_, Some("uint64" | "uint128")) => "ulong",
         _ => "long",
     }
 }

@@ -38,6 +38,16 @@ fn a_route_without_a_schema_takes_and_returns_json() {
 }
 
 #[test]
+fn a_128_bit_integer_is_never_read_as_a_float() {
+    let integer = |format| json!({ "type": "integer", "format": format });
+    let properties = json!({ "debt": integer("int128"), "gold": integer("uint128") });
+    let purse = json!({ "type": "object", "properties": properties, "required": ["debt", "gold"] });
+    let text = generate(json!({ "$defs": { "Purse": purse }, "routes": {} }));
+    assert_has(&text, &[" long Debt ", " ulong Gold "]);
+    assert!(!text.contains("AsDouble"), "{text}");
+}
+
+#[test]
 fn only_entering_routes_get_stay_and_sync() {
     let route = |target| json!({ "kind": "request", "room": { "target": target } });
     let routes =
