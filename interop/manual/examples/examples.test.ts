@@ -253,6 +253,18 @@ test("a zone loads a bag once, and saves it when its player leaves", async () =>
   vi.unstubAllGlobals();
 });
 
+test("a zone keeps a bag that it cannot save", async () => {
+  const fetch = async (url: string, request?: RequestInit) => (request ? new Response(null, { status: 500 }) : Response.json(["rope"]));
+  vi.stubGlobal("fetch", fetch);
+  const zone = await open(() => import("../zone.ts"), "Zone");
+  const ann = await zone.join("ann");
+
+  await expect(ann.leave()).rejects.toThrow("cannot save a bag: 500");
+
+  expect(zone.state.bags.get("ann")).toEqual(["rope"]);
+  vi.unstubAllGlobals();
+});
+
 test("a shutdown waits for the report of an exception", async () => {
   const hooks = { env: { REPORTS_URL: "http://reports.test/" }, onError: vi.fn(), onShutdown: vi.fn() };
   let respond = () => {};
