@@ -8,6 +8,7 @@
 //! - `receiving.rs` delivers. `sources.rs` announces this node's groups, and `source.rs` follows one sender.
 //! - `joins.rs` keeps a session from being a member twice, and `moves.rs` moves it between gates.
 //! - `takeovers.rs` holds broadcasts back during a join, and `positions.rs` says which ones to skip.
+//! - `arbitration.rs` lets the gate end a second membership that a join has missed.
 //! - `flushes.rs` keeps a join, a leave or a kick behind an earlier broadcast.
 //! - `seats.rs` announces the users that have seats in this node's rooms.
 //! - `keys.rs` derives the digests of names, and `frames.rs` converts pushes.
@@ -15,6 +16,7 @@
 //! Invariants: a recipient gets one sender's pushes once and in order, or a gap notice. One lock orders
 //! numbering a push, finding its recipients and moving a session. No application code runs under that lock.
 
+mod arbitration;
 mod flushes;
 mod frames;
 mod joins;

@@ -7,7 +7,7 @@
 //! gap notice.
 //!
 //! Invariant: a node gives a membership up only once the other one receives all broadcasts that it doesn't.
-//! When in doubt it keeps its own, because a duplicate is better than a silent loss.
+//! When in doubt it keeps its own, and leaves the decision to the gate (`arbitration.rs`).
 
 use std::sync::{Arc, Weak};
 
@@ -15,15 +15,14 @@ use bytes::Bytes;
 use dunlin_cluster_proto::frame::ReachRequest;
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::flushes::FLUSH;
 use super::keys::{self, Key};
 use super::positions::{Position, Positions};
 use super::receiving::respond;
+use super::subscribers::Response;
 use super::takeovers::Backlog;
 use super::{ClusterReach, State, report_gaps};
 use crate::context::AppContext;
@@ -86,6 +85,22 @@ impl ClusterReach {
             return None;
         }
 
+        let takeover = self.begin_holding_back(group, session);
+        let reach = self.weak.clone();
+        let group = group.clone();
+        let session = session.without_call();
+        Some(Box::pin(async move {
+            if let Some(takeover) = takeover {
+                takeover.run().await;
+            }
+            if let Some(reach) = reach.upgrade() {
+                reach.begin_arbitration(group.name(), &session);
+            }
+        }))
+    }
+
+    /// Returns `None` if no other node can be asked for the membership now.
+    fn begin_holding_back(&self, group: &LocalGroup, session: &Session) -> Option<RunningTakeover> {
         // A move merges the memberships of the two gates itself.
         let key = group.digest(keys::of_group);
         let mut state = self.state.lock();
@@ -95,21 +110,20 @@ impl ClusterReach {
         let id = state.takeovers.begin(key, session.id());
         drop(state);
 
-        let takeover = RunningTakeover {
+        Some(RunningTakeover {
             reach: self.weak.clone(),
             id,
             group: group.clone(),
             key,
             session: session.without_call(),
             delivered: Vec::new(),
-        };
-        Some(Box::pin(takeover.run()))
+        })
     }
 
     pub(super) fn handle_takeover(&self, app: &AppContext, peer: &Arc<Peer>, request: &ReachRequest) {
         let id = request.id;
         let takeover = serde_json::from_slice::<Takeover>(&request.body).ok();
-        let takeover = takeover.filter(|takeover| self.can_give_up(app, takeover));
+        let takeover = takeover.filter(|takeover| self.can_give_up(app, takeover, peer.node_id()));
         let (Some(takeover), Some(runtime)) = (takeover, app.runtime()) else {
             return respond(peer, id, Bytes::new());
         };
@@ -123,7 +137,7 @@ impl ClusterReach {
                 flushing.await;
             }
             let Some(reach) = reach.upgrade() else { return };
-            let Some(positions) = reach.give_up(&takeover) else {
+            let Some(positions) = reach.give_up(&takeover, peer.node_id()) else {
                 return respond(&peer, id, Bytes::new());
             };
 
@@ -137,16 +151,16 @@ impl ClusterReach {
         });
     }
 
-    fn can_give_up(&self, app: &AppContext, takeover: &Takeover) -> bool {
+    fn can_give_up(&self, app: &AppContext, takeover: &Takeover, taker: NodeId) -> bool {
         let state = self.state.lock();
-        self.member_to_give_up(app, &state, takeover).is_some()
+        self.member_to_give_up(app, &state, takeover, taker).is_some()
     }
 
     /// Ends a membership under the lock that a push holds to find its recipients, so the positions are exact.
-    fn give_up(&self, takeover: &Takeover) -> Option<Positions> {
+    fn give_up(&self, takeover: &Takeover, taker: NodeId) -> Option<Positions> {
         let app = self.mesh.app.upgrade()?;
         let state = self.state.lock();
-        let (group, member) = self.member_to_give_up(&app, &state, takeover)?;
+        let (group, member) = self.member_to_give_up(&app, &state, takeover, taker)?;
         let effect = group.release(&member).ok().filter(|effect| *effect != Effect::Unchanged)?;
 
         let mut positions = state.sources.positions(member.id());
@@ -166,6 +180,7 @@ impl ClusterReach {
         app: &AppContext,
         state: &State,
         takeover: &Takeover,
+        taker: NodeId,
     ) -> Option<(LocalGroup, Session)> {
         let id = SessionId::of(takeover.session);
         let group = app.groups.find(&takeover.group)?;
@@ -173,8 +188,10 @@ impl ClusterReach {
         let is_same = member.generation() == takeover.generation && self.gate_of(&member) == takeover.gate;
 
         // Two nodes that add the session at once must not both give it up.
-        let is_settled =
-            !state.transits.is_moving(id) && !state.takeovers.contains(group.digest(keys::of_group), id);
+        let key = group.digest(keys::of_group);
+        let is_settled = !state.transits.is_moving(id)
+            && !state.takeovers.contains(key, id)
+            && !state.takeovers.overdue_holders(key, id).contains(&taker);
         if is_same && is_settled { Some((group, member)) } else { None }
     }
 
@@ -187,21 +204,22 @@ impl ClusterReach {
     }
 
     /// Notifies a member if a node gives it up after the takeover has ended. Both have delivered to it since.
-    fn watch_late_responses(&self, session: Session, responses: Vec<oneshot::Receiver<Bytes>>) {
+    fn watch_late_response(&self, key: Key, session: Session, (holder, response): Response) {
+        self.state.lock().takeovers.add_overdue(key, session.id(), holder);
+
         // No link survives a longer stall, and its loss has its own notice.
         let time = self.mesh.waits.absence;
-        let watches = responses.into_iter().map(move |response| {
-            let session = session.clone();
-            async move {
-                if let Ok(Ok(body)) = timeout(time, response).await
-                    && !body.is_empty()
-                {
-                    report_gaps(&[session]);
-                }
+        let reach = self.weak.clone();
+        self.mesh.links.spawn(async move {
+            if let Ok(Ok(body)) = timeout(time, response).await
+                && !body.is_empty()
+            {
+                report_gaps(std::slice::from_ref(&session));
+            }
+            if let Some(reach) = reach.upgrade() {
+                reach.state.lock().takeovers.remove_overdue(key, session.id(), holder);
             }
         });
-        let watching = join_all(watches);
-        self.mesh.links.spawn(async move { drop(watching.await) });
     }
 }
 
@@ -248,18 +266,13 @@ impl RunningTakeover {
         let responses = reach.send_request(Scope::Holders(self.group.name()), TAKEOVER, body.into());
 
         let mut delivered = Vec::new();
-        let mut late = Vec::new();
-        for (_, mut response) in responses {
+        for (holder, mut response) in responses {
             let outcome = timeout_at(deadline, &mut response).await;
             match outcome {
                 Ok(Ok(body)) => delivered.extend(serde_json::from_slice::<Positions>(&body).ok()),
                 Ok(Err(_)) => {}
-                Err(_) => late.push(response),
+                Err(_) => reach.watch_late_response(self.key, self.session.clone(), (holder, response)),
             }
-        }
-
-        if !late.is_empty() {
-            reach.watch_late_responses(self.session.clone(), late);
         }
         delivered
     }

@@ -202,7 +202,8 @@ impl ClusterReach {
         let Some((mut state, recipient)) = self.replay_own_pushes(session, from, late, own_number) else {
             return;
         };
-        state.transits.arriving.remove(&session.id());
+        let claimed = state.transits.arriving.remove(&session.id()).map(|arriving| arriving.claimed);
+        let added: Vec<String> = recipient.groups.difference(&claimed.unwrap_or_default()).cloned().collect();
 
         let groups: Vec<LocalGroup> = recipient.groups.iter().map(|name| app.groups.local(name)).collect();
         let mut occupied = Vec::new();
@@ -223,6 +224,11 @@ impl ClusterReach {
         }
         for group in occupied {
             group.report_change();
+        }
+
+        // The previous gate has added these during the move, and may stop before it asks for an arbitration.
+        for name in &added {
+            self.begin_arbitration(name, session);
         }
     }
 

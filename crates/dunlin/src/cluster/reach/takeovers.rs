@@ -26,6 +26,8 @@ pub(super) struct Takeovers {
     /// Oldest first.
     by_group: HashMap<Key, Vec<Entry>>,
     last_id: u64,
+    /// The nodes that have missed a takeover's deadline, and may still give the membership up.
+    overdue: HashMap<(Key, SessionId), Vec<NodeId>>,
 }
 
 struct Entry {
@@ -61,6 +63,24 @@ impl Takeovers {
 
     pub(super) fn contains(&self, key: Key, session: SessionId) -> bool {
         self.by_group.get(&key).is_some_and(|entries| entries.iter().any(|entry| entry.session == session))
+    }
+
+    pub(super) fn overdue_holders(&self, key: Key, session: SessionId) -> &[NodeId] {
+        self.overdue.get(&(key, session)).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    pub(super) fn add_overdue(&mut self, key: Key, session: SessionId, holder: NodeId) {
+        self.overdue.entry((key, session)).or_default().push(holder);
+    }
+
+    pub(super) fn remove_overdue(&mut self, key: Key, session: SessionId, holder: NodeId) {
+        let Some(holders) = self.overdue.get_mut(&(key, session)) else { return };
+        if let Some(index) = holders.iter().position(|node| *node == holder) {
+            holders.swap_remove(index);
+        }
+        if holders.is_empty() {
+            self.overdue.remove(&(key, session));
+        }
     }
 
     /// Returns the IDs of the sessions that have been added to a push's groups, and are being taken over.

@@ -95,6 +95,27 @@ async fn changes_of_a_call_that_runs_at_the_old_gate_follow_the_session() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_of_a_backend_that_its_old_gate_adds_during_a_move_keeps_one_membership() {
+    let mut cluster = two_nodes(chat).await;
+    let backend = App::for_tests().route("Lobby.join", |session: Session, groups: Groups| async move {
+        Ok(groups.group("pond").add(&session)?)
+    });
+    cluster.start("backend", backend).await.unwrap();
+    sleep(MOMENT).await;
+
+    let nodes = [cluster.node("one"), cluster.node("two"), cluster.node("backend")];
+    let mut player = Player::connect(nodes[0]).await;
+    player.request("Lobby.join", "0").await;
+    player.ask("Chat.join", "200");
+    player.flush().await;
+    sleep(MOMENT).await;
+    player.resume_at(nodes[1]).await;
+    sleep(10 * MOMENT).await;
+
+    assert_eq!(nodes.map(|node| members(node)), [0, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_stays_in_the_group_of_the_node_that_has_its_key() {
     let cluster = two_nodes(|| chat().dispatch_by("Chat", |_| b"pond".to_vec())).await;
     let mut other = member_at(cluster.node("one")).await;

@@ -1,9 +1,12 @@
 //! A second node adds a member while broadcasts are on their way to it.
 
-use dunlin::{LocalClient, TestCluster};
+use std::sync::Arc;
+
+use dunlin::{App, Error, Groups, LocalClient, Session, TestCluster};
+use tokio::sync::Barrier;
 use tokio::time::sleep;
 
-use super::{MOMENT, call, line, member, pond, received, start};
+use super::{MOMENT, OUTAGE, call, chat, line, member, pond, received, start};
 
 const NODES: [&str; 4] = ["Gate", "A", "B", "Sender"];
 
@@ -84,4 +87,68 @@ async fn a_member_learns_of_a_broadcast_that_reaches_its_previous_holder_too_lat
     pond(&cluster, "Sender").broadcast(&line("next")).unwrap();
 
     assert_eq!(received(&ann).await, ["gap", "next"]);
+}
+
+/// Adds a route whose caller joins the group later, when the barrier opens.
+fn with_later_join(service: &str, barrier: Arc<Barrier>) -> App {
+    chat(service).route(&format!("{service}.join_later"), move |session: Session, groups: Groups| {
+        let barrier = barrier.clone();
+        async move {
+            let pond = groups.group("pond");
+            tokio::spawn(async move {
+                barrier.wait().await;
+                pond.add(&session).unwrap();
+            });
+            Ok::<_, Error>(())
+        }
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_two_nodes_that_add_a_session_at_once_keeps_it() {
+    for holders in [["A", "B"], ["Gate", "B"]] {
+        // Nodes with other members attempt takeovers, whose deadline the longer stall exceeds.
+        for (has_others, stall) in [(false, 2 * MOMENT), (true, 2 * MOMENT), (true, 12 * MOMENT)] {
+            let barrier = Arc::new(Barrier::new(3));
+            let mut cluster = TestCluster::new();
+            for name in NODES {
+                cluster.start(name, with_later_join(name, barrier.clone())).await.unwrap();
+            }
+            sleep(MOMENT).await;
+
+            let ann = cluster.connect("Gate").await.unwrap();
+            let mut others = Vec::new();
+            for holder in holders {
+                if has_others {
+                    others.push(member(&cluster, holder, holder).await);
+                }
+                call(&ann, &format!("{holder}.join_later")).await;
+            }
+            cluster.cut(holders[0], holders[1]);
+            barrier.wait().await;
+            sleep(stall).await;
+            cluster.heal();
+            sleep(OUTAGE).await;
+
+            let case = format!("{holders:?}, other members: {has_others}, stalled for {stall:?}");
+            let delivery = pond(&cluster, "Sender").push(&line("hi")).await.unwrap();
+            assert_eq!(delivery.queued, others.len() + 1, "{case}");
+            let lines = received(&ann).await;
+            assert!(lines == ["hi"] || lines == ["gap", "hi"], "{case}: {lines:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_gate_leaves_a_member_to_one_of_two_nodes_without_a_link_and_the_member_is_notified() {
+    let cluster = start(&NODES).await;
+    cluster.cut("A", "B");
+    sleep(OUTAGE).await;
+
+    let ann = member_on(&cluster, "A").await;
+    call(&ann, "B.join").await;
+    sleep(MOMENT).await;
+
+    pond(&cluster, "Sender").broadcast(&line("hi")).unwrap();
+    assert_eq!(received(&ann).await, ["gap", "hi"]);
 }

@@ -1,0 +1,236 @@
+//! Ends the second membership that a takeover has missed, because two nodes added the session at the same
+//! moment, while it moved, or without a link between them.
+//!
+//! After a join, the new holder asks the session's gate, which has a link to every holder, to look for others
+//! and evict all but one. An evicted holder sends the member a gap notice, behind its last duplicate. No call
+//! or broadcast waits for any of this. A Go gate takes no part, so the new holder acts for it.
+//!
+//! Invariant: the keeper has confirmed its membership after all others have, so it hasn't given it up to one
+//! of them. A holder doesn't count while its takeover can still take effect, and asks the gate afterward.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use dunlin_cluster_proto::frame::ReachRequest;
+use dunlin_ids::NodeId;
+use dunlin_links::Peer;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::receiving::respond;
+use super::{ClusterReach, State, TICK_INTERVAL, keys, report_gaps};
+use crate::context::AppContext;
+use crate::group::{Effect, LocalGroup};
+use crate::reach::{RESPONSE_TIMEOUT, Scope};
+use crate::session::{Session, SessionId};
+
+/// Asks a gate to arbitrate a [`Member`]'s holders. It confirms once at most one is left.
+pub(super) const ARBITRATE: &str = "arbitrate";
+/// Asks a node to confirm that it holds a [`Member`].
+pub(super) const HOLDS: &str = "holds";
+/// Makes a node give a [`Member`] up.
+pub(super) const EVICT: &str = "evict";
+
+/// The response that confirms any of these requests.
+const CONFIRMED: &[u8] = b"true";
+/// Attempts are a tick apart, so they outlast a move or a stall of a minute.
+const ATTEMPTS_MAX: usize = 120;
+
+#[derive(Serialize, Deserialize)]
+struct Member {
+    group: String,
+    session: u64,
+    generation: u32,
+}
+
+#[derive(Default)]
+struct Responses {
+    confirmed: BTreeSet<NodeId>,
+    silent: BTreeSet<NodeId>,
+}
+
+/// The holders' side.
+impl ClusterReach {
+    /// Ensures in the background that a new member is left with one holder.
+    pub(super) fn begin_arbitration(&self, group: &str, session: &Session) {
+        let Some(runtime) = session.app().runtime() else { return };
+        let member =
+            Member { group: group.to_owned(), session: session.id().get(), generation: session.generation() };
+        runtime.spawn(request_with_retries(self.weak.clone(), session.without_call(), member));
+    }
+
+    /// Returns `false` if it takes another attempt.
+    async fn request_arbitration(&self, session: &Session, member: &Member) -> bool {
+        let key = keys::of_group(&member.group);
+        let is_overdue = !self.state.lock().takeovers.overdue_holders(key, session.id()).is_empty();
+        if is_overdue {
+            return false;
+        }
+
+        match session.gate() {
+            Some(gate) if !session.is_served_here() => {
+                self.ask_about(member, ARBITRATE, BTreeSet::from([gate])).await.confirmed.contains(&gate)
+            }
+            _ => self.arbitrate(session, member, self.mesh.id()).await,
+        }
+    }
+
+    /// Handles [`HOLDS`] and [`EVICT`].
+    pub(super) fn handle_arbiters_request(&self, peer: &Peer, request: &ReachRequest) {
+        let member = serde_json::from_slice::<Member>(&request.body);
+        let is_confirmed = member.is_ok_and(|member| self.run_as_holder(&request.kind, &member));
+        respond(peer, request.id, response_of(is_confirmed));
+    }
+
+    /// Returns whether this node held the member, and evicts it if `kind` is [`EVICT`].
+    fn run_as_holder(&self, kind: &str, member: &Member) -> bool {
+        let Some(app) = self.mesh.app.upgrade() else { return false };
+        let state = self.state.lock();
+        let Some((group, session)) = member.find_settled(&app, &state) else { return false };
+        if kind != EVICT {
+            return true;
+        }
+
+        let effect = group.release(&session).unwrap_or(Effect::Unchanged);
+        drop(state);
+
+        // Push filters and hooks are application code, so they run after unlocking.
+        if effect != Effect::Unchanged {
+            report_gaps(&[session]);
+        }
+        if effect == Effect::FirstOrLast {
+            group.report_change();
+        }
+        true
+    }
+}
+
+/// The gate's side.
+impl ClusterReach {
+    pub(super) fn handle_arbitrate(&self, app: &AppContext, peer: &Arc<Peer>, request: &ReachRequest) {
+        let id = request.id;
+        let member = serde_json::from_slice::<Member>(&request.body).ok();
+        let session = member.as_ref().and_then(|member| app.open_sessions.get(SessionId::of(member.session)));
+        let (Some(member), Some(session), Some(reach), Some(runtime)) =
+            (member, session, self.weak.upgrade(), app.runtime())
+        else {
+            return respond(peer, id, Bytes::new());
+        };
+
+        let peer = peer.clone();
+        runtime.spawn(async move {
+            let is_done = reach.arbitrate(&session, &member, peer.node_id()).await;
+            respond(&peer, id, response_of(is_done));
+        });
+    }
+
+    /// Evicts all holders but one. Returns `false` if a second one may be left.
+    async fn arbitrate(&self, session: &Session, member: &Member, new_holder: NodeId) -> bool {
+        if !self.can_arbitrate(session) {
+            return false;
+        }
+
+        let own = self.mesh.id();
+        let key = keys::of_group(&member.group);
+        let mut candidates: BTreeSet<NodeId> = self.state.lock().subscribers.holders(key).collect();
+        candidates.insert(new_holder);
+        if self.run_as_holder(HOLDS, member) {
+            candidates.insert(own);
+        }
+
+        if candidates.len() > 1 {
+            let Responses { confirmed: holders, silent } = self.ask_about(member, HOLDS, candidates).await;
+            if holders.len() > 1 && !self.evict_all_but_one(session, member, holders).await {
+                return false;
+            }
+            if session.nodes_with_copies().iter().any(|node| silent.contains(node)) {
+                return false;
+            }
+        }
+        self.can_arbitrate(session)
+    }
+
+    /// During a move, a membership may be in transit between two gates.
+    fn can_arbitrate(&self, session: &Session) -> bool {
+        session.is_served_here() && !self.state.lock().transits.is_moving(session.id())
+    }
+
+    async fn evict_all_but_one(
+        &self,
+        session: &Session,
+        member: &Member,
+        mut holders: BTreeSet<NodeId>,
+    ) -> bool {
+        // Concurrent arbitrations choose alike. The gate's membership lasts as long as the session.
+        let own = self.mesh.id();
+        let keeper =
+            if !session.is_remote() && holders.remove(&own) { Some(own) } else { holders.pop_last() };
+
+        let Responses { confirmed, .. } = self.ask_about(member, HOLDS, keeper.into_iter().collect()).await;
+        if confirmed.is_empty() || !self.can_arbitrate(session) {
+            return false;
+        }
+        self.ask_about(member, EVICT, holders).await.silent.is_empty()
+    }
+
+    /// Runs a request on these nodes, which may include this one.
+    async fn ask_about(&self, member: &Member, kind: &str, mut nodes: BTreeSet<NodeId>) -> Responses {
+        let mut responses = Responses::default();
+        let own = self.mesh.id();
+        if nodes.remove(&own) && self.run_as_holder(kind, member) {
+            responses.confirmed.insert(own);
+        }
+
+        // An arbitration makes up to three round trips of its own.
+        let round_trips: u32 = if kind == ARBITRATE { 4 } else { 1 };
+        let deadline = Instant::now() + RESPONSE_TIMEOUT * round_trips * self.mesh.waits.slowness;
+        let others: Vec<NodeId> = nodes.into_iter().collect();
+        let body = serde_json::to_vec(member).expect("a member has only a text and numbers");
+        let pending = self.send_request(Scope::Nodes(&others), kind, body.into());
+
+        for (node, response) in pending {
+            match timeout_at(deadline, response).await {
+                Ok(Ok(body)) if body == CONFIRMED => _ = responses.confirmed.insert(node),
+                Ok(Ok(_)) => {}
+                Ok(Err(_)) | Err(_) => _ = responses.silent.insert(node),
+            }
+        }
+        responses
+    }
+}
+
+impl Member {
+    /// Finds the membership on this node, unless a move or a takeover may still change its holders.
+    fn find_settled(&self, app: &AppContext, state: &State) -> Option<(LocalGroup, Session)> {
+        let id = SessionId::of(self.session);
+        let group = app.groups.find(&self.group)?;
+        let session = group.member(id)?;
+        let is_same = session.generation() == self.generation && !session.is_closed();
+
+        let key = group.digest(keys::of_group);
+        let is_settled = !state.transits.is_moving(id)
+            && !state.takeovers.contains(key, id)
+            && state.takeovers.overdue_holders(key, id).is_empty();
+        if is_same && is_settled { Some((group, session)) } else { None }
+    }
+}
+
+async fn request_with_retries(reach: Weak<ClusterReach>, session: Session, member: Member) {
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(reach) = reach.upgrade() else { return };
+        let has_ended = session.is_closed() || session.generation() != member.generation;
+        if has_ended || reach.request_arbitration(&session, &member).await {
+            return;
+        }
+        drop(reach);
+        sleep(TICK_INTERVAL).await;
+    }
+
+    let Member { group, session: id, .. } = member;
+    tracing::warn!(%group, session = id, "a gate did not confirm that only one node holds a group's member");
+}
+
+fn response_of(is_confirmed: bool) -> Bytes {
+    if is_confirmed { Bytes::from_static(CONFIRMED) } else { Bytes::new() }
+}
