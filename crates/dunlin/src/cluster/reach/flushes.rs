@@ -26,7 +26,8 @@ use crate::session::{RemoteGate as _, SessionId};
 
 /// A request that does nothing. Its response proves that all earlier frames have been handled.
 pub(super) const FLUSH: &str = "flush";
-/// Same as [`FLUSH`], but also covers the pushes that the receiver has passed on to its members' gates.
+/// Same as [`FLUSH`], but also covers the pushes that the receiver has passed on to its members' gates, and
+/// those that its takeovers are holding back.
 pub(super) const FLUSH_TO_GATES: &str = "flush_to_gates";
 
 impl ClusterReach {
@@ -68,6 +69,27 @@ impl ClusterReach {
     }
 
     pub(super) fn handle_flush_to_gates(&self, app: &AppContext, peer: &Arc<Peer>, id: u64) {
+        let backlogs = self.state.lock().takeovers.watch_backlogs();
+        let Some(runtime) = app.runtime().filter(|_| !backlogs.is_empty()) else {
+            return self.respond_after_gates(app, peer, id);
+        };
+
+        let reach = self.weak.clone();
+        let peer = peer.clone();
+        runtime.spawn(async move {
+            // Each takeover has a deadline.
+            for mut backlog in backlogs {
+                backlog.changed().await.ok();
+            }
+            if let Some(reach) = reach.upgrade()
+                && let Some(app) = reach.mesh.app.upgrade()
+            {
+                reach.respond_after_gates(&app, &peer, id);
+            }
+        });
+    }
+
+    fn respond_after_gates(&self, app: &AppContext, peer: &Arc<Peer>, id: u64) {
         // Only a node with copies of sessions holds members for other gates.
         let gates: Vec<_> = self.mesh.gates.lock().iter().map(|(node, gate)| (*node, gate.clone())).collect();
         let with_copies: HashSet<NodeId> = gates

@@ -7,6 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use dunlin_ids::NodeId;
+use tokio::sync::watch;
 
 use super::keys::{self, Key};
 use super::positions::Positions;
@@ -34,6 +35,8 @@ struct Entry {
     id: u64,
     session: SessionId,
     backlog: Backlog,
+    /// Set by the first push that is held back. The channel closes when the takeover ends.
+    ending: Option<watch::Sender<()>>,
 }
 
 /// Other nodes' broadcasts for one new member, in the order of their arrival.
@@ -56,7 +59,7 @@ impl Takeovers {
     /// Returns the takeover's ID.
     pub(super) fn begin(&mut self, key: Key, session: SessionId) -> u64 {
         self.last_id += 1;
-        let entry = Entry { id: self.last_id, session, backlog: Backlog::default() };
+        let entry = Entry { id: self.last_id, session, backlog: Backlog::default(), ending: None };
         self.by_group.entry(key).or_default().push(entry);
         self.last_id
     }
@@ -120,10 +123,17 @@ impl Takeovers {
 
                 let push = Arc::clone(shared.get_or_insert_with(|| Arc::new(push.clone())));
                 entry.backlog.add(HeldPush { sender, number, generation: member.generation(), push });
+                entry.ending.get_or_insert_with(|| watch::Sender::new(()));
                 skipped.sessions.insert(entry.session);
                 skipped.deferred += 1;
             }
         }
+    }
+
+    /// Returns channels that close once the pushes that have been held back so far are sent.
+    pub(super) fn watch_backlogs(&self) -> Vec<watch::Receiver<()>> {
+        let endings = self.by_group.values().flatten().filter_map(|entry| entry.ending.as_ref());
+        endings.map(watch::Sender::subscribe).collect()
     }
 
     /// Takes a takeover's backlog, or ends the takeover if that is empty.

@@ -114,6 +114,30 @@ async fn a_kick_does_not_overtake_the_broadcast_that_announces_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_kick_does_not_overtake_a_broadcast_that_a_takeover_holds_back() {
+    for taker in ["Gate", "Taker"] {
+        let (mut cluster, _bob, ann) = start().await;
+        cluster.start("Taker", app("Taker")).await.unwrap();
+        sleep(MOMENT).await;
+        let admin = cluster.connect("Sender").await.unwrap();
+
+        // The join waits for `Holder`, and the kick may come before its response.
+        let joining = async { drop(ann.request::<()>(&format!("{taker}.join"), ()).await) };
+        let banning = async {
+            sleep(MOMENT / 2).await;
+            assert_eq!(admin.request::<usize>("Sender.ban", ()).await.unwrap(), 1);
+        };
+        let calls = async {
+            tokio::join!(joining, banning);
+        };
+        with_stall(&cluster, (taker, "Holder"), calls).await;
+
+        assert_eq!(received(&ann).await, ["ann is banned"], "{taker}");
+        assert_eq!(ann.closed().await, LocalEnd::Kicked { reason: "banned".to_owned() });
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_count_behind_a_repeated_join_counts_the_member_once() {
     let (_cluster, _bob, ann) = start().await;
     for node in ["Holder", "Sender", "Gate", "Holder"] {
