@@ -339,6 +339,9 @@ pub struct Push {
     /// For each session, the [generation](Versions::generation) that the push is meant for. Empty for any.
     #[prost(uint32, repeated, tag = "6")]
     pub generations: Vec<u32>,
+    /// If set, the gate skips the sessions that have already received a push with this ID.
+    #[prost(fixed64, optional, tag = "7")]
+    pub dedup_id: Option<u64>,
 }
 
 /// Asks the receiver to end one of its sessions.

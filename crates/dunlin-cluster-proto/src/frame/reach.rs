@@ -88,6 +88,9 @@ pub struct Broadcast {
     /// Sessions that are skipped.
     #[prost(fixed64, repeated, tag = "11")]
     pub except: Vec<u64>,
+    /// A random ID for a push to several groups, which the holders pass on to their members' gates.
+    #[prost(fixed64, optional, tag = "12")]
+    pub dedup_id: Option<u64>,
 }
 
 /// Asks for the pushes that a session has missed while it moved to the subscriber.

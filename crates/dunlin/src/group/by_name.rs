@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use super::closing::ClosingSessions;
 use super::pending::PendingChanges;
+use super::receipts::Receipts;
 use super::{Group, GroupInner, LocalGroup};
 use crate::context::AppContext;
 use crate::opaque_cell::OpaqueCell;
@@ -36,6 +37,7 @@ pub(crate) struct Registry {
     occupied: SortedNames,
     closing: ClosingSessions,
     pending: PendingChanges,
+    receipts: Receipts,
 }
 
 impl Groups {
@@ -52,6 +54,10 @@ impl Groups {
     #[inline]
     pub(crate) fn pending(&self) -> &PendingChanges {
         &self.0.pending
+    }
+
+    pub(super) fn receipts(&self) -> &Receipts {
+        &self.0.receipts
     }
 
     pub(super) fn occupied(&self) -> &SortedNames {

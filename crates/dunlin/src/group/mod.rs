@@ -6,6 +6,7 @@
 //! - `named.rs` has [`Group`], which spans all nodes, and `by_name.rs` the registry of names.
 //! - `order.rs` pages through the members, and `closing.rs` helps to count them.
 //! - `pending.rs` delays responses until other nodes know of a change, and `cluster.rs` serves the cluster.
+//! - `receipts.rs` drops the second copy of a push to several groups.
 //!
 //! Lock order: the session's lock, then the group's. This ensures that a session that ends while it's being
 //! added doesn't stay in the group.
@@ -17,6 +18,7 @@ mod leave;
 mod named;
 mod order;
 mod pending;
+mod receipts;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -484,9 +486,14 @@ pub(crate) fn deliver(
     let mut too_long = None;
     let mut wakeups = Wakeups { app, by_shard: vec![Vec::new(); app.inboxes.len()] };
     let mut remote = RemoteBatch::default();
+    let dedup_id = outgoing.content().dedup_id;
 
     for session in sessions {
         if !filter(session) {
+            continue;
+        }
+        if dedup_id.is_some_and(|id| app.groups.receipts().is_duplicate(id, session)) {
+            delivery.queued += 1;
             continue;
         }
         if let Home::Gate(gate) = &*session.home()

@@ -35,8 +35,8 @@ pub enum Recipients {
     All,
     /// All members of a group.
     Group(String),
-    /// The members of these groups. A session receives the event once from each node that has added it to
-    /// any of them.
+    /// The members of these groups. A member of several receives the event once, but is counted by each node
+    /// that has added it to any of them.
     Groups(Vec<String>),
     /// All sessions of these users.
     Users(Vec<String>),
@@ -59,7 +59,8 @@ impl Push {
     /// Creates a push whose payload is sent unchanged. `except` has the IDs of sessions to skip.
     #[must_use]
     pub fn raw(route: String, body: Bytes, to: Recipients, except: BTreeSet<u64>) -> Self {
-        let content = PushContent { route: route.into(), body, is_text: false, coalesce_key: None };
+        let content =
+            PushContent { route: route.into(), body, is_text: false, coalesce_key: None, dedup_id: None };
         Self { content, to, except }
     }
 

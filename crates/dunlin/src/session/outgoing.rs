@@ -58,6 +58,8 @@ pub(crate) struct PushContent<'a> {
     pub(crate) is_text: bool,
     /// This push may replace a queued one with the same key.
     pub(crate) coalesce_key: Option<u64>,
+    /// Identifies a push that several nodes may send to one session, whose gate keeps only the first.
+    pub(crate) dedup_id: Option<u64>,
 }
 
 impl PushContent<'_> {
@@ -67,12 +69,13 @@ impl PushContent<'_> {
     }
 
     pub(crate) fn to_owned(&self) -> PushContent<'static> {
-        let Self { route, body, is_text, coalesce_key } = self;
+        let Self { route, body, is_text, coalesce_key, dedup_id } = self;
         PushContent {
             route: Cow::Owned(route.clone().into_owned()),
             body: body.clone(),
             is_text: *is_text,
             coalesce_key: *coalesce_key,
+            dedup_id: *dedup_id,
         }
     }
 }
@@ -114,12 +117,14 @@ impl<'a> Outgoing<'a> {
             body: Bytes::from(body),
             is_text: app.serializer.is_text() && !E::IS_BINARY,
             coalesce_key: event.coalesce_key(),
+            dedup_id: None,
         };
         Ok(Self::new(app, content))
     }
 
     pub(crate) fn raw(app: &'a AppContext, route: &'a str, body: Bytes) -> Self {
-        Self::new(app, PushContent { route: Cow::Borrowed(route), body, is_text: false, coalesce_key: None })
+        let route = Cow::Borrowed(route);
+        Self::new(app, PushContent { route, body, is_text: false, coalesce_key: None, dedup_id: None })
     }
 
     pub(crate) fn content(&self) -> &PushContent<'a> {

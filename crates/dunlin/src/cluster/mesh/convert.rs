@@ -198,6 +198,7 @@ pub(in crate::cluster) fn push(content: &PushContent<'_>, sessions: &[Addressee]
         body: content.body.clone(),
         is_text: content.is_text,
         coalesce_key: content.coalesce_key,
+        dedup_id: content.dedup_id,
     }
 }
 
@@ -207,6 +208,7 @@ pub(in crate::cluster) fn content(push: &Push) -> PushContent<'_> {
         body: push.body.clone(),
         is_text: push.is_text,
         coalesce_key: push.coalesce_key,
+        dedup_id: push.dedup_id,
     }
 }
 

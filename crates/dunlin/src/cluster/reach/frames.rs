@@ -9,12 +9,13 @@ use crate::session::PushContent;
 
 /// Returns the frame without its number.
 pub(super) fn frame_of(push: &Push) -> Broadcast {
-    let PushContent { route, body, is_text, coalesce_key } = &push.content;
+    let PushContent { route, body, is_text, coalesce_key, dedup_id } = &push.content;
     let mut frame = Broadcast {
         route: route.to_string(),
         body: body.clone(),
         is_text: *is_text,
         coalesce_key: *coalesce_key,
+        dedup_id: *dedup_id,
         except: push.except.iter().copied().collect(),
         ..Broadcast::default()
     };
@@ -29,6 +30,7 @@ pub(super) fn frame_of(push: &Push) -> Broadcast {
 }
 
 pub(super) fn push_of(frame: Broadcast) -> Push {
+    let dedup_id = frame.dedup_id;
     let Broadcast { route, body, is_text, coalesce_key, groups, users, session, is_for_all, except, .. } =
         frame;
     let to = match (<[String; 1]>::try_from(groups), session) {
@@ -39,7 +41,7 @@ pub(super) fn push_of(frame: Broadcast) -> Push {
         _ => Recipients::Users(users),
     };
 
-    let content = PushContent { route: route.into(), body, is_text, coalesce_key };
+    let content = PushContent { route: route.into(), body, is_text, coalesce_key, dedup_id };
     Push { content, to, except: except.into_iter().collect() }
 }
 

@@ -1,5 +1,6 @@
 //! Sends this node's pushes and requests, and collects the other nodes' responses.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -38,9 +39,10 @@ impl ClusterReach {
         author: Option<SessionId>,
     ) -> Result<(), BroadcastError> {
         let app = self.mesh.app.upgrade().ok_or(BroadcastError::Closed)?;
+        let push = with_dedup_id(push);
         let author = if push.to.groups().is_empty() { None } else { author };
         let Dispatched { sessions, skipped, keys, holds_author, .. } =
-            self.dispatch(&app, push, author, false);
+            self.dispatch(&app, &push, author, false);
         push.send(&app, &sessions, &skipped)?;
 
         if !holds_author && let Some(author) = author {
@@ -59,7 +61,8 @@ impl ClusterReach {
         let mut sum = Delivery::default();
         let mut responses = Vec::new();
         if let Some(app) = self.mesh.app.upgrade() {
-            let dispatched = self.dispatch(&app, push, None, true);
+            let push = with_dedup_id(push);
+            let dispatched = self.dispatch(&app, &push, None, true);
             sum = push.send_counted(&app, &dispatched.sessions, &dispatched.skipped);
             responses = dispatched.responses;
         }
@@ -185,4 +188,13 @@ impl ClusterReach {
             timeout_at(deadline, self.ask(Scope::Gates, FLUSH, Bytes::new())).await.ok();
         }
     }
+}
+
+/// Marks a push to several groups, because each of a session's holders sends it to the gate.
+fn with_dedup_id(push: &Push) -> Cow<'_, Push> {
+    let mut marked = Cow::Borrowed(push);
+    if push.to.groups().len() > 1 {
+        marked.to_mut().content.dedup_id = Some(fastrand::u64(..));
+    }
+    marked
 }

@@ -4,8 +4,10 @@ mod failures;
 mod order;
 mod takeovers;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dunlin::internal::reach::{Push, Reach, Recipients};
 use dunlin::{
     Admitted, App, Error, Event, Group, Groups, LocalClient, LocalEnd, Msg, Session, SessionGap, TestCluster,
     Users,
@@ -34,6 +36,9 @@ fn chat(service: &str) -> App {
         })
         .route(&route("join"), |session: Session, groups: Groups| async move {
             Ok(groups.group("pond").add(&session)?)
+        })
+        .route(&route("join_lake"), |session: Session, groups: Groups| async move {
+            Ok(groups.group("lake").add(&session)?)
         })
         .route(&route("greet"), |session: Session, groups: Groups| async move {
             let pond = groups.group("pond");
@@ -318,6 +323,27 @@ async fn a_session_is_a_member_once_whichever_nodes_add_and_remove_it() {
     assert_eq!(pond(&cluster, "A").local().count(), 0);
     assert!(!ann.request::<bool>("Gate.is_member", ()).await.unwrap());
     call(&ann, "B.leave").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_push_to_two_groups_arrives_once_whichever_nodes_hold_the_memberships() {
+    let to = Recipients::Groups(vec!["pond".to_owned(), "lake".to_owned()]);
+    let push = Push::raw("onLine".to_owned(), r#""hi""#.into(), to, BTreeSet::new());
+
+    for (of_pond, of_lake) in [("A", "B"), ("Gate", "B"), ("A", "A")] {
+        let cluster = start(&["Gate", "A", "B"]).await;
+        let ann = cluster.connect("Gate").await.unwrap();
+        call(&ann, &format!("{of_pond}.join")).await;
+        call(&ann, &format!("{of_lake}.join_lake")).await;
+
+        for sender in ["Gate", "A", "B"] {
+            // The same event is sent twice, which makes two pushes.
+            let reach = cluster.node(sender).extract::<Reach>().unwrap();
+            reach.push(&push).await.unwrap();
+            reach.push_without_waiting(push.clone());
+            assert_eq!(received(&ann).await, ["hi", "hi"], "held by {of_pond} and {of_lake}, from {sender}");
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
