@@ -16,7 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// The folders in the order of their releases, each with the start of a SHA-256 hash of its files.
-const RELEASES: [(&str, u32); 10] = [
+const RELEASES: [(&str, u32); 11] = [
     ("c3559cd", 0x2be5_f576),
     ("b0d6e39", 0xe290_590c),
     ("84bf08c", 0x1b3b_d6de),
@@ -27,6 +27,7 @@ const RELEASES: [(&str, u32); 10] = [
     ("159b6a0", 0x133a_e364),
     ("18c45de", 0x5ca2_062e),
     ("e1c365b", 0xafa0_d00b),
+    ("1f02c73", 0x5689_3471),
 ];
 
 pub(super) const SERVED: Set = Set::new(&["served"], "c3559cd", "c3559cd");
@@ -54,6 +55,8 @@ pub(super) const STRUCK: Set =
     Set::new(&["struck", "struck.sql.gz", "struck-cluster.sql.gz"], "18c45de", "18c45de");
 pub(super) const ZONES: Set =
     Set::new(&["zones", "zones.sql.gz", "zones-cluster.sql.gz", "zones.json"], "e1c365b", "e1c365b");
+pub(super) const RETURNS: Set = Set::new(&["returns"], "1f02c73", "1f02c73");
+pub(super) const SHELVES: Set = Set::new(&["shelves.tar.gz"], "1f02c73", "1f02c73");
 
 // The `stored` modules of `dunlin-scripts` and `dunlin-cli` read these, since they need Node or the command.
 const CHEST: Set = Set::new(&["chest"], "ace54ed", "159b6a0");
@@ -61,7 +64,7 @@ const SOURCE: Set = Set::new(&["source"], "2d1f146", "2d1f146");
 const NPM_PACKAGES: Set = Set::new(&["npm-packages.tar.gz"], "18c45de", "18c45de");
 const MODULES: Set = Set::new(&["modules.tar.gz"], "e1c365b", "e1c365b");
 
-const SETS: [Set; 24] = [
+const SETS: [Set; 26] = [
     SERVED,
     SINGLE,
     GROUP,
@@ -82,6 +85,8 @@ const SETS: [Set; 24] = [
     JOINS,
     STRUCK,
     ZONES,
+    RETURNS,
+    SHELVES,
     CHEST,
     SOURCE,
     NPM_PACKAGES,
