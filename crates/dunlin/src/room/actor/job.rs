@@ -103,6 +103,12 @@ pub(in crate::room) enum CallOutcome {
     Held(Box<RoomCall>, HeldSeat),
 }
 
+impl CallOutcome {
+    fn aborted() -> Self {
+        Self::Done(Err(rejection::no_host("the node is stopping")))
+    }
+}
+
 /// What the room's task sends to a caller that waits for it.
 pub(in crate::room) enum Response {
     Outcome(CallOutcome),
@@ -261,9 +267,11 @@ impl Sent {
                 CallOutcome::Done(result)
             }
             Self::Waits(response) => match response.await {
+                // The room's task was aborted, so a second lookup would find the same closed mailbox.
+                Ok(Response::Outcome(CallOutcome::NotRun(_))) if !room.is_ending() => CallOutcome::aborted(),
                 Ok(Response::Outcome(outcome)) => outcome,
                 Ok(Response::Unloaded) => CallOutcome::Done(Err(reject_unloaded(room).await)),
-                Err(_) => CallOutcome::Done(Err(rejection::no_host("the node is stopping"))),
+                Err(_) => CallOutcome::aborted(),
             },
         }
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use dunlin_client::Client;
+use dunlin_client::{Client, RequestError};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
@@ -56,6 +56,22 @@ async fn a_quick_call_stays_on_its_shard_and_may_block_in_place() {
         let thread: String = client.request("Mill.quick", &blocks).await.unwrap();
         assert!(thread.starts_with("dunlin-shard"), "{thread}");
     }
+}
+
+#[tokio::test]
+async fn a_members_call_fails_at_once_after_the_rooms_task_was_aborted() {
+    let node = App::for_tests().rooms::<Mill>().listen("127.0.0.1:0").start().await.unwrap();
+    let url = format!("ws://{}/", node.addrs()[0]);
+    let client = Client::builder(url.as_str()).connect().await.unwrap();
+    let _: serde_json::Value = client.request("Mill.join", &"a").await.unwrap();
+
+    // This is how a shard sees `Node::abort`, until it notices that it must stop too.
+    let room = node.open_rooms().remove(0);
+    room.table().started().unwrap().parts.tasks.abort();
+    room.wait_until_over().await;
+
+    let response: Result<String, RequestError> = client.request("Mill.thread", &()).await;
+    assert!(matches!(&response, Err(RequestError::Server(error)) if error.code == 503), "{response:?}");
 }
 
 #[cfg(feature = "cluster")]
