@@ -68,6 +68,8 @@ struct State {
     sources: Sources,
     transits: Transits,
     takeovers: Takeovers,
+    /// The application can seed the thread's generator, and a repeated ID would make gates drop a push.
+    dedup_ids: fastrand::Rng,
 }
 
 impl ClusterReach {
@@ -77,6 +79,7 @@ impl ClusterReach {
             sources: Sources::new(JOIN_TIMEOUT * mesh.waits.slowness, is_gate(&mesh.record)),
             transits: Transits::default(),
             takeovers: Takeovers::default(),
+            dedup_ids: fastrand::Rng::with_seed(mesh.id().0),
         });
         Arc::new_cyclic(|weak| Self { mesh, weak: weak.clone(), state })
     }

@@ -39,7 +39,7 @@ impl ClusterReach {
         author: Option<SessionId>,
     ) -> Result<(), BroadcastError> {
         let app = self.mesh.app.upgrade().ok_or(BroadcastError::Closed)?;
-        let push = with_dedup_id(push);
+        let push = self.with_dedup_id(push);
         let author = if push.to.groups().is_empty() { None } else { author };
         let Dispatched { sessions, skipped, keys, holds_author, .. } =
             self.dispatch(&app, &push, author, false);
@@ -61,7 +61,7 @@ impl ClusterReach {
         let mut sum = Delivery::default();
         let mut responses = Vec::new();
         if let Some(app) = self.mesh.app.upgrade() {
-            let push = with_dedup_id(push);
+            let push = self.with_dedup_id(push);
             let dispatched = self.dispatch(&app, &push, None, true);
             sum = push.send_counted(&app, &dispatched.sessions, &dispatched.skipped);
             responses = dispatched.responses;
@@ -75,6 +75,16 @@ impl ClusterReach {
             }
             Reached { answer: sum, missing }
         })
+    }
+
+    /// Marks a push to several groups, because each of a session's holders sends it to the gate.
+    fn with_dedup_id<'a>(&self, push: &'a Push) -> Cow<'a, Push> {
+        let mut marked = Cow::Borrowed(push);
+        if push.to.groups().len() > 1 {
+            let id = self.state.lock().dedup_ids.u64(..);
+            marked.to_mut().content.dedup_id = Some(id);
+        }
+        marked
     }
 
     fn dispatch(
@@ -188,13 +198,4 @@ impl ClusterReach {
             timeout_at(deadline, self.ask(Scope::Gates, FLUSH, Bytes::new())).await.ok();
         }
     }
-}
-
-/// Marks a push to several groups, because each of a session's holders sends it to the gate.
-fn with_dedup_id(push: &Push) -> Cow<'_, Push> {
-    let mut marked = Cow::Borrowed(push);
-    if push.to.groups().len() > 1 {
-        marked.to_mut().content.dedup_id = Some(fastrand::u64(..));
-    }
-    marked
 }

@@ -347,6 +347,21 @@ async fn a_push_to_two_groups_arrives_once_whichever_nodes_hold_the_memberships(
 }
 
 #[tokio::test(start_paused = true)]
+async fn pushes_to_two_groups_all_arrive_if_the_application_seeds_its_random_numbers() {
+    let cluster = start(&["Gate", "A"]).await;
+    let ann = cluster.connect("Gate").await.unwrap();
+    call(&ann, "A.join").await;
+
+    let to = Recipients::Groups(vec!["pond".to_owned(), "lake".to_owned()]);
+    let push = Push::raw("onLine".to_owned(), r#""hi""#.into(), to, BTreeSet::new());
+    for sender in ["Gate", "A", "A"] {
+        fastrand::seed(1);
+        cluster.node(sender).extract::<Reach>().unwrap().push(&push).await.unwrap();
+    }
+    assert_eq!(received(&ann).await, ["hi", "hi", "hi"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_removal_reaches_a_holder_that_only_the_gate_can_reach() {
     let cluster = start(&["Gate", "A", "B"]).await;
     let ann = cluster.connect("Gate").await.unwrap();
