@@ -70,6 +70,8 @@ struct State {
     takeovers: Takeovers,
     /// The application can seed the thread's generator, and a repeated ID would make gates drop a push.
     dedup_ids: fastrand::Rng,
+    /// The last number that was offered as a membership's stamp.
+    last_stamp: u64,
 }
 
 impl ClusterReach {
@@ -80,6 +82,7 @@ impl ClusterReach {
             transits: Transits::default(),
             takeovers: Takeovers::default(),
             dedup_ids: fastrand::Rng::with_seed(mesh.id().0),
+            last_stamp: 0,
         });
         Arc::new_cyclic(|weak| Self { mesh, weak: weak.clone(), state })
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::{GroupInner, LocalGroup};
-use crate::session::Session;
+use crate::session::{Session, SessionId};
 
 /// Keeps this node subscribed to a group for a member that is about to be added.
 pub(crate) struct ExpectedMember(LocalGroup);
@@ -22,6 +22,22 @@ impl LocalGroup {
     /// Returns the digest of the group's name, which only the first call computes.
     pub(crate) fn digest(&self, compute: fn(&str) -> u64) -> u64 {
         *self.0.digest.get_or_init(|| compute(self.name()))
+    }
+
+    /// Returns a membership's stamp, which becomes `unused` if it has none. It ends with the membership.
+    pub(crate) fn stamp(&self, id: SessionId, unused: u64) -> Option<u64> {
+        let mut members = self.0.members.lock();
+        if !members.by_id.contains_key(&id) {
+            return None;
+        }
+        Some(*members.stamps.entry(id).or_insert(unused))
+    }
+
+    /// Invalidates a membership's stamp. Returns whether the session is a member.
+    pub(crate) fn clear_stamp(&self, id: SessionId) -> bool {
+        let mut members = self.0.members.lock();
+        members.stamps.remove(&id);
+        members.by_id.contains_key(&id)
     }
 
     /// Reports that the first member has joined or the last one has left.

@@ -136,6 +136,8 @@ pub(crate) struct GroupInner {
 #[derive(Default)]
 struct Members {
     by_id: HashMap<SessionId, Session, foldhash::fast::RandomState>,
+    /// The stamps of the memberships that an arbitration has asked about. See [`LocalGroup::stamp`].
+    stamps: HashMap<SessionId, u64, foldhash::fast::RandomState>,
     /// A cached member list that broadcasts iterate without the lock. The first broadcast after a change
     /// rebuilds it.
     snapshot: Option<Arc<[Session]>>,
@@ -403,6 +405,7 @@ impl GroupInner {
     fn take_out(&self, id: SessionId) -> Option<bool> {
         let mut members = self.members.lock();
         let session = members.by_id.remove(&id)?;
+        members.stamps.remove(&id);
         members.snapshot = None;
         members.note_change(id);
 

@@ -5,16 +5,18 @@
 //! and evict all but one. An evicted holder sends the member a gap notice, behind its last duplicate. No call
 //! or broadcast waits for any of this. A Go gate takes no part, so the new holder acts for it.
 //!
-//! Invariant: the keeper has confirmed its membership after all others have, so it hasn't given it up to one
-//! of them. A holder doesn't count while its takeover can still take effect, and asks the gate afterward.
+//! Invariant: a membership is evicted only if it hasn't ended or been kept since it was stamped, and the
+//! keeper has confirmed its own after that. So concurrent arbitrations leave a holder, whichever keepers they
+//! choose. A holder doesn't count while its takeover can still take effect, and asks the gate afterward.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use dunlin_cluster_proto::frame::ReachRequest;
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
+use dunlin_registry::nodes::NodeState;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -27,26 +29,38 @@ use crate::session::{Session, SessionId};
 
 /// Asks a gate to arbitrate a [`Member`]'s holders. It confirms once at most one is left.
 pub(super) const ARBITRATE: &str = "arbitrate";
-/// Asks a node to confirm that it holds a [`Member`].
+/// Asks a node for the stamp of its membership of a [`Member`].
 pub(super) const HOLDS: &str = "holds";
-/// Makes a node give a [`Member`] up.
+/// Asks a node to confirm that it holds a [`Member`], and to invalidate its stamp.
+pub(super) const KEEP: &str = "keep";
+/// Makes a node give a [`Member`] up, if its stamp still matches.
 pub(super) const EVICT: &str = "evict";
 
-/// The response that confirms any of these requests.
-const CONFIRMED: &[u8] = b"true";
 /// Attempts are a tick apart, so they outlast a move or a stall of a minute.
 const ATTEMPTS_MAX: usize = 120;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Member {
     group: String,
     session: u64,
     generation: u32,
+    /// The memberships that an [`EVICT`] ends, by node ID.
+    stamps: BTreeMap<u64, Stamp>,
+}
+
+/// Identifies one membership on its node.
+type Stamp = u64;
+
+/// The response that confirms a request. Any other response is empty.
+#[derive(Default, Serialize, Deserialize)]
+struct Confirmation {
+    /// Only the response to [`HOLDS`] has one.
+    stamp: Option<Stamp>,
 }
 
 #[derive(Default)]
 struct Responses {
-    confirmed: BTreeSet<NodeId>,
+    confirmed: BTreeMap<NodeId, Confirmation>,
     silent: BTreeSet<NodeId>,
 }
 
@@ -55,8 +69,12 @@ impl ClusterReach {
     /// Ensures in the background that a new member is left with one holder.
     pub(super) fn begin_arbitration(&self, group: &str, session: &Session) {
         let Some(runtime) = session.app().runtime() else { return };
-        let member =
-            Member { group: group.to_owned(), session: session.id().get(), generation: session.generation() };
+        let member = Member {
+            group: group.to_owned(),
+            session: session.id().get(),
+            generation: session.generation(),
+            stamps: BTreeMap::new(),
+        };
         runtime.spawn(request_with_retries(self.weak.clone(), session.without_call(), member));
     }
 
@@ -70,26 +88,36 @@ impl ClusterReach {
 
         match session.gate() {
             Some(gate) if !session.is_served_here() => {
-                self.ask_about(member, ARBITRATE, BTreeSet::from([gate])).await.confirmed.contains(&gate)
+                let responses = self.ask_about(member, ARBITRATE, BTreeSet::from([gate])).await;
+                responses.confirmed.contains_key(&gate)
             }
             _ => self.arbitrate(session, member, self.mesh.id()).await,
         }
     }
 
-    /// Handles [`HOLDS`] and [`EVICT`].
+    /// Handles [`HOLDS`], [`KEEP`] and [`EVICT`].
     pub(super) fn handle_arbiters_request(&self, peer: &Peer, request: &ReachRequest) {
-        let member = serde_json::from_slice::<Member>(&request.body);
-        let is_confirmed = member.is_ok_and(|member| self.run_as_holder(&request.kind, &member));
-        respond(peer, request.id, response_of(is_confirmed));
+        let member = serde_json::from_slice::<Member>(&request.body).ok();
+        let confirmation = member.and_then(|member| self.run_as_holder(&request.kind, &member));
+        respond(peer, request.id, response_of(confirmation));
     }
 
-    /// Returns whether this node held the member, and evicts it if `kind` is [`EVICT`].
-    fn run_as_holder(&self, kind: &str, member: &Member) -> bool {
-        let Some(app) = self.mesh.app.upgrade() else { return false };
-        let state = self.state.lock();
-        let Some((group, session)) = member.find_settled(&app, &state) else { return false };
+    /// Returns `None` if this node doesn't hold the member, or an eviction is stale.
+    fn run_as_holder(&self, kind: &str, member: &Member) -> Option<Confirmation> {
+        let app = self.mesh.app.upgrade()?;
+        let mut state = self.state.lock();
+        let (group, session) = member.find_settled(&app, &state)?;
+        if kind == KEEP {
+            return group.clear_stamp(session.id()).then(Confirmation::default);
+        }
+
+        state.last_stamp += 1;
+        let stamp = group.stamp(session.id(), state.last_stamp)?;
         if kind != EVICT {
-            return true;
+            return Some(Confirmation { stamp: Some(stamp) });
+        }
+        if member.stamps.get(&self.mesh.id().0) != Some(&stamp) {
+            return None;
         }
 
         let effect = group.release(&session).unwrap_or(Effect::Unchanged);
@@ -102,7 +130,7 @@ impl ClusterReach {
         if effect == Effect::FirstOrLast {
             group.report_change();
         }
-        true
+        Some(Confirmation::default())
     }
 }
 
@@ -121,7 +149,7 @@ impl ClusterReach {
         let peer = peer.clone();
         runtime.spawn(async move {
             let is_done = reach.arbitrate(&session, &member, peer.node_id()).await;
-            respond(&peer, id, response_of(is_done));
+            respond(&peer, id, response_of(is_done.then(Confirmation::default)));
         });
     }
 
@@ -135,7 +163,7 @@ impl ClusterReach {
         let key = keys::of_group(&member.group);
         let mut candidates: BTreeSet<NodeId> = self.state.lock().subscribers.holders(key).collect();
         candidates.insert(new_holder);
-        if self.run_as_holder(HOLDS, member) {
+        if self.run_as_holder(HOLDS, member).is_some() {
             candidates.insert(own);
         }
 
@@ -160,26 +188,41 @@ impl ClusterReach {
         &self,
         session: &Session,
         member: &Member,
-        mut holders: BTreeSet<NodeId>,
+        mut holders: BTreeMap<NodeId, Confirmation>,
     ) -> bool {
-        // Concurrent arbitrations choose alike. The gate's membership lasts as long as the session.
-        let own = self.mesh.id();
-        let keeper =
-            if !session.is_remote() && holders.remove(&own) { Some(own) } else { holders.pop_last() };
+        let Some(keeper) = self.choose_keeper(session, holders.keys().copied()) else { return true };
+        holders.remove(&keeper);
 
-        let Responses { confirmed, .. } = self.ask_about(member, HOLDS, keeper.into_iter().collect()).await;
+        let Responses { confirmed, .. } = self.ask_about(member, KEEP, BTreeSet::from([keeper])).await;
         if confirmed.is_empty() || !self.can_arbitrate(session) {
             return false;
         }
-        self.ask_about(member, EVICT, holders).await.silent.is_empty()
+
+        // A node that refuses may still hold the member, which the next attempt finds out.
+        let stamps = holders.iter().filter_map(|(node, holder)| Some((node.0, holder.stamp?))).collect();
+        let eviction = Member { stamps, ..member.clone() };
+        let responses = self.ask_about(&eviction, EVICT, holders.keys().copied().collect()).await;
+        responses.confirmed.len() == holders.len()
+    }
+
+    /// Prefers the gate, whose membership lasts as long as the session, and then the nodes that are up.
+    fn choose_keeper(&self, session: &Session, holders: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+        let gate = if session.is_remote() { None } else { Some(self.mesh.id()) };
+        let nodes = self.mesh.nodes();
+        holders.max_by_key(|&node| {
+            let is_up = nodes.get(node).is_some_and(|record| record.state() == NodeState::Up);
+            (Some(node) == gate, is_up, node)
+        })
     }
 
     /// Runs a request on these nodes, which may include this one.
     async fn ask_about(&self, member: &Member, kind: &str, mut nodes: BTreeSet<NodeId>) -> Responses {
         let mut responses = Responses::default();
         let own = self.mesh.id();
-        if nodes.remove(&own) && self.run_as_holder(kind, member) {
-            responses.confirmed.insert(own);
+        if nodes.remove(&own)
+            && let Some(confirmation) = self.run_as_holder(kind, member)
+        {
+            responses.confirmed.insert(own, confirmation);
         }
 
         // An arbitration makes up to three round trips of its own.
@@ -191,8 +234,11 @@ impl ClusterReach {
 
         for (node, response) in pending {
             match timeout_at(deadline, response).await {
-                Ok(Ok(body)) if body == CONFIRMED => _ = responses.confirmed.insert(node),
-                Ok(Ok(_)) => {}
+                Ok(Ok(body)) => {
+                    if let Ok(confirmation) = serde_json::from_slice::<Confirmation>(&body) {
+                        responses.confirmed.insert(node, confirmation);
+                    }
+                }
                 Ok(Err(_)) | Err(_) => _ = responses.silent.insert(node),
             }
         }
@@ -216,6 +262,7 @@ impl Member {
     }
 }
 
+/// Continues after this node's membership has ended, because it may have moved to another gate.
 async fn request_with_retries(reach: Weak<ClusterReach>, session: Session, member: Member) {
     for _ in 0..ATTEMPTS_MAX {
         let Some(reach) = reach.upgrade() else { return };
@@ -231,6 +278,7 @@ async fn request_with_retries(reach: Weak<ClusterReach>, session: Session, membe
     tracing::warn!(%group, session = id, "a gate did not confirm that only one node holds a group's member");
 }
 
-fn response_of(is_confirmed: bool) -> Bytes {
-    if is_confirmed { Bytes::from_static(CONFIRMED) } else { Bytes::new() }
+fn response_of(confirmation: Option<Confirmation>) -> Bytes {
+    let Some(confirmation) = confirmation else { return Bytes::new() };
+    serde_json::to_vec(&confirmation).expect("a confirmation has only a number").into()
 }

@@ -10,7 +10,7 @@ use dunlin_links::{Loss, Peer};
 use dunlin_registry::nodes::NodeState;
 use tokio::time::Instant;
 
-use super::arbitration::{ARBITRATE, EVICT, HOLDS};
+use super::arbitration::{ARBITRATE, EVICT, HOLDS, KEEP};
 use super::flushes::{FLUSH, FLUSH_TO_GATES};
 use super::frames::{push_of, response_of};
 use super::joins::TAKEOVER;
@@ -68,7 +68,7 @@ impl ClusterReach {
             FLUSH_TO_GATES => return self.handle_flush_to_gates(&app, peer, id),
             TAKEOVER => return self.handle_takeover(&app, peer, request),
             ARBITRATE => return self.handle_arbitrate(&app, peer, request),
-            HOLDS | EVICT => return self.handle_arbiters_request(peer, request),
+            HOLDS | KEEP | EVICT => return self.handle_arbiters_request(peer, request),
             GiveUpSeats::KIND => serve_as::<GiveUpSeats>(&app, &request.body),
             RoomsOfUser::KIND => serve_as::<RoomsOfUser>(&app, &request.body),
             kind => serve(&app, kind, &request.body),

@@ -53,6 +53,26 @@ async fn member_at(node: &Node) -> Player {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_stamp_that_an_eviction_needs_lasts_until_the_member_leaves_or_is_kept() {
+    let cluster = two_nodes(chat).await;
+    let node = cluster.node("one");
+    let _player = member_at(node).await;
+    let pond = node.shared().groups.find("pond").unwrap();
+    let member = pond.members().pop().unwrap();
+    let id = member.id();
+    assert_eq!(pond.stamp(id, 1), Some(1));
+    assert_eq!(pond.stamp(id, 2), Some(1));
+
+    pond.remove(&member).unwrap();
+    assert_eq!(pond.stamp(id, 3), None);
+    pond.add(&member).unwrap();
+    assert_eq!(pond.stamp(id, 4), Some(4));
+
+    assert!(pond.clear_stamp(id));
+    assert_eq!(pond.stamp(id, 5), Some(5));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_named_group_moves_with_its_session() {
     let cluster = two_nodes(chat).await;
     let (one, two) = (cluster.node("one"), cluster.node("two"));
