@@ -8,6 +8,7 @@ import { promisify } from "node:util";
 import Server from "pusher";
 import PusherJs from "pusher-js";
 import { PORTS } from "../processes/launcher.mjs";
+import { isStopped } from "../processes/tree.mjs";
 import { eventually } from "../processes/wait.mjs";
 import { blocksOf, createCluster } from "./cluster.mjs";
 import { APP_ID, KEY, SECRET } from "./pusher-parties.mjs";
@@ -253,6 +254,7 @@ test("a crash of the node with both the connection and the channels is reported"
 test("a page that gives up on a frozen gate is notified", async (t) => {
   const page = await Page.open(t, "frozen", 1);
   cluster.signal(1, "SIGSTOP");
+  await eventually(() => assert(isStopped(cluster.process(1).child.pid)));
   await page.trigger(2, 1);
   // pusher-js would close the connection itself after a minute without a pong.
   page.cut();

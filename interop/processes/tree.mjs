@@ -13,6 +13,9 @@ function statusOf(pid) {
 /** A zombie doesn't count, because a container's init may never reap it. @param {number} pid */
 export const isRunning = (pid) => /^State:\t[^ZX]/m.test(statusOf(pid));
 
+/** After SIGSTOP, a process's other threads keep running until its main one has had a core. @param {number} pid */
+export const isStopped = (pid) => /^State:\tT/m.test(statusOf(pid));
+
 /** @param {number} parent */
 export function childrenOf(parent) {
   const all = readdirSync("/proc").map(Number).filter(Number.isInteger);
