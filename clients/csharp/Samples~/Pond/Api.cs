@@ -12,7 +12,7 @@ namespace Pond
     public sealed partial class PondGameClient : dn::DunlinClient
     {
         /// <summary>Creates a client, which connects with its first update.</summary>
-        public PondGameClient(string url, dn::ClientOptions? options = null) : base(url, options, "8ade322a") { }
+        public PondGameClient(string url, dn::ClientOptions? options = null) : base(url, options, "0d796b11") { }
 
         public api::LobbyService Lobby => new(this);
         public api::PondService Pond => new(this);
@@ -134,6 +134,7 @@ namespace Pond
     {
         public float[] At { get; set; } = sys::Array.Empty<float>();
         public bool IsAway { get; set; }
+        public bool IsBot { get; set; }
         public string Name { get; set; } = "";
         public long Points { get; set; }
         public uint Wins { get; set; }
@@ -142,6 +143,7 @@ namespace Pond
         {
             At = json.Require("at").AsArray<float>(static item => item.AsSingle()),
             IsAway = json.Require("is_away").AsBoolean(),
+            IsBot = json.Require("is_bot").AsBoolean(),
             Name = json.Require("name").AsString(),
             Points = json.Require("points").AsInt64(),
             Wins = (uint)json.Require("wins").AsInt64(uint.MinValue, uint.MaxValue),
@@ -151,6 +153,7 @@ namespace Pond
         {
             ["at"] = dn::JsonArray.From(At, static item => item),
             ["is_away"] = IsAway,
+            ["is_bot"] = IsBot,
             ["name"] = Name,
             ["points"] = Points,
             ["wins"] = (long)Wins,
@@ -175,6 +178,7 @@ namespace Pond
 
         public dn::StateList<float> At => new dn::StateList<float>(Node.Field("at"), static item => item.AsSingle());
         public bool IsAway => Node.Current["is_away"].AsBoolean();
+        public bool IsBot => Node.Current["is_bot"].AsBoolean();
         public string Name => Node.Current["name"].AsString();
         public long Points => Node.Current["points"].AsInt64();
         public uint Wins => (uint)Node.Current["wins"].AsInt64(uint.MinValue, uint.MaxValue);

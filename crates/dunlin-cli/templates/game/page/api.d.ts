@@ -12,6 +12,7 @@ export interface Confirmation {
 export interface Duck {
   readonly at: readonly [number, number];
   readonly is_away: boolean;
+  readonly is_bot: boolean;
   readonly name: string;
   readonly points: number;
   readonly wins: number;
