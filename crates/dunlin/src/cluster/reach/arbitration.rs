@@ -198,7 +198,7 @@ impl ClusterReach {
             return false;
         }
 
-        // A node that refuses may still hold the member, which the next attempt finds out.
+        // A node that rejects may still hold the member, which the next attempt finds out.
         let stamps = holders.iter().filter_map(|(node, holder)| Some((node.0, holder.stamp?))).collect();
         let eviction = Member { stamps, ..member.clone() };
         let responses = self.ask_about(&eviction, EVICT, holders.keys().copied().collect()).await;
