@@ -108,7 +108,8 @@ impl SessionRooms<Membership> {
     }
 
     /// Like [`enter`](Self::enter), but also drops the room's older addresses, which a session that can be in
-    /// several of the service's rooms would otherwise keep.
+    /// several of the service's rooms would otherwise keep. It must leave the room that this one supersedes,
+    /// too: a host that is cut off from the key's owner keeps running it, and would keep pushing.
     pub(crate) fn enter_membership(&mut self, membership: Membership, has_many: bool) -> Option<Membership> {
         let (service, key, token) = match &membership {
             Membership::Here(room) => (room.service().clone(), room.key(), room.token()),
@@ -118,10 +119,17 @@ impl SessionRooms<Membership> {
             Membership::Away(room) => room.token <= token && *room.key == *key && room.service == service,
             Membership::Here(_) => false,
         };
-        if has_many {
-            self.leave_where(|other| *other != membership && is_earlier(other));
-        }
-        self.enter(&service, membership, has_many)
+        let earlier = if has_many {
+            self.leave_where(|other| *other != membership && is_earlier(other))
+        } else {
+            Vec::new()
+        };
+
+        // An address with the same token names this very room, which has moved to this node.
+        let is_superseded =
+            |other: &Membership| matches!(other, Membership::Away(room) if room.token < token);
+        let superseded = earlier.into_iter().find(is_superseded);
+        self.enter(&service, membership, has_many).or(superseded)
     }
 }
 
@@ -180,5 +188,29 @@ impl Session {
                 room.leave(self, Left::Closed);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn channel(key: &str, token: RoomToken, host: u64) -> Membership {
+        let service = "$channel:chat".into();
+        Membership::Away(RemoteRoom { token, service, key: key.into(), host: NodeId(host) })
+    }
+
+    #[test]
+    fn a_session_in_several_rooms_leaves_the_one_that_its_next_room_supersedes() {
+        let mut rooms = SessionRooms::<Membership>::default();
+        let lake = channel("lake", RoomToken::new(3, 1), 1);
+        let old_pond = channel("pond", RoomToken::new(3, 2), 1);
+        let new_pond = channel("pond", RoomToken::new(3, 3), 2);
+
+        assert_eq!(rooms.enter_membership(lake.clone(), true), None);
+        assert_eq!(rooms.enter_membership(old_pond.clone(), true), None);
+        assert_eq!(rooms.enter_membership(new_pond.clone(), true), Some(old_pond));
+        assert_eq!(rooms.enter_membership(new_pond.clone(), true), None, "it is in it already");
+        assert_eq!(rooms.all().collect::<Vec<_>>(), [&lake, &new_pond]);
     }
 }
