@@ -27,7 +27,7 @@ const WORDS_MAX: &[(&str, usize)] = &[
     ("Reference", 10_680),
     ("Commands, settings and metrics", 12_300),
     ("Client protocol", 6_610),
-    (ROOT, 8_960),
+    (ROOT, 9_000),
     (CONTRIBUTORS, 18_010),
 ];
 

@@ -356,7 +356,8 @@ impl Table {
                 service,
                 key,
                 %error,
-                hint, left_out,
+                hint,
+                left_out,
                 "cannot serialize a room as JSON, so it cannot be moved or saved"
             );
         }
