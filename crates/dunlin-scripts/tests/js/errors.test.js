@@ -160,9 +160,9 @@ test("a slow handler is named, and not the room whose tick waits for it", async 
   await client.request("Race.join", "victim");
 
   await client.request("Game.think");
-  await server.printed(/"cause":"messages.think: blocked all rooms for \d+ ms","key":"a"/);
+  await server.printed(/"cause":"messages.think: blocked all rooms for \d+ ms","hint":"[^"]+","key":"a"/);
   await client.request("Game.later");
-  await server.printed(/"cause":"rooms.ts:2: a callback, or code after an `await`, blocked all rooms[^"]*","key":"a"/);
+  await server.printed(/"cause":"rooms.ts:2: a callback, or code after an `await`, blocked all rooms[^"]*","hint":"[^"]+","key":"a"/);
   await eventually(() => assert.match(server.output, /the rooms' process is late/));
   assert.doesNotMatch(server.output, /a tick took longer/);
 });

@@ -33,6 +33,8 @@ impl BlockedLog {
         let pool = parts.tasks.room_runtime().cloned().map(PoolWatch::new);
         let sampled_shards = Arc::new(OnceLock::new());
         let sampler = Sampler::start(app, parts, sampled_shards.clone());
+        // Without this, a suspension before the thread's first check would go unnoticed.
+        parts.suspensions.handle_check(Instant::now());
         let parts = Arc::downgrade(parts);
         let (alive, ended) = mpsc::channel();
         // Log to the caller's subscriber. Without one, use the global subscriber once that is installed.
