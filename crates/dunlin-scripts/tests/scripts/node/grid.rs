@@ -389,6 +389,6 @@ async fn rooms_continue_from_their_saves_after_the_process_freezes() {
 #[tokio::test(start_paused = true)]
 #[ignore = "needs Node: runs in CI"]
 async fn rooms_continue_from_their_saves_after_the_process_runs_out_of_memory() {
-    assert_rooms_continue_from_their_saves_after("for (const all = []; ; ) all.push(Array(1e6).fill(0.5))")
-        .await;
+    // The watchdog can interrupt a loop before it has filled the heap, and the process then survives.
+    assert_rooms_continue_from_their_saves_after("[Array(3e7), Array(3e7), Array(3e7)]").await;
 }
