@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dunlin::service::{Call, Reply, RoomRoute, RoomTarget};
 use dunlin::{Error, Result, Room, Rooms, Session};
-use dunlin_matchmaking::{CurrentMatch, Lineup, Player};
+use dunlin_matchmaking::{Lineup, Player};
 use dunlin_wire::sync::Encoded;
 use serde_json::{Value, json};
 
@@ -87,8 +87,7 @@ pub(super) async fn readmit(value: &mut ScriptRoom, room: &Room, session: &Sessi
     Box::pin(lineup.readmit(room, &rooms, &user)).await
 }
 
-/// Reports to the room with this key if `admit` rejects one of its players. The calls' own timeouts bound the
-/// wait.
+/// Reports to the room with this key if `admit` rejects a user. The call's own timeout bounds the wait.
 pub(super) async fn report_rejection(
     admit: impl Future<Output = Result<String>>,
     session: Session,
@@ -99,15 +98,11 @@ pub(super) async fn report_rejection(
     if result.as_ref().is_err_and(ends_search)
         && let Some(user) = session.uid()
         && let Ok(rooms) = session.extract::<Rooms>()
-        // The client has chosen the key, and a call would load that room from the store.
-        && let Ok(Some(current)) = CurrentMatch::find(&rooms, &user).await
-        && current.service == service
-        && current.key == key
     {
         let room = rooms.room(key);
         let route = format!("{service}.{REJECTED}");
         let user = user.to_string();
-        // If the room is out of reach, the user's next attempt counts instead.
+        // The room may not exist. If it is out of reach, the user's next attempt counts instead.
         room.call::<()>(&route, &user).await.ok();
     }
     result

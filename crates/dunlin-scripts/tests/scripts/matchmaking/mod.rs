@@ -314,28 +314,6 @@ async fn a_stored_match_keeps_its_lineup_and_starts_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_user_does_not_load_the_stored_match_of_other_players() {
-    let store = Store::default();
-    store.0.lock().insert("a".to_owned(), Some(include_str!("../stored-match.json").into()));
-    let saved = || store.0.lock().get("a").cloned();
-    let before = saved();
-    let app = app("static options = { queues: { solo: {} } };
-        static onAuth({ userId }) { return userId !== 'eve' }
-        onMatchStart() {}")
-    .room_store(store.clone());
-
-    assert_eq!(ask(&connect(&app, "eve").await, "joinExisting", "a").await, 403);
-    pass(40).await;
-    assert_eq!(saved(), before);
-
-    // Once the match is loaded, it starts and saves that.
-    let ann = connect(&app, "ann").await;
-    started(&mut ann.sync("Game.joinExisting", "a")).await;
-    pass(40).await;
-    assert_ne!(saved(), before);
-}
-
-#[tokio::test(start_paused = true)]
 async fn rooms_have_no_spectators_and_no_lobby_by_default() {
     let app = app("");
     let ann = join(&app, "ann", "a").await;
