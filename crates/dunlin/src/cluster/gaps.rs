@@ -6,7 +6,8 @@
 //! client receives `$room.lost` for its rooms on that node, then `$session.gap`. Both are normal pushes, so
 //! they are queued for an offline client and follow a session to its next gate.
 //!
-//! A lost link affects only the sessions for which the node held something (`session/handle/holding.rs`).
+//! Here, a lost link affects the sessions for which the node held something (`session/handle/holding.rs`).
+//! `reach/receiving.rs` notifies those that it may have addressed by a group's name or by an ID.
 
 use std::sync::Arc;
 

@@ -125,8 +125,9 @@ impl ClusterReach {
         report_gaps(&lacking);
     }
 
-    /// Handles a link that can't be resumed. Nothing tells which groups its last frames were for, so all
-    /// members receive a gap notice, except the `notified` ones. Returns those members.
+    /// Handles a link that can't be resumed. Nothing tells whom its last frames were for, so all members
+    /// receive a gap notice, and all clients if the node makes direct pushes. Skips the `notified` sessions,
+    /// and returns the others.
     pub(in crate::cluster) fn handle_loss(
         &self,
         peer: &Peer,
@@ -149,10 +150,15 @@ impl ClusterReach {
         let may_have_sent = source.has_pushed() || !record.services.is_empty();
         let was_leaving = !source.has_responded() && record.state() != NodeState::Up;
         let is_lossless = loss == Loss::Stopped || was_leaving || !may_have_sent;
+        let may_lack_direct_pushes = !is_lossless && source.has_pushed_directly();
         let names = if is_lossless { Vec::new() } else { state.sources.names() };
         let mut sessions = members_of(&app, &names);
         drop(state);
 
+        if may_lack_direct_pushes {
+            let clients = app.open_sessions.all().into_iter().filter(|session| !session.is_remote());
+            sessions.extend(clients.map(|session| (session.id(), session)));
+        }
         sessions.extend(moved.into_iter().map(|session| (session.id(), session)));
         // A graceful shutdown has notified no one here.
         if loss != Loss::Stopped {

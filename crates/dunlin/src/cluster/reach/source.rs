@@ -101,6 +101,11 @@ impl Source {
         self.number.is_some_and(|number| number > 0)
     }
 
+    /// Whether the sender has ever pushed to users, to a session or to all clients.
+    pub(super) const fn has_pushed_directly(&self) -> bool {
+        self.direct_number > 0
+    }
+
     /// Whether the sender can be forgotten, given that the registry no longer lists it.
     pub(super) fn is_outdated(&self, now: Instant) -> bool {
         match self.link {

@@ -217,3 +217,30 @@ async fn a_broadcast_that_fits_in_no_packet_fails_wherever_the_members_are() {
         assert_eq!(received(&bob).await, [longest.as_str()]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn clients_learn_of_pushes_by_id_that_a_crash_has_lost_and_a_shutdown_notifies_none() {
+    for is_crash in [true, false] {
+        let mut cluster = start(&["A", "B"]).await;
+        let ann = cluster.connect("B").await.unwrap();
+        ann.request::<()>("B.login", "ann").await.unwrap();
+        let guest = cluster.connect("B").await.unwrap();
+
+        // This push addresses neither of them.
+        let users = cluster.node("A").users();
+        assert_eq!(users.push("bob", &line("hi")).await.unwrap().queued, 0);
+
+        if is_crash {
+            cluster.cut("A", "B");
+            users.push("ann", &line("lost")).await.unwrap_err();
+            cluster.kill("A");
+        } else {
+            cluster.stop("A").await;
+        }
+        sleep(3 * OUTAGE).await;
+
+        let expected: &[&str] = if is_crash { &["gap"] } else { &[] };
+        assert_eq!(received(&ann).await, expected);
+        assert_eq!(received(&guest).await, expected);
+    }
+}
