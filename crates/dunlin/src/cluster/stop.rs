@@ -136,8 +136,8 @@ impl ClusterHub {
         let links = &self.mesh.links;
         let losses = &self.mesh.router.parts().losses;
 
-        let passed = deadline.min(Instant::now() + PASS_TIMEOUT * self.mesh.waits.slowness);
-        timeout_at(passed, self.handovers.departures()).await.ok();
+        // Wait even past the deadline, because a session whose call was cut off finishes its move only then.
+        timeout(PASS_TIMEOUT * self.mesh.waits.slowness, self.handovers.departures()).await.ok();
 
         let members = self.rooms.await_followers(deadline).await;
         losses.count(|losses| losses.members = losses.members.saturating_add(members));

@@ -233,6 +233,16 @@ impl<T: Send + 'static, L: Unpin> PendingSet<T, L> {
         None
     }
 
+    /// Drops all futures, and returns their slots and labels.
+    pub(crate) fn cancel_all(&mut self) -> Vec<(SlotKey, L)> {
+        let mut canceled = Vec::new();
+        for PendingFuture { key, label, future, .. } in std::mem::take(&mut self.futures) {
+            drop_contained(future);
+            canceled.extend(label.map(|label| (key, label)));
+        }
+        canceled
+    }
+
     /// Returns the started code's outcome if it's ready. Otherwise, stores the future, and
     /// [`PendingSet::poll_completed`] later returns the outcome with `key` and the label.
     pub(crate) fn submit(

@@ -12,8 +12,10 @@ use super::super::SlotKey;
 use super::super::agent::DrainLimits;
 use super::super::drain_pace::DrainPace;
 use super::super::net::Net;
+use super::super::pending::{Completed, RunResult};
 use super::EventLoop;
 use crate::context::ms;
+use crate::error::Error;
 use crate::session::CloseReason;
 
 /// Clients must reach other gates this long before the deadline, so that those can still claim the sessions.
@@ -217,6 +219,7 @@ impl<N: Net> EventLoop<N> {
             return self.table.is_empty() && self.loans == 0 && calls == 0 && !is_accepting;
         }
 
+        self.cancel_calls(now);
         for key in self.table.keys() {
             self.run_agent(key, now, |agent, ctx| {
                 agent.close(&CloseReason::Shutdown, ctx);
@@ -234,6 +237,18 @@ impl<N: Net> EventLoop<N> {
             self.shard.router.parts().losses.count(|losses| losses.calls += calls);
         }
         true
+    }
+
+    /// Drops the running calls, and fails those of sessions that have left. Only then does this gate hand
+    /// over their seats and groups.
+    fn cancel_calls(&mut self, now: Millis) {
+        for (key, label) in self.user.calls.cancel_all() {
+            if self.table.get_mut(key).is_some_and(|slot| slot.agent.has_left()) {
+                let error = Error::unavailable("the gate shut down before the call finished").undelivered();
+                let done = Completed { key, label, outcome: RunResult::Returned(Err(error)) };
+                self.run_agent(key, now, |agent, ctx| agent.handle_completed(done, ctx));
+            }
+        }
     }
 }
 

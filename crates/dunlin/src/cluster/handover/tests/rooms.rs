@@ -247,6 +247,35 @@ async fn a_call_that_waits_for_its_moving_room_gets_a_response_after_its_session
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_call_that_the_shutdown_of_the_previous_gate_cuts_off_fails_and_costs_no_seat() {
+    let wait = || async {
+        sleep(Duration::from_secs(60)).await;
+        Ok(())
+    };
+    let one = gate().route("Slow.wait", wait).configure(|gate| gate.stop_timeout = Duration::from_secs(5));
+    let (mut cluster, leavers) = (TestCluster::new(), Leavers::default());
+    cluster.start("host", gate().state(leavers.clone()).rooms::<Pond>()).await.unwrap();
+    cluster.start("one", one).await.unwrap();
+    cluster.start("two", gate()).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+
+    let mut member = Member::join(cluster.node("one"), "pond").await;
+    member.player.ask("Slow.wait", "null");
+    member.player.flush().await;
+    sleep(Duration::from_millis(100)).await;
+    member.player.resume_at(cluster.node("two")).await;
+    assert_eq!(cluster.node("one").stop().await.to_string(), "calls cut off: 1");
+
+    let event = member.player.event().await;
+    assert!(matches!(event, ClientEvent::Response { result: Err(_), .. }), "{event:?}");
+    sleep(Duration::from_secs(5)).await;
+
+    // A notice would fail this call, because the member expects only broadcasts.
+    member.splash().await;
+    assert_eq!((member.last, leavers.count()), (1, 0));
+}
+
 /// Calls its room until the test is over. It leaves stopping gates for others, and occasionally loses its
 /// connection.
 async fn play(number: usize, gates: Arc<Mutex<Vec<Arc<Node>>>>, is_over: Arc<AtomicBool>) -> Member {
