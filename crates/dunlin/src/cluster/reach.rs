@@ -9,6 +9,7 @@
 //! - `joins.rs` keeps a session from being a member twice, and `moves.rs` moves it between gates.
 //! - `takeovers.rs` holds broadcasts back during a join, and `positions.rs` says which ones to skip.
 //! - `arbitration.rs` lets the gate end a second membership that a join has missed.
+//! - `holders.rs` finds the nodes that a takeover or an arbitration has to ask.
 //! - `flushes.rs` keeps a join, a leave or a kick behind an earlier broadcast.
 //! - `seats.rs` announces the users that have seats in this node's rooms.
 //! - `keys.rs` derives the digests of names, and `frames.rs` converts pushes.
@@ -19,6 +20,7 @@
 mod arbitration;
 mod flushes;
 mod frames;
+mod holders;
 mod joins;
 mod journal;
 mod keys;
@@ -115,6 +117,7 @@ impl ClusterReach {
         let mut state = self.state.lock();
         state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
         state.subscribers.handle_time(now);
+        state.transits.handle_time(now, self.mesh.waits.absence);
         state.sources.handle_nodes(now, &nodes, &self.mesh.record);
         let abandoned = state.sources.handle_time(now, &nodes, self.mesh.waits.absence);
         drop(state);

@@ -3,7 +3,8 @@
 //!
 //! After a join, the new holder asks the session's gate, which has a link to every holder, to look for others
 //! and evict all but one. An evicted holder sends the member a gap notice, behind its last duplicate. No call
-//! or broadcast waits for any of this. A Go gate takes no part, so the new holder acts for it.
+//! or broadcast waits for any of this. A Go gate takes no part, so each node that it calls acts for it. Those
+//! nodes give its client different session IDs, and so can't find each other's memberships.
 //!
 //! Invariant: a membership is evicted only if it hasn't ended or been kept since it was stamped, and the
 //! keeper has confirmed its own after that. So concurrent arbitrations leave a holder, whichever keepers they
@@ -139,7 +140,8 @@ impl ClusterReach {
     pub(super) fn handle_arbitrate(&self, app: &AppContext, peer: &Arc<Peer>, request: &ReachRequest) {
         let id = request.id;
         let member = serde_json::from_slice::<Member>(&request.body).ok();
-        let session = member.as_ref().and_then(|member| app.open_sessions.get(SessionId::of(member.session)));
+        let session =
+            member.as_ref().and_then(|member| self.find_session(app, SessionId::of(member.session)));
         let (Some(member), Some(session), Some(reach), Some(runtime)) =
             (member, session, self.weak.upgrade(), app.runtime())
         else {
@@ -161,7 +163,8 @@ impl ClusterReach {
 
         let own = self.mesh.id();
         let key = keys::of_group(&member.group);
-        let mut candidates: BTreeSet<NodeId> = self.state.lock().subscribers.holders(key).collect();
+        let copies = self.known_copies(session);
+        let mut candidates = BTreeSet::from_iter(self.holders_among(key, copies.as_deref()));
         candidates.insert(new_holder);
         if self.run_as_holder(HOLDS, member).is_some() {
             candidates.insert(own);

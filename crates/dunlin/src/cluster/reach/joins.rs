@@ -256,6 +256,12 @@ impl RunningTakeover {
 
     /// Returns the positions of the nodes that have given the membership up in time.
     async fn ask_holders(&self, reach: &ClusterReach, deadline: Instant) -> Vec<Positions> {
+        let holders = reach.find_holders(self.key, &self.session).await;
+        // The session may have left meanwhile, and joined again on one of those nodes.
+        if self.group.member(self.session.id()).is_none() {
+            return Vec::new();
+        }
+
         let takeover = Takeover {
             group: self.group.name().to_owned(),
             session: self.session.id().get(),
@@ -263,7 +269,11 @@ impl RunningTakeover {
             gate: reach.gate_of(&self.session),
         };
         let body = serde_json::to_vec(&takeover).expect("a takeover has only a text and numbers");
-        let responses = reach.send_request(Scope::Holders(self.group.name()), TAKEOVER, body.into());
+        let scope = match &holders {
+            Some(holders) => Scope::Nodes(holders),
+            None => Scope::Holders(self.group.name()),
+        };
+        let responses = reach.send_request(scope, TAKEOVER, body.into());
 
         let mut delivered = Vec::new();
         for (holder, mut response) in responses {

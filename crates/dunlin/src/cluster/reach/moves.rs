@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use dunlin_cluster_proto::frame::{Late, SenderPosition, SessionState};
 use dunlin_ids::NodeId;
@@ -29,6 +30,8 @@ pub(super) struct Transits {
     /// Sessions that another gate has claimed.
     leaving: HashSet<SessionId>,
     arriving: HashMap<SessionId, Arriving>,
+    /// When the latest sessions have arrived. This gate registers each copy only as it announces the move.
+    arrived: HashMap<SessionId, Instant>,
 }
 
 /// A session that has moved here, and whose previous gate still has its groups.
@@ -52,6 +55,16 @@ pub(super) struct Recipient {
 impl Transits {
     pub(super) fn is_moving(&self, id: SessionId) -> bool {
         self.leaving.contains(&id) || self.arriving.contains_key(&id)
+    }
+
+    /// Whether a node may have a copy of the session that this gate hasn't registered.
+    pub(super) fn may_lack_copies(&self, id: SessionId) -> bool {
+        self.is_moving(id) || self.arrived.contains_key(&id)
+    }
+
+    /// Forgets the older arrivals. A node that can't be reached within `timeout` has lost its copies.
+    pub(super) fn handle_time(&mut self, now: Instant, timeout: Duration) {
+        self.arrived.retain(|_, at| now < *at + timeout);
     }
 
     /// Finds a push's recipients on this node, and those among them whom their previous gate still serves.
@@ -203,6 +216,7 @@ impl ClusterReach {
             return;
         };
         let claimed = state.transits.arriving.remove(&session.id()).map(|arriving| arriving.claimed);
+        state.transits.arrived.insert(session.id(), Instant::now());
         let added: Vec<String> = recipient.groups.difference(&claimed.unwrap_or_default()).cloned().collect();
 
         let groups: Vec<LocalGroup> = recipient.groups.iter().map(|name| app.groups.local(name)).collect();

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::arbitration::{ARBITRATE, EVICT, HOLDS, KEEP};
 use super::flushes::{FLUSH, FLUSH_TO_GATES};
 use super::frames::{push_of, response_of};
+use super::holders::COPIES;
 use super::joins::TAKEOVER;
 use super::keys::{self, Key};
 use super::{ClusterReach, report_gaps};
@@ -67,6 +68,7 @@ impl ClusterReach {
             FLUSH => return respond(peer, id, Bytes::new()),
             FLUSH_TO_GATES => return self.handle_flush_to_gates(&app, peer, id),
             TAKEOVER => return self.handle_takeover(&app, peer, request),
+            COPIES => return self.handle_copies(&app, peer, request),
             ARBITRATE => return self.handle_arbitrate(&app, peer, request),
             HOLDS | KEEP | EVICT => return self.handle_arbiters_request(peer, request),
             GiveUpSeats::KIND => serve_as::<GiveUpSeats>(&app, &request.body),

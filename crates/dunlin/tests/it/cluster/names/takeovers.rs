@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dunlin::{App, Error, Groups, LocalClient, Session, TestCluster};
 use tokio::sync::Barrier;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{MOMENT, OUTAGE, call, chat, line, member, pond, received, start};
 
@@ -151,4 +151,24 @@ async fn the_gate_leaves_a_member_to_one_of_two_nodes_without_a_link_and_the_mem
 
     pond(&cluster, "Sender").broadcast(&line("hi")).unwrap();
     assert_eq!(received(&ann).await, ["gap", "hi"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_takeover_asks_only_the_holders_that_know_the_session() {
+    for (old, new) in [("A", "B"), ("Gate", "B"), ("A", "Gate")] {
+        let cluster = start(&["Gate", "A", "B", "Far"]).await;
+        // The new holder has a member already, so its join announces nothing.
+        let _bob = member(&cluster, new, "bob").await;
+        let _cat = member(&cluster, "Far", "cat").await;
+        let ann = member_on(&cluster, old).await;
+
+        cluster.cut("Far", new);
+        let began = Instant::now();
+        call(&ann, &format!("{new}.join")).await;
+        assert!(began.elapsed() < MOMENT, "from {old} to {new}: {:?}", began.elapsed());
+
+        assert_eq!(pond(&cluster, old).local().count(), 0, "from {old} to {new}");
+        pond(&cluster, old).broadcast(&line("hi")).unwrap();
+        assert_eq!(received(&ann).await, ["hi"], "from {old} to {new}");
+    }
 }
