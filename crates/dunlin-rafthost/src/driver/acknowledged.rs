@@ -4,13 +4,14 @@
 //! to another that its directory is a stale copy, even before an election. Heartbeats and vote requests carry
 //! the receiver's recorded index in their otherwise unused `reject_hint` field. A record is a command with no
 //! operation, so it leaves the state machine unchanged.
-//! Snapshots don't include records.
+//! Snapshots don't include records. A snapshot message uses the same field for the index at which the
+//! leader's term began, because its receiver can't compare the entries that the snapshot replaces.
 //!
 //! Invariant: a recorded index is committed and was durable on its member, so that member's log never ends
 //! before it.
 
 use bytes::Bytes;
-use dunlin_rafthttp::raftpb::{Entry, EntryType, LogIndex, Message, MessageType};
+use dunlin_rafthttp::raftpb::{Entry, EntryType, LogIndex, Message, MessageType, Term};
 use prost::Message as _;
 
 use crate::consensus::Progress;
@@ -42,6 +43,10 @@ pub(super) struct Acknowledged {
     last_other: LogIndex,
     /// Ticks since a record was last considered.
     ticks: u64,
+    /// Term of the last entry.
+    term: Term,
+    /// Index of the first known entry of that term.
+    term_start: LogIndex,
 }
 
 /// Whether this message type carries the receiver's recorded index.
@@ -56,9 +61,20 @@ pub(super) fn index_in(message: &Message) -> LogIndex {
     if message.is(MessageType::Heartbeat) { recorded.max(message.commit) } else { recorded }
 }
 
+/// An index from which all of the sender's entries have the message's term, if the message states one.
+pub(super) fn term_start_in(message: &Message) -> Option<LogIndex> {
+    let is_stated = message.is(MessageType::Snap) && message.reject_hint != 0;
+    is_stated.then_some(message.reject_hint)
+}
+
 impl Acknowledged {
     /// Processes a log entry. A record is valid even if its entry is never committed.
     pub(super) fn handle_entry(&mut self, entry: &Entry) {
+        if entry.term != self.term {
+            self.term = entry.term;
+            self.term_start = entry.index;
+        }
+
         if !entry.data.starts_with(&RECORD_PREFIX) || entry.entry_type() != Ok(EntryType::Normal) {
             self.last_other = entry.index;
         } else if let Ok(record) = Record::decode(&*entry.data) {
@@ -83,10 +99,12 @@ impl Acknowledged {
         is_news.then(|| record.encode_to_vec().into())
     }
 
-    /// Adds the receiver's recorded index to an outgoing message.
+    /// Adds the receiver's recorded index, or the start of this member's term, to an outgoing message.
     pub(super) fn add_to(&self, message: &mut Message) {
         if carries_index(message) {
             message.reject_hint = self.of(message.to);
+        } else if message.is(MessageType::Snap) && message.term == self.term {
+            message.reject_hint = self.term_start;
         }
     }
 

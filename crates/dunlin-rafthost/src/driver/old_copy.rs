@@ -94,6 +94,14 @@ fn contradiction(core: &impl RaftCore, committed: LogIndex, message: &Message) -
     };
 
     let last_term = core.term_of(committed)?;
+    // A leader has all committed entries of earlier terms, so its own term begins after them.
+    if let Some(term_start) = acknowledged::term_start_in(message)
+        && term_start <= committed
+        && last_term < message.term
+    {
+        return Some(term_start);
+    }
+
     // Terms never decrease within a log, which also bounds the terms of compacted entries.
     let has_other_term = |index: LogIndex, term: Term| match index <= committed {
         true => core.term_of(index).map_or(term > last_term, |own| own != term),

@@ -85,6 +85,30 @@ fn a_member_stops_when_a_leader_that_an_old_copy_has_elected_lacks_its_committed
 }
 
 #[test]
+fn a_snapshot_does_not_replace_committed_entries_that_its_leader_lacks() {
+    let (mut group, [leader, copied, lagging], copy) = copied();
+    group.cut.insert(lagging);
+    group.write(leader, "on two");
+    group.cut = [leader].into();
+    group.restart_from_own_disk(leader);
+    group.start_from(copied, copy);
+
+    let next = group.wait_for_leader();
+    for data in ["a", "b", "c", "d"] {
+        group.write(next, data);
+    }
+    let index = group.driver(next).applied();
+    let snapshot = group.driver(next).snapshot_at(index).unwrap();
+    group.driver(next).handle_snapshot_taken(snapshot, 1);
+
+    group.cut.clear();
+    group.tick(20);
+    assert!(group.member(next).snapshots_sent > 0);
+    assert_eq!(group.stopped(), [OldCopy::Diverged { id: leader, leader: next, index: 5 }]);
+    assert_eq!(group.member(leader).disk.snapshot.index, 0, "its data is unchanged");
+}
+
+#[test]
 fn histories_that_differ_within_one_term_are_told_apart_by_their_data() {
     let (mut group, _) = Group::led(3);
     let copies: Vec<_> = (1..=3).map(|id| (id, group.member(id).disk.clone())).collect();
