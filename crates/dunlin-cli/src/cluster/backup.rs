@@ -213,7 +213,8 @@ mod tests {
         let mut out = Vec::new();
         assert_eq!(restore(&args, &mut out).unwrap(), ExitCode::SUCCESS);
         let out = String::from_utf8(out).unwrap();
-        assert!(out.ends_with("Next:\n  start voter 1\n"), "{out}");
+        assert!(out.contains("Next:\n  start voter 1\n  unless a running node"), "{out}");
+        assert!(out.ends_with("rotate your tokens' signing key\n"), "{out}");
         assert!(
             out.contains(&format!(" of {} keys;", report["keys"])) && out.contains("\nskipped "),
             "{out}"

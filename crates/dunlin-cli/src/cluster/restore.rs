@@ -91,5 +91,9 @@ fn report(restore: &Restore, restored: &Restored, out: &mut impl Write) -> Resul
         let others = others.join(" and voter ");
         print_line(out, format_args!("  start voter {others} with an empty directory"))?;
     }
+
+    let advice = "unless a running node or a shared store has the later revocations, rotate your tokens' \
+                  signing key";
+    print_line(out, format_args!("  {advice}"))?;
     Ok(())
 }

@@ -313,6 +313,25 @@ async fn a_single_server_on_the_database_of_a_cluster_keeps_its_revocations() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lost_registry_gets_its_rechecks_back_from_the_store() {
+    let store = Store::default();
+    let mut lost = TestCluster::new();
+    lost.start("a", app().history_store(store.clone())).await.unwrap();
+    let old = token(lost.node("a"), "ann", 3_600);
+    lost.node("a").users().recheck("ann").await.unwrap();
+    pause(5.0).await;
+    lost.kill("a");
+
+    let mut cluster = TestCluster::new();
+    cluster.start("backend", app().history_store(store)).await.unwrap();
+    pause(5.0).await;
+    cluster.stop("backend").await;
+
+    cluster.start("gate", app()).await.unwrap();
+    assert_eq!(login_code(cluster.node("gate"), &old).await, 401);
+}
+
+#[tokio::test(start_paused = true)]
 async fn erasures_that_fill_their_part_of_the_log_leave_space_for_rechecks() {
     let mut cluster = TestCluster::new();
     cluster.start("a", app()).await.unwrap();

@@ -131,12 +131,37 @@ impl AppContext {
     }
 
     /// Applies records from a log. They are never rejected, because the log is bounded itself.
-    pub(crate) async fn handle_logged(self: &Arc<Self>, mut records: Vec<Revocation>) {
+    #[cfg(feature = "cluster")]
+    pub(crate) async fn handle_logged(self: &Arc<Self>, records: Vec<Revocation>) {
+        self.notify_listener(self.apply_new(records)).await;
+    }
+
+    /// Applies the records of a store that isn't this node's log.
+    pub(super) async fn handle_stored(self: &Arc<Self>, records: Vec<Revocation>) {
+        let replica = &self.revocations;
+        let records = self.apply_new(records);
+
+        // The registry may have been lost, and a gate without this store learns of rechecks only from there.
+        // Removals are left out: their channels' nodes read the store, which may hold more than the log can.
+        if replica.registry.get().is_some() {
+            let now_us = now_us();
+            for record in &records {
+                if record.subject == RECHECK && record.span.until_us > now_us {
+                    replica.table.lock().set_unsaved(record);
+                    replica.has_unsaved.notify_one();
+                }
+            }
+        }
+        self.notify_listener(records).await;
+    }
+
+    /// Applies the records that add something to this node's copy, and returns those.
+    fn apply_new(&self, mut records: Vec<Revocation>) -> Vec<Revocation> {
         records.retain(|record| self.revocations.table.lock().merge(record));
         for record in &records {
             self.enforce(record);
         }
-        self.notify_listener(records).await;
+        records
     }
 
     async fn notify_listener(self: &Arc<Self>, records: Vec<Revocation>) {
@@ -161,6 +186,11 @@ impl AppContext {
             for record in table.all().iter().filter(|record| !logged.covers(record)) {
                 table.set_unsaved(record);
                 replica.has_unsaved.notify_one();
+            }
+        } else if replica.registry.get().is_some() {
+            // A store that was read first has marked these as missing from the registry.
+            for record in records.iter().filter(|record| record.subject == RECHECK) {
+                replica.table.lock().handle_saved(record.bucket(), vec![record.clone()]);
             }
         }
 

@@ -182,7 +182,7 @@ impl AppContext {
         if self.revocations.log().is_some_and(|log| Arc::ptr_eq(log, store)) {
             self.handle_whole_log(records, began).await;
         } else {
-            self.handle_logged(records).await;
+            self.handle_stored(records).await;
         }
         Ok(())
     }
