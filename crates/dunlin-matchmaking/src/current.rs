@@ -2,7 +2,8 @@
 //!
 //! Invariants: the pointer changes only after the match is gone or reports that the user has left it. A match
 //! therefore never has to release its users, and a lost match locks no user out. With a store, a claim is
-//! saved before it is confirmed. The same room remembers the user's seats (`current/seats.rs`).
+//! saved before it is confirmed. Without one, a new record first asks the rooms that the user is in. The same
+//! room remembers the user's seats (`current/seats.rs`).
 
 mod seats;
 
@@ -33,6 +34,9 @@ pub struct CurrentMatch {
     /// Makes the user's searches run one at a time, so that two tabs get one room.
     #[serde(skip)]
     searching: Arc<Mutex<()>>,
+    /// Whether it has looked for a match whose claim a crash has lost.
+    #[serde(skip)]
+    has_recovered: bool,
 }
 
 /// The match that a user is in.
@@ -54,6 +58,54 @@ struct Claim {
     /// The match's route that calls `Lineup::handle`.
     route: String,
     key: String,
+}
+
+impl Claim {
+    /// Asks the match about the user. Fails with 404 if the user isn't in it.
+    async fn check(&self, rooms: &Rooms) -> Result<MatchInfo> {
+        let Self { user, route, key } = self;
+        let call = LineupCall::<()>(Step::Check { due: Vec::new(), player: Some(user.clone()), queue: None });
+        let room = rooms.room(key.as_str());
+        let LineupState(progress) = in_time(room.call::<LineupState>(route, &call)).await?;
+
+        Ok(MatchInfo {
+            service: service_of(route).to_owned(),
+            key: key.clone(),
+            has_started: matches!(progress, Progress::Started),
+        })
+    }
+}
+
+/// A match's request for a user.
+#[derive(Debug, Serialize, Deserialize)]
+struct ClaimRequest {
+    claim: Claim,
+    /// The routes of other kinds of matches that the user may be in.
+    other_routes: Vec<String>,
+}
+
+impl ClaimRequest {
+    /// Finds another match among the rooms that the user is in. Fails while a node is out of reach, because
+    /// it may host that match.
+    async fn find_other_match(&self, rooms: &Rooms, users: &Users) -> Result<Option<Claim>> {
+        let Self { claim, other_routes } = self;
+        for room in users.rooms(&claim.user).await? {
+            let mut routes = std::iter::once(&claim.route).chain(other_routes);
+            let Some(route) = routes.find(|route| service_of(route) == room.service) else { continue };
+            let other = Claim { user: claim.user.clone(), route: route.clone(), key: room.key };
+            // The requesting match may be waiting for this response.
+            if other == *claim {
+                continue;
+            }
+
+            match other.check(rooms).await {
+                Ok(_) => return Ok(Some(other)),
+                Err(error) if error.code() == Error::NOT_FOUND => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl CurrentMatch {
@@ -78,10 +130,17 @@ impl CurrentMatch {
     /// Claims a user for a match. Returns `false` if the user is in another one.
     ///
     /// The match must list the user before it handles its next call, or the claim counts as stale.
-    pub(crate) async fn claim(rooms: &Rooms, route: &str, key: &str, user: &str) -> Result<bool> {
+    pub(crate) async fn claim(
+        rooms: &Rooms,
+        route: &str,
+        key: &str,
+        user: &str,
+        other_routes: &[String],
+    ) -> Result<bool> {
         let claim = Claim { user: user.to_owned(), route: route.to_owned(), key: key.to_owned() };
+        let request = ClaimRequest { claim, other_routes: other_routes.to_vec() };
         let record = rooms.room(key_of(user));
-        in_time(record.call("$current_match.take", &claim)).await.map_err(explain)
+        in_time(record.call("$current_match.take", &request)).await.map_err(explain)
     }
 
     /// Returns the room in which a single user has a seat. Otherwise finds seats, and records them.
@@ -103,17 +162,11 @@ impl CurrentMatch {
 
     /// Asks the claimed match whether the user is still in it.
     async fn verify(&mut self, rooms: &Rooms) -> Result<Option<MatchInfo>> {
-        let Some(Claim { user, route, key }) = &self.claim else { return Ok(None) };
-        let call = LineupCall::<()>(Step::Check { due: Vec::new(), player: Some(user.clone()), queue: None });
-        let room = rooms.room(key.as_str());
-        let response = in_time(room.call::<LineupState>(route, &call)).await;
+        let Some(claim) = &self.claim else { return Ok(None) };
+        let response = claim.check(rooms).await;
 
         match response {
-            Ok(LineupState(progress)) => Ok(Some(MatchInfo {
-                service: service_of(route).to_owned(),
-                key: key.clone(),
-                has_started: matches!(progress, Progress::Started),
-            })),
+            Ok(current) => Ok(Some(current)),
             // Keep the claim: the service's nodes may only be down, and return with the stored match.
             Err(error) if is_unknown_route(&error) => Ok(None),
             Err(error) if error.code() == Error::NOT_FOUND => {
@@ -133,7 +186,20 @@ impl CurrentMatch {
     }
 
     #[request(internal, open, deferred)]
-    async fn take(&mut self, room: Room, rooms: Rooms, Msg(claim): Msg<Claim>) -> Result<Deferred<bool>> {
+    async fn take(
+        &mut self,
+        room: Room,
+        rooms: Rooms,
+        users: Users,
+        Msg(request): Msg<ClaimRequest>,
+    ) -> Result<Deferred<bool>> {
+        if self.claim.is_none() && !self.has_recovered && !room.is_saved() {
+            check_eventually(&room)?;
+            self.claim = request.find_other_match(&rooms, &users).await?;
+            self.has_recovered = true;
+        }
+
+        let claim = request.claim;
         if self.claim.as_ref() != Some(&claim) && self.verify(&rooms).await?.is_some() {
             return Ok(Deferred::ready(false));
         }

@@ -169,7 +169,7 @@ impl<T> Lineup<T> {
     pub async fn readmit(&mut self, room: &Room, rooms: &Rooms, user: &str) -> Result<()> {
         let is_free = self.is_free(user);
         let Some(route) = self.tracked_at.as_ref().filter(|_| is_free) else { return Ok(()) };
-        if !CurrentMatch::claim(rooms, route, room.key(), user).await? {
+        if !CurrentMatch::claim(rooms, route, room.key(), user, &[]).await? {
             return Err(conflict("the user is already in a match", "in_match"));
         }
 
@@ -221,7 +221,7 @@ impl<T> Lineup<T> {
 
         let mut is_free = self.team_of(&player.user).is_none();
         if is_free && let Some(route) = &self.tracked_at {
-            is_free = CurrentMatch::claim(rooms, route, room.key(), &player.user).await?;
+            is_free = CurrentMatch::claim(rooms, route, room.key(), &player.user, &[]).await?;
         }
         if !is_free {
             return Err(conflict("the user is already in a match", "in_match"));

@@ -48,10 +48,12 @@ struct Idle<T> {
 }
 
 #[derive(Clone, Copy)]
-struct Opening<'a> {
-    route: &'a str,
+pub(crate) struct Opening<'a> {
+    pub(crate) route: &'a str,
     /// Whether the players are claimed in [`CurrentMatch`].
-    is_exclusive: bool,
+    pub(crate) is_exclusive: bool,
+    /// The routes of other queues' matches, as far as they are known.
+    pub(crate) other_routes: &'a [String],
 }
 
 struct NewMatch<T> {
@@ -223,7 +225,7 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         route: &str,
         rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
     ) -> Result<()> {
-        self.run_tick(room, rooms, Opening { route, is_exclusive: false }, rule).await
+        self.run_tick(room, rooms, Opening { route, is_exclusive: false, other_routes: &[] }, rule).await
     }
 
     /// Same as [`tick`](Self::tick), but never gives a user a second match, across all queues that use this
@@ -246,10 +248,10 @@ impl<T: Clone + Serialize + Send + Sync> Queue<T> {
         route: &str,
         rule: impl for<'a> FnMut(&'a [Ticket<T>]) -> Option<Teams<'a, T>>,
     ) -> Result<()> {
-        self.run_tick(room, rooms, Opening { route, is_exclusive: true }, rule).await
+        self.run_tick(room, rooms, Opening { route, is_exclusive: true, other_routes: &[] }, rule).await
     }
 
-    async fn run_tick(
+    pub(crate) async fn run_tick(
         &mut self,
         room: &Room,
         rooms: &Rooms,
@@ -475,7 +477,7 @@ fn charge(rooms: &Rooms, payer: Option<&Session>, route: &str, key: &str) -> Res
 async fn open_match<T: Serialize>(
     rooms: &Rooms,
     queue: &str,
-    Opening { route, is_exclusive }: Opening<'_>,
+    Opening { route, is_exclusive, other_routes }: Opening<'_>,
     NewMatch { key, teams, charge }: NewMatch<T>,
 ) -> Result<(String, Vec<String>), NotOpened> {
     let mut users: Vec<String> = teams.iter().flatten().map(|player| player.user.clone()).collect();
@@ -501,7 +503,7 @@ async fn open_match<T: Serialize>(
         // Every queue claims in sorted order, so if two compete for the same users, one wins them all.
         users.sort_unstable();
         for user in &users {
-            let claimed = CurrentMatch::claim(rooms, route, room.key(), user).await;
+            let claimed = CurrentMatch::claim(rooms, route, room.key(), user, other_routes).await;
             if !matches!(claimed, Ok(true)) {
                 // Canceling frees the users claimed so far. If it fails, the match's timer does so later.
                 check(rooms, route, room.key(), users.clone()).await.ok();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::calls::in_time;
 use crate::current::CurrentMatch;
 use crate::lineup::LineupStart;
-use crate::queue::{Lookup, Queue, Status, look_up};
+use crate::queue::{Lookup, Opening, Queue, Status, look_up};
 use crate::rules::as_rule;
 use crate::ticket::{Party, Player, Teams, Ticket};
 
@@ -166,8 +166,11 @@ impl<R: QueueModes> QueueRoom<R> {
         // A room that has moved here syncs automatically again.
         room.use_manual_sync();
         let route = rules.line_up(&mode);
+        let other_routes = routes_besides::<R>(&rules, &route);
+        let opening = Opening { route: &route, is_exclusive: true, other_routes: &other_routes };
+
         let rule = as_rule(move |tickets: &[Ticket<R::Data>]| rules.pick(&mode, tickets));
-        match self.0.tick_exclusive(&room, &rooms, &route, rule).await {
+        match self.0.run_tick(&room, &rooms, opening, rule).await {
             // One unreachable match doesn't stall the queue, but a failing tick shows all players an error.
             Err(error) if matches!(error.code(), Error::UNAVAILABLE | Error::TIMEOUT) => {
                 tracing::warn!(mode = room.key(), %error, "a queue cannot reach a match; retrying");
@@ -187,6 +190,12 @@ impl<R: QueueModes> QueueRoom<R> {
     fn status(&self, session: &Session) -> Status {
         self.0.status(session)
     }
+}
+
+/// Returns the routes of all other kinds of matches.
+fn routes_besides<R: QueueModes>(rules: &R, route: &str) -> Vec<String> {
+    let routes = rules.names().into_iter().map(|mode| rules.line_up(mode));
+    routes.filter(|other| other != route).collect()
 }
 
 fn check_search<R: QueueModes>(rules: &R, search: &QueueSearch) -> Result<()> {

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use dunlin::{App, Left, Msg, Result, Room, Rooms, Session, Uid, service};
 use dunlin_client::{Client, StayEnd, Synced};
 use dunlin_matchmaking::{
-    CurrentMatch, Lineup, LineupCall, LineupStart, LineupState, MatchInfo, Player, Queue, Stage, Status,
-    Ticket, as_rule, fill_teams,
+    CurrentMatch, Lineup, LineupCall, LineupStart, LineupState, MatchInfo, Player, Queue, QueueModes, Stage,
+    Status, Teams, Ticket, add_queue, as_rule, fill_teams,
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::matchmaking::support::{NODES, Site, pause};
 
@@ -277,4 +277,80 @@ async fn a_queue_that_has_lost_its_state_shows_its_open_match_as_found() {
     bob.join().await;
     pause(0.5).await;
     assert_eq!([ann.status().stage, bob.status().stage], [Stage::Started; 2]);
+}
+
+/// Starts a duel of Ann and Bob, and drops their records, as a crash of the records' nodes does.
+async fn started_without_records(site: &Site) -> (Tab, Tab, String) {
+    let duel = started(site, ["ann", "bob"]).await;
+    for record in site.rooms("$current_match") {
+        record.end();
+    }
+    pause(1.0).await;
+    assert!(site.rooms("$current_match").is_empty());
+    duel
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_player_whose_record_is_lost_gets_no_second_match() {
+    let site = Site::new(app).await;
+    let (_ann, _bob, key) = started_without_records(&site).await;
+
+    let ann = Tab::new(&site, "ann", "race").await;
+    let cat = Tab::new(&site, "cat", "race").await;
+    pause(4.5).await;
+    assert_eq!((ann.status().stage, ann.status().room), (Stage::Started, Some(key.clone())));
+    assert_eq!((cat.status().stage, site.rooms("Duel").len()), (Stage::Waiting, 1));
+    assert_eq!(current(&site, "ann").await, Some(key));
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Race(Lineup<()>);
+
+#[service(room)]
+impl Race {
+    #[request(internal, open)]
+    async fn line_up(&mut self, room: Room, Msg(call): Msg<LineupCall<()>>) -> Result<LineupState> {
+        self.0.handle(&room, call)
+    }
+}
+
+/// Each mode is named after the service of its matches.
+struct TwoGames;
+
+impl QueueModes for TwoGames {
+    type Data = ();
+    type Caller = Uid;
+
+    fn names(&self) -> Vec<&str> {
+        vec!["Duel", "Race"]
+    }
+
+    fn party_size_max(&self, _: &str) -> Option<u16> {
+        Some(1)
+    }
+
+    fn line_up(&self, mode: &str) -> String {
+        format!("{mode}.line_up")
+    }
+
+    async fn admit(&self, _: &str, _: Uid) -> Result<()> {
+        Ok(())
+    }
+
+    fn pick<'a>(&self, _: &str, tickets: &'a [Ticket<()>]) -> Option<Teams<'a, ()>> {
+        fill_teams(tickets, 1, 1)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_player_whose_record_is_lost_gets_no_match_of_another_game() {
+    let games = || add_queue(App::for_tests().rooms::<Ranked>().rooms::<Duel>().rooms::<Race>(), TwoGames);
+    let site = Site::new(games).await;
+    let (_ann, _bob, key) = started_without_records(&site).await;
+
+    let client = site.connect("ann").await;
+    let search: Synced<View> = client.sync("Queue.wait", &json!({ "mode": "Race" })).tied();
+    pause(4.5).await;
+    let status = search.get().unwrap().status;
+    assert_eq!((status.stage, status.room), (Stage::Started, Some(key)));
 }
