@@ -53,6 +53,14 @@ test("a stored guest logs in with its secret", async (t) => {
   assert.deepEqual((await logIn(t)).user, { secret: "3916403688-2206964222-3470525915-642420291" });
 });
 
+test("a stored guest that is in use is not taken over", async (t) => {
+  // This entry follows the code that stores it. It wasn't taken from a page.
+  openTab(new Map([["dunlin:guest", '{"secret":"1-2-3-4","isInUse":true}']]));
+  const { user } = await logIn(t);
+  assert.equal(typeof user.secret, "string");
+  assert.notEqual(user.secret, "1-2-3-4");
+});
+
 test("a hidden tab that the phone has ended is the same guest", async (t) => {
   const items = new Map();
   openTab(items);

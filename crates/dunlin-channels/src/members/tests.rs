@@ -76,3 +76,12 @@ fn users_are_those_with_a_session_or_lingering_and_their_changes_alternate() {
         }
     }
 }
+
+#[test]
+fn a_packed_subscription_keeps_the_source_of_its_info() {
+    // This text follows the serializer's code. It wasn't taken from a moving channel.
+    let packed = r#"[{"uid":"ann","is_listed":true,"may_send":false},
+        {"uid":"bob","is_listed":true,"may_send":false,"info_source":"Check"}]"#;
+    let [ann, bob]: [Subscription; 2] = serde_json::from_str(packed).unwrap();
+    assert_eq!((ann.info_source, bob.info_source), (InfoSource::Claims, InfoSource::Check));
+}

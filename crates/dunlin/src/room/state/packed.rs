@@ -342,6 +342,19 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_room_is_closed_only_if_it_says_so() {
+        // This text follows the serializer's code. It wasn't taken from a store.
+        for (field, expected) in [("", false), (r#","ends_when_idle":true,"is_closed":true"#, true)] {
+            let stored = format!(
+                r#"{{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[],"seats":[],
+                "entry":null{field}}}"#
+            );
+            let room: PackedRoom<u8> = serde_json::from_str(&stored).unwrap();
+            assert_eq!((room.value, room.is_closed), (7, expected), "{stored}");
+        }
+    }
+
+    #[test]
     fn stored_past_timelines_are_read_and_a_load_keeps_the_latest() {
         let stored = r#"{"value":7,"members":[],"members_max":2,"tick_waits":[],"scheduled":[],
             "entry":{"info":"null","is_listed":true,"age":{"secs":4,"nanos":0}},
