@@ -71,8 +71,6 @@ use ensure;
 struct View {
     /// The last snapshot; `None` before the user has entered, and after the client was notified of a loss.
     latest: Option<Snapshot>,
-    /// Token and count of the room when the user entered it last.
-    entered: Option<(String, u64)>,
     /// The last call of this device whose broadcast it has received.
     own_call: u64,
     /// The rounds in the first response after the faults.
@@ -483,7 +481,6 @@ impl Checker {
             self.rooms.entry(room).or_default().check_reopened(room, snapshot)?;
         }
 
-        let has_faults = self.scenario == Scenario::Faults;
         let is_after_faults = now > self.recovery_at;
         if !room.kind.is_room && self.is_of_earlier_feed(user, snapshot) {
             return Ok(());
@@ -491,19 +488,8 @@ impl Checker {
 
         let view = self.view(user, room)?;
         view.has_recovered |= snapshot.cause == Cause::Timer && is_after_faults;
-        if snapshot.cause == Cause::Entered {
-            view.entered = Some((snapshot.token.clone(), snapshot.count));
-        } else {
+        if snapshot.cause != Cause::Entered {
             let Some(latest) = &view.latest else { return Ok(()) };
-            // After a fault, a broadcast from before the entry may still arrive: on a link that returns, or of a superseded room.
-            if has_faults
-                && view
-                    .entered
-                    .as_ref()
-                    .is_some_and(|(token, count)| (&snapshot.token, snapshot.count) <= (token, *count))
-            {
-                return Ok(());
-            }
             ensure!(
                 latest.life == snapshot.life && latest.count + 1 == snapshot.count,
                 "was not notified of a gap in {room:?}: {} {} is followed by {} {}",

@@ -342,6 +342,10 @@ pub struct Push {
     /// If set, the gate skips the sessions that have already received a push with this ID.
     #[prost(fixed64, optional, tag = "7")]
     pub dedup_id: Option<u64>,
+    /// The [digest](crate::rooms::RoomId::digest) of the room that sent the push. The gate skips the sessions
+    /// that have since entered a newer room with the same key.
+    #[prost(fixed64, optional, tag = "8")]
+    pub room: Option<u64>,
 }
 
 /// Asks the receiver to end one of its sessions.

@@ -49,6 +49,19 @@ pub struct RoomId {
     pub token: RoomToken,
 }
 
+impl RoomId {
+    /// Stands for the room in its pushes: the 64-bit FNV-1a hash of its service, `/`, its key and its token.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        const OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+        const PRIME: u64 = 0x0100_0000_01b3;
+
+        let name = self.key.service.bytes().chain(*b"/").chain(self.key.key.bytes());
+        let bytes = name.chain(self.token.to_bytes());
+        bytes.fold(OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(PRIME))
+    }
+}
+
 /// A node's hosting capabilities.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct HostOffer {

@@ -6,6 +6,7 @@
 //! - `rooms/moves.rs` moves rooms. Members follow in `rooms/follow.rs`, and `rooms/followers.rs` tracks them.
 //! - `rooms/evacuation.rs` moves all rooms at shutdown.
 //! - `rooms/memberships.rs` tracks a session's remote rooms, and `rooms/leaves.rs` removes it from them.
+//! - `rooms/instances.rs` keeps a session from hearing a superseded room once it has entered the successor.
 //! - `rooms/posted.rs` waits for the notifications that a remote room has posted to another process.
 //! - `rooms/reentry.rs` makes writes to a lost room fail with a transient error.
 //! - `rooms/routing.rs` picks the gate for a moving session's calls. `rooms/orders.rs` shares call order.
@@ -28,6 +29,7 @@ mod follow;
 mod followers;
 mod gates;
 mod holder;
+mod instances;
 mod leaves;
 mod locations;
 mod memberships;

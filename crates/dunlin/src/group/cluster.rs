@@ -70,7 +70,7 @@ impl LocalGroup {
     }
 
     pub(super) fn note_keyed_call(&self, session: &Session) {
-        if self.0.is_named
+        if self.0.is_named()
             && let Some(cluster) = session.app().cluster.get()
             && cluster.is_in_keyed_call(session)
         {
@@ -80,7 +80,7 @@ impl LocalGroup {
 
     pub(super) fn note_removal(&self, session: &Session) {
         if let Some(cluster) = session.app().cluster.get()
-            && self.0.is_named
+            && self.0.is_named()
             && !self.contains(session)
         {
             cluster.handle_absent_member(session, self.name());

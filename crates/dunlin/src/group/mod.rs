@@ -124,8 +124,8 @@ impl Effect {
 
 pub(crate) struct GroupInner {
     name: Arc<str>,
-    /// Whether the group is registered in [`Groups`]. A room's member group isn't.
-    is_named: bool,
+    /// The digest of the room whose members these are. Any other group is registered in [`Groups`].
+    room: Option<u64>,
     app: Weak<AppContext>,
     /// Stands for the name between nodes.
     digest: OnceLock<u64>,
@@ -151,13 +151,13 @@ struct Members {
 }
 
 impl LocalGroup {
-    /// Creates a group that isn't registered under its name.
-    pub(crate) fn new(name: Arc<str>, app: Weak<AppContext>) -> Self {
-        Self(Arc::new(GroupInner::new(name, false, app)))
+    /// Creates the member group of the room with this digest. It isn't registered under its name.
+    pub(crate) fn of_room(name: Arc<str>, room: u64, app: Weak<AppContext>) -> Self {
+        Self(Arc::new(GroupInner::new(name, Some(room), app)))
     }
 
     fn named(name: Arc<str>, app: Weak<AppContext>) -> Self {
-        Self(Arc::new(GroupInner::new(name, true, app)))
+        Self(Arc::new(GroupInner::new(name, None, app)))
     }
 
     /// Returns the group's name.
@@ -175,7 +175,7 @@ impl LocalGroup {
         if session.is_placeholder() {
             return Err(GroupError::NoClient);
         }
-        if self.0.is_named {
+        if self.0.is_named() {
             session.note_grant(|grants| _ = grants.groups.insert(self.name().to_owned()));
         }
         if let Some(trial) = session.trial() {
@@ -327,6 +327,7 @@ impl LocalGroup {
         outgoing: &mut Outgoing<'_>,
         filter: &mut dyn FnMut(&Session) -> bool,
     ) -> Result<Delivery, BroadcastError> {
+        outgoing.set_room(self.0.room);
         deliver(app, &self.0.snapshot()?, outgoing, filter)
     }
 
@@ -366,20 +367,17 @@ impl Entry for Arc<GroupInner> {
 }
 
 impl GroupInner {
-    fn new(name: Arc<str>, is_named: bool, app: Weak<AppContext>) -> Self {
-        Self {
-            name,
-            is_named,
-            app,
-            digest: OnceLock::new(),
-            members: Mutex::default(),
-            order: Mutex::default(),
-        }
+    fn new(name: Arc<str>, room: Option<u64>, app: Weak<AppContext>) -> Self {
+        Self { name, room, app, digest: OnceLock::new(), members: Mutex::default(), order: Mutex::default() }
+    }
+
+    const fn is_named(&self) -> bool {
+        self.room.is_none()
     }
 
     /// Returns the name that is registered in [`Groups`], or `None` for a room's member group.
     pub(crate) fn name(&self) -> Option<&Arc<str>> {
-        if self.is_named { Some(&self.name) } else { None }
+        if self.is_named() { Some(&self.name) } else { None }
     }
 
     fn insert(&self, session: &Session) -> Result<Effect, GroupError> {
@@ -490,12 +488,15 @@ pub(crate) fn deliver(
     let mut wakeups = Wakeups { app, by_shard: vec![Vec::new(); app.inboxes.len()] };
     let mut remote = RemoteBatch::default();
     let dedup_id = outgoing.content().dedup_id;
+    let room = outgoing.content().room;
 
     for session in sessions {
         if !filter(session) {
             continue;
         }
-        if dedup_id.is_some_and(|id| app.groups.receipts().is_duplicate(id, session)) {
+        if session.has_moved_past(room)
+            || dedup_id.is_some_and(|id| app.groups.receipts().is_duplicate(id, session))
+        {
             delivery.queued += 1;
             continue;
         }

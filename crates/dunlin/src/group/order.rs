@@ -50,7 +50,7 @@ impl Members {
 impl GroupInner {
     /// Records that a member has logged in or out.
     pub(crate) fn handle_user_change(&self, member: SessionId) {
-        if self.is_named {
+        if self.is_named() {
             self.members.lock().note_change(member);
         }
     }

@@ -59,8 +59,14 @@ impl Push {
     /// Creates a push whose payload is sent unchanged. `except` has the IDs of sessions to skip.
     #[must_use]
     pub fn raw(route: String, body: Bytes, to: Recipients, except: BTreeSet<u64>) -> Self {
-        let content =
-            PushContent { route: route.into(), body, is_text: false, coalesce_key: None, dedup_id: None };
+        let content = PushContent {
+            route: route.into(),
+            body,
+            is_text: false,
+            coalesce_key: None,
+            dedup_id: None,
+            room: None,
+        };
         Self { content, to, except }
     }
 

@@ -70,7 +70,7 @@ pub(crate) use handle::membership::with_session_rooms;
 pub use handle::node::failing::{FailingRoom, RoomCondition};
 pub use handle::node::unreadable::UnreadableRoom;
 pub(crate) use handle::node::{LocalServices, cluster::RoomCluster};
-pub(crate) use handle::{RoomAddress, due_call, own_room};
+pub(crate) use handle::{RoomAddress, due_call, own_room, own_room_digest};
 pub use inputs::{Confirmation, History, Input, InputBatch, Inputs, Moment};
 pub use large::without_stalling;
 pub(crate) use limits::ROOMS_MAX_DEFAULT;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::RouteInfo;
-use crate::room::own_room;
+use crate::room::{own_room, own_room_digest};
 
 tokio::task_local! {
     /// Set by [`within_entry`].
@@ -73,6 +73,12 @@ impl CallingRoom {
             return ENTRY.try_with(of_entry).ok().map(Arc::new);
         };
         Some(Arc::new(Self { service: room.service().to_string(), key: room.key().to_owned() }))
+    }
+
+    /// Returns the digest of the room whose code is running, if any.
+    #[inline]
+    pub(crate) fn current_digest() -> Option<u64> {
+        own_room_digest()
     }
 }
 

@@ -8,6 +8,7 @@
 //! `identity.rs` tracks what the client has proved, and `approval.rs` when the application accepted that.
 //! `grants.rs` ends what a login was granted. `values.rs` stores typed values, and `teardown.rs` ends the
 //! session. `holding.rs` tells a remote session's gate what it would lose with this node.
+//! `past_rooms.rs` drops the pushes of superseded rooms.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.
@@ -25,6 +26,7 @@ mod later_homes;
 mod login;
 mod moves;
 mod output;
+mod past_rooms;
 mod seatings;
 mod subscribing;
 mod teardown;
@@ -75,7 +77,7 @@ use crate::event::Event;
 use crate::group::GroupInner;
 use crate::login::LoginDirectory;
 use crate::ordered_set::OrderedSet;
-use crate::service::FromApp;
+use crate::service::{CallingRoom, FromApp};
 use crate::timer::TimerSet;
 
 const TAKES_EXPIRY: u8 = 1;
@@ -173,6 +175,8 @@ struct Inner {
     is_being_seated: AtomicBool,
     /// Whether a logout has outdated any call. It can be read without locking `state`.
     has_logged_out: AtomicBool,
+    /// Whether the session has moved past any room. It can be read without locking `state`.
+    has_past_rooms: AtomicBool,
     /// See [`Session::generation`].
     generation: AtomicU32,
     /// Its later homes, once it has moved between gates.
@@ -241,6 +245,7 @@ impl Session {
             is_buffering: AtomicBool::new(false),
             is_being_seated: AtomicBool::new(false),
             has_logged_out: AtomicBool::new(false),
+            has_past_rooms: AtomicBool::new(false),
             generation: AtomicU32::new(0),
             calls_begun: AtomicU64::new(0),
             out: Mutex::default(),
@@ -379,6 +384,12 @@ impl Session {
         if self.is_call_outdated() {
             return Err(PushError::Closed);
         }
+
+        let room = CallingRoom::current_digest();
+        if self.has_moved_past(room) {
+            return Ok(Pushed::Queued);
+        }
+        outgoing.set_room(room);
         self.note_push();
         self.send(outgoing)
     }

@@ -60,6 +60,8 @@ pub(crate) struct PushContent<'a> {
     pub(crate) coalesce_key: Option<u64>,
     /// Identifies a push that several nodes may send to one session, whose gate keeps only the first.
     pub(crate) dedup_id: Option<u64>,
+    /// The digest of the room that sends the push (`handle/past_rooms.rs`).
+    pub(crate) room: Option<u64>,
 }
 
 impl PushContent<'_> {
@@ -69,13 +71,14 @@ impl PushContent<'_> {
     }
 
     pub(crate) fn to_owned(&self) -> PushContent<'static> {
-        let Self { route, body, is_text, coalesce_key, dedup_id } = self;
+        let Self { route, body, is_text, coalesce_key, dedup_id, room } = self;
         PushContent {
             route: Cow::Owned(route.clone().into_owned()),
             body: body.clone(),
             is_text: *is_text,
             coalesce_key: *coalesce_key,
             dedup_id: *dedup_id,
+            room: *room,
         }
     }
 }
@@ -118,13 +121,21 @@ impl<'a> Outgoing<'a> {
             is_text: app.serializer.is_text() && !E::IS_BINARY,
             coalesce_key: event.coalesce_key(),
             dedup_id: None,
+            room: None,
         };
         Ok(Self::new(app, content))
     }
 
     pub(crate) fn raw(app: &'a AppContext, route: &'a str, body: Bytes) -> Self {
         let route = Cow::Borrowed(route);
-        Self::new(app, PushContent { route, body, is_text: false, coalesce_key: None, dedup_id: None })
+        let content =
+            PushContent { route, body, is_text: false, coalesce_key: None, dedup_id: None, room: None };
+        Self::new(app, content)
+    }
+
+    /// Names the room that sends the push, by its digest.
+    pub(crate) const fn set_room(&mut self, room: Option<u64>) {
+        self.content.room = room;
     }
 
     pub(crate) fn content(&self) -> &PushContent<'a> {

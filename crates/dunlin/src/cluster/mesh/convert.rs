@@ -199,6 +199,7 @@ pub(in crate::cluster) fn push(content: &PushContent<'_>, sessions: &[Addressee]
         is_text: content.is_text,
         coalesce_key: content.coalesce_key,
         dedup_id: content.dedup_id,
+        room: content.room,
     }
 }
 
@@ -209,6 +210,7 @@ pub(in crate::cluster) fn content(push: &Push) -> PushContent<'_> {
         is_text: push.is_text,
         coalesce_key: push.coalesce_key,
         dedup_id: push.dedup_id,
+        room: push.room,
     }
 }
 

@@ -9,7 +9,7 @@ use crate::session::PushContent;
 
 /// Returns the frame without its number.
 pub(super) fn frame_of(push: &Push) -> Broadcast {
-    let PushContent { route, body, is_text, coalesce_key, dedup_id } = &push.content;
+    let PushContent { route, body, is_text, coalesce_key, dedup_id, .. } = &push.content;
     let mut frame = Broadcast {
         route: route.to_string(),
         body: body.clone(),
@@ -41,7 +41,7 @@ pub(super) fn push_of(frame: Broadcast) -> Push {
         _ => Recipients::Users(users),
     };
 
-    let content = PushContent { route: route.into(), body, is_text, coalesce_key, dedup_id };
+    let content = PushContent { route: route.into(), body, is_text, coalesce_key, dedup_id, room: None };
     Push { content, to, except: except.into_iter().collect() }
 }
 

@@ -14,7 +14,7 @@ use prost::Message;
 use super::DistributedRooms;
 use super::body::{call_body, named_room};
 use super::calls::reached_by;
-use super::entries;
+use super::{entries, instances};
 use crate::cluster::mesh::convert;
 use crate::cluster::mesh::forward::overloaded;
 use crate::error::Result;
@@ -126,12 +126,17 @@ impl DistributedRooms {
             CallOrigin::Client,
             Cause { is_released: why == Left::Released, is_awaited: false, entry },
         );
+        instances::begin_leave(session, room.id());
         let sent = self.mesh.send(&call, &peer);
 
         let leaves = self.leaves.clone();
+        let session = session.clone();
+        let room = room.id();
         let waiting = async move {
-            if let Ok(Ok(pending_response)) = sent {
-                pending_response.await.ok();
+            if let Ok(Ok(pending_response)) = sent
+                && pending_response.await.is_ok_and(|outcome| convert::result(outcome).is_ok())
+            {
+                instances::confirm_leave(&session, &room);
             }
             leaves.remove(number);
             drop(pin);
@@ -156,6 +161,7 @@ impl DistributedRooms {
 
         let peer = reached_by(&self.mesh, session, room.host).ok_or_else(rejection::lost)?;
         let cause = Cause { is_released: why == Left::Released, is_awaited: true, entry: None };
+        instances::begin_leave(session, room.id());
         let pending_response = match self.mesh.send(&self.leave_call(session, room, origin, cause), &peer)? {
             Ok(pending_response) => pending_response,
             Err(SendError::Unreachable) => return Err(rejection::lost()),
@@ -163,7 +169,9 @@ impl DistributedRooms {
         };
 
         let outcome = pending_response.await.map_err(|_| rejection::lost())?;
-        convert::result(outcome).map(drop)
+        convert::result(outcome)?;
+        instances::confirm_leave(session, &room.id());
+        Ok(())
     }
 
     fn leave_call(&self, session: &Session, room: &RemoteRoom, origin: CallOrigin, cause: Cause) -> Call {

@@ -10,6 +10,7 @@ use dunlin_links::Peer;
 use super::DistributedRooms;
 use super::entries;
 use super::followers::send_absent;
+use super::instances;
 use super::reentry::await_reentry;
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::delivery::notify;
@@ -153,11 +154,26 @@ impl DistributedRooms {
 
     /// Stores the address of a room that the session has entered, and takes it out of its previous one.
     fn handle_entry(&self, session: &Session, peer: &Peer, state: &RoomState, room: &RemoteRoom) {
+        let id = room.id();
         let membership = Membership::Away(room.clone());
+        let is_late = state.call != 0 && !peer.awaits(state.call);
+        if is_late && state.keeps_others && instances::is_in_newer(session, &id) {
+            session.move_past(id.digest());
+            membership.leave(session);
+            // The entering handler's pushes have preceded this address.
+            return notify(session, &lost_event(&membership));
+        }
+
+        session.return_to(id.digest());
+        instances::move_past_older(session, &id);
+        if state.keeps_others {
+            instances::leave_older_local(session, &id);
+        }
+
         let before =
             with_session_rooms(session, |rooms| rooms.enter_membership(membership, state.keeps_others));
         if let Some(before) = before.flatten() {
-            if state.call != 0 && !peer.awaits(state.call) {
+            if is_late {
                 // The client's call failed, so it believes that it's still in the previous room.
                 notify(session, &lost_event(&before));
             }
@@ -175,7 +191,7 @@ impl DistributedRooms {
 
         // This follows the order to leave, which names the previous entry.
         if !state.keeps_others {
-            entries::record(session, room.id(), state.entry);
+            entries::record(session, id, state.entry);
         }
         self.buffer_until_response(session, peer, state);
     }
@@ -252,6 +268,7 @@ pub(in crate::cluster) fn rooms_of(mesh: &Mesh, session: &Session) -> Vec<RoomSt
 pub(in crate::cluster) fn enter_rooms(mesh: &Mesh, session: &Session, states: &[RoomState]) {
     for state in states.iter().filter(|state| state.from != mesh.id().0) {
         let Some(room) = room_in(state, NodeId(state.from)) else { continue };
+        session.return_to(room.id().digest());
         with_session_rooms(session, |rooms| rooms.enter_membership(Membership::Away(room), true));
     }
 }

@@ -18,6 +18,7 @@ use super::followers::{
 };
 use super::gates::{PING, handle_ping, has_had_gate, probe_connections, wait_for_gate};
 use super::holder::share_holder;
+use super::instances;
 use super::leaves::{LEAVE, leave, logout_feature};
 use super::memberships::state_of;
 use super::node::RoomNode;
@@ -222,6 +223,14 @@ impl RoomCluster for DistributedRooms {
 
     fn has_had_gate(&self, time: Duration) -> bool {
         has_had_gate(&self.mesh, time)
+    }
+
+    fn handle_entering(&self, session: &Session, room: &Room) {
+        // The session may have been past this room while this node was its gate.
+        session.return_to(room.digest());
+        if self.tracks_rooms_of(session) {
+            instances::move_past_older(session, &room.id());
+        }
     }
 
     fn send_seated(&self, session: &Session, room: &Room) {

@@ -55,6 +55,10 @@ impl<'a> Entry<'a> {
         let session = call.session();
         let caller = Caller::of(call);
 
+        if let Some(cluster) = session.app().room_cluster.get() {
+            cluster.handle_entering(session, room);
+        }
+
         // This precedes `accept`, after which the room's pushes reach the session.
         match caller {
             Caller::Client(CallKind::Request) | Caller::Gate => buffer_pushes(session, room),

@@ -10,3 +10,8 @@ tokio::task_local! {
 pub(crate) fn own_room() -> Option<Room> {
     OWN_ROOM.try_with(Room::clone).ok()
 }
+
+#[inline]
+pub(crate) fn own_room_digest() -> Option<u64> {
+    OWN_ROOM.try_with(Room::digest).ok()
+}

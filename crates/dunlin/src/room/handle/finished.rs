@@ -125,6 +125,7 @@ impl Room {
             let state = self.lock().finished.as_deref().and_then(state_of);
             if let (Some(state), Ok(app)) = (state, self.app()) {
                 let mut push = Outgoing::raw(&app, PATCH_ROUTE, state);
+                push.set_room(Some(self.digest()));
                 if let Err(error) = deliver(&app, std::slice::from_ref(session), &mut push, |_| true) {
                     self.table().log_unsynced(self, None, &chain(&error));
                 }

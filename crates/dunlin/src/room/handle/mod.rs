@@ -41,7 +41,7 @@ use tokio::time::Instant;
 
 use self::clearances::Clearances;
 pub(super) use self::current::OWN_ROOM;
-pub(crate) use self::current::own_room;
+pub(crate) use self::current::{own_room, own_room_digest};
 use self::founder::Founder;
 pub(super) use self::founder::limited_address;
 use self::listing::Listing;
@@ -124,6 +124,8 @@ struct Inner {
     changes: Notify,
     key: Arc<str>,
     token: RoomToken,
+    /// Stands for the room in its pushes.
+    digest: u64,
     /// The recipients of broadcasts.
     group: LocalGroup,
     /// Notifies waiters that the room has ended.
@@ -191,11 +193,13 @@ impl Room {
 
         let opening = if rules.is_built_in { None } else { Some(Opening::at(Duration::ZERO)) };
         let identity = Identity { number: opening.map_or(0, |opening| opening.id), creator: None };
+        let digest = RoomId { key: RoomKey::new(table.name.clone(), key.clone()), token }.digest();
 
         Ok(Self(Arc::new(Inner {
-            group: LocalGroup::new(key.clone(), app),
+            group: LocalGroup::of_room(key.clone(), digest, app),
             key,
             token,
+            digest,
             table,
             locked: Mutex::new(Locked {
                 life: Life::new(rules, options.idle, Instant::now()),
@@ -244,6 +248,11 @@ impl Room {
     /// Identifies this room among all rooms that have used its key.
     pub(crate) fn id(&self) -> RoomId {
         RoomId { key: RoomKey::new(self.0.table.name.clone(), self.0.key.clone()), token: self.0.token }
+    }
+
+    /// Stands for the room in its pushes.
+    pub(crate) fn digest(&self) -> u64 {
+        self.0.digest
     }
 
     /// Returns the name of the room's service.

@@ -426,6 +426,7 @@ impl Room {
     ) {
         let Ok(app) = self.app() else { return };
         let mut outgoing = Outgoing::new(&app, event.content.to_owned());
+        outgoing.set_room(Some(self.digest()));
         let sent = match receivers {
             Some(receivers) => deliver(&app, receivers, &mut outgoing, filter),
             None => self.0.group.deliver(&app, &mut outgoing, &mut |_| true),

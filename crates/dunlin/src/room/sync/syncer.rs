@@ -273,7 +273,10 @@ impl Syncer {
         if members.iter().any(Session::is_remote) {
             sort_for_delivery(&mut members);
         }
-        if let Err(error) = deliver(&app, &members, &mut Outgoing::raw(&app, PATCH_ROUTE, body), |_| true) {
+
+        let mut outgoing = Outgoing::raw(&app, PATCH_ROUTE, body);
+        outgoing.set_room(Some(self.room.digest()));
+        if let Err(error) = deliver(&app, &members, &mut outgoing, |_| true) {
             self.room.table().log_unsynced(&self.room, None, &chain(&error));
         }
     }

@@ -75,6 +75,9 @@ pub(crate) trait RoomCluster: Send + Sync {
     /// Whether clients have had a gate to this node for this long.
     fn has_had_gate(&self, time: Duration) -> bool;
 
+    /// Drops the further pushes of older rooms with the key of a local one, which the session is entering.
+    fn handle_entering(&self, session: &Session, room: &Room);
+
     /// Sends a session's gate the address of a local room that a handler has made the session enter.
     fn send_seated(&self, session: &Session, room: &Room);
 
