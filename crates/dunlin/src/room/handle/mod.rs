@@ -420,7 +420,8 @@ impl Room {
     ///
     /// The room is saved first, so that a crash can't lead to another result. If the store is failing, it
     /// continues without that guarantee after 5 s. It then sends the final state and `$room.ended`, and runs
-    /// `#[left]` and `#[shutdown]`.
+    /// `#[left]` and `#[shutdown]`. If the store can't record the end either, the room may reopen from its
+    /// last save, and the node logs an error with its service and key.
     #[doc(alias = "close", alias = "dispose")]
     pub fn end(&self) {
         self.notify(life::Event::End(EndReason::Closed));
