@@ -29,7 +29,8 @@ function describeClass(runner, service) {
   const tables = Object.fromEntries(TABLES.map((table) => [table, Object.keys(room[table]).sort()]));
   const hooks = { hasAuth: !!onAuth, hasMigrate: !!migrate, hasInput: !!room.onInput, hasTick: !!room.onTick };
   const hasPresenceHooks = Boolean(room.onDrop || room.onReconnect);
-  const description = { name: service, options, ...tables, ...hooks, ...queueHooksOf(room), hasPresenceHooks, hasDispose: !!room.onDispose };
+  const features = { hasPresenceHooks, hasDispose: !!room.onDispose, hasPartVersions: runner.hasPartVersions };
+  const description = { name: service, options, ...tables, ...hooks, ...queueHooksOf(room), ...features };
   const known = runner.codec.knownNames?.() ?? [];
   return { service, className: String(name), description, known, warnings: warningsOf(runner), ...unusedMembers(room, Room) };
 }

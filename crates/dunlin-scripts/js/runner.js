@@ -65,6 +65,8 @@ export class Runner {
   #parts = [];
   /** What `synced` has set for each of them. @type {import("./synced.js").PartOptions[]} */
   #partOptions = [];
+  /** The indexes of the parts whose version has missed an edit. @type {Set<number> | undefined} */
+  #warnedParts;
   /** The object that has the state as a plain field. @type {{ state: any }} */
   #holder = { state: undefined };
   /** The keys of the state that the class declares. @type {string[]} */
@@ -100,6 +102,10 @@ export class Runner {
 
   get partCount() {
     return this.#parts.length;
+  }
+
+  get hasPartVersions() {
+    return this.#partOptions.some((options) => options.version);
   }
 
   /** @param {string} service */
@@ -241,6 +247,16 @@ export class Runner {
     this.#current = version;
     // A session gets another slot when its user changes, and must not keep the previous user's part.
     return `${slot ?? 0} ${versionText(version.call(this.room, slot && this.link.clientAt(slot)))}`;
+  }
+
+  /** Reports that an audit has found an edit which a part's version didn't count. @param {number} index */
+  warnOfMissedEdit(index) {
+    this.#warnedParts ??= new Set();
+    if (this.#warnedParts.has(index)) return;
+    this.#warnedParts.add(index);
+
+    const name = [this.room.sync, this.room.syncPrivate].flatMap((table) => Object.keys(table).sort())[index];
+    this.#embedder.log("warn", `an edit of the part \`${name}\` reached the members late: change its \`version\` on every edit`);
   }
 
   /**

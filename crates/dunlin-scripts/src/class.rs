@@ -41,6 +41,8 @@ pub(crate) struct Class {
     pub(crate) has_dispose: bool,
     /// Whether it has `onDrop` or `onReconnect`.
     pub(crate) has_presence_hooks: bool,
+    /// Whether `synced` has given any part a version.
+    pub(crate) has_part_versions: bool,
     /// Whether it has `static ratingOf`.
     pub(crate) has_rating: bool,
     has_match_start: bool,

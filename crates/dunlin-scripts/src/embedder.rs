@@ -263,6 +263,11 @@ impl Embedder {
         self.attached().map_or(0, |handles| handles.room.outside_changes())
     }
 
+    /// Changes whenever the parts must be computed despite their unchanged versions.
+    pub(crate) fn sync_audits(&self) -> u64 {
+        self.attached().map_or(0, |handles| handles.room.sync_audits())
+    }
+
     /// Changes with the members' slots, claims and connections. Returns `None` without a room.
     pub(crate) fn members_version(&self) -> Option<u64> {
         let room_version = self.attached()?.room.members_version();

@@ -158,6 +158,10 @@ fn with_options<'a>(mut mount: Mount<'a>, service: &Arc<Service>) -> Mount<'a> {
 }
 
 fn add_parts(mount: &mut Mount<'_>, class: &Class) {
+    if class.has_part_versions {
+        mount.audit_parts();
+    }
+
     let by_member = |_: &ScriptRoom, member: &Session| member.id();
     for (index, name) in class.sync.iter().enumerate() {
         mount.synced_with(name, |_, _| (), move |value, _, (), _| value.part(index, None));

@@ -38,6 +38,7 @@ export const restore = announcing("restore", runner.restore.bind(runner));
 export const save = announcing("save", runner.save.bind(runner));
 export const part = announcing("sync", runner.part.bind(runner));
 export const versionOf = announcing("sync", runner.versionOf.bind(runner));
+export const warnOfMissedEdit = runner.warnOfMissedEdit.bind(runner);
 export const placeInClass = runner.placeInClass.bind(runner);
 export const checkOptions = runner.link.checkOptions.bind(runner.link);
 export const operation = runner.link.operation.bind(runner.link);

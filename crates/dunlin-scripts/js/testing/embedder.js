@@ -153,7 +153,7 @@ export class TestEmbedder {
     return view;
   }
 
-  /** As on a server, an edit without a new version stays hidden. @param {string} name @param {number} index @param {number} [slot] */
+  /** An edit without a new version stays hidden, so that a test fails. @param {string} name @param {number} index @param {number} [slot] */
   #viewOfPart(name, index, slot) {
     const { runner } = this;
     const key = `${slot} ${name}`;

@@ -22,7 +22,7 @@ import type { Delivered, ListedRoom, Received, Room } from "dunlin";
  *   `syncEvery` and `gathers`;
  * - a change of claims, and the new session with which a page returns after its previous one has expired;
  * - limits on size, rate and time, the validation of options and names, and the warning about module variables;
- * - latency, input buffering, catching up, and the part `inputs`.
+ * - latency, input buffering, catching up, the part `inputs`, and the late delivery of an edit without a new `version`.
  *
  * `setTimeout`, `fetch` and `Math.random` are real. Packages keep their variables across moves, and so do CommonJS
  * files unless your rooms are CommonJS.

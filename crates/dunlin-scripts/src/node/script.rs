@@ -293,7 +293,8 @@ impl NodeScript {
             _ => Vec::new(),
         };
         let slots: Vec<_> = sessions.iter().map(|session| self.remote.introduce(session)).collect();
-        self.parts.request(sessions.iter().map(Session::id).collect(), &slots)
+        let audits = self.embedder().sync_audits();
+        self.parts.request(sessions.iter().map(Session::id).collect(), &slots, audits)
     }
 
     fn job_of<'a>(&mut self, handler: Handler<'a>, payload: &'a [u8]) -> Job<'a> {

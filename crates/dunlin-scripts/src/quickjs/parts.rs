@@ -32,6 +32,8 @@ struct Part {
     fresh: Option<Result<Encoded, SerializeError>>,
     /// The last value, and its version if the part has one.
     last: Option<(Encoded, Option<String>)>,
+    /// The room's count of audits at the last evaluation.
+    audits: u64,
     /// Known from the first evaluation on.
     options: Option<Options>,
     /// Whether a round has asked for it since the last batch.
@@ -79,7 +81,15 @@ impl Parts {
         if self.by_key.get(&key).is_some_and(|part| part.fresh.is_none()) {
             self.prepare(engine);
         }
-        let new = || Part { index, member: None, fresh: None, last: None, options: None, is_wanted: true };
+        let new = || Part {
+            index,
+            member: None,
+            fresh: None,
+            last: None,
+            audits: 0,
+            options: None,
+            is_wanted: true,
+        };
         let part = self.by_key.entry(key).or_insert_with(new);
         if part.member.as_ref() != member {
             part.member = member.cloned();
@@ -113,6 +123,7 @@ impl Part {
 
 fn evaluate(engine: &mut Engine, parts: &mut [&mut Part]) {
     let embedder = engine.embedder.clone();
+    let audits = embedder.sync_audits();
     let mut done = 0;
     while done < parts.len() {
         let result = engine.enter(HANDLER_TIME, |runner| {
@@ -123,14 +134,18 @@ fn evaluate(engine: &mut Engine, parts: &mut [&mut Part]) {
                 let arguments = (part.index, part.member.as_ref().map(|member| embedder.slot_of(member)));
                 let version = if has_version { Some(runner.call("versionOf", arguments)?) } else { None };
 
-                let value = match &part.last {
-                    Some((same, last_version)) if has_version && *last_version == version => same.clone(),
-                    last => encoder.encode(
-                        &read.call(arguments)?,
-                        precision,
-                        last.as_ref().map(|last| &last.0),
-                    )?,
+                let previous = part.last.as_ref().map(|last| &last.0);
+                let has_same_version =
+                    has_version && part.last.as_ref().is_some_and(|last| last.1 == version);
+                let value = match previous {
+                    Some(same) if has_same_version && part.audits == audits => same.clone(),
+                    _ => encoder.encode(&read.call(arguments)?, precision, previous)?,
                 };
+                if has_same_version && previous.is_some_and(|before| before.id() != value.id()) {
+                    runner.call::<()>("warnOfMissedEdit", (part.index,))?;
+                }
+
+                part.audits = audits;
                 part.last = Some((value.clone(), version));
                 part.fresh = Some(Ok(value));
                 done += 1;

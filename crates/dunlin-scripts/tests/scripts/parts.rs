@@ -41,6 +41,24 @@ async fn a_part_with_a_version_runs_only_when_that_changes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_audit_sends_and_logs_an_edit_without_a_new_version() {
+    let (log, _guard) = Log::capture();
+    let app = app("state = { n: 0 }; messages = { add: () => ++this.state.n };
+        sync = { map: synced(() => this.state.n, { version: () => 1 }), rock: synced(() => [1], { version: () => 1 }) };
+        syncPrivate = { own: synced(() => [this.state.n], { version: () => 1 }) }");
+    let (ann, mut anns) = member(&app, "ann").await;
+    until(&mut anns, |view| view["map"] == 0).await;
+
+    ask(&ann, "add", ()).await;
+    assert_eq!(until(&mut anns, |view| view["map"] == 1).await["own"], json!([1]));
+
+    pass(1).await;
+    log.assert_has("an edit of the part `map` reached the members late");
+    log.assert_has("an edit of the part `own` reached the members late");
+    assert!(!log.has("`rock`"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_version_that_could_freeze_its_part_fails_it() {
     let (log, _guard) = Log::capture();
     let app = app("sync = { a: synced(() => 1, { version: () => this.state.typo }), good: () => 1,

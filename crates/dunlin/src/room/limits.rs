@@ -232,6 +232,9 @@ pub(super) const SNAPSHOT_PAUSE_MS: u64 = 1_000;
 pub(super) const SNAPSHOTS_AHEAD: u64 = 2;
 /// Delay before retrying a part that failed for a member. Each attempt may print a panic.
 pub(super) const PART_RETRY_MS: u64 = 1_000;
+/// Delay before the parts of a changed room are computed despite their unchanged versions. That costs about
+/// one in 200 of the rounds that the versions save.
+pub(super) const PART_AUDIT_MS: u64 = 10_000;
 /// Minimum interval between checks that a large state still fits in a snapshot. Each check encodes one.
 pub(super) const SIZE_CHECK_MS: u64 = 10_000;
 /// Minimum interval between log lines about the same failure of a room's part.

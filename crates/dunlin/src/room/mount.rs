@@ -558,8 +558,16 @@ impl<'a, S: RoomService> RoomMount<'a, S> {
         version: Option<VersionFn<S, K>>,
         encode: EncodeFn<S, K>,
     ) {
+        self.options.has_part_versions |= version.is_some();
         self.spec.synced.push((name.into(), Box::new(Methods { key, version, encode })));
         self.options.has_parts = true;
+    }
+
+    /// Declares that the service caches its parts by their versions itself, and follows
+    /// [`Room::sync_audits`](crate::Room::sync_audits).
+    #[doc(hidden)] // Hidden because only `dunlin-scripts` compares versions itself.
+    pub const fn audit_parts(&mut self) {
+        self.options.has_part_versions = true;
     }
 
     /// Adds a part whose name is only known at run time. Members with an equal `key` share one value.

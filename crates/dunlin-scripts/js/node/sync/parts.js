@@ -12,11 +12,13 @@ import { hasChanged, refresh, TooDeep } from "./shadow.js";
  * @typedef {object} Request
  * @property {number[]} slots The clients whose private parts the node wants.
  * @property {number[]} missing The positions in the reply for which the node has no value to edit.
+ * @property {number} [audits] When this number changes, each part is evaluated once despite an unchanged version.
  */
 
 /**
  * @typedef {object} Sent
  * @property {string | undefined} version
+ * @property {number} audits The request's count when the part was evaluated.
  * @property {unknown} shadow `undefined` if there was no space for it.
  * @property {number} bytes About the shadow's memory.
  */
@@ -31,6 +33,7 @@ export const shadowMemory = { bytes: 0, bytesMax: 0 };
 export class Parts {
   /** By slot, and then by the part's index. @type {Map<number, (Sent | undefined)[]>} */
   #sent = new Map();
+  #audits = 0;
   #hasLackedSpace = false;
   #runner;
   #warn;
@@ -45,7 +48,9 @@ export class Parts {
    * Returns the shared parts, followed by the private ones for each slot. The next call reuses the bytes.
    * @param {Request} request
    */
-  encode({ slots, missing }) {
+  encode({ slots, missing, audits = 0 }) {
+    this.#audits = audits;
+
     const { sharedCount, partCount } = this.#runner;
     for (const position of missing) {
       const offset = position - sharedCount;
@@ -103,20 +108,25 @@ export class Parts {
   #writePart(last, index, slot) {
     const runner = this.#runner;
     const version = runner.versionOf(index, slot);
-    if (version !== undefined && version === last?.version) {
+    const audits = this.#audits;
+    const hasSameVersion = version !== undefined && version === last?.version;
+    if (hasSameVersion && last.audits === audits) {
       writeSame();
       return last;
     }
 
     const { root, bytes } = refreshPart(last?.shadow, runner.part(index, slot));
-    if (hasChanged(last?.shadow, root)) writeChanges(root, runner.optionsOf(index).precision);
+    const isEdited = hasChanged(last?.shadow, root);
+    // Without a shadow, every value counts as edited.
+    if (isEdited && hasSameVersion && last.shadow !== undefined) runner.warnOfMissedEdit(index);
+    if (isEdited) writeChanges(root, runner.optionsOf(index).precision);
     else writeSame();
 
-    if (shadowMemory.bytes + bytes <= shadowMemory.bytesMax) return { version, shadow: root, bytes };
+    if (shadowMemory.bytes + bytes <= shadowMemory.bytesMax) return { version, audits, shadow: root, bytes };
 
     if (!this.#hasLackedSpace) this.#warn(NO_SPACE);
     this.#hasLackedSpace = true;
-    return { version, shadow: undefined, bytes: 0 };
+    return { version, audits, shadow: undefined, bytes: 0 };
   }
 }
 

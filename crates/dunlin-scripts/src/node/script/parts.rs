@@ -66,7 +66,7 @@ impl Parts {
     }
 
     /// Until [`update`](Self::update), the request's reply counts as lost.
-    pub(super) fn request(&mut self, viewers: Vec<SessionId>, slots: &[Slot]) -> Request {
+    pub(super) fn request(&mut self, viewers: Vec<SessionId>, slots: &[Slot], audits: u64) -> Request {
         if !take(&mut self.has_last_reply) {
             // The lost reply may have had other viewers, so their values are in doubt too.
             self.doubted = self.values.keys().copied().collect();
@@ -77,7 +77,7 @@ impl Parts {
             .map(|(position, _)| position)
             .collect();
 
-        Request { viewers, json: format!(r#"{{"slots":{slots:?},"missing":{missing:?}}}"#) }
+        Request { viewers, json: format!(r#"{{"slots":{slots:?},"missing":{missing:?},"audits":{audits}}}"#) }
     }
 
     /// Applies a reply. Returns `false` if an edit has failed, so that its part must be fetched again. An

@@ -42,6 +42,7 @@ impl Actor {
         // Send and capture the final state while the members are present and `#[left]` hasn't changed it.
         // That of a superseded room is outdated, and its time would count as undone.
         if !matches!(why, EndReason::Aborted | EndReason::Superseded) {
+            self.instance.room.begin_sync_audit();
             self.drain(Drain::Parts(&[])).await;
             self.with_syncer(Syncer::finish);
         }

@@ -39,6 +39,8 @@ pub(super) struct Inbox {
     is_manual: bool,
     /// See [`Room::outside_changes`].
     outside_changes: u64,
+    /// See [`Room::sync_audits`].
+    audits: u64,
 }
 
 /// An event to send after the next round.
@@ -374,6 +376,29 @@ impl Room {
     #[must_use]
     pub fn outside_changes(&self) -> u64 {
         self.inbox().map_or(0, |inbox| inbox.outside_changes)
+    }
+
+    /// Counts the audits that have begun. A part that was computed before this number changed must be
+    /// computed again, even if its version is the same.
+    #[doc(hidden)] // Hidden because only `dunlin-scripts` compares versions itself.
+    #[must_use]
+    pub fn sync_audits(&self) -> u64 {
+        self.inbox().map_or(0, |inbox| inbox.audits)
+    }
+
+    /// Whether the application has given any part a version.
+    pub(in crate::room) fn has_sync_audits(&self) -> bool {
+        self.table().options.has_part_versions && !self.is_built_in()
+    }
+
+    pub(in crate::room) fn begin_sync_audit(&self) {
+        if self.has_sync_audits()
+            && let Some(mut inbox) = self.inbox()
+        {
+            inbox.audits += 1;
+            // Parts that were computed ahead of the round have relied on their versions.
+            inbox.outside_changes += 1;
+        }
     }
 
     /// Whether the inbox has ever been used, for example for a snapshot request or a queued event.

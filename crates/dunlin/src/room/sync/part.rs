@@ -1,5 +1,6 @@
 //! Cache of one part's serialized values. The application's method runs once per key and round, or less often
-//! if the part has a version.
+//! if the part has a version. An *audit* runs it once despite an unchanged version, which finds the edits
+//! that the application forgot to count.
 //!
 //! A part that all members share has the key `()`. A per-member part is keyed by session ID.
 
@@ -96,11 +97,22 @@ pub(in crate::room) trait PartSpec: Send + Sync {
     fn open(&self) -> Box<dyn Part>;
 }
 
+/// Determines which cached values are current.
+#[derive(Clone, Copy)]
+pub(in crate::room) struct Counts {
+    /// How many times application code has run in the room.
+    pub(in crate::room) changes: u64,
+    /// How many audits have begun.
+    pub(in crate::room) audits: u64,
+}
+
 /// One room's instance of a part, with the room and key types erased.
 pub(in crate::room) trait Part: Send {
-    /// Returns a member's value. It is cached for as long as `changes`, the room's change count, stays the
-    /// same.
-    fn value(&mut self, room: &AnyValue, member: &Session, changes: u64) -> Result<Encoded, PartError>;
+    /// Returns a member's value. It is cached for as long as the room's change count stays the same.
+    fn value(&mut self, room: &AnyValue, member: &Session, counts: Counts) -> Result<Encoded, PartError>;
+
+    /// Returns whether an audit has found an edit without a new version since the last call.
+    fn take_missed_edit(&mut self) -> bool;
 
     /// Drops the values of the keys that no member has needed since the last change.
     fn drop_unused(&mut self, changes: u64);
@@ -109,13 +121,14 @@ pub(in crate::room) trait Part: Send {
 struct Values<S, K, E> {
     methods: Methods<S, K, E>,
     by_key: SmallMap<K, Value>,
+    has_missed_edit: bool,
 }
 
 struct Value {
     encoded: Result<Encoded, PartError>,
     version: Option<u64>,
-    /// The room's change count when this value was last known to be current.
-    changes: u64,
+    /// The room's counts when this value was last known to be current.
+    counts: Counts,
 }
 
 impl<S: 'static, K: PartKey, E> PartSpec for Methods<S, K, E>
@@ -124,7 +137,8 @@ where
     E: Clone + Send + Sync + 'static,
 {
     fn open(&self) -> Box<dyn Part> {
-        Box::new(Values { methods: Self { encode: self.encode.clone(), ..*self }, by_key: SmallMap::new() })
+        let methods = Self { encode: self.encode.clone(), ..*self };
+        Box::new(Values { methods, by_key: SmallMap::new(), has_missed_edit: false })
     }
 }
 
@@ -132,34 +146,43 @@ impl<S: 'static, K: PartKey, E> Part for Values<S, K, E>
 where
     E: Fn(&S, &Session, &K, Option<&Encoded>) -> Result<Encoded, SerializeError> + Send,
 {
-    fn value(&mut self, room: &AnyValue, member: &Session, changes: u64) -> Result<Encoded, PartError> {
+    fn value(&mut self, room: &AnyValue, member: &Session, counts: Counts) -> Result<Encoded, PartError> {
         let Methods { key, version, ref encode } = self.methods;
         let room = room.get();
         without_panic(&mut || {
             let key = key(room, member);
             let last = self.by_key.get(&key);
             if let Some(last) = last
-                && last.changes == changes
+                && last.counts.changes == counts.changes
             {
                 return last.encoded.clone();
             }
 
             let version = version.map(|version| version(room, member, &key));
-            let encoded = match last.map(|last| (&last.encoded, last.version)) {
-                Some((Ok(same), last)) if version.is_some() && version == last => Ok(same.clone()),
-                last => without_panic(&mut || {
-                    let previous = last.and_then(|(encoded, _)| encoded.as_ref().ok());
-                    encode(room, member, &key, previous).map_err(PartError::Serialize)
-                }),
+            let previous = last.and_then(|last| last.encoded.as_ref().ok());
+            let has_same_version = version.is_some() && last.is_some_and(|last| last.version == version);
+            let needs_audit = last.is_some_and(|last| last.counts.audits != counts.audits);
+            let encoded = match previous {
+                Some(same) if has_same_version && !needs_audit => Ok(same.clone()),
+                _ => {
+                    without_panic(&mut || encode(room, member, &key, previous).map_err(PartError::Serialize))
+                }
             };
 
-            self.by_key.insert(key, Value { encoded: encoded.clone(), version, changes });
+            if has_same_version && let (Some(before), Ok(after)) = (previous, &encoded) {
+                self.has_missed_edit |= before.id() != after.id();
+            }
+            self.by_key.insert(key, Value { encoded: encoded.clone(), version, counts });
             encoded
         })
     }
 
+    fn take_missed_edit(&mut self) -> bool {
+        std::mem::take(&mut self.has_missed_edit)
+    }
+
     fn drop_unused(&mut self, changes: u64) {
-        self.by_key.retain(|value| value.changes == changes);
+        self.by_key.retain(|value| value.counts.changes == changes);
     }
 }
 

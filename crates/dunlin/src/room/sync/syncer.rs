@@ -11,13 +11,14 @@ use dunlin_wire::sync::{Encoded, PATCH_ROUTE};
 use tokio::time::Instant;
 
 use super::failure_log::FailureLog;
-use super::part::{Part, PartError, PartSpec};
+use super::part::{Counts, Part, PartError, PartSpec};
 use super::pushes::{Push, Stream};
 use super::rounds::{Reach, Report, Rounds, Source};
 use crate::context::ms;
 use crate::group::{deliver, sort_for_delivery};
 use crate::room::handle::node::meter::SyncMeter;
 use crate::room::handle::{Room, SyncRequest, TickTime};
+use crate::room::limits::PART_AUDIT_MS;
 use crate::room::state::packed::PackedSync;
 use crate::service::{AnyValue, is_application_name};
 use crate::session::{Outgoing, Session};
@@ -33,6 +34,10 @@ pub(in crate::room) struct Syncer {
     parts: Vec<Box<dyn Part>>,
     /// How many times application code has run in the room.
     changes: u64,
+    /// The value of `changes` when the last audit began.
+    audited_changes: u64,
+    /// When to audit the parts that have a version, on the room's clock.
+    audit_due: Option<u64>,
     /// See [`Room::use_manual_sync`].
     is_manual: bool,
     /// When the rounds began on this node, and the room's clock at that time.
@@ -66,6 +71,8 @@ impl Syncer {
             rounds: Rounds::new(Stream { id: id.to_le_bytes(), service, key, parts: names }, time),
             parts,
             changes: 0,
+            audited_changes: 0,
+            audit_due: None,
             is_manual: false,
             began: (Instant::now(), time),
             follows_tick,
@@ -117,20 +124,31 @@ impl Syncer {
     /// Returns whether a round is due. If no member follows the state, events don't wait for one.
     pub(in crate::room) fn poll_due(&mut self) -> bool {
         self.take_calls();
+        if self.audit_due.is_some_and(|due| due <= self.now()) {
+            self.begin_audit();
+        }
         if self.rounds.members().len() == 0 {
             self.room.broadcast_all(self.room.take_sync_events());
         }
         self.rounds.due().is_some_and(|due| due <= self.now())
     }
 
+    /// Makes the next round compute the parts despite their unchanged versions.
+    fn begin_audit(&mut self) {
+        self.room.begin_sync_audit();
+        self.handle_change();
+        self.audited_changes = self.changes;
+        self.audit_due = None;
+    }
+
     pub(in crate::room) fn due(&self) -> Option<Instant> {
         let (began, time) = self.began;
-        self.rounds.due().map(|due| began + Duration::from_millis(due.saturating_sub(time)))
+        self.due_time().map(|due| began + Duration::from_millis(due.saturating_sub(time)))
     }
 
     /// Same as [`due`](Self::due), on the room's clock.
     pub(in crate::room) fn due_time(&self) -> Option<u64> {
-        self.rounds.due()
+        self.rounds.due().into_iter().chain(self.audit_due).min()
     }
 
     /// Runs a round immediately.
@@ -157,7 +175,8 @@ impl Syncer {
         for member in members {
             rounds.handle_request(now, member.id().get(), member);
         }
-        let mut source = RoomSource { value, parts: &mut self.parts, changes: self.changes };
+        let counts = self.counts();
+        let mut source = RoomSource { value, parts: &mut self.parts, counts };
         let (pushes, _) = rounds.run(now, Reach::All, &mut source);
         pushes.into_iter().map(|Push { body, members }| (body, members)).collect()
     }
@@ -168,10 +187,16 @@ impl Syncer {
         // A hook may have changed the value without `handle_change` being called.
         self.changes += 1;
         let now = self.now();
-        let mut source = RoomSource { value, parts: &mut self.parts, changes: self.changes };
+        let counts = self.counts();
+        let mut source = RoomSource { value, parts: &mut self.parts, counts };
         let ids = leavers.iter().map(|session| session.id().get());
         let (pushes, report) = self.rounds.run_last(now, ids, &mut source);
         self.send_round(pushes, &report);
+    }
+
+    fn counts(&self) -> Counts {
+        let audits = if self.room.has_sync_audits() { self.room.sync_audits() } else { 0 };
+        Counts { changes: self.changes, audits }
     }
 
     /// The room's clock.
@@ -229,8 +254,8 @@ impl Syncer {
     fn run_round(&mut self, value: &AnyValue, reach: Reach) {
         let began = std::time::Instant::now();
         let now = self.now();
-        let changes = self.changes;
-        let mut source = RoomSource { value, parts: &mut self.parts, changes };
+        let counts = self.counts();
+        let mut source = RoomSource { value, parts: &mut self.parts, counts };
         let time = self.tick.round_time(now, self.room.table().options.sync_every);
         let (pushes, report) = self.rounds.run(time, reach, &mut source);
         self.send_round(pushes, &report);
@@ -238,7 +263,11 @@ impl Syncer {
         // A round that only checked windows read no values, so it can't tell which keys are unused.
         if report.compared > 0 {
             for part in &mut self.parts {
-                part.drop_unused(changes);
+                part.drop_unused(counts.changes);
+            }
+            if self.room.has_sync_audits() {
+                self.log_missed_edits();
+                self.schedule_audit(now);
             }
             self.meter.seconds.record(began.elapsed());
         }
@@ -246,6 +275,21 @@ impl Syncer {
         if !self.follows_tick {
             // Count from the end of the round, so that slow rounds leave time for calls.
             self.rounds.allow_from(self.now() + ms(self.room.table().options.sync_every));
+        }
+    }
+
+    fn log_missed_edits(&mut self) {
+        for (part, name) in self.parts.iter_mut().zip(&self.rounds.stream.parts) {
+            if part.take_missed_edit() {
+                self.room.table().log_missed_edit(&self.room, name);
+            }
+        }
+    }
+
+    /// A room that hasn't changed since its last audit needs no further one.
+    const fn schedule_audit(&mut self, now: u64) {
+        if self.audit_due.is_none() && self.changes != self.audited_changes {
+            self.audit_due = Some(now + PART_AUDIT_MS);
         }
     }
 
@@ -285,7 +329,7 @@ impl Syncer {
 struct RoomSource<'a> {
     value: &'a AnyValue,
     parts: &'a mut [Box<dyn Part>],
-    changes: u64,
+    counts: Counts,
 }
 
 impl Source<Session> for RoomSource<'_> {
@@ -295,6 +339,6 @@ impl Source<Session> for RoomSource<'_> {
 
     fn value(&mut self, part: usize, member: &Session) -> Result<Encoded, PartError> {
         let part = self.parts.get_mut(part).expect("the rounds have the names of these parts");
-        part.value(self.value, member, self.changes)
+        part.value(self.value, member, self.counts)
     }
 }

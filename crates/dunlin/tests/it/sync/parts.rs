@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use dunlin::{App, Msg, Raw, Result, Session, SessionId, service};
+use dunlin::{App, Msg, Raw, Result, Room, Session, SessionId, service};
 use serde_json::json;
 
 use super::viewer::{Viewer, pause};
+use crate::logs::Lines;
 use crate::support::Journal;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -88,7 +89,7 @@ async fn a_part_is_called_once_for_each_key_and_with_a_version_only_when_that_ha
     members[0].act("plant", 0).await;
     members[0].act("plant", 1).await;
     members[0].act("walk", 1).await;
-    pause(20_000).await;
+    pause(5_000).await;
     assert_eq!(calls.entries()[before..], ["all", "cell 0", "all", "cell 1", "all", "place"]);
     assert_eq!(members[0].value(), json!({ "allTrees": 2, "name": "earth", "near": 1, "place": 1 }));
 }
@@ -102,6 +103,65 @@ async fn no_part_is_called_while_no_member_asks_for_the_state() {
     client.request::<()>("World.plant", 0).await.unwrap();
     pause(1_000).await;
     assert_eq!(calls.entries(), [""; 0]);
+}
+
+/// Never changes the version of its part.
+#[derive(Default)]
+struct Forest {
+    calls: Journal,
+    trees: u32,
+    edits: u32,
+}
+
+#[service(room, ephemeral)]
+impl Forest {
+    #[request(enter)]
+    async fn join(&mut self, Msg(_forest): Msg<String>) -> Result<()> {
+        Ok(())
+    }
+
+    #[request]
+    async fn plant(&mut self, room: Room, Msg(is_last): Msg<bool>) -> Result<()> {
+        self.trees += 1;
+        if is_last {
+            room.end();
+        }
+        Ok(())
+    }
+
+    #[synced(version = self.edits)]
+    fn trees(&self) -> u32 {
+        self.calls.note("trees");
+        self.trees
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_audit_sends_and_logs_an_edit_without_a_new_version() {
+    let (lines, _guard) = Lines::caught();
+    let calls = Journal::default();
+    let journal = calls.clone();
+    let app = App::for_tests().rooms_with(move || Forest { calls: journal.clone(), ..Forest::default() });
+    let ann = Viewer::enter(&app.local().await.unwrap(), "Forest", "north").await;
+
+    ann.act("plant", false).await;
+    assert_eq!(ann.value(), json!({ "trees": 0 }));
+    pause(11_000).await;
+    assert_eq!(ann.value(), json!({ "trees": 1 }));
+    let warnings = lines.with("an edit reached the members late");
+    assert!(warnings.len() == 1 && warnings[0].contains("trees"), "{warnings:?}");
+
+    pause(25_000).await;
+    assert_eq!(calls.entries(), ["trees"; 2], "a quiet room needs no further audit");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_final_state_has_an_edit_without_a_new_version() {
+    let app = App::for_tests().rooms::<Forest>();
+    let ann = Viewer::enter(&app.local().await.unwrap(), "Forest", "north").await;
+
+    ann.act("plant", true).await;
+    assert_eq!(ann.value(), json!({ "trees": 1 }));
 }
 
 #[derive(Default)]

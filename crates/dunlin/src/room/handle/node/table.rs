@@ -78,6 +78,8 @@ pub(crate) struct Options {
     pub(in crate::room) mailbox: usize,
     /// Whether the service has synchronized state.
     pub(in crate::room) has_parts: bool,
+    /// Whether any of its parts has a version.
+    pub(in crate::room) has_part_versions: bool,
     /// Whether the service has `#[left]`.
     pub(in crate::room) has_left_hook: bool,
     /// Whether the service has `#[dropped]` or `#[reconnected]`.
@@ -113,6 +115,7 @@ impl Options {
         expires: None,
         mailbox: 1024,
         has_parts: false,
+        has_part_versions: false,
         has_left_hook: false,
         has_presence_hooks: false,
         sync_every: SYNC_EVERY_DEFAULT,
@@ -433,6 +436,15 @@ impl Table {
             "cannot send a room's state to its members"
         );
         true
+    }
+
+    /// Logs that an audit has found an edit which a part's version didn't count.
+    pub(in crate::room) fn log_missed_edit(&self, room: &Room, part: &str) {
+        let Some(left_out) = self.unsynced.admit(part, "missed edit") else { return };
+        let service = &*self.name;
+        let key = room.key();
+        let hint = "change the part's `version` on every edit";
+        tracing::warn!(service, key, part, hint, left_out, "an edit reached the members late");
     }
 
     /// Marks a room as lost. Returns `false` if it was already marked, or has been removed.
