@@ -265,10 +265,11 @@ test("a zone keeps a bag that it cannot save", async () => {
   vi.unstubAllGlobals();
 });
 
-test("a shutdown waits for the report of an exception", async () => {
+test("a shutdown waits for the report of an exception, and a rejected report is logged", async () => {
   const hooks = { env: { REPORTS_URL: "http://reports.test/" }, onError: vi.fn(), onShutdown: vi.fn() };
-  let respond = () => {};
-  const fetch = vi.fn(() => new Promise<void>((resolve) => (respond = resolve)));
+  let respond = (_: Response) => {};
+  const fetch = vi.fn(() => new Promise<Response>((resolve) => (respond = resolve)));
+  const warn = vi.spyOn(console, "warn").mockImplementation(() => {});
   vi.stubGlobal("fetch", fetch);
   vi.resetModules();
   vi.doMock("dunlin", () => hooks);
@@ -281,8 +282,10 @@ test("a shutdown waits for the report of an exception", async () => {
   await new Promise((resolve) => setImmediate(resolve));
   expect(hasStopped).not.toHaveBeenCalled();
 
-  respond();
+  respond(new Response(null, { status: 401 }));
   await stopping;
+  expect(warn).toHaveBeenCalledWith("report rejected", 401);
+  warn.mockRestore();
   expect(fetch).toHaveBeenCalledWith("http://reports.test/", { method: "POST", body: '{"error":"Error: oops","handler":"onJoin"}' });
   vi.unstubAllGlobals();
 });
