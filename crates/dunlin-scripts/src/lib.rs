@@ -31,6 +31,7 @@ mod node;
 mod outside;
 mod payload;
 mod program;
+mod prototypes;
 mod push;
 mod quickjs;
 mod room;

@@ -9,6 +9,9 @@ use dunlin_wire::{parse_json, repair_json};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value, json};
 
+use crate::embedder::is_server;
+use crate::prototypes::{may_have_prototype_key, prototype_key};
+
 /// `serde_json` replaces an object that starts with this key by the JSON in its value.
 const RESERVED_KEY: &str = "\"$serde_json::private::RawValue\":";
 /// JavaScript's numbers hold all integers with fewer digits.
@@ -32,7 +35,22 @@ pub(crate) fn parse<T: DeserializeOwned>(call: &Call) -> Result<T> {
 pub(crate) fn check(call: &Call) -> Result<()> {
     let form = r#"send JSON, with bytes as {"$bytes":"BASE64"}"#;
     parse::<AnyJson>(call).map_err(|error| Error::bad_request(format!("{}; {form}", error.message())))?;
-    check_integers(call.body()).map_err(|problem| Error::bad_request(format!("invalid payload: {problem}")))
+    check_integers(call.body())
+        .map_err(|problem| Error::bad_request(format!("invalid payload: {problem}")))?;
+    check_prototypes(call)
+}
+
+/// Rejects a client's payload that could change a prototype. The server's own calls are exempt, so that a
+/// player's name can't make one fail.
+fn check_prototypes(call: &Call) -> Result<()> {
+    if !may_have_prototype_key(call.body()) || is_server(call.session()) {
+        return Ok(());
+    }
+
+    if let Some(key) = prototype_key(&parse::<Value>(call)?) {
+        return Err(Error::bad_request(format!("invalid payload: the key `{key}` is reserved: rename it")));
+    }
+    Ok(())
 }
 
 /// Same as [`check_keys`], for a payload that reaches the script through a `Value`.

@@ -1,4 +1,4 @@
-// Keeps a client's key from changing the built-in objects that all rooms of a process share.
+// Keeps a client's key from changing the built-in objects and the classes that all rooms of a process share.
 //
 // In `votes[poll][name] = 1`, the poll `__proto__` or `constructor` leads to such an object. A field that is
 // added there, such as `isAdmin`, seems to exist everywhere, and a method that is overwritten or deleted
@@ -7,9 +7,12 @@
 // Freezing would break packages, because `object.toString = ...` fails if the inherited property is
 // read-only. So each method becomes an accessor, whose setter gives an heir a property of its own.
 
-/** Call it after the project has loaded its polyfills. */
-export function closeIntrinsics() {
-  guardArrayPrototype();
+/**
+ * Call it after the project has loaded its polyfills.
+ * @param {object[]} [prototypes] Those of the project's classes whose instances a state can hold.
+ */
+export function closeIntrinsics(prototypes = []) {
+  guardPrototypes([Array.prototype, ...prototypes]);
 
   for (const owner of [Object.prototype, Array.prototype, Function.prototype, Object, Array]) {
     for (const name of Object.getOwnPropertyNames(owner)) lock(owner, name);
@@ -52,26 +55,37 @@ function rejectWrite(name, value) {
   throw new TypeError(`cannot overwrite the built-in \`${name}\`, which all rooms share; use a Map for keys from clients`);
 }
 
-/** `Array.prototype.constructor` stays writable, so `array.__proto__` returns a read-only view. */
-function guardArrayPrototype() {
+/**
+ * Makes `__proto__` return a read-only view of these prototypes. They can't be locked:
+ * `Array.prototype.constructor` has to stay writable, and a constructor may write to its own prototype.
+ * @param {object[]} prototypes
+ */
+function guardPrototypes(prototypes) {
   const { get, set, configurable } = Object.getOwnPropertyDescriptor(Object.prototype, "__proto__") ?? {};
   // Node's flags can remove or freeze the accessor.
   if (!get || !set || !configurable) return;
 
-  /** @type {unknown[]} */
-  const view = new Proxy(Array.prototype, {
-    set: (target, name, value, receiver) => receiver !== view && Reflect.set(target, name, value, receiver),
-    deleteProperty: () => false,
-  });
+  const views = new Map(prototypes.map((prototype) => [prototype, readOnlyView(prototype)]));
+  const originals = new Map(Array.from(views, ([prototype, view]) => [view, prototype]));
   Object.defineProperty(Object.prototype, "__proto__", {
     get() {
       const prototype = get.call(this);
-      return prototype === Array.prototype ? view : prototype;
+      return views.get(prototype) ?? prototype;
     },
     set(prototype) {
-      set.call(this, prototype === view ? Array.prototype : prototype);
+      set.call(this, originals.get(prototype) ?? prototype);
     },
   });
+}
+
+/** @param {object} prototype */
+function readOnlyView(prototype) {
+  /** @type {object} */
+  const view = new Proxy(prototype, {
+    set: (target, name, value, receiver) => receiver !== view && Reflect.set(target, name, value, receiver),
+    deleteProperty: () => false,
+  });
+  return view;
 }
 
 /**

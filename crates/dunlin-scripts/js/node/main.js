@@ -13,6 +13,7 @@ import { captureConsole, captureErrors } from "./output.js";
 import { connectHandles } from "./outside.js";
 import { importProject, places, projectFiles } from "./project.js";
 import { pulse } from "./pulse.js";
+import { knownPrototypes } from "./state/codec.js";
 import { counterWarnings } from "./state/warnings.js";
 import { followTimers } from "./timers.js";
 import { Jobs } from "./jobs.js";
@@ -43,7 +44,7 @@ export async function main(setup) {
 
   const { classes, web } = await load(setup.entry, jobs);
   connectHandles(jobs);
-  closeIntrinsics();
+  closeIntrinsics(classes.Ok ? [...jobs.classes.values()].flatMap(knownPrototypes) : []);
   const files = projectFiles();
   const warnings = setup.isDev && classes.Ok ? counterWarnings(files) : [];
 

@@ -21,7 +21,8 @@ import type { Delivered, ListedRoom, Received, Room } from "dunlin";
  * - what a crash undoes, outages, the store, the expiry of a final state, and the options `idle`, `expires`,
  *   `syncEvery` and `gathers`;
  * - a change of claims, and the new session with which a page returns after its previous one has expired;
- * - limits on size, rate and time, the validation of options and names, and the warning about module variables;
+ * - limits on size, rate and time, the validation of options, names and reserved keys, and the warning about module
+ *   variables;
  * - latency, input buffering, catching up, the part `inputs`, and the late delivery of an edit without a new `version`.
  *
  * `setTimeout`, `fetch` and `Math.random` are real. Packages keep their variables across moves, and so do CommonJS

@@ -87,3 +87,26 @@ test("V8 keeps its fast paths for the closed built-ins", () => {
   const output = execFileSync(process.execPath, ["--allow-natives-syntax", "--input-type=module"], { input: code, encoding: "utf8" });
   assert.equal(output, "true true true true\n");
 });
+
+test("a client's key changes no class that a state can hold", async (t) => {
+  const rooms = `import { Room } from "dunlin";
+    class Unit { attack() { return 1; } }
+    class Hero extends Unit {}
+    export class Game extends Room {
+      static known = { Hero };
+      state = { hero: new Hero() };
+      messages = {
+        set: (_, [path, name]) => void (path.reduce((outer, key) => outer[key], this.state.hero)[name] = true),
+        read: () => [new Hero().attack(), "isAdmin" in new Hero()],
+      };
+    }`;
+  const server = await serve(t, createProject(t, { "rooms.js": rooms }), { main: "rooms.js" });
+  const ann = server.connect({});
+  await ann.ready();
+  await ann.request("Game.join", "a");
+
+  for (const path of [["__proto__"], ["__proto__", "__proto__"]]) {
+    for (const name of ["isAdmin", "attack"]) await assert.rejects(ann.request("Game.set", [path, name]), { code: 500 });
+  }
+  assert.deepEqual(await ann.request("Game.read"), [1, false]);
+});

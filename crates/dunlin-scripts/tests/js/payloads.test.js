@@ -97,6 +97,9 @@ function pass(way, take) {
 const sorted = (text) => [...text].sort().join("");
 
 async function check(room, name, way, source, expected) {
+  // A server rejects this key from a client, which tests/scripts/payloads.rs checks.
+  if (source.includes("__proto__") && ["request", "notify", "input", "join"].includes(name)) return;
+
   for (const wrap of [(text) => text, (text) => `{ at: [${text}] }`]) {
     const wanted = expected instanceof RegExp ? undefined : show(make(wrap(expected === SAME ? source : expected)));
     const outcome = await way(room, wrap(source), wanted).catch((error) => `${error.message} ${error.logged ?? ""}`);

@@ -20,7 +20,8 @@ pub(crate) async fn cluster_with(app: App) -> (TestCluster, LocalClient) {
 async fn every_kind_of_value_survives_a_move_and_text_from_clients_stays_data() {
     let members = "sync = { sent: () => this.state.sent };
         messages = {
-            fill: (_, sent) => {
+            fill: (_, text) => {
+                const sent = JSON.parse(text);
                 const shared = { z: NaN, a: [-0, -Infinity, undefined, 0.1 + 0.2] };
                 let deep = [];
                 for (let level = 1; level < 200; level++) deep = [deep];
@@ -43,7 +44,7 @@ async fn every_kind_of_value_survives_a_move_and_text_from_clients_stays_data() 
     let (mut cluster, ann) = cluster_with(scripts.mount(gate())).await;
     let sent =
         json!({ "__proto__": { "admin": true }, "$": "Ref", "v": 0, "toJSON": { "$": "Map" }, "\0": "\0" });
-    ask(&ann, "fill", &sent).await;
+    ask(&ann, "fill", sent.to_string()).await;
     cluster.start("new", scripts.mount(gate())).await.unwrap();
     cluster.stop("old").await;
     assert_eq!(ask(&ann, "check", ()).await, json!([sent, "z,a,root", true, true, true, true]));

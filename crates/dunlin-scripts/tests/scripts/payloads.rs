@@ -123,3 +123,17 @@ fn an_option_of_another_framework_is_rejected_with_our_name() {
 
     assert_eq!(project.load(false).unwrap_err().to_string(), wanted);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_clients_payload_cannot_have_a_key_that_leads_to_a_prototype() {
+    let app = app("messages = { echo: (_, data) => data }");
+    let ann = join(&app, "ann", "a").await;
+
+    for payload in [json!({ "__proto__": {} }), json!({ "at": [{ "constructor": { "prototype": {} } }] })] {
+        assert_eq!(ask(&ann, "echo", &payload).await, 400, "{payload}");
+        assert_eq!(ask(&ann, "join", json!({ "room": "a", "extra": payload })).await, 400, "{payload}");
+    }
+
+    let harmless = json!({ "constructor": "Ferrari", "prototype": { "text": "__proto__" } });
+    assert_eq!(ask(&ann, "echo", &harmless).await, harmless);
+}

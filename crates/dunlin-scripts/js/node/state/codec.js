@@ -1,5 +1,6 @@
 // `StateCodec`: saves, restores and checks the state of one room on Node. Read next: known.js and pack.js.
 
+import { classesOf } from "./classes.js";
 import { Known } from "./known.js";
 import { pack, packInSlices } from "./pack.js";
 import { finish } from "./slices.js";
@@ -23,6 +24,15 @@ function knownOf(Class) {
     indexes.set(Class, known);
   }
   return known;
+}
+
+/**
+ * Returns the prototypes of the classes that a room saves by their fields, and of their bases.
+ * @param {Function} Class
+ */
+export function knownPrototypes(Class) {
+  const types = [...knownOf(Class).typesByName.values()].filter((type) => !type.custom);
+  return types.flatMap((type) => classesOf(type.prototype)).map((listed) => listed.prototype);
 }
 
 /** @param {string[]} problems */

@@ -149,7 +149,7 @@ async fn no_payload_in_an_error_or_a_command_stops_the_process() {
     let payloads = [
         json!("\n    at file://elsewhere/a.js:1:1"),
         json!(format!("\n at{}", " (/".repeat(10_000))),
-        json!({ "toString": 1, "stack": { "toString": 1 }, "__proto__": { "then": 1 } }),
+        json!({ "toString": 1, "stack": { "toString": 1 }, "then": 1 }),
         json!({ "name": "InternalError", "message": "out of memory" }),
         json!(1e19),
         (0..100).fold(Value::Null, |inner, _| json!([inner])),
