@@ -5,7 +5,7 @@
 import { Room } from "./api.js";
 import { toJson } from "./embedder.js";
 import { TABLES } from "./foreign.js";
-import { closures, privateData } from "./hidden.js";
+import { closures, countingClosures, privateData } from "./hidden.js";
 import { queueHooksOf } from "./queues.js";
 import { rejectLostFields } from "./runner.js";
 import { checkClass, unusedMembers } from "./unused.js";
@@ -23,6 +23,7 @@ function describeClass(runner, service) {
   const { room } = runner;
   checkClass(room);
   if (!runner.isEphemeral) rejectLostFields(privateData(room, Room));
+  const warnings = checkClosures(runner);
   runner.checkSavable();
 
   const { options = {}, onAuth, migrate, name } = room.constructor;
@@ -32,13 +33,23 @@ function describeClass(runner, service) {
   const features = { hasPresenceHooks, hasDispose: !!room.onDispose, hasPartVersions: runner.hasPartVersions };
   const description = { name: service, options, ...tables, ...hooks, ...queueHooksOf(room), ...features };
   const known = runner.codec.knownNames?.() ?? [];
-  return { service, className: String(name), description, known, warnings: warningsOf(runner), ...unusedMembers(room, Room) };
+  return { service, className: String(name), description, known, warnings, ...unusedMembers(room, Room) };
 }
 
-/** A function that only caches or forwards looks the same, so a closure is no error. @param {Runner} runner */
-function warningsOf({ room, codec, isEphemeral }) {
+/**
+ * Throws for a closure that counts. Returns warnings for the others, which may only cache or forward.
+ * @param {Runner} runner
+ */
+function checkClosures({ room, codec, isEphemeral }) {
   if (isEphemeral) return [];
 
-  const names = closures(room, Room, (value) => codec.isConstant?.(value) ?? false);
+  const isConstant = (/** @type {Function} */ value) => codec.isConstant?.(value) ?? false;
+  const [counter] = countingClosures(room, Room, isConstant);
+  if (counter !== undefined) {
+    const ways = "put that variable in `state`. If the room needn't survive, set `ephemeral: true`";
+    throw new TypeError(`\`${counter}\` is a closure that counts in a variable, which would be lost when the room moves: ${ways}`);
+  }
+
+  const names = closures(room, Room, isConstant);
   return names.map((name) => `\`${name}\` is a closure, whose variables start over after a move: put them in \`state\``);
 }

@@ -57,29 +57,64 @@ export function privateData(room, Base) {
  */
 export function closures(room, Base, isConstant) {
   const source = sourcesOf(room, Base).join("\n");
-  // A bound method shows as native code.
-  const isForeign = (/** @type {string} */ code) => !source.includes(code) && !code.includes("[native code]");
   // A class's own function may also count in a module's variable, which belongs to the process.
   const counts = (/** @type {string} */ code) =>
-    capturedCounters(code).some((name) => isForeign(code) || declares(source, name));
+    capturedCounters(code).some((name) => isForeign(source, code) || declares(source, name));
   // Any other change in a foreign function is likely to fill a cache.
   const changes = (/** @type {string} */ code) =>
     source.includes(code) && undeclared(code, CHANGE).some((name) => declaresAround(source, code, name));
   const keepsData = (/** @type {Function} */ value) => counts(sourceOf(value)) || changes(sourceOf(value));
 
   const names = [];
-  for (const [field, { value }] of Object.entries(Object.getOwnPropertyDescriptors(room))) {
-    if (typeof value !== "function" || isConstant(value)) continue;
-    if (isForeign(sourceOf(value)) || keepsData(value)) names.push(field);
+  for (const [field, value] of functionFields(room, isConstant)) {
+    if (isForeign(source, sourceOf(value)) || keepsData(value)) names.push(field);
   }
 
   // Handlers are often imported or wrapped, so being foreign proves nothing here.
-  for (const table of TABLES) {
-    for (const [entry, handler] of Object.entries(room[table] ?? {})) {
-      if (keepsData(handler)) names.push(`${table}.${entry}`);
-    }
+  for (const [entry, handler] of tableEntries(room)) {
+    if (keepsData(handler)) names.push(entry);
   }
   return names;
+}
+
+/**
+ * Returns those of the `closures` that can't be a cache or a wrapper's metric: they count in a variable
+ * that their class declares around them, or they are a field that counts in any captured variable.
+ * @param {any} room
+ * @param {Function} Base
+ * @param {(value: Function) => boolean} isConstant
+ */
+export function countingClosures(room, Base, isConstant) {
+  const source = sourcesOf(room, Base).join("\n");
+  const countsInClass = (/** @type {string} */ code) =>
+    source.includes(code) && capturedCounters(code).some((name) => declaresAround(source, code, name));
+  const countsOutside = (/** @type {string} */ code) => isForeign(source, code) && capturedCounters(code).length > 0;
+
+  const names = [];
+  for (const [field, value] of functionFields(room, isConstant)) {
+    if (countsInClass(sourceOf(value)) || countsOutside(sourceOf(value))) names.push(field);
+  }
+  for (const [entry, handler] of tableEntries(room)) {
+    if (countsInClass(sourceOf(handler))) names.push(entry);
+  }
+  return names;
+}
+
+/** A bound method shows as native code. @param {string} source The class's. @param {string} code The function's. */
+const isForeign = (source, code) => !source.includes(code) && !code.includes("[native code]");
+
+/** @param {object} room @param {(value: Function) => boolean} isConstant @returns {Generator<[string, Function]>} */
+function* functionFields(room, isConstant) {
+  for (const [field, { value }] of Object.entries(Object.getOwnPropertyDescriptors(room))) {
+    if (typeof value === "function" && !isConstant(value)) yield [field, value];
+  }
+}
+
+/** @param {any} room @returns {Generator<[string, Function]>} */
+function* tableEntries(room) {
+  for (const table of TABLES) {
+    for (const [entry, handler] of Object.entries(room[table] ?? {})) yield [`${table}.${entry}`, handler];
+  }
 }
 
 /** Returns the variables that a function updates arithmetically, but doesn't declare. @param {string} source */

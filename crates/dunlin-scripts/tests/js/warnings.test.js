@@ -5,7 +5,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { closures, privateData } from "../../js/hidden.js";
+import { closures, countingClosures, privateData } from "../../js/hidden.js";
 import { StateCodec } from "../../js/node/state/codec.js";
 import { counterWarnings } from "../../js/node/state/warnings.js";
 
@@ -66,6 +66,7 @@ test("a room's private data and foreign closures are reported, but not its own f
   const room = new (class extends Game {})();
   assert.deepEqual(privateData(room, Base), ["#deck", "#shuffle"]);
   assert.deepEqual(closures(room, Base, () => false), ["roll"]);
+  assert.deepEqual(countingClosures(room, Base, () => false), ["roll"]);
 });
 
 test("a function that counts in a captured variable is reported, wherever it is written", () => {
@@ -97,6 +98,7 @@ test("a function that counts in a captured variable is reported, wherever it is 
     }
   }
   assert.deepEqual(closures(new Game(), Base, () => false), ["next", "messages.imported", "timers.roll"]);
+  assert.deepEqual(countingClosures(new Game(), Base, () => false), ["next"]);
 });
 
 test("a function that changes a variable of its constructor is reported, but not one that fills a module's cache", () => {
@@ -131,6 +133,7 @@ test("a function that changes a variable of its constructor is reported, but not
     }
   }
   assert.deepEqual(closures(new Game(), Base, () => false), ["messages.see", "messages.score", "messages.remember"]);
+  assert.deepEqual(countingClosures(new Game(), Base, () => false), []);
 });
 
 test("only a declaration counts as private data, whatever text surrounds it", () => {

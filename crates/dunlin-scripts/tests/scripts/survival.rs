@@ -70,24 +70,36 @@ fn a_closure_is_a_warning_in_production_but_a_private_method_is_not() {
     let members =
         "#deal<T>(card: T): T { return card } #top = (): number => this.#deal(1); own = () => this.#top();
         roll = seeded(7);";
-    let source = format!("const seeded = (seed: number) => () => ++seed; {}", game(members));
+    let source = format!("const seeded = (seed: number) => () => seed; {}", game(members));
 
     let warnings = Project::new(&source).load(false).unwrap().warnings();
     assert_eq!(warnings.len(), 1, "{warnings:?}");
     assert!(warnings[0].starts_with("rooms.ts:3: `roll` is a closure"), "{warnings:?}");
 }
 
+const COUNTER: &str = "function counter() { let n = 0; return () => n++ }";
+
 #[test]
-fn a_counter_in_a_closure_is_a_warning_inside_the_class_and_in_a_table() {
+fn a_counter_in_a_closure_fails_at_startup_unless_the_room_is_ephemeral() {
     for (members, wanted) in [
-        ("next = (() => { let n = 0; return () => ++n })()", "`next` is a closure"),
-        ("messages = { add: counter() }", "`messages.add` is a closure"),
+        ("next = (() => { let n = 0; return () => ++n })()", "`next` is a closure that counts"),
+        ("next = counter()", "`next` is a closure that counts"),
         ("messages = (() => { let n: number = 0; return { add: () => (n += 1) } })()", "`messages.add` is"),
     ] {
-        let source = format!("function counter() {{ let n = 0; return () => n++ }} {}", game(members));
-        let warnings = Project::new(&source).load(false).unwrap().warnings();
-        assert!(warnings.len() == 1 && warnings[0].contains(wanted), "{members}: {warnings:?}");
+        let source = |options: &str| format!("{COUNTER} {}", game(&format!("{options} {members}")));
+        let error = Project::new(&source("")).load(false).unwrap_err().to_string();
+        assert!(error.contains(wanted), "{members}: {error}");
+
+        Project::new(&source("static options = { ephemeral: true };")).load(false).unwrap();
     }
+}
+
+#[test]
+fn an_imported_handler_that_counts_is_a_warning_because_it_may_keep_a_metric() {
+    let source = format!("{COUNTER} {}", game("messages = { add: counter() }"));
+    let warnings = Project::new(&source).load(false).unwrap().warnings();
+
+    assert!(warnings.len() == 1 && warnings[0].contains("`messages.add` is a closure"), "{warnings:?}");
 }
 
 #[tokio::test(start_paused = true)]

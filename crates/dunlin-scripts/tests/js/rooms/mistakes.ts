@@ -4,12 +4,12 @@ import { Room, synced } from "dunlin";
 import { ids, PHASE } from "./rules.ts";
 
 const cache = new Map<string, number>();
-const seeded = (seed: number) => () => ++seed;
+const seeded = (random: { seed: number }) => () => ++random.seed;
 
 export class Careless extends Room {
   state = { value: undefined as unknown, phase: PHASE.wait, isBroken: false };
   sync = { part: () => (this.state.isBroken ? Promise.resolve() : null) };
-  roll = seeded(0);
+  roll = seeded({ seed: 0 });
 
   timers = {
     stamp: () => {
