@@ -2,8 +2,12 @@
 //
 // The stored form has two lists in its root: `{"$": "Object", "v": state, "deleted": names, "declared": names}`.
 // `declared` names the initial fields, and `deleted` those of them that the state lacks. An empty list is left out.
+// A third list, `nested`, has the paths of nested.js.
 
-/** @typedef {{ deleted?: string[], declared?: string[] }} FieldLists */
+import { findNestedRename } from "./nested.js";
+
+/** @typedef {{ deleted?: string[], declared?: string[], nested?: string[] }} FieldLists */
+/** @typedef {import("./nested.js").Nested} Nested */
 
 /** @param {string} text */
 const hasTaggedRoot = (text) => text.startsWith('{"$":');
@@ -13,13 +17,15 @@ const hasTaggedRoot = (text) => text.startsWith('{"$":');
  * @param {string[]} chunks Its text. The first and the last chunk change.
  * @param {object} state
  * @param {string[]} initialFields
+ * @param {Nested} [nested]
  */
-export function addFieldLists(chunks, state, initialFields) {
+export function addFieldLists(chunks, state, initialFields, nested) {
   const deleted = initialFields.filter((field) => !Object.hasOwn(state, field));
 
   let lists = "";
   if (deleted.length > 0) lists += `,"deleted":${JSON.stringify(deleted)}`;
   if (initialFields.length > 0) lists += `,"declared":${JSON.stringify(initialFields)}`;
+  if (nested) lists += `,"nested":${JSON.stringify(nested.paths)}`;
   if (lists === "") return;
 
   const last = chunks.length - 1;
@@ -49,10 +55,24 @@ export function addNewFields(state, initial, readLists, isMigrated) {
   const { deleted = [], declared = [] } = readLists();
   const gained = missing.filter((field) => !deleted.includes(field));
   const lost = declared.find((field) => Object.hasOwn(state, field) && !Object.hasOwn(initial, field));
-  if (gained.length > 0 && lost !== undefined && !isMigrated) {
-    const advice = "raise `version`, and convert it in `migrate`";
-    throw new TypeError(`\`state\` has lost the field \`${lost}\` and gained \`${gained[0]}\`, as in a rename: ${advice}`);
-  }
+  if (gained.length > 0 && lost !== undefined && !isMigrated) throw renameError(lost, gained[0]);
 
   for (const field of gained) state[field] = initial[field];
+}
+
+/**
+ * Throws if a plain object in a restored state has both lost and gained a field.
+ * @param {object} state
+ * @param {Nested} nested
+ * @param {() => FieldLists} readLists
+ */
+export function rejectNestedRename(state, nested, readLists) {
+  const rename = findNestedRename(state, nested, () => readLists().nested ?? []);
+  if (rename) throw renameError(rename.lost, rename.gained);
+}
+
+/** @param {string} lost @param {string} gained */
+function renameError(lost, gained) {
+  const advice = "raise `version`, and convert it in `migrate`";
+  return new TypeError(`\`state\` has lost the field \`${lost}\` and gained \`${gained}\`, as in a rename: ${advice}`);
 }

@@ -3,10 +3,11 @@
 
 import { Room } from "./api.js";
 import { explain, placeOf } from "./errors.js";
-import { addFieldLists, addNewFields, listsInJson, listsInText } from "./fields.js";
+import { addFieldLists, addNewFields, listsInJson, listsInText, rejectNestedRename } from "./fields.js";
 import { adviceForField, TABLES } from "./foreign.js";
 import { announce } from "./hooks.js";
 import { Joins } from "./joins.js";
+import { nestedFieldsOf } from "./nested.js";
 import { ANONYMOUS, ApiError, constructRoom, Link, links } from "./embedder.js";
 import { checkedRating } from "./queues.js";
 import { optionsOf, versionText } from "./synced.js";
@@ -71,6 +72,8 @@ export class Runner {
   #holder = { state: undefined };
   /** The keys of the state that the class declares. @type {string[]} */
   #initialFields = [];
+  /** @type {import("./nested.js").Nested | undefined} */
+  #nestedFields;
   /** The script's function or class that ran last. It locates errors that have no stack. @type {any} */
   #current;
   /** @type {string | undefined} */
@@ -125,6 +128,7 @@ export class Runner {
       if (!this.isEphemeral) this.#embedder.log(level, text);
     });
     this.#initialFields = Object.keys(room.state ?? {});
+    this.#nestedFields = this.isEphemeral ? undefined : nestedFieldsOf(room);
     this.#holder = this.#embedder.touch ? watchState(room, this.link) : room;
     links.set(Object.seal(room), this.link);
 
@@ -139,8 +143,7 @@ export class Runner {
   restore(text, version) {
     const migrate = this.#migrationFrom(version);
     const state = this.codec.restore(text, migrate, this.#initialFields);
-    addNewFields(state, this.state, () => listsInText(text), Boolean(migrate));
-    this.#holder.state = state;
+    this.#adopt(state, () => listsInText(text), Boolean(migrate));
   }
 
   /**
@@ -152,10 +155,21 @@ export class Runner {
   *restoreInSlices(json, version) {
     const migrate = this.#migrationFrom(version);
     const state = yield* this.codec.restoreInSlices(json, migrate, this.#initialFields);
-    addNewFields(state, this.state, () => listsInJson(json), Boolean(migrate));
-    this.#holder.state = state;
+    this.#adopt(state, () => listsInJson(json), Boolean(migrate));
 
     if (migrate && !this.isEphemeral) yield* this.codec.checkInSlices(this.#checkedState());
+  }
+
+  /**
+   * Replaces the initial state with a restored one, unless a field seems to be renamed.
+   * @param {Record<string, unknown>} state
+   * @param {() => import("./fields.js").FieldLists} readLists
+   * @param {boolean} isMigrated
+   */
+  #adopt(state, readLists, isMigrated) {
+    if (this.#nestedFields && !isMigrated) rejectNestedRename(state, this.#nestedFields, readLists);
+    addNewFields(state, this.state, readLists, isMigrated);
+    this.#holder.state = state;
   }
 
   /** Returns nothing if the version is current. @param {number} version */
@@ -196,7 +210,7 @@ export class Runner {
   /** @returns {string} */
   save() {
     const chunks = [this.codec.save(this.#checkedState())];
-    addFieldLists(chunks, this.state, this.#initialFields);
+    addFieldLists(chunks, this.state, this.#initialFields, this.#nestedFields);
     return chunks[0];
   }
 
@@ -208,7 +222,7 @@ export class Runner {
    */
   *saveInSlices(lenMax, witness) {
     const chunks = yield* this.codec.saveInSlices(this.#checkedState(), lenMax, witness);
-    addFieldLists(chunks, this.state, this.#initialFields);
+    addFieldLists(chunks, this.state, this.#initialFields, this.#nestedFields);
     return chunks;
   }
 

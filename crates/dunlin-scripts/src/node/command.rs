@@ -44,6 +44,7 @@ const MODULES: &[(&str, &str)] = embed![
     "js/hidden.js",
     "js/hooks.js",
     "js/joins.js",
+    "js/nested.js",
     "js/payloads.js",
     "js/queues.js",
     "js/runner.js",

@@ -23,9 +23,10 @@ pub(crate) const RUNNER: &str = "dunlin:main.js";
 pub(crate) const GLOBALS: &str = "dunlin:globals.js";
 pub(crate) const CHECKS: &str = "dunlin:checks.js";
 const API: &str = "dunlin:api.js";
-const BUILT_IN: [(&str, &str); 21] = [
+const BUILT_IN: [(&str, &str); 22] = [
     (GLOBALS, include_str!("../../js/quickjs/globals.js")),
     ("dunlin:fields.js", include_str!("../../js/fields.js")),
+    ("dunlin:nested.js", include_str!("../../js/nested.js")),
     (API, include_str!("../../js/api.js")),
     (NATIVES, include_str!("../../js/quickjs/natives.js")),
     (RUNNER, include_str!("../../js/quickjs/main.js")),

@@ -149,6 +149,36 @@ async fn a_field_that_a_room_has_added_is_no_rename_and_hides_none() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_renamed_nested_field_keeps_a_room_from_loading_and_leaves_it_intact() {
+    let (log, _guard) = Log::capture();
+    let store = Store::default();
+    visit(&store, "{ bag: { gold: 0 } }", "this.state.bag.gold = 7").await;
+
+    assert_eq!(visit(&store, "{ bag: { coins: 0 } }", "").await, 503);
+    log.assert_has("`state` has lost the field `bag.gold` and gained `bag.coins`");
+    assert_eq!(visit(&store, "{ bag: { gold: 0 } }", "").await, json!({ "bag": { "gold": 7 } }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nested_keys_that_are_data_are_no_rename() {
+    let store = Store::default();
+    let state = "{ food: { [`at${String(Math.random()).slice(2)}`]: 1 }, seats: { bot: 0 } }";
+    visit(&store, state, "this.state.seats = { ann: 1 }").await;
+
+    assert_eq!(visit(&store, state, "").await["seats"], json!({ "ann": 1 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_list_of_nested_fields_is_honored() {
+    // Never regenerate these bytes.
+    let store = Store::default();
+    store.0.lock().insert("a".to_owned(), Some(include_str!("stored-nested.json").into()));
+
+    assert_eq!(visit(&store, "{ bag: { coins: 0 } }", "").await, 503);
+    assert_eq!(visit(&store, "{ bag: { gold: 0 } }", "").await, json!({ "bag": { "gold": 100 } }));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stored_list_of_deleted_fields_is_honored() {
     // A real server saved these bytes. Never regenerate them.
     let store = Store::default();
