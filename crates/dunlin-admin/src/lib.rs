@@ -49,6 +49,8 @@ mod http;
 mod inventory;
 mod limits;
 mod links;
+#[cfg(test)]
+mod lock_file;
 mod members;
 mod metrics;
 mod operator;
