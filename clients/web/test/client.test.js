@@ -45,7 +45,7 @@ describe("the handshake", () => {
     const { sys, user } = parse(hello.body);
     const { client: id, ...rest } = sys;
     assert.match(id, /^[0-9a-f]{16}$/);
-    const caps = ["away/1", "err/1", "member/1", "renew/1", "resume/1", "stay/1", "utf8/1", "zlib/1", "user/1", "user/2"];
+    const caps = ["away/1", "err/1", "member/1", "renew/1", "resume/1", "stay/1", "utf8/1", "zlib/1", "user/1", "user/2", "user/3"];
     assert.deepEqual(rest, { type: "dunlin-js", version: VERSION, caps, manual: true, connection: 1 });
     assert.deepEqual(user, { token: "t" });
     assert.deepEqual([ack.type, ack.body.length, beat.type], [2, 0, 3]);

@@ -224,7 +224,7 @@ test("two clients of one page with one address each keep their session", () => {
 test("a session that an earlier version has stored is resumed with the capabilities of that version, and those for users", () => {
   items.set("dunlin:ws://gate.test/", JSON.stringify({ client: "0123456789abcdef", connection: 1, token: "T1" }));
   const sys = open(loadPage(items).store).answer({ ...RELOADED, token: "T2" });
-  assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1", "user/1", "user/2"]]);
+  assert.deepEqual([sys.resume, sys.caps], [{ token: "T1" }, ["away/1", "err/1", "resume/1", "utf8/1", "user/1", "user/2", "user/3"]]);
 });
 
 test("a session that 0.1.6 has stored is resumed with its ID, capabilities and user", () => {
@@ -234,6 +234,6 @@ test("a session that 0.1.6 has stored is resumed with its ID, capabilities and u
 
   const sys = answer({ ...RELOADED, token: "T2" });
   assert.deepEqual([sys.resume, sys.client, sys.connection], [{ token: "T1" }, "ca0a92912297ff74", 2]);
-  assert.deepEqual(sys.caps, [...JSON.parse(stored).caps, "user/1", "user/2"]);
+  assert.deepEqual(sys.caps, [...JSON.parse(stored).caps, "user/1", "user/2", "user/3"]);
   assert.deepEqual(client.handshake.user, { name: "ann" });
 });

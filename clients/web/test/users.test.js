@@ -88,6 +88,30 @@ test("calls that wait for the next gate don't run as another user", async (conte
   assert.equal(await outcome, DISCARDED);
 });
 
+test("the confirmation of a logout separates the previous user's calls from the next one's", async (context) => {
+  const { client, socket } = await start(context, "ann");
+  client.on("$user", () => client.notify("Shop.browse"));
+  client.notify("Shop.buy");
+  socket.push("$login.user", { ...loginOf("", 2), confirm: 1 });
+  await settle();
+
+  const messages = socket.takeMessages();
+  assert.deepEqual(messages.map(({ route }) => route), ["Shop.buy", "$login.confirm", "Shop.browse"]);
+  assert.deepEqual(messages[1].json, { logout: 1 });
+});
+
+test("a resume confirms a missed logout after the calls that it resends", async (context) => {
+  const { client, WebSocket, socket } = await start(context, "ann");
+  client.notify("Shop.buy");
+  socket.lose();
+  client.notify("Shop.sell");
+  client.check();
+  await settle();
+  WebSocket.last.welcome({ resume: { ...RESUMED, received: 0 }, login: { ...loginOf("bob", 4), confirm: 1 } });
+
+  assert.deepEqual(WebSocket.last.takeMessages().map(({ route }) => route), ["Shop.buy", "$login.confirm"]);
+});
+
 test("a stopping gate's late tag doesn't replace the next session's", async (context) => {
   const { client, clock, WebSocket, socket, reconnectAs } = await start(context, "");
   outcomeOf(client.renewLogin("opaque"));

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use dunlin_net::masked_url;
 use dunlin_wire::api::put_version;
-use dunlin_wire::login::EXPIRES_ROUTE;
+use dunlin_wire::login::{CAP_CONFIRM, EXPIRES_ROUTE};
 use dunlin_wire::{CAP_RENEW, ClientConfig, ClientSys};
 #[cfg(feature = "tls")]
 use rustls_pki_types::CertificateDer;
@@ -389,6 +389,7 @@ impl ClientBuilder {
         }
         if takes_caps {
             protocol.sys.caps.extend(USER_CAPS.map(str::to_owned));
+            protocol.sys.caps.push(CAP_CONFIRM.to_owned());
         }
         if let Some(version) = &self.api_version {
             put_version(&mut protocol.sys, version);

@@ -138,9 +138,11 @@ impl Users {
     /// Returns whether the user has changed.
     pub(crate) fn handle_push(&self, payload: &[u8], is_sending: bool) -> bool {
         let Some(state) = LoginState::parse(payload) else { return false };
+        // No command has asked for such a logout, so all of them are the previous user's.
+        let is_imposed = state.confirm.is_some();
         let verdict = self.login.lock().handle_push(state);
         match verdict {
-            Verdict::Discard if is_sending => self.discard_waiting(),
+            Verdict::Discard if is_sending && !is_imposed => self.discard_waiting(),
             Verdict::Discard => self.discard_unsent(),
             _ => return false,
         }

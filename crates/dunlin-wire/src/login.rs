@@ -16,6 +16,12 @@ pub const CAP_USER: &str = "user/1";
 /// [`CAP_USER`] too.
 pub const CAP_IDENTITY: &str = "user/2";
 
+/// The client confirms a logout when a [`LoginState`] asks for that. It lists [`CAP_IDENTITY`] too.
+pub const CAP_CONFIRM: &str = "user/3";
+
+/// Route of the notification that confirms a logout; see [`encode_confirmation`].
+pub const CONFIRM_ROUTE: &str = "$login.confirm";
+
 /// The `reason` in the details of a rejection, for a token that was issued before its user's last recheck.
 pub const STALE_TOKEN: &str = "stale_token";
 
@@ -35,6 +41,7 @@ pub const REFRESH_ROUTE: &str = "$login.refresh";
 pub const USER_ROUTE: &str = "$login.user";
 
 const LOGIN: &str = "login";
+const LOGOUT: &str = "logout";
 const MANUAL: &str = "manual";
 const USER_TAG: &str = "user_tag";
 
@@ -52,6 +59,9 @@ pub struct LoginState {
     /// How to renew the login. Only in a handshake, and only if the application has a validator.
     #[serde(rename = "renew", default, skip_serializing_if = "Option::is_none")]
     pub renewal: Option<Renewal>,
+    /// The number of a logout that the client must confirm. The gate rejects the calls that precede that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirm: Option<u32>,
 }
 
 /// How a client presents its current credentials.
@@ -116,6 +126,18 @@ pub fn parse_expiry(payload: &[u8]) -> Option<u64> {
     serde_json::from_slice::<Value>(payload).ok()?.get("in_ms")?.as_u64()
 }
 
+/// Encodes the payload of a notification to [`CONFIRM_ROUTE`], as JSON regardless of the serializer.
+#[must_use]
+pub fn encode_confirmation(logout: u32) -> Vec<u8> {
+    json!({ LOGOUT: logout }).to_string().into_bytes()
+}
+
+/// The inverse of [`encode_confirmation`]. Returns `None` if the payload is malformed.
+#[must_use]
+pub fn parse_confirmation(payload: &[u8]) -> Option<u32> {
+    serde_json::from_slice::<Value>(payload).ok()?.get(LOGOUT)?.as_u64()?.try_into().ok()
+}
+
 /// Adds `sys.user_tag` to the handshake response for a client with [`CAP_USER`]. The tag is an opaque string
 /// that is the same in all of a user's sessions, and empty unless a validator bound the user.
 pub fn put_user_tag(sys: &mut ServerSys, tag: &str) {
@@ -158,13 +180,19 @@ mod tests {
 
     proptest! {
         #[test]
-        fn login_state_round_trips(user_tag: String, is_by_handler: bool, serial: u64) {
-            let state = LoginState { user_tag, is_by_handler, serial, renewal: Some(Renewal::Request) };
+        fn login_state_round_trips(user_tag: String, is_by_handler: bool, serial: u64, confirm: Option<u32>) {
+            let renewal = Some(Renewal::Request);
+            let state = LoginState { user_tag, is_by_handler, serial, renewal, confirm };
             let mut sys = ServerSys::default();
             state.put_into(&mut sys);
 
             prop_assert_eq!(LoginState::of(&sys), Some(state.clone()));
             prop_assert_eq!(LoginState::parse(&state.encode()), Some(state));
+        }
+
+        #[test]
+        fn confirmation_round_trips(logout: u32) {
+            prop_assert_eq!(parse_confirmation(&encode_confirmation(logout)), Some(logout));
         }
 
         #[test]

@@ -121,6 +121,7 @@ namespace Dunlin
             ReadSendLimit(sys);
             link.SendControl(PacketType.HandshakeAck);
             _session.Replay(link.Socket);
+            ConfirmLogout(sys["login"]);
             SendNextLogin();
             _gatherer?.HandleConnected(sys["resume"]["gate"].Text, isSame);
             _heartbeats.Start(sys["heartbeat"].NumberOr(0) * 1000);

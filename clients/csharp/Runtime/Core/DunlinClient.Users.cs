@@ -64,11 +64,21 @@ namespace Dunlin
         {
             if (push["user_tag"].Text == null) return;
 
+            // This comes first, because listeners may call as the next user. The queue is sent last.
+            if (State == ClientState.Connected && !_isSwitching) ConfirmLogout(push);
+
             var loss = _identity.IsUndecided ? UserLoss.Nothing : UserLoss.Seats;
             var verdict = _identity.HandlePush(push);
             SortCalls(verdict, isNew: false);
             if (verdict == Verdict.Discard) EndStays(loss);
             if (State == ClientState.Connected && !_isSwitching && _away == null) SendQueued();
+        }
+
+        /// <summary>Tells the gate that the next calls follow a logout, if it has asked.</summary>
+        private void ConfirmLogout(JsonValue report)
+        {
+            var logout = report["confirm"];
+            if (logout.IsInteger) SendLate(Login.ConfirmRoute, Serialize(new JsonObject { ["logout"] = logout }), null);
         }
 
         private void SortCalls(Verdict verdict, bool isNew)

@@ -153,6 +153,16 @@ namespace Dunlin.Tests
             Assert.Equal("done", OutcomeOf(call));
         }
 
+        public static void A_logout_is_confirmed_if_the_gate_asks()
+        {
+            var shop = new Shop("ann");
+            shop.Gate.Push("$login.user", "{'user_tag':'','serial':9,'confirm':1}");
+            shop.Settle();
+
+            var confirmation = shop.Gate.Received.Single(seen => seen["route"].IsText("$login.confirm"));
+            Assert.Json("{\"logout\":1}", confirmation["body"]);
+        }
+
         public static void A_request_on_a_draining_link_ends_with_its_user()
         {
             var shop = new Shop("ann");

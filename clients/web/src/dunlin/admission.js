@@ -6,7 +6,7 @@ import { DunlinError, sessionEnded } from "./errors.js";
 import { packetOf } from "./packet.js";
 import { PACKET } from "./protocol.js";
 import { randomId, runtime } from "./runtime.js";
-import { USER_CAPS } from "./users.js";
+import { CONFIRM_CAP, USER_CAPS } from "./users.js";
 import { VERSION } from "./version.js";
 
 /** @import { Link } from "./link.js" */
@@ -47,7 +47,7 @@ export class Admission {
       ...this.#identity, ...session?.handshakeFields(caps),
     };
     // Unlike the others, these capabilities may differ from those that a stored session started with.
-    sys.caps = [...sys.caps, ...USER_CAPS];
+    sys.caps = [...sys.caps, ...USER_CAPS, CONFIRM_CAP];
 
     try {
       link.send(packetOf(PACKET.handshake, bodies.encode({ sys, user })));
@@ -120,6 +120,7 @@ export class Admission {
     link.inbox.dictionary = calls.dictionary;
     link.send(packetOf(PACKET.ack));
     for (const packet of unsent ?? []) link.send(packet);
+    users.confirmLogout(link, response.sys?.login);
     calls.sendLogin(link);
 
     gatherer?.handleConnected(response.sys?.resume?.gate ?? null, !isNew);

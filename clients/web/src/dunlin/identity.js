@@ -2,7 +2,10 @@
 //
 // Invariant: only a tag or a denial changes the user. A new session or another token doesn't.
 
-/** @typedef {{ user_tag: string, by_handler?: boolean, serial: number, renew?: string }} LoginReport */
+/**
+ * @typedef {{ user_tag: string, by_handler?: boolean, serial: number, renew?: string, confirm?: number }}
+ *   LoginReport
+ */
 /**
  * `signedIn`: a guest has become a user. `changed`: a user has become another one, or a guest. `undecided`: a
  * handler logged in the previous session, and has yet to log in this one.

@@ -7,6 +7,8 @@ import { OTHER_USER, sessionEnded } from "./errors.js";
 
 /** The capabilities for handshakes and renewals. The protocol requires `user/1` beside `user/2`. */
 export const USER_CAPS = ["user/1", "user/2"];
+/** The capability for confirming logouts, which only a handshake lists. */
+export const CONFIRM_CAP = "user/3";
 
 export class Users {
   #parts;
@@ -34,12 +36,24 @@ export class Users {
     const { calls, connection, driver, identity, stays } = this.#parts;
     if (!isReport(push)) return;
 
+    // This comes first, because listeners may call as the next user. The queue is sent last.
+    if (driver.link && connection.isAdmitted) this.confirmLogout(driver.link, push);
+
     const loss = identity.isUndecided ? "nothing" : "seats";
     const verdict = identity.handlePush(push);
     this.#sortCalls(verdict, false);
     if (verdict === "changed") stays.handleUserChange(loss);
     if (driver.link && connection.phase === "connected") calls.sendQueued(driver.link);
     this.announce(verdict);
+  }
+
+  /**
+   * Tells the gate that the next calls follow a logout, if it has asked.
+   * @param {Link} link
+   * @param {LoginReport | undefined} report
+   */
+  confirmLogout(link, report) {
+    if (report?.confirm) this.#parts.calls.notify(link, "$login.confirm", { logout: report.confirm });
   }
 
   /** The `user` function has thrown a 401 or 403, so the session must not last until its login expires. */

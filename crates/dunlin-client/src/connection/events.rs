@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin_wire::ClientEvent;
-use dunlin_wire::login::USER_ROUTE;
+use dunlin_wire::login::{LoginState, USER_ROUTE};
 use dunlin_wire::sync::PATCH_ROUTE;
 use serde_json::Value;
 use tokio::time::Instant;
@@ -125,6 +125,7 @@ impl Connection {
                     self.is_calling(place) || (keeps_seats && place.entry().is_some())
                 });
             }
+            self.confirm_logout(LoginState::parse(&payload).and_then(|state| state.confirm));
             self.release_held(shared);
         }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin_wire::login::{ALREADY_BOUND, REFRESH_ROUTE};
+use dunlin_wire::login::{ALREADY_BOUND, CONFIRM_ROUTE, LoginState, REFRESH_ROUTE, encode_confirmation};
 use serde_json::Value;
 
 use super::Connection;
@@ -34,6 +34,9 @@ pub(crate) struct NextLogin {
 impl Connection {
     /// Sends what the previous connection has left, before any other call.
     pub(crate) fn continue_login(&mut self, previous: NextLogin, shared: &ClientShared) {
+        let state = self.handshake.sys.as_ref().and_then(LoginState::of);
+        self.confirm_logout(state.and_then(|state| state.confirm));
+
         if let Some(request) = previous.retry {
             self.handle_request(*request);
         }
@@ -43,6 +46,14 @@ impl Connection {
             }
         }
         self.release_held(shared);
+    }
+
+    /// Tells the gate that the next calls follow this logout, if it has asked.
+    pub(super) fn confirm_logout(&mut self, logout: Option<u32>) {
+        let Some(logout) = logout else { return };
+        // This fails only on a connection that is ending, and the next handshake asks again.
+        self.protocol.notify(CONFIRM_ROUTE, &encode_confirmation(logout)).ok();
+        self.link.transmit(&mut self.protocol);
     }
 
     /// Sends or rejects the commands that have waited for a tag.

@@ -77,7 +77,9 @@ async fn upgrade_and_handshake_contain_the_settings() {
         user_agent: Some("bot/1".to_owned()),
     };
     assert_eq!(server.seen.recv().await, Some(upgrade));
-    let caps = ["away/1", "err/1", "member/1", "stay/1", "utf8/1", "zlib/1", "renew/1", "user/1", "user/2"];
+    let caps = [
+        "away/1", "err/1", "member/1", "stay/1", "utf8/1", "zlib/1", "renew/1", "user/1", "user/2", "user/3",
+    ];
     let caps = caps.map(str::to_owned).to_vec();
     assert_eq!(server.seen.recv().await, Some(Seen::Handshake { user: json!({"name": "ann"}), caps }));
     assert_eq!(client.handshake().user, Some(json!({"name": "ann"})));

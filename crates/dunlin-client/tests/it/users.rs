@@ -168,6 +168,26 @@ async fn calls_behind_a_login_are_sent_even_if_its_tag_overtakes_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_call_from_before_an_imposed_logout_follows_its_confirmation() {
+    let (mut gate, client) = log_in_as_ann().await;
+    // These exceed the connection's buffers, so the last ones stay in the client's queue.
+    for _ in 0..20 {
+        client.notify("Chat.say", &"x".repeat(20_000)).await.unwrap();
+    }
+
+    gate.push("$login.user", json!({ "user_tag": "", "serial": 2, "confirm": 1 })).await;
+    sleep(SECOND).await;
+    client.notify("Shop.browse", &()).await.unwrap();
+
+    let mut call = gate.call().await.unwrap();
+    while call.route == "Chat.say" {
+        call = gate.call().await.unwrap();
+    }
+    assert_eq!((call.route.as_str(), call.body), ("$login.confirm", json!({ "logout": 1 })));
+    assert_eq!(gate.call().await.unwrap().route, "Shop.browse");
+}
+
+#[tokio::test(start_paused = true)]
 async fn call_is_not_retried_after_a_handler_has_changed_the_user() {
     let (mut gate, client) = log_in_as_ann().await;
     let find =

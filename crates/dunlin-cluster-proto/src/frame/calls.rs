@@ -249,6 +249,9 @@ pub struct Versions {
     /// The version of the grants.
     #[prost(message, optional, tag = "11")]
     pub grants: Option<Version>,
+    /// How many logouts the client hasn't asked for. The greater count wins.
+    #[prost(uint32, tag = "12")]
+    pub imposed_logouts: u32,
 }
 
 /// The version of one write. Versions compare field by field.

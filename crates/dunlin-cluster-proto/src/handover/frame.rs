@@ -206,6 +206,9 @@ pub struct LoginProof {
     /// The forwarded route whose handler has logged the user in, or empty.
     #[prost(string, tag = "6")]
     pub login_route: String,
+    /// How many imposed logouts the client has confirmed.
+    #[prost(uint32, tag = "7")]
+    pub confirmed_logouts: u32,
 }
 
 /// A resume whose response the client may not have received.

@@ -98,6 +98,8 @@ pub struct Replica<B, T> {
     pub login: Login<B, T>,
     /// Whether the client is disconnected. Only its gate writes this.
     pub is_detached: Versioned<bool>,
+    /// How many logouts the client hasn't asked for. The greater count wins.
+    pub imposed_logouts: u32,
     /// How many users have left the session. The fields below belong to one generation, and end with it.
     pub generation: u32,
     /// What the latest validation has granted. The default means nothing.
@@ -211,6 +213,7 @@ impl<B: Clone + Default + PartialEq, T: Default> Replica<B, T> {
     pub fn merge(&mut self, other: Self) {
         self.login.merge(other.login);
         self.is_detached.merge(other.is_detached);
+        self.imposed_logouts = self.imposed_logouts.max(other.imposed_logouts);
         if other.generation < self.generation {
             return;
         }

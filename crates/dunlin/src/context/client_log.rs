@@ -30,6 +30,7 @@ pub(crate) struct ClientLog {
     stranded_clients: LogLimit<1>,
     failed_recoveries: LogLimit<1>,
     withheld_errors: LogLimit<1>,
+    unconfirmed_logouts: LogLimit<1>,
     oversized_messages: ErrorLimit,
 }
 
@@ -81,6 +82,18 @@ impl ClientLog {
             host,
             left_out,
             "rejected a request from an origin that is not allowed; see `{setting}`"
+        );
+    }
+
+    /// Logs the first call after the server has replaced the user of a client without `user/3`.
+    #[cold]
+    pub(crate) fn unconfirmed_logout(&self, session: &Session) {
+        let Some(left_out) = self.unconfirmed_logouts.admit() else { return };
+        tracing::warn!(
+            session = session.id().get(),
+            hint = "close such a client's session instead of binding it to another user",
+            left_out,
+            "a call runs as the session's next user, but its client cannot confirm that it knew of the logout"
         );
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dunlin_wire::api::{put_outdated, version_of};
-use dunlin_wire::login::{CAP_IDENTITY, CAP_USER, Renewal, put_user_tag};
+use dunlin_wire::login::{CAP_CONFIRM, CAP_IDENTITY, CAP_USER, Renewal, put_user_tag};
 use dunlin_wire::member::{CAP_MEMBER, CAP_STAY};
 use dunlin_wire::resume::ResumeResponse;
 use dunlin_wire::{
@@ -67,6 +67,11 @@ impl Wanted {
         self.caps.iter().any(|cap| cap == CAP_IDENTITY)
     }
 
+    /// Whether the client confirms the logouts that the server imposes.
+    pub(crate) fn confirms_logouts(&self) -> bool {
+        self.takes_identity() && self.caps.iter().any(|cap| cap == CAP_CONFIRM)
+    }
+
     /// Whether the client wants to know when its login expires.
     pub(crate) fn takes_expiry(&self) -> bool {
         self.caps.iter().any(|cap| cap == CAP_RENEW)
@@ -77,6 +82,7 @@ impl EdgeContext {
     pub(crate) fn wanted_by(&self, client: &ClientSys) -> Wanted {
         let known = [
             CAP_AWAY,
+            CAP_CONFIRM,
             CAP_ERROR,
             CAP_IDENTITY,
             CAP_MEMBER,

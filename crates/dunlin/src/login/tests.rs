@@ -6,6 +6,7 @@ mod gates;
 #[cfg(feature = "cluster")]
 mod grid;
 mod handlers;
+mod imposed;
 mod kicks;
 #[cfg(feature = "cluster")]
 mod rechecks;

@@ -19,13 +19,29 @@ impl Session {
         let fingerprint = fingerprint.map(|hash| Bytes::copy_from_slice(&hash.0)).unwrap_or_default();
         let follows_logout = self.follows_logout();
         let login_route = self.login_route().as_deref().unwrap_or_default().to_owned();
-        frame::LoginProof { fingerprint, covers, asked, serial, follows_logout, login_route }
+        let confirmed_logouts = self.state().as_ref().map_or(0, |state| state.imposed.confirmed);
+        frame::LoginProof {
+            fingerprint,
+            covers,
+            asked,
+            serial,
+            follows_logout,
+            login_route,
+            confirmed_logouts,
+        }
     }
 
     /// Continues from the previous gate's proof, which belongs to `uid`.
     pub(crate) fn restore_proof(&self, frame: Option<&frame::LoginProof>, uid: Option<&str>) {
-        let frame::LoginProof { fingerprint, covers, asked, serial, follows_logout, login_route } =
-            frame.cloned().unwrap_or_default();
+        let frame::LoginProof {
+            fingerprint,
+            covers,
+            asked,
+            serial,
+            follows_logout,
+            login_route,
+            confirmed_logouts,
+        } = frame.cloned().unwrap_or_default();
         let fingerprint = (*fingerprint).try_into().ok().map(Fingerprint);
 
         let mut guard = self.state();
@@ -41,6 +57,7 @@ impl Session {
         self.set_follows_logout(state, follows_logout);
         drop(guard);
 
+        self.confirm_logouts(confirmed_logouts);
         if !login_route.is_empty() {
             self.note_login_route(&login_route);
         }
@@ -75,6 +92,7 @@ pub(super) fn client_of(replica: &Replica, epoch: Epoch) -> Client {
         forgotten: field(replica.forgotten),
         is_detached: replica.is_detached.0,
         generation: replica.generation,
+        imposed_logouts: replica.imposed_logouts,
         grants: field(replica.grants.1),
         ..Versions::default()
     };
@@ -126,6 +144,7 @@ pub(super) fn replica_of(client: &Client) -> Option<Replica> {
         },
         is_detached: Versioned(versions.is_detached, decode(versions.presence)),
         generation: versions.generation,
+        imposed_logouts: versions.imposed_logouts,
         grants: Versioned(Bytes::copy_from_slice(&client.grants), decode(versions.grants)),
         forgotten: decode(versions.forgotten),
         ..Replica::default()

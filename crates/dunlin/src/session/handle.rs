@@ -22,6 +22,7 @@ mod grants;
 #[cfg(feature = "cluster")]
 mod holding;
 mod identity;
+mod imposed;
 mod later_homes;
 mod login;
 mod moves;
@@ -57,6 +58,8 @@ use self::expiry::Expiry;
 pub(super) use self::grants::EndedGrants;
 pub(super) use self::grants::Grants;
 pub(super) use self::identity::Identity;
+use self::imposed::ImposedLogouts;
+pub(crate) use self::imposed::sent_before_logout;
 use self::later_homes::LaterHomes;
 pub use self::login::BindError;
 pub(crate) use self::login::{ClientId, SessionLogin};
@@ -82,6 +85,7 @@ use crate::timer::TimerSet;
 
 const TAKES_EXPIRY: u8 = 1;
 const TAKES_IDENTITY: u8 = 2;
+const CONFIRMS_LOGOUTS: u8 = 4;
 
 /// How a client is connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -158,13 +162,16 @@ struct Inner {
     home: Home,
     /// How many calls have begun on this node.
     calls_begun: AtomicU64,
+    /// How many of those no longer hold back any call of the client.
+    calls_ended: AtomicU64,
     /// Allocated on first use, because most idle sessions never need it.
     state: Mutex<Option<Box<State>>>,
     transport: Transport,
     /// [`ClientAbilities`] as bits.
     abilities: AtomicU8,
     kind: ClientKind,
-    /// Which pushes about its login the client wants: [`TAKES_EXPIRY`] and [`TAKES_IDENTITY`].
+    /// Which notices about its login the client wants: [`TAKES_EXPIRY`], [`TAKES_IDENTITY`] and
+    /// [`CONFIRMS_LOGOUTS`].
     login_notices: AtomicU8,
     is_closed: AtomicBool,
     /// The shard was woken for this session and hasn't processed it yet.
@@ -175,6 +182,8 @@ struct Inner {
     is_being_seated: AtomicBool,
     /// Whether a logout has outdated any call. It can be read without locking `state`.
     has_logged_out: AtomicBool,
+    /// Whether an imposed logout is unconfirmed. It can be read without locking `state`.
+    awaits_confirmation: AtomicBool,
     /// Whether the session has moved past any room. It can be read without locking `state`.
     has_past_rooms: AtomicBool,
     /// See [`Session::generation`].
@@ -202,6 +211,7 @@ pub(super) struct State {
     expiry: Option<Expiry>,
     /// Only the gate's is current.
     pub(super) identity: Option<Box<Identity>>,
+    pub(super) imposed: ImposedLogouts,
     pub(super) approval: Option<Box<Approval>>,
     pub(super) grants: Option<Box<Grants>>,
     pub(super) attributes: Attributes,
@@ -245,9 +255,11 @@ impl Session {
             is_buffering: AtomicBool::new(false),
             is_being_seated: AtomicBool::new(false),
             has_logged_out: AtomicBool::new(false),
+            awaits_confirmation: AtomicBool::new(false),
             has_past_rooms: AtomicBool::new(false),
             generation: AtomicU32::new(0),
             calls_begun: AtomicU64::new(0),
+            calls_ended: AtomicU64::new(0),
             out: Mutex::default(),
             state: Mutex::new(None),
         };
@@ -467,7 +479,13 @@ impl Session {
     pub(crate) fn set_login_notices(&self, wanted: &Wanted) {
         let expiry = if wanted.takes_expiry() { TAKES_EXPIRY } else { 0 };
         let identity = if wanted.takes_identity() { TAKES_IDENTITY } else { 0 };
-        self.0.login_notices.store(expiry | identity, Ordering::Relaxed);
+        let confirmation = if wanted.confirms_logouts() { CONFIRMS_LOGOUTS } else { 0 };
+        self.0.login_notices.store(expiry | identity | confirmation, Ordering::Relaxed);
+    }
+
+    /// Whether this gate and its client have agreed on `user/3`.
+    pub(crate) fn confirms_logouts(&self) -> bool {
+        self.0.login_notices.load(Ordering::Relaxed) & CONFIRMS_LOGOUTS != 0
     }
 
     /// Whether this gate and its client have agreed on `user/2`.

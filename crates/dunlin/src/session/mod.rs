@@ -50,7 +50,8 @@ pub use close::CloseReason;
 pub use dunlin_ids::SessionId;
 pub use handle::{BindError, Session, SessionClosed, Transport};
 pub(crate) use handle::{
-    ClientId, Endpoint, EntryTurn, Occasion, PendingSeat, SessionLogin, SessionSeed, user_changed,
+    ClientId, Endpoint, EntryTurn, Occasion, PendingSeat, SessionLogin, SessionSeed, sent_before_logout,
+    user_changed,
 };
 pub(crate) use home::{Addressee, Home, REMOTE_SESSIONS_MAX, RemoteGate, SessionChange};
 pub(crate) use id::SessionIds;

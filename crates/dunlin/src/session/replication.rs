@@ -25,7 +25,7 @@ pub(super) struct Replication {
     pub(super) replica: Replica,
     /// The epoch in which this node last became the session's gate, or 0.
     epoch: Epoch,
-    /// The number of logouts when another node last changed the user.
+    /// The number of logouts when another node last changed the user, or this one imposed a logout.
     remote_logouts: u32,
 }
 
@@ -47,9 +47,9 @@ impl Session {
 
     /// Creates the replica on first use. Only fields that are set get a version, so a new copy has none.
     fn replication<'a>(&self, state: &'a mut State) -> &'a mut Replication {
-        let State { replication, uid, login, attributes, shared, approval, grants, .. } = state;
+        let State { replication, uid, login, attributes, shared, approval, grants, imposed, .. } = state;
         replication.get_or_insert_with(|| {
-            let mut replica = Replica::default();
+            let mut replica = Replica { imposed_logouts: imposed.count, ..Replica::default() };
             let version = self.clock(0);
 
             if uid.is_some() {
@@ -97,7 +97,7 @@ impl Session {
             return;
         }
 
-        let Replication { replica, epoch, .. } = &mut **state.replication.get_or_insert_default();
+        let Replication { replica, epoch, remote_logouts } = &mut **state.replication.get_or_insert_default();
         let version = replica.next_version(self.clock(*epoch));
         let token = Versioned(state.login.as_deref().cloned(), version);
 
@@ -108,7 +108,13 @@ impl Session {
                 replica.login.approval = replicated(state.approval.as_deref());
             }
             SessionChange::Approved => replica.login.approval = replicated(state.approval.as_deref()),
-            SessionChange::Unbound => replica.log_out(version),
+            SessionChange::Unbound => {
+                replica.log_out(version);
+                if state.imposed.count > replica.imposed_logouts {
+                    replica.imposed_logouts = state.imposed.count;
+                    *remote_logouts = replica.login.logouts;
+                }
+            }
             SessionChange::Token => replica.login.token = token,
             SessionChange::Claims => {
                 replica.login.claims = Versioned(Claims::encode(state.attributes.get()), version);
@@ -225,7 +231,8 @@ impl Session {
             self.record_seats();
             self.refresh_private_parts();
         }
-        if changes.login || has_user_left {
+        // An imposed logout that has crossed another one changes no user, but needs its confirmation.
+        if changes.login || has_user_left || after.imposed_logouts > before.imposed_logouts {
             self.push_login_state();
         }
         if changes.presence && self.is_remote() {
@@ -245,6 +252,7 @@ impl Session {
     /// Copies the changed fields to where handlers read them.
     fn show(&self, state: &mut State, replica: &Replica, changes: Changes) {
         let login = &replica.login;
+        self.raise_imposed(state, replica.imposed_logouts);
         if changes.logout {
             self.clear_user(state);
         }
@@ -325,8 +333,8 @@ impl Session {
         replication.map_or(0, |replication| replication.replica.generation)
     }
 
-    /// Whether the user was replaced after this many logouts. This node's own logouts don't count, because
-    /// they are ordered with its calls.
+    /// Whether the user was replaced after this many logouts. The logouts of this node's calls don't count,
+    /// because they are ordered with the others.
     pub(crate) fn has_next_user_since(&self, logouts: u32) -> bool {
         let state = self.state();
         let Some(state) = state.as_ref() else { return false };

@@ -11,6 +11,8 @@ namespace Dunlin
         public const string RefreshRoute = "$login.refresh";
         public const string UserCapability = "user/1";
         public const string ReportsCapability = "user/2";
+        public const string ConfirmCapability = "user/3";
+        public const string ConfirmRoute = "$login.confirm";
 
         /// <summary>A login is renewed at most this long before it expires.</summary>
         private const double RenewAheadMs = 120_000;

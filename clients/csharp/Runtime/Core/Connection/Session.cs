@@ -72,7 +72,8 @@ namespace Dunlin
         public JsonObject NextHandshake(bool isManual)
         {
             IsGranted = false;
-            var caps = new JsonArray("away/1", "err/1", "member/1", "renew/1", "stay/1", Login.UserCapability, Login.ReportsCapability, "utf8/1", "zlib/1");
+            var caps = new JsonArray("away/1", "err/1", "member/1", "renew/1", "stay/1",
+                Login.UserCapability, Login.ReportsCapability, Login.ConfirmCapability, "utf8/1", "zlib/1");
             if (_options.Resume) caps.Add("resume/1");
             return new JsonObject
             {

@@ -403,6 +403,9 @@ impl Runner {
 
         // Buffered pushes wait for the ordered call that enters a room.
         let is_ordered = is_ordered(label.origin, entry);
+        if is_ordered {
+            session.end_calls();
+        }
         if is_ordered && session.is_buffering() {
             self.gate.send_entered(session, reply_to.id);
         }

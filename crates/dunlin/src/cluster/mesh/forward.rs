@@ -11,8 +11,10 @@ use super::dispatch::Dispatch;
 use super::target::{Target, takes_calls};
 use super::{Mesh, convert};
 use crate::error::{Error, Result};
-use crate::service::{Call, CallKind, CallOrigin, note_forwarded, service_name, traceparent};
-use crate::session::CopyState;
+use crate::service::{
+    Call, CallKind, CallOrigin, is_application_name, note_forwarded, service_name, traceparent,
+};
+use crate::session::{CopyState, sent_before_logout};
 
 pub(in crate::cluster) fn count_forwarded(call: &Call) {
     call.session().app().stats.forwarded_out.add(1);
@@ -80,6 +82,12 @@ impl Mesh {
         // A login may have overtaken the call in a layer, or while it was looking for its room.
         if call.origin() == CallOrigin::Handler {
             session.uid_of_call()?;
+        }
+        if call.origin() == CallOrigin::Client
+            && session.precedes_imposed_logout()
+            && is_application_name(call.route())
+        {
+            return Err(sent_before_logout());
         }
 
         let sent = session.send_to(peer, |copy, client| {

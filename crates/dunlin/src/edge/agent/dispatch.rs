@@ -14,6 +14,7 @@ use dunlin_wire::{Incoming, RouteBytes};
 use super::super::MovedCall;
 use super::super::pending::{Completed, RunResult};
 use super::backlog::ClientCall;
+use super::logouts::{acts_for_user, is_confirm_route};
 use super::routes::{is_may_move_route, resolve, resolve_name, resolve_slowly};
 use super::{Agent, AgentContext, CallLabel, Sequence};
 use crate::context::{AppContext, who};
@@ -44,6 +45,7 @@ impl Agent {
         let entry = match resolve(route, shard) {
             Some(entry) => entry,
             None if is_may_move_route(route) => return self.handle_may_move(reply_to, payload, ctx),
+            None if id.is_none() && is_confirm_route(route) => return self.handle_confirmation(payload, ctx),
             None => match resolve_slowly(route, shard) {
                 Ok(Some(entry)) => {
                     owned_entry = entry;
@@ -110,6 +112,10 @@ impl Agent {
         payload: Bytes,
         ctx: &mut AgentContext<'_>,
     ) {
+        if self.awaits_confirmation() {
+            self.handle_unconfirmed_call(ctx);
+        }
+
         let per_room = PerRoomCall::of(entry, &payload);
         let arrival = self.arrival(ctx.now);
         let wait = ctx.app().gate.wait.of_kind(reply_to.kind);
@@ -202,7 +208,7 @@ impl Agent {
                 if reply_to.kind == CallKind::Request {
                     self.respond(entry.name(), reply_to, &reply, ctx);
                 }
-                self.release_pushes(sequence);
+                self.finish_sequence(sequence);
             }
             started => {
                 let label = CallLabel { entry: entry.clone(), reply_to, sequence, page: self.page() };
@@ -300,9 +306,14 @@ impl Agent {
         self.start_queued(ctx);
     }
 
-    /// Turns a queued call into the handler's `Call`. If it has expired, fails it and returns `None`.
+    /// Turns a queued call into the handler's `Call`. If it must no longer run, fails it and returns `None`.
     #[inline(always)]
     fn end_wait(&mut self, queued: ClientCall, ctx: &mut AgentContext<'_>) -> Option<Call> {
+        if self.awaits_confirmation() && acts_for_user(&queued) {
+            self.reject_before_logout(&queued, ctx);
+            return None;
+        }
+
         let QueuedCall { entry, reply_to, body, wait, announcement, context: arrival, .. } = queued;
         let (origin, session) = match &self.session {
             Some(session) => (CallOrigin::Client, session.clone()),
@@ -343,7 +354,7 @@ impl Agent {
 
         let is_next_user = result.as_ref().is_err_and(|error| self.is_next_users_login(error));
         self.respond_with_result(label.entry.name(), label.reply_to, result, ctx);
-        self.release_pushes(label.sequence);
+        self.finish_sequence(label.sequence);
         if is_next_user {
             // The calls behind this login must not run as the previous user.
             if let Some(session) = &self.session {
@@ -375,13 +386,15 @@ impl Agent {
         self.finish_strand(per_room.strand);
     }
 
-    /// Releases the pushes that were buffered until the call's response was written.
+    /// Records the end of a call, and releases the pushes that were buffered until its response.
     #[inline]
-    fn release_pushes(&self, sequence: Sequence) {
-        if matches!(sequence, Sequence::Application)
-            && let Some(session) = &self.session
-        {
+    fn finish_sequence(&self, sequence: Sequence) {
+        let Some(session) = &self.session else { return };
+        if matches!(sequence, Sequence::Application) {
+            session.end_calls();
             session.release_pushes();
+        } else if self.outstanding == 0 {
+            session.end_calls();
         }
     }
 

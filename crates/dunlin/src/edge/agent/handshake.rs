@@ -160,6 +160,10 @@ impl Agent {
         let resume = self.grant_resume(ctx);
         session.note_admitted_user();
         session.keep_upgrade_headers(self.take_upgrade_headers());
+        // The client can't have sent a call before a validator's logout.
+        if let Some(count) = session.unconfirmed_logout() {
+            session.confirm_logouts(count);
+        }
         session.set_login_notices(&wanted);
         session.repeat_expiry();
         ctx.edge().api_versions.add_client(&mut self.api_label, wanted.api_version());

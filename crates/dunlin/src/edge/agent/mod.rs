@@ -14,6 +14,7 @@
 //! - `resume.rs` keeps the session when the connection is lost and resumes it on the next one. `acks.rs`
 //!   acknowledges packets. `returning.rs` serves the new connection until it has a session.
 //! - `recheck.rs` disconnects a client that must prove its login again.
+//! - `logouts.rs` rejects the calls that a client sent before it learned of a logout.
 //! - `redirect.rs` asks a client to reconnect to another gate, and `handover.rs` moves the session there.
 //! - `gather.rs` responds to a client that is looking for its room's gate.
 //! - `close.rs` closes the connection. `drain.rs` does so on shutdown, and `replaced.rs` when the user logs
@@ -37,6 +38,7 @@ mod handshake;
 mod http;
 mod input;
 mod leaving;
+mod logouts;
 mod notifications;
 mod output;
 mod probe;

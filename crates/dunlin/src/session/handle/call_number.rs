@@ -82,6 +82,23 @@ impl Session {
         self.1.is_some_and(CallNumber::is_from_client)
     }
 
+    /// Records that the client's next call no longer waits for any call that has begun on this node.
+    #[inline]
+    pub(crate) fn end_calls(&self) {
+        self.0.calls_ended.store(self.0.calls_begun.load(Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Whether this handle's call is the client's own and still runs. A timer's handle outlasts its call.
+    pub(super) fn serves_running_call(&self) -> bool {
+        self.belongs_to_client_call()
+            && !self.is_among_first_calls(self.0.calls_ended.load(Ordering::Relaxed))
+    }
+
+    /// Whether this handle belongs to one of the session's first `count` calls on this node.
+    pub(super) fn is_among_first_calls(&self, count: u64) -> bool {
+        self.1.is_some_and(|call| call.position() <= count)
+    }
+
     /// Returns a handle that belongs to no call, and so always acts for the current user.
     pub(crate) fn without_call(&self) -> Self {
         Self(self.0.clone(), None)

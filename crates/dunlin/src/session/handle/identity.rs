@@ -199,6 +199,9 @@ impl Session {
 
         login.user_tag = state.uid.as_deref().map(tag_of).unwrap_or_default();
         login.is_by_handler = matches!(state.holder(), Holder::ByHandler(_));
+        if self.confirms_logouts() {
+            login.confirm = state.imposed.unconfirmed();
+        }
         if let Some(identity) = &mut state.identity {
             identity.serial = identity.serial.saturating_add(1);
             login.serial = identity.serial;
