@@ -31,6 +31,7 @@ pub(crate) struct ClientLog {
     failed_recoveries: LogLimit<1>,
     withheld_errors: LogLimit<1>,
     unconfirmed_logouts: LogLimit<1>,
+    irrevocable_tokens: LogLimit<1>,
     oversized_messages: ErrorLimit,
 }
 
@@ -94,6 +95,17 @@ impl ClientLog {
             hint = "close such a client's session instead of binding it to another user",
             left_out,
             "a call runs as the session's next user, but its client cannot confirm that it knew of the logout"
+        );
+    }
+
+    #[cold]
+    pub(crate) fn irrevocable_token(&self, session: &Session) {
+        let Some(left_out) = self.irrevocable_tokens.admit() else { return };
+        tracing::warn!(
+            session = session.id().get(),
+            hint = "issue tokens with `iat`, and with an `exp` within 90 days",
+            left_out,
+            "a rechecked user presented a token that the recheck cannot revoke for good"
         );
     }
 

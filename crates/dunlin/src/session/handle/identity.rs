@@ -18,6 +18,7 @@ use crate::session::Claims;
 use crate::session::proof::{
     Attempt, Claimant, Fingerprint, Holder, Policy, Proof, Stamp, Step, Unproven, check_token,
 };
+use crate::session::revocations::TOKEN_LIFETIME_MAX;
 
 /// For this long after a recheck, even a new token can look older, because `iat` counts whole seconds.
 const TOKEN_DOUBT_MS: u64 = 3_000;
@@ -81,12 +82,17 @@ impl Session {
     /// also checks that after the validators. Call this before [`bind`](Self::bind) if you use
     /// [`App::logins`](crate::App::logins), so that a revoked token can't replace the user's other session.
     ///
+    /// Logs a warning if the user was rechecked, and the token has no `iat` or lasts more than 90 days.
+    ///
     /// # Errors
     ///
     /// The rejection to send to the client.
     pub fn check_token_age(&self, uid: &str, claims: &Claims) -> Result<(), Refusal> {
         self.app().check_token_times(claims)?;
         let latest = self.app().rechecks.lock().latest(uid);
+        if latest > 0 && outlasts_rechecks(claims, runtime_unix_ms()) {
+            self.app().client_log.irrevocable_token(self);
+        }
         check_token(issued_ms(claims), latest).map_err(rejection_of)
     }
 
@@ -218,6 +224,12 @@ impl Session {
     }
 }
 
+/// Whether a recheck can't revoke a token for the rest of its life.
+fn outlasts_rechecks(claims: &Claims, now_ms: u64) -> bool {
+    let limit_ms = now_ms.saturating_add(ms(TOKEN_LIFETIME_MAX));
+    issued_ms(claims).is_none() || time_ms(claims, "exp").is_none_or(|expires_ms| expires_ms > limit_ms)
+}
+
 fn issued_ms(claims: &Claims) -> Option<u64> {
     time_ms(claims, "iat")
 }
@@ -234,5 +246,24 @@ fn rejection_of(cause: Unproven) -> Refusal {
             Refusal::new(code, "the token was issued before the user's last recheck; fetch a new one")
                 .with_user(json!({ "reason": STALE_TOKEN }))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn token_outlasts_rechecks_without_an_issue_time_or_a_timely_expiry() {
+        let outlasts =
+            |claims: Value| outlasts_rechecks(&Claims::from(claims.as_object().unwrap().clone()), 0);
+        let limit = TOKEN_LIFETIME_MAX.as_secs();
+
+        assert!(!outlasts(json!({ "iat": 0, "exp": limit })));
+        assert!(outlasts(json!({ "iat": 0, "exp": limit + 1 })));
+        assert!(outlasts(json!({ "iat": 0 })));
+        assert!(outlasts(json!({ "exp": 60 })));
     }
 }
