@@ -1,11 +1,7 @@
-//! Finds the commit recorded in this copy of the source, and warns of a second version of `metrics`. Read
-//! next: `src/commit.rs`.
+//! Finds the commit recorded in this copy of the source. Read next: `src/commit.rs`.
 //!
 //! Does not run git: the enclosing repository may be the user's, and in a dunlin clone every commit would
 //! rebuild this crate and its dependents.
-
-#[path = "src/lock_file.rs"]
-mod lock_file;
 
 use std::{env, fs};
 
@@ -19,19 +15,6 @@ fn main() {
     if let Some(commit) = candidates.iter().flatten().map(|text| text.trim()).find(is_hash) {
         println!("cargo::rustc-env=DUNLIN_RECORDED_COMMIT={commit}");
     }
-
-    if let Some(warning) = read_lock_file().as_deref().and_then(lock_file::metrics_warning) {
-        println!("cargo::warning={warning}");
-    }
-}
-
-/// Returns the lock file of the project that contains this copy of the source.
-fn read_lock_file() -> Option<String> {
-    let folder = env::current_dir().ok()?;
-    let path = folder.ancestors().map(|outer| outer.join("Cargo.lock")).find(|path| path.is_file())?;
-
-    println!("cargo::rerun-if-changed={}", path.display());
-    fs::read_to_string(path).ok()
 }
 
 /// Returns the commit recorded by `cargo package`.

@@ -49,8 +49,6 @@ mod http;
 mod inventory;
 mod limits;
 mod links;
-#[cfg(test)]
-mod lock_file;
 mod members;
 mod metrics;
 mod operator;
