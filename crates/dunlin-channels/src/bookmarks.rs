@@ -10,6 +10,9 @@
 //! it leaves a trace (`traces.rs`). A trace resets the next subscription with its mark. The client often
 //! returns before the channel learns of the loss, so a trace also resets the newest recent subscription.
 //!
+//! A new client can take the bookmark of another with its mark. So if more clients arrive than the mark had
+//! bookmarks, the extra ones are reset: one for each bookmark that was taken recently.
+//!
 //! Invariant: `by_mark` has one entry for each of `sessions`.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
@@ -18,7 +21,7 @@ use dunlin::SessionId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::limits::{PACKED_MEMBER_LEN, RELOAD_TIME, SUCCESSOR_TIME};
+use crate::limits::{BOOKMARK_TIME, PACKED_MEMBER_LEN, RELOAD_TIME, SUCCESSOR_TIME};
 use crate::position::Position;
 use crate::traces::Traces;
 
@@ -64,12 +67,14 @@ pub(crate) enum Ending {
 /// How a subscription relates to its client's previous one. Times are Unix seconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 enum Start {
-    /// It began at a bookmark, or at a position from its gate.
+    /// It began at a position from its gate, or at a bookmark for which another client has been reset.
     #[default]
     Continued,
+    /// It began at a bookmark, whose owner may be another client that has yet to return.
+    Resumed(u32),
     /// It began without either, so it may replace a subscription whose end is not known yet.
     Fresh(u32),
-    /// It took a trace or an ambiguous bookmark, and began with a reset.
+    /// It took a trace or an ambiguous bookmark, or may have lost its own. It began with a reset.
     Reset(u32),
     /// It was fresh when a trace was added. Its next response is a reset.
     Suspected,
@@ -94,6 +99,8 @@ struct Marked {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Other,
+    /// Contains its start time.
+    Resumed(u32),
     /// Contains its `next` and its start time.
     Fresh(u64, u32),
     /// Contains its position's number.
@@ -123,6 +130,7 @@ impl Marked {
         let rank = match (&self.bookmarked_at, self.start) {
             (Some(position), _) => Rank::Bookmarked(position.number),
             (None, Start::Fresh(at_s)) => Rank::Fresh(self.next, at_s),
+            (None, Start::Resumed(at_s)) => Rank::Resumed(at_s),
             (None, _) => Rank::Other,
         };
         (self.client.mark, rank, session)
@@ -181,7 +189,7 @@ impl Bookmarks {
             Start::Suspected => (Start::Warned(now_s), true),
             // A gate that has no position yet has not received the first response.
             Start::Reset(_) | Start::Warned(_) => (start, arrival.is_new),
-            Start::Continued | Start::Fresh(_) => (start, false),
+            Start::Continued | Start::Resumed(_) | Start::Fresh(_) => (start, false),
         };
 
         let taken = arrival.taken.map(Box::new);
@@ -199,9 +207,26 @@ impl Bookmarks {
             // Even with a bookmark: it may belong to another tab, and the trace to this one.
             _ if is_suspect => (Start::Reset(now_s), 0),
             Some(bookmark) if bookmark.is_ambiguous => (Start::Reset(now_s), 0),
-            Some(bookmark) => (Start::Continued, bookmark.position.number + 1),
-            None => (Start::Fresh(now_s), arrival.last + 1),
+            Some(bookmark) => (Start::Resumed(now_s), bookmark.position.number + 1),
+            None => self.begin_without_bookmark(mark, arrival.last, now_s),
         }
+    }
+
+    /// Resets the client if a bookmark that was just taken may have been its own, and items have followed it.
+    fn begin_without_bookmark(&mut self, mark: u64, last: u64, now_s: u32) -> (Start, u64) {
+        let is_recent = |at_s: u32| u64::from(now_s.saturating_sub(at_s)) < BOOKMARK_TIME.as_secs();
+        let resumed = (mark, Rank::Resumed(0), FIRST)..=(mark, Rank::Resumed(u32::MAX), LAST);
+        let newest = self.by_mark.range(resumed).next_back().copied();
+
+        if let Some((_, Rank::Resumed(at_s), taker)) = newest
+            && is_recent(at_s)
+            && self.sessions.get(&taker).is_some_and(|marked| marked.next <= last)
+            && let Some(marked) = self.remove(taker)
+        {
+            self.insert(taker, Marked { start: Start::Continued, ..marked });
+            return (Start::Reset(now_s), 0);
+        }
+        (Start::Fresh(now_s), last + 1)
     }
 
     /// Ends a subscription that has no bookmark. Returns the session that may have replaced it after missing

@@ -12,6 +12,7 @@
 //! | the same, noticed late | up to 2 minutes into that subscription |
 //! | the node is isolated, or can't leave a bookmark | before the connection closes |
 //! | the only node restarted | on subscriptions in its first 90 s |
+//! | a look-alike has taken the bookmark | on a subscription within 30 s |
 //! | two tabs have different bookmarks, or more than `history` events were missed | on resubscribing |
 //! | the channel's node crashed or was partitioned, and `stored` is off | when the channel is back |
 //!

@@ -140,7 +140,39 @@ async fn a_bookmark_outlasts_a_rejected_upgrade_and_is_taken_once_and_only_with_
     );
     assert_eq!(socket.subscribe("presence-a", Some("bob")).await, [""; 0], "the bookmark of another user");
     assert_eq!(socket.subscribe("private-a", None).await, ["n=1"]);
-    assert_eq!(Socket::connect(&node).await.subscribe("private-a", None).await, [""; 0]);
+    assert_eq!(Socket::connect(&node).await.subscribe("private-a", None).await, ["dunlin:reset={}"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_whose_bookmark_a_lookalike_has_just_taken_gets_one_reset() {
+    for (seconds, expected) in [(5.0, &["dunlin:reset={}"][..]), (35.0, &[])] {
+        let mut nodes = Nodes::start(app).await;
+        bookmarked(&mut nodes).await;
+        let node = nodes.node("b");
+        let mut lookalike = Socket::connect(&node).await;
+        assert_eq!(lookalike.subscribe("private-a", None).await, ["n=1"]);
+        pause(seconds).await;
+
+        let mut owner = Socket::connect(&node).await;
+        assert_eq!(owner.subscribe("private-a", None).await, expected, "after {seconds} s");
+        owner.close().await;
+        let mut reloaded = Socket::connect(&node).await;
+        assert_eq!(reloaded.subscribe("private-a", None).await, [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_taken_bookmark_causes_no_reset_without_an_event() {
+    let mut nodes = Nodes::start(app).await;
+    let mut old = Socket::connect(&nodes.node("a")).await;
+    old.subscribe("private-a", None).await;
+    nodes.stop("a").await;
+
+    let node = nodes.node("b");
+    let mut tabs = [Socket::connect(&node).await, Socket::connect(&node).await];
+    for tab in &mut tabs {
+        assert_eq!(tab.subscribe("private-a", None).await, [""; 0]);
+    }
 }
 
 #[tokio::test(start_paused = true)]
