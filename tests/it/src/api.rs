@@ -7,4 +7,5 @@ mod clients;
 mod connections;
 mod kicks;
 mod requests;
+mod retries;
 mod rig;

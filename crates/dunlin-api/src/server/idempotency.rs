@@ -1,165 +1,255 @@
-//! Makes commands with an ID idempotent: a retry receives the first response.
+//! Makes commands with an ID idempotent: a retry receives the first response, even from another node.
 //!
-//! Invariants: at most one command per ID runs at a time, and it runs to completion even if its caller gives
-//! up.
+//! Before a node runs such a command, it *claims* the ID on all other nodes, which report what they know of
+//! it. Afterward, it sends them the response. Read next: `records.rs`, then `reports.rs`.
+//!
+//! Invariants: among nodes that reach each other, at most one command per ID runs at a time; it runs to
+//! completion even if its caller gives up; a command whose node died while running it doesn't run again.
 
-use std::collections::{HashMap, VecDeque};
+mod records;
+mod reports;
+
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::Error;
+use bytes::Bytes;
+use dunlin::internal::reach::RESPONSE_TIMEOUT;
+use dunlin::{CallOptions, Cluster, Error, NodeAnswer, Result};
+use dunlin_net::LogLimit;
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
-use tokio::time::Instant;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
+pub(crate) use self::records::Id;
+use self::records::{Outcome, Record, Records};
+use self::reports::{Report, Verdict};
 use crate::server::run::CommandResponse;
 
-/// How long a response is cached.
-const KEPT_FOR: Duration = Duration::from_secs(5 * 60);
-/// Maximum number of cached responses. The oldest are evicted first.
-const RESPONSES_MAX: usize = 100_000;
-/// Maximum total size of the cached responses.
-const BYTES_MAX: usize = 64 << 20;
+/// The internal route on which nodes send each other a [`Message`].
+pub(crate) const ROUTE: &str = "$api.cache";
 
-/// A key name and a command ID.
-pub(crate) type Id = (String, String);
+/// How long a stopping node may take to send its records to the others.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// This node's response cache.
-#[derive(Debug, Default)]
-pub(crate) struct ResponseCache(Mutex<Kept>);
-
-/// Responses by ID, in the order their commands started.
-#[derive(Debug, Default)]
-struct Kept {
-    by_id: HashMap<Id, Entry>,
-    order: VecDeque<(Instant, Id)>,
-    bytes: usize,
+#[derive(Debug, Serialize, Deserialize)]
+enum Message {
+    /// The node is about to run this command. The response is a [`Report`].
+    Claim {
+        id: Id,
+        node: u64,
+    },
+    /// The node hasn't run it, or has asked its caller to retry.
+    Release {
+        id: Id,
+        node: u64,
+    },
+    Store(Vec<Record>),
 }
 
+/// This node's copy of the response cache.
+#[derive(Debug, Default)]
+pub(crate) struct ResponseCache {
+    state: Mutex<CacheState>,
+    eviction_log_limit: LogLimit<60>,
+}
+
+#[derive(Debug, Default)]
+struct CacheState {
+    records: Records,
+    running: HashMap<Id, Running>,
+}
+
+/// A command that this node is claiming or running.
 #[derive(Debug)]
-struct Entry {
-    began: Instant,
-    /// Digest of the command.
+struct Running {
     digest: Box<[u8]>,
-    response: Arc<OnceCell<CommandResponse>>,
-    /// Length of the response, once it is available.
-    len: usize,
+    response: watch::Receiver<Option<CommandResponse>>,
 }
 
 impl ResponseCache {
     /// Runs a command, unless one with this ID is running or has already run.
     pub(crate) async fn once(
         self: &Arc<Self>,
+        cluster: &Cluster,
         id: Id,
         digest: &[u8],
-        running: impl Future<Output = CommandResponse> + Send + 'static,
+        command: impl Future<Output = CommandResponse> + Send + 'static,
     ) -> CommandResponse {
-        let Some(response) = self.0.lock().begin(Instant::now(), &id, digest) else {
-            return CommandResponse::failed(&Error::conflict(
-                "this id was already used for a different command",
-            ));
+        let (sender, mut receiver) = watch::channel(None);
+        let is_first = {
+            let mut state = self.state.lock();
+            if let Some(Record { outcome: Outcome::Done { digest: first, response }, .. }) =
+                state.records.get(Instant::now(), &id)
+            {
+                return if *first == *digest { response } else { id_conflict() };
+            }
+
+            match state.running.get(&id) {
+                Some(running) if *running.digest != *digest => return id_conflict(),
+                Some(running) => {
+                    receiver = running.response.clone();
+                    false
+                }
+                None => {
+                    let running = Running { digest: digest.into(), response: receiver.clone() };
+                    state.running.insert(id.clone(), running);
+                    true
+                }
+            }
         };
 
-        let kept = self.clone();
-        let task = tokio::spawn(async move {
-            let run = async {
-                let response = running.await;
-                kept.0.lock().finish(&id, &response);
+        if is_first {
+            let node = cluster.node_id().map_or(0, |node| node.0);
+            let attempt =
+                Attempt { cache: self.clone(), cluster: cluster.clone(), node, id, digest: digest.into() };
+            tokio::spawn(attempt.run(command, sender));
+        }
+
+        let response = receiver.wait_for(Option::is_some).await.ok().and_then(|response| (*response).clone());
+        response.unwrap_or_else(|| CommandResponse::failed(&Error::internal("internal error")))
+    }
+
+    /// Handles another node's [`Message`].
+    pub(crate) fn respond_to_node(&self, body: &[u8]) -> Result<Bytes> {
+        match serde_json::from_slice(body).map_err(internal)? {
+            Message::Claim { id, node } => {
+                let report = self.report(&id);
+                self.store(Record::new(id, Outcome::Claimed { node }));
+                return serde_json::to_vec(&report).map(Bytes::from).map_err(internal);
+            }
+            Message::Release { id, node } => self.state.lock().records.release(&id, node),
+            Message::Store(records) => {
+                for record in records {
+                    self.store(record);
+                }
+            }
+        }
+        Ok(Bytes::new())
+    }
+
+    /// Sends all records to the other nodes, because those that joined recently lack the older ones.
+    pub(crate) async fn hand_over(&self, cluster: &Cluster) {
+        let batches = self.state.lock().records.batches(Instant::now());
+        let mut unconfirmed_count: usize = batches.iter().map(Vec::len).sum();
+
+        let sending = async {
+            for batch in batches {
+                let count = batch.len();
+                let responses = broadcast(cluster, &Message::Store(batch)).await;
+                if responses.iter().any(|response| response.answer.is_ok()) {
+                    unconfirmed_count -= count;
+                }
+            }
+        };
+        timeout(HANDOVER_TIMEOUT, sending).await.ok();
+
+        if unconfirmed_count > 0 {
+            tracing::warn!(
+                count = unconfirmed_count,
+                "no other node has taken over these cached server API responses, so a retry may run twice"
+            );
+        }
+    }
+
+    fn report(&self, id: &Id) -> Report {
+        let state = self.state.lock();
+        Report { is_running: state.running.contains_key(id), record: state.records.get(Instant::now(), id) }
+    }
+
+    fn store(&self, record: Record) {
+        let evicted_count = self.state.lock().records.store(Instant::now(), record);
+        if evicted_count > 0 && self.eviction_log_limit.admit().is_some() {
+            tracing::warn!("the server API's response cache is full, so a late retry may run twice");
+        }
+    }
+}
+
+/// One attempt to run a command. Dropping it removes the command from `running`, even after a panic.
+struct Attempt {
+    cache: Arc<ResponseCache>,
+    cluster: Cluster,
+    node: u64,
+    id: Id,
+    digest: Box<[u8]>,
+}
+
+impl Attempt {
+    async fn run(
+        self,
+        command: impl Future<Output = CommandResponse>,
+        sender: watch::Sender<Option<CommandResponse>>,
+    ) {
+        let response = match self.claim().await {
+            Verdict::Run => {
+                let response = command.await;
+                if !matches!(u32::from(response.status), Error::UNAVAILABLE | Error::OVERLOADED) {
+                    return self.finish(response, sender).await;
+                }
                 response
-            };
-            response.get_or_init(|| run).await.clone()
-        });
-        task.await.unwrap_or_else(|_| CommandResponse::failed(&Error::internal("internal error")))
+            }
+            Verdict::Done { digest, response } if digest == self.digest => response,
+            Verdict::Done { .. } => id_conflict(),
+            Verdict::Running => CommandResponse::failed(&Error::unavailable(
+                "another node may still be running a command with this id",
+            )),
+            Verdict::Unknown => CommandResponse::failed(
+                &Error::conflict(
+                    "a node failed while running a command with this id, which may have taken effect",
+                )
+                .with_details(serde_json::json!({ "reason": "outcome_unknown" })),
+            ),
+        };
+
+        // Release first, so that the caller's retry doesn't find this claim.
+        broadcast(&self.cluster, &Message::Release { id: self.id.clone(), node: self.node }).await;
+        drop(self);
+        sender.send_replace(Some(response));
+    }
+
+    /// Two nodes that claim an ID at once are both in `running` by now, so at least one sees the other.
+    async fn claim(&self) -> Verdict {
+        let responses =
+            broadcast(&self.cluster, &Message::Claim { id: self.id.clone(), node: self.node }).await;
+
+        let own = Report { is_running: false, ..self.cache.report(&self.id) };
+        let mut nodes = vec![(self.node, Some(own))];
+        for response in responses {
+            let report = response.answer.ok().and_then(|body| serde_json::from_slice(&body).ok());
+            nodes.push((response.node, report));
+        }
+        reports::decide(&nodes)
+    }
+
+    /// Caches the response on all nodes. The caller doesn't wait for the others, which have the claim.
+    async fn finish(self, response: CommandResponse, sender: watch::Sender<Option<CommandResponse>>) {
+        let outcome = Outcome::Done { digest: self.digest.clone(), response: response.clone() };
+        let record = Record::new(self.id.clone(), outcome);
+        self.cache.store(record.clone());
+
+        sender.send_replace(Some(response));
+        broadcast(&self.cluster, &Message::Store(vec![record])).await;
     }
 }
 
-impl Kept {
-    /// Returns the response slot for an ID, or `None` if a different command uses that ID.
-    fn begin(&mut self, now: Instant, id: &Id, digest: &[u8]) -> Option<Arc<OnceCell<CommandResponse>>> {
-        self.forget(now);
-        if let Some(entry) = self.by_id.get(id) {
-            return if *entry.digest == *digest { Some(entry.response.clone()) } else { None };
-        }
-
-        let response = Arc::default();
-        let entry = Entry { began: now, digest: digest.into(), response: Arc::clone(&response), len: 0 };
-        self.by_id.insert(id.clone(), entry);
-        self.order.push_back((now, id.clone()));
-        Some(response)
-    }
-
-    /// Records a response's length. Responses that ask the caller to retry later are not cached.
-    fn finish(&mut self, id: &Id, response: &CommandResponse) {
-        if matches!(u32::from(response.status), Error::UNAVAILABLE | Error::OVERLOADED) {
-            self.by_id.remove(id);
-        } else if let Some(entry) = self.by_id.get_mut(id) {
-            entry.len = response.body.get().len();
-            self.bytes += entry.len;
-        }
-    }
-
-    /// Evicts expired and excess responses.
-    fn forget(&mut self, now: Instant) {
-        while let Some((began, _)) = self.order.front() {
-            let is_old = now.saturating_duration_since(*began) >= KEPT_FOR;
-            if !is_old && self.order.len() < RESPONSES_MAX && self.bytes <= BYTES_MAX {
-                return;
-            }
-            let Some((began, id)) = self.order.pop_front() else { return };
-            // The ID may have been reused after an uncached response.
-            if self.by_id.get(&id).is_some_and(|entry| entry.began == began)
-                && let Some(entry) = self.by_id.remove(&id)
-            {
-                self.bytes -= entry.len;
-            }
-        }
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        self.cache.state.lock().running.remove(&self.id);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::value::RawValue;
+/// Returns the result from each other node with the API. There is none if this node has stopped.
+async fn broadcast(cluster: &Cluster, message: &Message) -> Vec<NodeAnswer<Bytes>> {
+    let body = serde_json::to_vec(message).expect("messages have no map keys");
+    let options = CallOptions::default().timeout(RESPONSE_TIMEOUT);
+    cluster.call_others_raw(ROUTE, body, &options).await.unwrap_or_default()
+}
 
-    use super::*;
+fn id_conflict() -> CommandResponse {
+    CommandResponse::failed(&Error::conflict("this id was already used for a different command"))
+}
 
-    fn id(id: &str) -> Id {
-        ("shop".to_owned(), id.to_owned())
-    }
-
-    fn respond(status: u16) -> CommandResponse {
-        CommandResponse { status, body: RawValue::from_string("\"hello\"".to_owned()).unwrap() }
-    }
-
-    #[test]
-    fn response_is_kept_for_five_minutes_and_only_for_the_same_command() {
-        let (mut kept, begin) = (Kept::default(), Instant::now());
-        let first = kept.begin(begin, &id("1"), b"push").unwrap();
-        kept.finish(&id("1"), &respond(200));
-        assert!(Arc::ptr_eq(&first, &kept.begin(begin + KEPT_FOR / 2, &id("1"), b"push").unwrap()));
-        assert!(kept.begin(begin, &id("1"), b"kick").is_none());
-        let later = kept.begin(begin + KEPT_FOR, &id("1"), b"kick").unwrap();
-        assert!(!Arc::ptr_eq(&first, &later));
-        assert_eq!((kept.bytes, kept.by_id.len(), kept.order.len()), (0, 1, 1));
-    }
-
-    #[test]
-    fn response_that_asks_to_try_again_is_not_kept_and_its_id_lives_as_long_as_any() {
-        let (mut kept, begin) = (Kept::default(), Instant::now());
-        let first = kept.begin(begin, &id("1"), b"push").unwrap();
-        kept.finish(&id("1"), &respond(503));
-        let again = begin + KEPT_FOR / 2;
-        let second = kept.begin(again, &id("1"), b"push").unwrap();
-        assert!(!Arc::ptr_eq(&first, &second));
-        assert!(Arc::ptr_eq(&second, &kept.begin(begin + KEPT_FOR, &id("1"), b"push").unwrap()));
-    }
-
-    #[test]
-    fn oldest_responses_go_first_when_there_are_too_many() {
-        let (mut kept, now) = (Kept::default(), Instant::now());
-        for number in 0..=RESPONSES_MAX {
-            kept.begin(now, &id(&number.to_string()), b"push").unwrap();
-        }
-        assert_eq!(kept.by_id.len(), RESPONSES_MAX);
-        assert!(!kept.by_id.contains_key(&id("0")) && kept.by_id.contains_key(&id("1")));
-    }
+pub(super) fn internal(error: serde_json::Error) -> Error {
+    Error::internal("internal error").with_cause(error)
 }

@@ -104,7 +104,12 @@ impl ServerApi for App {
     fn server_api(self) -> Self {
         let run =
             |runner: Runner, Raw(body): Raw| async move { runner.respond_to_node(&body).await.map(Raw) };
-        self.state(ResponseCache::default()).route_with(run::ROUTE, RouteOptions::default().internal(), run)
+        let cache = |runner: Runner, Raw(body): Raw| async move {
+            runner.response_cache().respond_to_node(&body).map(Raw)
+        };
+        self.state(ResponseCache::default())
+            .route_with(run::ROUTE, RouteOptions::default().internal(), run)
+            .route_with(idempotency::ROUTE, RouteOptions::default().internal(), cache)
     }
 }
 
@@ -148,6 +153,8 @@ impl Api {
         let bound = BoundPort::bind("server API", &config.listen, tls).await;
         let bound = bound.map_err(|source| ApiError::Bind { addr: config.listen, source })?;
         let bound = bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards());
+        let response_cache = runner.response_cache();
+        let cluster = node.cluster();
         let server = Server::new(runner, keys);
         let port =
             Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().respond(request)));
@@ -156,6 +163,7 @@ impl Api {
             if let Some(port) = open.upgrade() {
                 port.stop().await;
             }
+            response_cache.hand_over(&cluster).await;
         });
         Ok(Self(port))
     }

@@ -24,7 +24,7 @@ use crate::server::responses::{
     Changed, Delivered, Failure, GroupPage, Presence, SessionPage, UserPage, UserRooms,
 };
 
-/// The internal route that forwards a command to the node that caches its response.
+/// The internal route that forwards a command to the node that its ID maps to.
 pub(crate) const ROUTE: &str = "$api.run";
 
 /// The response to a request.
@@ -56,13 +56,17 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    /// Runs a task. A task with an ID runs on the node that the ID maps to, which caches the response.
+    /// Runs a task. A task with an ID runs on the node that the ID maps to, and all nodes cache its response.
     pub(crate) async fn run(&self, key: &str, id: Option<&str>, task: Task) -> CommandResponse {
         match (id, task) {
             (None, Task::One(command)) => self.carry_out(key, command).await,
             (None, task) => self.run_here(key, task).await,
             (Some(id), task) => Box::pin(self.run_once(key, id, task)).await,
         }
+    }
+
+    pub(crate) fn response_cache(&self) -> Arc<ResponseCache> {
+        self.response_cache.clone()
     }
 
     fn run_here<'a>(&'a self, key: &'a str, task: Task) -> BoxFuture<'a, CommandResponse> {

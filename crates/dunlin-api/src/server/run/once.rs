@@ -1,4 +1,4 @@
-//! Runs a task with an ID on the node that caches its response.
+//! Runs a task with an ID on the node that the ID maps to, so that concurrent retries meet there.
 //!
 //! Invariant: cached responses never contain channel items, which would otherwise survive erasure.
 
@@ -10,9 +10,9 @@ use tokio::sync::oneshot;
 
 use super::{CommandResponse, ROUTE, Runner, raw};
 use crate::server::command::{Command, Task};
-use crate::server::idempotency::Id;
+use crate::server::idempotency::{Id, internal};
 
-/// An idempotent task, as sent to the node that caches its response.
+/// An idempotent task, as sent to the node that runs it.
 #[derive(Debug, Serialize, Deserialize)]
 struct Once {
     /// The name of the request's key. IDs are scoped to a key.
@@ -42,7 +42,7 @@ impl Runner {
                 let runner = self.clone();
                 let name = key.clone();
                 let running = async move { runner.run_here(&name, task).await };
-                self.response_cache.once((key, id), task_digest.as_ref(), running).await
+                self.response_cache.once(&self.cluster, (key, id), task_digest.as_ref(), running).await
             }
             Task::Batch(commands) => self.run_batch_once((key, id), task_digest.as_ref(), commands).await?,
         };
@@ -75,7 +75,7 @@ impl Runner {
             CommandResponse { status: 200, body }
         };
 
-        let cached = self.response_cache.once(id, task_digest, running).await;
+        let cached = self.response_cache.once(&self.cluster, id, task_digest, running).await;
         if let Ok(responses) = first.try_recv() {
             return Ok(CommandResponse::of_batch(responses));
         }
@@ -109,8 +109,4 @@ fn unread(error: Error) -> Error {
     Error::unavailable(
         "the node that caches the response for this id cannot parse the command; it may run an older version",
     )
-}
-
-fn internal(error: serde_json::Error) -> Error {
-    Error::internal("internal error").with_cause(error)
 }
