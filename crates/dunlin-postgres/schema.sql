@@ -386,7 +386,7 @@ CREATE OR REPLACE FUNCTION dunlin.array_placeholder(relation oid, template text)
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
     SELECT a.attname FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
-    WHERE a.attrelid = relation AND t.typcategory = 'A' AND strpos(template, '{' || a.attname || '}') > 0
+    WHERE a.attrelid = relation AND t.typcategory = 'A' AND strpos(replace(template, '{*', '{'), '{' || a.attname || '}') > 0
 $function$;
 
 CREATE OR REPLACE PROCEDURE dunlin.backlog(IN count_max bigint, OUT length bigint, OUT oldest_seconds double precision)
@@ -2792,7 +2792,7 @@ CREATE OR REPLACE FUNCTION dunlin.placeholder_expression(relation oid, placehold
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    expression text := dunlin.text_expression(relation, placeholder);
+    expression text := dunlin.text_expression(relation, ltrim(placeholder, '*'));
     separator text := dunlin.separator(relation, placeholder, following);
 BEGIN
     IF separator IS NULL THEN
@@ -4245,7 +4245,7 @@ CREATE OR REPLACE FUNCTION dunlin.row_columns(relation oid, arguments text[])
 AS $function$
 DECLARE
     listed name[] := regexp_split_to_array(btrim(coalesce(arguments[2], '*')), E'\\s*,\\s*');
-    placeholders name[] := ARRAY(SELECT m[1] FROM regexp_matches(arguments[1], '[{]([^{}]+)[}]', 'g') m);
+    placeholders name[] := ARRAY(SELECT ltrim(m[1], '*') FROM regexp_matches(arguments[1], '[{]([^{}]+)[}]', 'g') m);
     key_numbers smallint[] := (SELECT c.conkey FROM pg_constraint c WHERE c.conrelid = relation AND c.contype = 'p');
     takes_row boolean := false;
 BEGIN
@@ -4331,7 +4331,7 @@ AS $function$
         SELECT m.number, c.name, coalesce(replace(m.part[2], '%', '%%'), '%' || c.place || '$s') AS text,
             replace(dunlin.separator(relation, m.part[1], lead(m.part[2]) OVER (ORDER BY m.number)), '%', '%%') AS separator
         FROM regexp_matches(template, '[{]([^{}]+)[}]|([^{]+|[{])', 'g') WITH ORDINALITY m (part, number)
-        LEFT JOIN columns c ON c.name = m.part[1]
+        LEFT JOIN columns c ON c.name = ltrim(m.part[1], '*')
     )
     SELECT concat_ws(E'\n',
         (SELECT string_agg(p.text, '' ORDER BY p.number) FROM parts p),
@@ -4389,9 +4389,9 @@ BEGIN
     ) c;
 
     FOR name IN SELECT m[1] FROM regexp_matches(arguments[1], '[{]([^{}]+)[}]', 'g') m LOOP
-        wanted := wanted || name;
+        wanted := wanted || ltrim(name, '*')::pg_catalog.name;
         placeholders := placeholders || jsonb_build_object(
-            'place', array_position(names, name),
+            'place', array_position(names, ltrim(name, '*')::pg_catalog.name),
             'separator', coalesce(dunlin.separator(relation, name, literals[jsonb_array_length(placeholders) + 2]), ''),
             'literal', literals[jsonb_array_length(placeholders) + 2]);
     END LOOP;
@@ -4469,7 +4469,7 @@ END $procedure$;
 CREATE OR REPLACE FUNCTION dunlin.schema_version()
  RETURNS integer
  LANGUAGE sql
-AS $function$SELECT 17$function$;
+AS $function$SELECT 18$function$;
 REVOKE EXECUTE ON ROUTINE dunlin.schema_version() FROM PUBLIC;
 
 CREATE OR REPLACE FUNCTION dunlin.sends_reload(code text, channel text)
@@ -4501,16 +4501,15 @@ END $function$;
 CREATE OR REPLACE FUNCTION dunlin.separator(relation oid, placeholder text, following text)
  RETURNS text
  LANGUAGE plpgsql
- STABLE STRICT
+ STABLE
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
 DECLARE
-    separator text := substring(following FROM '^[^A-Za-z0-9]');
     takes_elements boolean := right(placeholder, 2) = '[]';
     column_name name := CASE WHEN takes_elements THEN left(placeholder, -2) ELSE placeholder END;
     kind record;
 BEGIN
-    IF separator IS NULL THEN
+    IF placeholder IS NULL OR left(placeholder, 1) = '*' THEN
         RETURN NULL;
     END IF;
 
@@ -4522,7 +4521,7 @@ BEGIN
     IF kind.typcategory IN ('B', 'D', 'E', 'N', 'T') OR kind.typoutput = 'uuid_out'::regproc THEN
         RETURN NULL;
     END IF;
-    RETURN separator;
+    RETURN coalesce(substring(following FROM '^[^A-Za-z0-9]'), '/');
 END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.source_name(relation oid)
@@ -4579,7 +4578,7 @@ AS $function$
     FROM (
         SELECT unnest(k.near_columns)::text, true
         FROM dunlin.step_keys(tables[step], nullif(split_part(dunlin.template_path(tables[1], template), '.', step), '')) k
-        UNION ALL SELECT regexp_replace(p.column_name, '[[]]$', ''), false
+        UNION ALL SELECT regexp_replace(ltrim(p.column_name, '*'), '[[]]$', ''), false
         FROM dunlin.template_parts(tables[1], template) p WHERE p.step = step_columns.step AND p.literal IS NULL
     ) c (name, is_link)
 $function$;
@@ -4789,11 +4788,12 @@ CREATE OR REPLACE FUNCTION dunlin.template_parts(relation oid, template text)
  SET search_path TO 'pg_catalog', 'pg_temp'
 AS $function$
     WITH parts AS (
-        SELECT m.number, m.part[2] AS literal, n.names[:cardinality(n.names) - 1] AS path, n.names[cardinality(n.names)] AS name
-        FROM regexp_matches(template, '[{]([^{}]+)[}]|([^{]+|[{])', 'g') WITH ORDINALITY m (part, number)
-        LEFT JOIN pg_attribute a ON a.attrelid = relation AND m.part[1] IN (a.attname::text, a.attname || '[]'),
+        SELECT m.number, m.part[3] AS literal, n.names[:cardinality(n.names) - 1] AS path,
+            m.part[1] || n.names[cardinality(n.names)] AS name
+        FROM regexp_matches(template, '[{]([*]{0,1})([^{}]+)[}]|([^{]+|[{])', 'g') WITH ORDINALITY m (part, number)
+        LEFT JOIN pg_attribute a ON a.attrelid = relation AND m.part[2] IN (a.attname::text, a.attname || '[]'),
         -- The name of a column may contain a dot too.
-        LATERAL (SELECT CASE WHEN a.attname IS NULL THEN string_to_array(m.part[1], '.') ELSE ARRAY[m.part[1]] END) n (names)
+        LATERAL (SELECT CASE WHEN a.attname IS NULL THEN string_to_array(m.part[2], '.') ELSE ARRAY[m.part[2]] END) n (names)
     )
     SELECT p.*, 1 + coalesce(min(cardinality(p.path)) OVER (ORDER BY p.number), max(cardinality(p.path)) OVER ())
     FROM parts p

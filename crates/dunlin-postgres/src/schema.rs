@@ -23,7 +23,7 @@ use crate::escape::escaped_block;
 use crate::limits::{CALL_TIME, CONNECT_TIME, SCAN_TIME};
 use crate::pool::Pool;
 
-const MIGRATIONS: [(i32, &str); 17] = [
+const MIGRATIONS: [(i32, &str); 18] = [
     (1, include_str!("migrations/1.sql")),
     (2, include_str!("migrations/2.sql")),
     (3, include_str!("migrations/3.sql")),
@@ -41,6 +41,7 @@ const MIGRATIONS: [(i32, &str); 17] = [
     (15, include_str!("migrations/15.sql")),
     (16, include_str!("migrations/16.sql")),
     (17, include_str!("migrations/17.sql")),
+    (18, include_str!("migrations/18.sql")),
 ];
 
 /// Migration 13 searches a function for a comment, which a dump without comments has lost. This puts it back.

@@ -166,8 +166,8 @@ async fn a_damaged_join_of_another_role_keeps_publishing_and_its_owner_can_repea
     ));
 
     drop(server.store().await);
-    // Migrations 16 and 17 each try to update the join.
-    assert_eq!(server.logged("WARNING:  cannot update the join from public.issues to o:{projects.org}"), 2);
+    // Migrations 16 to 18 each try to update the join.
+    assert_eq!(server.logged("WARNING:  cannot update the join from public.issues to o:{projects.org}"), 3);
     assert_eq!(server.sql(&format!("INSERT INTO issues VALUES (1, 1); {QUEUED}")), "o:a");
 
     server.sql(&format!("SET ROLE web; {WATCH} RESET ROLE; {DRAIN}"));

@@ -263,3 +263,28 @@ async fn the_watches_of_schema_16_follow_the_new_rules_without_another_call() {
         expected.join("\n")
     );
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn the_watches_of_schema_17_skip_a_slash_in_their_last_placeholder_without_another_call() {
+    let server = server_before(18);
+    server.sql(&format!(
+        "SET ROLE dunlin; SET search_path = public; CREATE TABLE issues (id int PRIMARY KEY, org text);
+        CREATE TABLE comments (issue int REFERENCES issues);
+        SELECT dunlin.watch_table('issues', 'k:{{org}}'), dunlin.watch_table('comments', 'j:{{issues.org}}'),
+            dunlin.watch_table('issues', 'r:{{org}}', 'org', name => 'rows'); {DRAIN}"
+    ));
+    let channels =
+        "SELECT FROM dunlin.expand_joins(10); SELECT DISTINCT channel FROM dunlin.queue ORDER BY 1";
+    let writer = server.connect("postgres").await;
+    writer.batch_execute("INSERT INTO issues VALUES (1, 'a/b')").await.unwrap();
+    assert_eq!(server.sql(channels), "j:a/b\nk:a/b\nr:a/b");
+
+    drop(server.store().await);
+    server.sql("DELETE FROM dunlin.queue; DELETE FROM dunlin.links");
+    writer
+        .batch_execute("INSERT INTO issues VALUES (2, 'a/b'); INSERT INTO issues VALUES (3, 'c')")
+        .await
+        .unwrap();
+    assert_eq!(server.sql(channels), "j:c\nk:c\nr:c");
+}
