@@ -236,8 +236,9 @@ BEGIN
     time_us := greatest(dunlin.microseconds(clock_timestamp()), previous_us + 1);
     UPDATE dunlin.channels c SET last = number, time_us = time_us WHERE c.ctid = address RETURNING c.ctid INTO STRICT address;
     remembered := set_config('dunlin.newest_channel', concat(address, ' ', channel), true);
-    INSERT INTO dunlin.items (channel, number, time_us, previous_us, is_json, event, body, uid, id)
-    VALUES (channel, number, time_us, previous_us, is_json, event, body, uid, id);
+    INSERT INTO dunlin.items (channel, number, time_us, previous_us, is_json, event, body, uid, id, author)
+    VALUES (channel, number, time_us, previous_us, is_json, event, body, uid, id,
+        convert_to(nullif(current_setting('dunlin.author', true), ''), 'UTF8'));
 END $function$;
 REVOKE EXECUTE ON ROUTINE dunlin.add_item(text,text,bytea,boolean,bytea,text) FROM PUBLIC;
 
@@ -2829,6 +2830,11 @@ BEGIN
     COMMIT;
 END $procedure$;
 
+CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body json, id anycompatible, author text)
+ RETURNS text
+ LANGUAGE sql
+AS $function$SELECT dunlin.publish(channel, event, body::pg_catalog.text, id, author)$function$;
+
 CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body json, id bigint)
  RETURNS text
  LANGUAGE sql
@@ -2849,6 +2855,11 @@ CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body json, i
 AS $function$SELECT dunlin.publish(channel, event, body::text, id::text)$function$;
 REVOKE EXECUTE ON ROUTINE dunlin.publish(text,text,json,uuid) FROM PUBLIC;
 
+CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body jsonb, id anycompatible, author text)
+ RETURNS text
+ LANGUAGE sql
+AS $function$SELECT dunlin.publish(channel, event, body::pg_catalog.text, id, author)$function$;
+
 CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body jsonb, id bigint)
  RETURNS text
  LANGUAGE sql
@@ -2868,6 +2879,23 @@ CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body jsonb, 
  LANGUAGE sql
 AS $function$SELECT dunlin.publish(channel, event, body::text, id::text)$function$;
 REVOKE EXECUTE ON ROUTINE dunlin.publish(text,text,jsonb,uuid) FROM PUBLIC;
+
+CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body text, id anycompatible, author text)
+ RETURNS text
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    published pg_catalog.text;
+BEGIN
+    IF octet_length(author) NOT BETWEEN 1 AND 256 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'the author of an item has 1 to 256 bytes';
+    END IF;
+
+    PERFORM set_config('dunlin.author', coalesce(author, ''), true);
+    published := dunlin.publish(channel, event, body, id::pg_catalog.text);
+    PERFORM set_config('dunlin.author', '', true);
+    RETURN published;
+END $function$;
 
 CREATE OR REPLACE FUNCTION dunlin.publish(channel text, event text, body text, id bigint)
  RETURNS text

@@ -1,5 +1,7 @@
--- A placeholder that no separator follows can't contain a slash, unless it is written as `{*name}`. This locks no table
--- and changes no trigger. The two rules at the top of migration 5 apply.
+-- A placeholder that no separator follows can't contain a slash, unless it is written as `{*name}`. `publish` accepts an
+-- author. This locks no table and changes no trigger. The two rules at the top of migration 5 apply.
+
+-- Part 1: separators.
 
 -- The character that a placeholder's values must not contain: the first one of the literal that follows it. If there is
 -- none, or it is a letter or a digit, that is a slash, which separates tenants in the patterns of a namespace. A UUID, a
@@ -31,7 +33,8 @@ DECLARE
     edit record;
 BEGIN
     FOR edit IN SELECT * FROM (VALUES
-        ('placeholder_expression', 'text_expression(relation, placeholder)', $new$text_expression(relation, ltrim(placeholder, '*'))$new$),
+        ('placeholder_expression', 'text_expression(relation, placeholder)',
+            $new$text_expression(relation, ltrim(placeholder, '*'))$new$),
         ('array_placeholder', 'strpos(template,', $new$strpos(replace(template, '{*', '{'),$new$),
         ('row_format', 'c.name = m.part[1]', $new$c.name = ltrim(m.part[1], '*')$new$),
         ('row_columns', 'SELECT m[1] FROM', $new$SELECT ltrim(m[1], '*') FROM$new$),
@@ -100,3 +103,36 @@ BEGIN
     END LOOP;
     PERFORM set_config('search_path', callers_path, true);
 END;
+
+-- Part 2: authors.
+
+-- A new privileged function would need new grants, so the overloads below pass the author in a setting. They run with
+-- their caller's rights, and only a role that may publish gets anything from them.
+DECLARE
+    definition text := pg_get_functiondef('dunlin.add_item'::regproc);
+BEGIN
+    definition := replace(definition, 'uid, id);', $new$uid, id,
+        convert_to(nullif(current_setting('dunlin.author', true), ''), 'UTF8'));$new$);
+    EXECUTE replace(definition, 'uid, id)', 'uid, id, author)');
+END;
+
+CREATE FUNCTION dunlin.publish(channel text, event text, body text, id anycompatible, author text) RETURNS text
+LANGUAGE plpgsql AS $$
+DECLARE
+    published pg_catalog.text;
+BEGIN
+    IF octet_length(author) NOT BETWEEN 1 AND 256 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'the author of an item has 1 to 256 bytes';
+    END IF;
+
+    PERFORM set_config('dunlin.author', coalesce(author, ''), true);
+    published := dunlin.publish(channel, event, body, id::pg_catalog.text);
+    PERFORM set_config('dunlin.author', '', true);
+    RETURN published;
+END $$;
+
+CREATE FUNCTION dunlin.publish(channel text, event text, body json, id anycompatible, author text) RETURNS text
+LANGUAGE sql AS $$SELECT dunlin.publish(channel, event, body::pg_catalog.text, id, author)$$;
+
+CREATE FUNCTION dunlin.publish(channel text, event text, body jsonb, id anycompatible, author text) RETURNS text
+LANGUAGE sql AS $$SELECT dunlin.publish(channel, event, body::pg_catalog.text, id, author)$$;

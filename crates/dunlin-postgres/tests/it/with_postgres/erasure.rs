@@ -131,3 +131,22 @@ async fn a_row_that_is_deleted_or_changed_by_hand_is_gone_and_stops_nothing() {
         }
     }
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn erasing_a_user_finds_the_items_that_sql_published_with_their_author() {
+    let server = Server::new(Way::Direct);
+    let node = chat(server.store().await).local().await.unwrap();
+    server.sql(
+        "BEGIN;
+        SELECT dunlin.publish('chat:pond', 'onLine', '1', NULL, 'ann');
+        SELECT dunlin.publish('chat:pond', 'onLine', '2');
+        SELECT dunlin.publish('chat:pond', 'onLine', '3'::json, 7, 'bob');
+        SELECT dunlin.publish('chat:pond', 'onLine', to_jsonb(4), 'line-4', author => 'ann');
+        COMMIT",
+    );
+
+    let channels: Channels = node.extract().unwrap();
+    assert_eq!(channels.erase_user("ann").await.unwrap(), 2);
+    assert_eq!(server.sql(BODIES), "2 3");
+}

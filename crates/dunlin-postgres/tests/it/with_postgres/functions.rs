@@ -57,6 +57,7 @@ async fn a_role_with_the_documented_grants_publishes_text_json_and_jsonb_and_can
     let analyst = server.connect("analyst").await;
     for (client, statement) in [
         (&analyst, "SELECT dunlin.publish('chat:pond', 'onLine', '1')"),
+        (&analyst, "SELECT dunlin.publish('chat:pond', 'onLine', '1', NULL, 'ann')"),
         (&analyst, "SELECT dunlin.enqueue('chat:pond', 'onLine', '1')"),
         (&analyst, "SELECT dunlin.erase_user('ann')"),
         (&web, "SELECT dunlin.drain(9, 9)"),
