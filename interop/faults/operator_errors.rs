@@ -184,7 +184,7 @@ fn moved(config: &MemberConfig, dir: &Path) -> Result<MemberConfig> {
     Ok(MemberConfig { kind: Kind::Voter(own), dir: dir.to_owned(), addr: kv, cluster, ..config.clone() })
 }
 
-/// Moves a directory back, in place of the one that a refused voter has created.
+/// Moves a directory back, in place of the one that a rejected voter has created.
 fn replace(from: &Path, to: &PathBuf) -> Result<()> {
     if to.exists() {
         fs::remove_dir_all(to).with_context(|| format!("cannot remove {}", to.display()))?;

@@ -279,7 +279,7 @@ func (g *group) deliver(m *pb.Message) {
 	g.seen.status(n.raw)
 }
 
-// result records how the library answered an input.
+// result records what the library returned for an input.
 func (g *group) result(err error) {
 	switch {
 	case err == nil:

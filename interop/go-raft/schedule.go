@@ -30,7 +30,7 @@ type schedule struct {
 	steps    []step
 }
 
-// readSchedule reads the next schedule and how it shall be answered. The schedule is nil at the end of the input.
+// readSchedule reads the next schedule and its output mode. The schedule is nil at the end of the input.
 func readSchedule(in *bufio.Reader) (string, *schedule, error) {
 	line, err := in.ReadString('\n')
 	if errors.Is(err, io.EOF) && line == "" {

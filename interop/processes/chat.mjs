@@ -12,7 +12,7 @@ import { states } from "./workloads.mjs";
  */
 export function chat(excuses = (notice) => notice !== "failed call") {
   /**
-   * `sent` has the lines that must arrive: those that were answered, and notifications while the author has no notice.
+   * `sent` has the lines that must arrive: requests that succeeded, and notifications while the author has no notice.
    * @type {(visitor: Visitor) => { next: number, sent: { line: number, isAnswered: boolean }[] }}
    */
   const of = states(() => ({ next: 0, sent: [] }));

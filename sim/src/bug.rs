@@ -56,11 +56,11 @@ bugs! {
     CandidateClaimsMore = "candidate-claims-more",
     /// A command is acknowledged when it is proposed.
     RespondedBeforeCommit = "answered-before-commit",
-    /// A read is answered without confirming the leader.
+    /// A read is served without confirming the leader.
     StaleRead = "stale-read",
     /// A leader serves reads without checking that it still leads.
     ReadWithoutQuorum = "read-without-quorum",
-    /// A read is answered before its index is applied.
+    /// A read is served before its index is applied.
     ReadBeforeApplied = "read-before-applied",
     /// Entries are reported as applied before they are.
     AppliedReportedEarly = "applied-reported-early",

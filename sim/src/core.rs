@@ -33,7 +33,7 @@ pub(crate) struct SimCore {
     bug: Option<Bug>,
     /// Messages that are sent before their term is written, for the bugs that do so.
     early: Early,
-    /// Reads that were answered without a quorum.
+    /// Reads that were served without a quorum.
     confirmed: Vec<(u64, u64)>,
     /// The last candidate that requested a vote.
     candidate: Candidate,
@@ -91,7 +91,7 @@ impl SimCore {
         self.bug == Some(bug)
     }
 
-    /// Whether a read is answered without a quorum.
+    /// Whether a read is served without a quorum.
     fn responds_alone(&self, look: &CoreStatus) -> bool {
         let has_committed = || self.core.term_of(look.committed) == Some(look.term);
         look.role == Role::Leader

@@ -124,7 +124,7 @@ pub(crate) struct Member {
     pub(crate) life: u64,
     pub(crate) config: Config,
     pub(crate) directory: Directory,
-    /// Why its directory or its configuration was refused.
+    /// Why its directory or its configuration was rejected.
     pub(crate) rejected: Option<VoterRejection>,
     /// Whether the group has recorded another address for it.
     has_moved: bool,

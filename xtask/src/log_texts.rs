@@ -1,6 +1,6 @@
 //! Texts of dunlin's log messages and errors that tasks search for in the logs of processes.
 
-/// A member's messages about input that it refused or lost, and the word of a panic.
+/// A member's messages about input that it rejected or lost, and the word of a panic.
 pub(crate) const MEMBER_WARNINGS: [&str; 5] = [
     "rejected a Raft message",
     "Raft receive queue is full",
@@ -9,7 +9,7 @@ pub(crate) const MEMBER_WARNINGS: [&str; 5] = [
     "panicked",
 ];
 
-/// Reason for refusing the messages of a removed member.
+/// Reason for rejecting the messages of a removed member.
 pub(crate) const REMOVED: &str = "has been permanently removed";
 
 /// Without room for a snapshot.

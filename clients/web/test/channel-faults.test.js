@@ -45,7 +45,7 @@ class Server {
     this.inbox.push(...messages);
   }
 
-  /** Handles the next request. With `fails` it is answered with 503. */
+  /** Handles the next request. With `fails` it responds with 503. */
   handle(fails) {
     this.receive();
     if (this.inbox.length === 0) return;

@@ -11,7 +11,7 @@ const IS_ERROR = 0x20;
 const POND = { service: "$channel:chat", room: "pond" };
 
 let WebSocket, time, client;
-/** Unanswered requests, codes of the client's errors, and the number of messages that the gate has received in this session. */
+/** Pending requests, codes of the client's errors, and the number of messages that the gate has received in this session. */
 let requests, errors, received;
 
 beforeEach((t) => {
@@ -27,7 +27,7 @@ beforeEach((t) => {
 const at = (number) => `${number}-${1000 + number}`;
 const line = (number, fields) => ({ position: at(number), event: "onLine", body: number, ...fields });
 
-/** Lets the client work, and returns the methods of its unanswered requests. */
+/** Lets the client work, and returns the methods of its pending requests. */
 async function pending() {
   await new Promise((resolve) => setImmediate(resolve));
   for (const message of WebSocket.last.takeMessages()) {

@@ -19,7 +19,7 @@ let client;
 let clock;
 /** @type {() => void} */
 let restore;
-/** Unanswered requests. @type {any[]} */
+/** Pending requests. @type {any[]} */
 let requests;
 /** The routes of all messages but acknowledgments. @type {string[]} */
 let sent;
@@ -36,7 +36,7 @@ afterEach(() => {
   restore();
 });
 
-/** Lets the client work, and returns the routes of its unanswered requests. */
+/** Lets the client work, and returns the routes of its pending requests. */
 async function pending() {
   for (let turn = 0; turn < 2; turn += 1) await new Promise((resolve) => setImmediate(resolve));
   for (const message of WebSocket.last.takeMessages()) {

@@ -19,7 +19,7 @@ let time;
 let timerLag;
 let client;
 let room;
-/** Unanswered requests, bodies of acknowledgements, and codes of the client's errors. */
+/** Pending requests, bodies of acknowledgements, and codes of the client's errors. */
 let requests, acks, errors;
 /** Number of messages that the gate has received in this session. */
 let received;
@@ -39,7 +39,7 @@ function open(options = {}, resume = GRANT, caps = undefined) {
   WebSocket.last.welcome({ resume, caps });
 }
 
-/** Lets the client work, and returns the routes of its unanswered requests. */
+/** Lets the client work, and returns the routes of its pending requests. */
 async function pending() {
   await new Promise((resolve) => setImmediate(resolve));
   for (const message of WebSocket.last.takeMessages()) {

@@ -125,7 +125,7 @@ export function showCounters(root, counters) {
   }
 }
 
-/** Shows the last events, the newest first. `own` are the refused requests of this page. */
+/** Shows the last events, the newest first. `own` are this page's rejected requests. */
 export function showEvents(list, events, own) {
   const all = [...events, ...own].sort((one, other) => other.at_ms - one.at_ms).slice(0, 8);
   const keys = all.map(({ number, at_ms, text }) => `${number ?? "own"}/${at_ms}/${text}`).join("\n");

@@ -18,7 +18,7 @@ pub trait StateMachine: Default + Clone + Serialize + DeserializeOwned + Send + 
     type Command: PartialEq + Serialize + DeserializeOwned + Send;
 
     /// What [`Group::propose`](crate::Group::propose) returns. Use a `Result` for commands that can be
-    /// refused.
+    /// rejected.
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
     /// Applies a command. Every member does so once, in the same order, and again when it replays its log

@@ -21,7 +21,7 @@ pub trait Store: Sized + Send + Sync + 'static {
     type Command: PartialEq + Serialize + DeserializeOwned + Send;
 
     /// What [`Group::propose`](crate::Group::propose) returns. Use a `Result` for commands that can be
-    /// refused.
+    /// rejected.
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
     /// A piece of the state of up to 64 MiB, such as a key with its value, or a row.

@@ -75,7 +75,7 @@ pub struct Reply {
 #[derive(Debug, Default)]
 pub(crate) struct Readers {
     pub(crate) versions: Arc<Versions>,
-    /// Whether a build has refused a probe, and why, by the build and the probe's key.
+    /// Whether a build has rejected a probe, and why, by the build and the probe's key.
     replies: HashMap<(u64, u64), Option<String>>,
     /// The keys of `replies`, oldest first.
     ages: VecDeque<(u64, u64)>,

@@ -29,10 +29,10 @@ pub(crate) const FAILED_MICROTASKS_MAX: usize = 100;
 pub(crate) const REJECTIONS_MAX: usize = 1024;
 /// A handler's concurrent requests on QuickJS, with `fetch`. Their buffers are outside the runtime's heap.
 pub(crate) const OPERATIONS_MAX: usize = 64;
-/// The unanswered requests of a room, or to one target from outside rooms. With them, a lobby can notify all
+/// The pending requests of a room, or to one target from outside rooms. With them, a lobby can notify all
 /// rooms that it can list.
 pub(crate) const CALLS_MAX: usize = 1024;
-/// All unanswered requests from outside rooms. A few stuck rooms leave space for the others.
+/// All pending requests from outside rooms. A few stuck rooms leave space for the others.
 pub(crate) const OUTSIDE_CALLS_MAX: usize = 8 * CALLS_MAX;
 /// How long one of those waits for earlier ones to its target: the default request timeout.
 pub(crate) const OUTSIDE_QUEUE_TIME: Duration = Duration::from_secs(10);

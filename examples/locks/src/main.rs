@@ -24,7 +24,7 @@ enum Command {
 
 impl StateMachine for Locks {
     type Command = Command;
-    /// The lock's token, or `None` if the command was refused.
+    /// The lock's token, or `None` if the command was rejected.
     type Output = Option<u64>;
 
     fn apply(&mut self, command: Command, entry: Entry) -> Option<u64> {

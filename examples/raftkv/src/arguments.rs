@@ -1,5 +1,5 @@
 //! The flags, and the configuration of a member from them and from its directory. The configuration in a
-//! directory has priority: flags may then be omitted, and flags that contradict it are refused.
+//! directory has priority: flags may then be omitted, and flags that contradict it are rejected.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
     /// full access.
     #[arg(long, default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     pub(crate) host: IpAddr,
-    /// Id of the group. Members of other groups are refused. Default: 4096.
+    /// Id of the group. Members of other groups are rejected. Default: 4096.
     #[arg(long)]
     cluster_id: Option<u64>,
     /// Directory of the log and the snapshots. Default: `raftkv-ID` in the working directory. A directory

@@ -265,7 +265,7 @@ impl<'a> Group<'a> {
         self.look(place);
     }
 
-    /// Records how the library answered an input. Inputs that etcd's library panics over are errors of ours.
+    /// Records the library's result for an input. Inputs that etcd's library panics over are errors of ours.
     #[expect(clippy::panic, reason = "it ends the schedule, as a panic of etcd's library does")]
     fn result(&mut self, result: Result<(), StepError>) {
         match result {

@@ -159,7 +159,7 @@ impl Node {
 }
 
 fn leaves_single_voter(raft: &Raft, change: &ConfChangeV2) -> bool {
-    // Leaving a joint configuration is never refused.
+    // Leaving a joint configuration is never rejected.
     *change != ConfChangeV2::default()
         && raft.clone().apply_change(change).is_ok_and(|after| after.voters.len() == 1)
 }

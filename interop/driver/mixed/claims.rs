@@ -117,7 +117,7 @@ pub(crate) fn writes(group: &mut Group) -> Result<Evidence> {
     Ok(Evidence::new(writes.count().to_string(), detail))
 }
 
-/// dunlin's members refused or dropped no message of the group, lost no snapshot, and did not panic,
+/// dunlin's members rejected or dropped no message of the group, lost no snapshot, and did not panic,
 /// according to their logs.
 ///
 /// # Errors
@@ -128,7 +128,7 @@ pub(crate) fn warnings(group: &mut Group) -> Result<Evidence> {
     for member in group.members.values().filter(|member| member.config.kind == Kind::Dunlin) {
         let log = member.log();
         let is_warning = |line: &str| MEMBER_WARNINGS.iter().any(|warning| line.contains(warning));
-        // Messages of a removed member are refused, as they must be.
+        // Messages of a removed member are rejected, as they must be.
         let warning = log.lines().find(|line| is_warning(line) && !line.contains(REMOVED));
         ensure!(warning.is_none(), "{} logged: {:.300}", member.name(), warning.unwrap_or_default());
         lines += log.lines().count();

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 /// Bytes of a line that are kept, from its end. Lines with paths of rafthttp are shorter.
 const LINE_LEN_MAX: usize = 256;
 
-/// Bytes of a response that are kept, which includes the reason of a refusal.
+/// Bytes of a response that are kept, which includes the reason for a rejection.
 const RESPONSE_KEPT: usize = 1024;
 
 /// Timeout for connecting to the member.

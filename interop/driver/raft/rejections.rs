@@ -86,13 +86,13 @@ fn mismatch(setup: &Setup, text: &str, change: impl FnOnce(&mut MemberConfig)) -
     Ok(Evidence { count: "412".into(), detail: format!("both streams and a post 412 `{text}`") })
 }
 
-/// Sends a message from the receiver, which is posted while its streams are refused.
+/// Sends a message from the receiver, which is posted while its streams are rejected.
 fn post_greeting(pair: &mut Pair) -> Result<()> {
     let back = Ends { from: pair.ends.to, to: pair.ends.from };
     pair.to.send(&back.greetings(1)[1..])
 }
 
-/// Waits until the sender has refused a request with this status and text.
+/// Waits until the sender has rejected a request with this status and text.
 fn check_rejected(pair: &Pair, request: &str, status: u16, text: &str) -> Result<()> {
     let exchanges = || pair.from.proxy.requests(request);
     let is_rejected = || {

@@ -132,7 +132,7 @@ impl Member {
         if self.has_moved { Some(member_of(self.config.id, self.config.address)) } else { None }
     }
 
-    /// The start is refused.
+    /// Rejects the start.
     pub(super) fn reject(&mut self, rejection: VoterRejection, environment: &mut Environment) {
         environment.note(40, [self.id, self.place, 0], || {
             format!("{} at {} is refused: {rejection}", self.id, self.place)

@@ -43,7 +43,7 @@ pub enum Bug {
     RoomStaysOpen,
     /// Presence omits a subscribed user.
     UserNotListed,
-    /// A removal is answered, and ends no subscription.
+    /// A removal reports success, but ends no subscription.
     RemovalSkipped,
     /// A removed user may subscribe again.
     PermissionNotChecked,
@@ -55,9 +55,9 @@ pub enum Bug {
     PollMissesItems,
     /// The store returns items without their sender.
     SenderNotStored,
-    /// An erasure is answered, and erases nothing.
+    /// An erasure reports success, but erases nothing.
     ErasureSkipped,
-    /// A logout is answered, and the session keeps its user.
+    /// A logout reports success, but the session keeps its user.
     LogoutSkipped,
     /// A queue loses its players when it moves.
     QueueNotMoved,

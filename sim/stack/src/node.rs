@@ -23,7 +23,7 @@ pub(crate) struct SimulatedNode {
     pub(crate) paused_until: Duration,
     /// Whether its supervisor keeps it running.
     pub(crate) is_wanted: bool,
-    /// Calls that had timed out or were refused when the monitoring read the node last.
+    /// Calls that had timed out or were rejected when the monitoring read the node last.
     pub(crate) rejected_at_scrape: u64,
     /// Time between the end of its process and the next start.
     downtime: Duration,

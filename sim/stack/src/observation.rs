@@ -267,7 +267,7 @@ pub(crate) enum Seen {
         what: &'static str,
         is_reported: bool,
     },
-    /// The server has refused a call of `stay` or `sync`, and not for a passing reason.
+    /// The server has rejected a call of `stay` or `sync`, and the error is not transient.
     NotEntered {
         room: RoomId,
         error: String,
@@ -318,11 +318,11 @@ pub(crate) enum InChannel {
     /// The first response to a subscription, with the position before its items.
     Subscribed(Option<ChannelPosition>),
     Unsubscribed,
-    /// The subscription was removed, or refused with 403.
+    /// The subscription was removed, or rejected with 403.
     Excluded,
     /// The subscription has ended for another reason.
     Failed(String),
-    /// The application has answered that it has removed this user.
+    /// The application has confirmed that it has removed this user.
     Banned,
     Item {
         position: ChannelPosition,

@@ -211,7 +211,7 @@ impl Player {
             }
         };
 
-        // A refusal of `$sync` is only in the handle.
+        // A rejection of `$sync` is only in the handle.
         for (room, seat) in &device.stays {
             if let Some(error) = seat.rejection() {
                 failed(*room)(&error);

@@ -47,7 +47,7 @@ pub fn run_in_worker(program: &Path, job: Job) -> io::Result<Report> {
 }
 
 pub(crate) fn ask_worker<T: DeserializeOwned>(program: &Path, task: &Task) -> io::Result<T> {
-    // `check_repeatable` reports a refusal.
+    // `check_repeatable` reports a failure.
     system::fix_addresses().ok();
     let (input, mut writer) = io::pipe()?;
     serde_json::to_writer(&mut writer, task)?;

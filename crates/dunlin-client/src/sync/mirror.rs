@@ -372,7 +372,7 @@ impl Mirror {
         of_replica.into_iter().chain(state.confirmation().map(|(due, _)| due)).min()
     }
 
-    /// Stores a call's error for the application. A refusal ends synchronization.
+    /// Stores a call's error for the application. A rejection ends synchronization.
     pub(super) fn handle_error(&self, route: &str, error: RequestError, is_rejected: bool) {
         let error = SyncError::Request { route: route.to_owned(), source: Arc::new(error) };
         self.update(|state| state.error = Some(error));

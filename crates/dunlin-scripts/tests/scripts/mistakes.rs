@@ -113,8 +113,7 @@ async fn a_failed_handler_fails_only_its_call() {
                 "RangeError",
             ),
             (
-                // The other room can't respond while this handler occupies Node, so all calls stay
-                // unanswered.
+                // The other room can't respond while this handler occupies Node, so all calls stay pending.
                 "() => Promise.all(Array(1025).fill('b').map((key) => this.call('Game.join', key)))",
                 "TypeError: a room can have",
             ),

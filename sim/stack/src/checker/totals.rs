@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Totals {
-    /// Calls that were answered with a value.
+    /// Calls that returned a value.
     pub answers: u64,
     /// Pushes of the application.
     pub pushes: u64,
@@ -39,7 +39,7 @@ pub struct Totals {
     pub visits: u64,
     /// Items that the reader of Server-Sent Events has received.
     pub events: u64,
-    /// Times that a nano client entered a room and answered its push.
+    /// Times that a nano client entered a room and responded to its push.
     pub plain_trips: u64,
     /// Times that a running gate disconnected a nano client, or ran the hook for its loss.
     pub plain_losses: u64,

@@ -25,7 +25,7 @@ const PAGE_COUNT: usize = 8;
 /// A connection to the database.
 pub(crate) struct Histories {
     store: Store,
-    /// The newest positions at the last poll that was answered.
+    /// The newest positions at the last successful poll.
     polled: Mutex<Option<BTreeMap<String, Position>>>,
 }
 

@@ -49,7 +49,7 @@ say.addEventListener("submit", (event) => {
   sent.catch((error) => show(element("li", `"${text}" ${isDefinite(error) ? "was not sent" : "may be lost"}: ${error.message}`, "failure")));
 });
 
-/** Whether a request was refused. After other errors, such as a timeout, it may have run. @param {{ code: number | string }} error */
+/** Whether a request was rejected. After other errors, such as a timeout, it may have run. @param {{ code: number | string }} error */
 function isDefinite({ code }) {
   return (code >= 400 && code < 500) || ["not_connected", "overflow", "too_long"].includes(code);
 }

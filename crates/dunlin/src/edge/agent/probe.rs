@@ -15,7 +15,7 @@ use crate::session::CloseReason;
 
 /// How long a client has to respond: as long as dunlin's clients wait for a gate.
 const PING_TIMEOUT_MS: u64 = 5_000;
-/// The pause after a ping that has been answered.
+/// The pause after the client has responded to a ping.
 const PING_INTERVAL_MS: u64 = 2_000;
 
 impl Agent {
