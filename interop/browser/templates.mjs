@@ -185,7 +185,7 @@ await claim("the lobby shows a new pond, and leads there", async () => {
   await bob.close();
 });
 
-await claim("the game shows why it refuses a name", async () => {
+await claim("the game shows why it rejects a name", async () => {
   await ann.evaluate(() => document.querySelector("#rename")?.setAttribute("novalidate", ""));
   await submit(ann, "#name", " ");
   await shows(ann, "#notice", "a name has 1 to 16 characters");

@@ -66,7 +66,7 @@ export const STEPS = [
     sockudo: ["presence-c 1 undefined", "private-c 1 undefined"],
   },
   {
-    name: "a signature for another socket is refused",
+    name: "a signature for another socket is rejected",
     async run(parties) {
       const mallory = parties.client("mallory");
       const status = await Promise.race([mallory.join("private-d"), sleep(20_000, "no answer", { ref: false })]);

@@ -204,7 +204,7 @@ test("the guide's recipes for htmx and Turbo reload when their token has expired
   assert.equal(unusedTokens.size, 0);
 });
 
-test("readers in Python and Go never take a deployment or a reset for the end of an answer", async (t) => {
+test("readers in Python and Go never take a deployment or a reset for the end of a response", async (t) => {
   const chunks = range(4).map((number) => ({ body: { choices: [{ delta: { content: `${number}` } }] } }));
   const start = (channel) => [
     startReader(t, pythonReader("openai"), `${site}/${channel}`),
@@ -236,7 +236,7 @@ test("while all nodes are replaced", { concurrency: true }, async (t) => {
     }
   });
 
-  const chat = t.test("the AI SDK shows an answer of 15,000 pieces, also after a reload", async () => {
+  const chat = t.test("the AI SDK shows a response of 15,000 pieces, also after a reload", async () => {
     const word = (number) => number.toString(36) + (number % 99 ? " " : "ö\n\n");
     const transport = () => new DefaultChatTransport({ api: `${site}/chat`, fetch: continuingFetch });
     const show = async (stream) => {

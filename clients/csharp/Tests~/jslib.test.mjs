@@ -98,7 +98,7 @@ test("closing during the handshake leaves no socket and no listener", () => {
   assert.deepEqual([closes, sent, onopen, onmessage, onclose, plugin.DunlinState(id)], [[[1000, ""]], [], null, null, null, CLOSED]);
 });
 
-test("an address that the browser refuses gives a closed socket, and is not logged", () => {
+test("an address that the browser rejects gives a closed socket, and is not logged", () => {
   const { plugin, errors } = load();
   assert.equal(plugin.DunlinState(plugin.DunlinOpen("tcp://gate.test/?token=secret")), CLOSED);
   assert.deepEqual(errors, ["dunlin: failed to open a WebSocket: SyntaxError"]);

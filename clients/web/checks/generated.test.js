@@ -56,7 +56,7 @@ for (const [what, field, document] of [
   ["a renamed field of an error", "seats", renamed("seats")],
   ["a renamed field of a part", "points", renamed("points")],
   ["a removed part", "visits", changed((key, value) => (key === "visits" ? undefined : value))],
-  ["another type of a field of an answer", "is_open", changed((key, value) => (key === "is_open" ? { type: "string" } : value))],
+  ["another type of a field of a response", "is_open", changed((key, value) => (key === "is_open" ? { type: "string" } : value))],
 ]) {
   test(`${what} fails at the line that uses it, and at no other`, { skip }, async () => {
     const lines = await failures(document);

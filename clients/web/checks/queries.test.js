@@ -578,7 +578,7 @@ test("a static query under the channel's prefix is refetched too", async () => {
   await expectCurrentAfter(1000);
 });
 
-test("older versions are refused by name, and so is anything but a client", () => {
+test("older versions are rejected by name, and so is anything but a client", () => {
   start();
   assert.throws(() => refetchQueries(new QueryClient3(), ISSUES), /needs .* TanStack Query 5, but .* React Query 3$/);
   assert.throws(() => refetchQueries(new QueryClient4(), ISSUES), /needs .* TanStack Query 5, but .* TanStack Query 4$/);

@@ -266,7 +266,7 @@ test("a later middleware that transforms responses doesn't cause endless request
   assertCurrent(shown.list);
 });
 
-test("the `swr` option refuses a hook that lacks `trackSWR`", () => {
+test("the `swr` option rejects a hook that lacks `trackSWR`", () => {
   start(1);
   assert.throws(() => useChanges(world.client, CHANNEL, () => {}, { swr: {} }), /needs a hook with `use: \[trackSWR\]`/);
 });

@@ -99,7 +99,7 @@ test("no item passes for an event of the handle, and none of a client for one of
   assert.deepEqual([seen, ofClients, all.length, states], [[], [[2, "eve"]], events.length + 3, ["live"]]);
 });
 
-test("temporary errors are retried after a pause, and a refusal ends the handle and its presence", async () => {
+test("temporary errors are retried after a pause, and a rejection ends the handle and its presence", async () => {
   const { pond } = await live();
   const presence = pond.presence();
   await answer("$sync");
@@ -158,7 +158,7 @@ test("a handle right after a closed one stays subscribed, also if its `unsubscri
   assert.deepEqual(await reconnect("gap", () => [pond.close(), open()]), ["subscribe"]);
 });
 
-test("the info is set after each subscription, and a refused one is not repeated", async () => {
+test("the info is set after each subscription, and a rejected one is not repeated", async () => {
   const { pond } = open();
   pond.setInfo({ mood: "calm" });
   await answer("subscribe", { position: at(1), items: [] });

@@ -34,7 +34,7 @@ function connected(options, sys) {
 const heartbeats = (socket) => socket.take().filter(({ type }) => type === 3).length;
 
 describe("heartbeats", () => {
-  test("are sent once per interval, and the answer gives the round-trip time", () => {
+  test("are sent once per interval, and the reply gives the round-trip time", () => {
     const { client, socket } = connected({}, { heartbeat: 30 });
     assert.equal(client.rtt, null);
     time.tick(25);
@@ -60,7 +60,7 @@ describe("heartbeats", () => {
     assert.deepEqual(socket.closed, { code: 4000, reason: "silent" });
   });
 
-  test("of the server are answered if the client's timers did not run, and never twice", () => {
+  test("of the server get a reply if the client's timers did not run, and never twice", () => {
     let clock = 0;
     const { client, socket } = connected({ now: () => clock }, { heartbeat: 30 });
     socket.heartbeat();
@@ -73,7 +73,7 @@ describe("heartbeats", () => {
     client.close();
   });
 
-  test("can be requested, and one answer resolves all pings", async () => {
+  test("can be requested, and one reply resolves all pings", async () => {
     const { client, socket } = connected({}, { heartbeat: 30 });
     socket.heartbeat();
     const asked = [client.ping(), client.ping()];
@@ -127,7 +127,7 @@ describe("after a pause of the program", () => {
 describe("a check", () => {
   const sys = { heartbeat: 30, caps: ["err/1"] };
 
-  test("replaces a connection that does not answer, at once and only once", async () => {
+  test("replaces a connection that does not respond, at once and only once", async () => {
     const { client, events } = connected({ reconnect: true }, sys);
     const checked = [client.check({ timeout: 2000 }), client.check({ timeout: 2000 })];
     time.tick(2000);
@@ -257,7 +257,7 @@ describe("with the reconnect option", () => {
     assert.deepEqual([client.state, client.reason.code], ["closed", "unreachable"]);
   });
 
-  test("a temporary refusal is retried", () => {
+  test("a temporary rejection is retried", () => {
     const { client, events } = open({ reconnect: true });
     WebSocket.last.onopen({});
     WebSocket.last.packet(1, { code: 503, message: "try again later" });
@@ -294,7 +294,7 @@ describe("with the reconnect option", () => {
     client.close();
   });
 
-  test("a request sent before the client is sent away is answered, and later ones go to the next server", async () => {
+  test("a request sent before the client is sent away succeeds, and later ones go to the next server", async () => {
     const { client, socket } = connected({ reconnect: true });
     const before = client.request("A.before");
     const [{ id }] = socket.takeMessages();
@@ -384,7 +384,7 @@ describe("with the reconnect option", () => {
     client.close();
   });
 
-  test("closing the client does not wait for answers of the old server", async () => {
+  test("closing the client does not wait for responses from the old server", async () => {
     const { client, socket } = connected({ reconnect: true });
     const slow = client.request("A.slow");
     socket.packet(5, { reason: "the server is stopping", away_ms: 1000 });

@@ -78,7 +78,7 @@ for (const isManual of [true, false]) {
   });
 }
 
-test("a renewal without effect and a temporary failure are repeated, and a refusal is not", async () => {
+test("a renewal without effect and a temporary failure are repeated, and a rejection is not", async () => {
   const { client, events } = await connected(tokens());
   WebSocket.last.push("$login.expires", { in_ms: 16_000 });
   for (const [delay, body, flags] of [[8_000, {}, 0], [4_000, { code: 503 }, 0x20], [2_000, { code: 403 }, 0x20]]) {

@@ -43,7 +43,7 @@ test("text is encoded as by TextEncoder, also with lone surrogates, and is decod
   }
 });
 
-test("malformed UTF-8 is refused or replaced as by TextDecoder, with each option", () => {
+test("malformed UTF-8 is rejected or replaced as by TextDecoder, with each option", () => {
   const dice = new Dice(2);
   for (const options of [{}, { fatal: true }, { ignoreBOM: true }, { fatal: true, ignoreBOM: true }]) {
     for (let round = 0; round < 5_000; round += 1) {
@@ -65,7 +65,7 @@ test("Base64 is decoded as by atob", () => {
   for (const base64 of ["A", "AA=A", "AA-_", "é==="]) assert.throws(() => decodeBase64(base64), /invalid Base64/);
 });
 
-test("addresses are changed as with URL, and relative ones are refused", () => {
+test("addresses are changed as with URL, and relative ones are rejected", () => {
   const changed = (Class, text) => {
     const url = new Class(text);
     [url.protocol, url.hash] = [url.protocol.replace(/^http/, "ws"), ""];
@@ -92,7 +92,7 @@ test("zlib data of each kind of block is decompressed, up to the limit exactly",
   }
 });
 
-test("damaged and truncated zlib data is refused if Node refuses it", () => {
+test("damaged and truncated zlib data is rejected if Node rejects it", () => {
   const dice = new Dice(5);
   for (let round = 0; round < 2_000; round += 1) {
     const whole = deflateSync(compressible(dice, dice.below(600)), { level: dice.pick([0, 6, 6]) });

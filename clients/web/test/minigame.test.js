@@ -164,7 +164,7 @@ describe("a mini game", () => {
     assert.deepEqual([wx.openSockets, socket.sent, socket.closed.code], [0, [], 1000]);
   });
 
-  test("does not end its session if the platform refuses the close code", (t) => {
+  test("does not end its session if the platform rejects the close code", (t) => {
     const { wx, socket } = connectedGame(t, { reconnect: true, resume: true });
     wx.closeCodes = [1000, 1001];
     socket.packet(9);
@@ -200,7 +200,7 @@ describe("a mini game", () => {
   });
 });
 
-test("in each runtime the code after an answer runs before the next push", async (t) => {
+test("in each runtime the code after a response runs before the next push", async (t) => {
   for (const [name, runtime] of Object.entries(RUNTIMES)) {
     const [globals, WebSocket, order] = [runtime(), fakeWebSocket(), []];
     globals.wx?.useNetwork(WebSocket);

@@ -30,7 +30,7 @@ test("the code after each await runs before the next message of the server, and 
   assert.deepEqual(seen, [1, 2, 3, 4, 5]);
 });
 
-test("a compressed answer arrives from a server that shuts down, after the next connection has begun", async () => {
+test("a compressed response arrives from a server that shuts down, after the next connection has begun", async () => {
   const WebSocket = fakeWebSocket();
   const client = connect("ws://gate.test/", { WebSocket, reconnect: true });
   const socket = WebSocket.last;

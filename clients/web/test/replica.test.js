@@ -43,7 +43,7 @@ test("after random changes the value equals the room's, shares what is equal, an
   }
 });
 
-test("random and damaged bytes are applied or refused, and a refusal changes nothing", () => {
+test("random and damaged bytes are applied or rejected, and a rejection changes nothing", () => {
   const outcomes = { applied: 0, refused: 0 };
   for (let seed = 1; seed <= 1_500; seed += 1) {
     const dice = new Dice(seed);
@@ -88,7 +88,7 @@ test("`__proto__` is an ordinary key of parts, small objects and large ones", ()
   }
 });
 
-test("texts keep a leading U+FEFF, and surrogates are refused", () => {
+test("texts keep a leading U+FEFF, and surrogates are rejected", () => {
   assert.deepEqual(decode(value({ "\u{feff}": "\u{feff}🐦" })), { "\u{feff}": "\u{feff}🐦" });
   assert.throws(() => decode([6, 3, 0xed, 0xa0, 0xbd]), MALFORMED);
   assert.throws(() => decode([6, 2, 0xf0, 0x9f]), MALFORMED);
@@ -148,7 +148,7 @@ test("patches cannot grow a value beyond 8 Mi, and what they remove is free agai
   assert.ok(append(1));
 });
 
-test("a key that occurs twice is refused before the rest is read", () => {
+test("a key that occurs twice is rejected before the rest is read", () => {
   const { room, replica } = synced({ a: { k: 1 } });
   const insert = (op) => [op, 4, 107, 0];
   const patch = (ops) => {

@@ -24,7 +24,7 @@ describe("golden vectors", () => {
   for (const vector of vectors.messages) {
     const { name, type, id, route, extra_flags: extra, body_hex: body } = vector;
     if (id !== null && id > Number.MAX_SAFE_INTEGER) {
-      test(`${name} is refused, because its ID exceeds the exact numbers`, () => {
+      test(`${name} is rejected, because its ID exceeds the exact numbers`, () => {
         assert.throws(() => decodeMessage(bytes(vector.message)), protocolError);
       });
       continue;
@@ -71,12 +71,12 @@ describe("the packet reader", () => {
     }
   });
 
-  test("refuses a body over the limit when its header is complete", () => {
+  test("rejects a body over the limit when its header is complete", () => {
     assert.equal(new PacketReader(16).read(encodePacket(4, new Uint8Array(16))).length, 1);
     assert.throws(() => new PacketReader(16).read(bytes("04000011")), protocolError);
   });
 
-  test("refuses unknown packet types", () => {
+  test("rejects unknown packet types", () => {
     for (const header of ["00000000", "06000000", "ff000000"]) {
       assert.throws(() => new PacketReader().read(bytes(header)), protocolError);
     }
@@ -95,7 +95,7 @@ describe("the packet reader", () => {
   });
 });
 
-describe("a malformed message is refused", () => {
+describe("a malformed message is rejected", () => {
   const cases = {
     "without bytes": "",
     "of one byte": "04",
@@ -133,14 +133,14 @@ describe("a malformed message is refused", () => {
 });
 
 describe("limits for sent data", () => {
-  test("a route of 255 bytes is encoded, one of 256 is refused", () => {
+  test("a route of 255 bytes is encoded, one of 256 is rejected", () => {
     const message = encodeMessage({ type: 1, route: "é".repeat(127) + "x" });
     assert.equal(message[1], 255);
     const long = { type: 1, route: "é".repeat(128) };
     assert.throws(() => encodeMessage(long), { name: "DunlinError", code: "too_long" });
   });
 
-  test("a body over 24 bits of length is refused", () => {
+  test("a body over 24 bits of length is rejected", () => {
     const body = new Uint8Array(1 << 24);
     assert.throws(() => encodePacket(4, body), { name: "DunlinError", code: "too_long" });
   });

@@ -66,7 +66,7 @@ class Rendering(unittest.TestCase):
             volume = pod(objects, "Deployment", "gate")["spec"]["volumes"][1]
             self.assertEqual(volume["secret"]["secretName"], find(objects, "Secret", name)["metadata"]["name"])
 
-    def test_values_that_cannot_work_are_refused(self) -> None:
+    def test_values_that_cannot_work_are_rejected(self) -> None:
         for value, cause in [
             ("gates.replica=3", "replica"),
             ("gates.preStopSeconds=25", "terminationGracePeriodSeconds"),
@@ -123,14 +123,14 @@ class Rendering(unittest.TestCase):
 
 
 class NumberOfVoters(unittest.TestCase):
-    def test_change_is_refused_with_lookup(self) -> None:
+    def test_change_is_rejected_with_lookup(self) -> None:
         one = render("--set=voters.replicas=1")
         # The record may have been deleted; an uninstalled release has only the record and its volumes.
         for installed in [find(one, "StatefulSet", "voter"), find(one, "ConfigMap", "voter-count")]:
             self.assertRaisesRegex(RuntimeError, "is 3, but .* installed with 1", template, installed=[installed])
             template("--set=voters.replicas=1", installed=[installed])
 
-    def test_change_between_voters_and_postgres_is_refused(self) -> None:
+    def test_change_between_voters_and_postgres_is_rejected(self) -> None:
         voters, none = (find(render(*flags), "ConfigMap", "voter-count") for flags in [[], [WITHOUT_VOTERS]])
         self.assertRaisesRegex(RuntimeError, "is 0, but .* uninstall", template, WITHOUT_VOTERS, installed=[voters])
         self.assertRaisesRegex(RuntimeError, "is 3, but .* uninstall", template, installed=[none])

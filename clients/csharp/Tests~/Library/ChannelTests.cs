@@ -9,7 +9,7 @@ namespace Dunlin.Tests
     {
         private const string Subscribed = "{'position':'1-10','items':[]}";
 
-        public static void The_info_is_sent_after_each_subscription_unless_it_was_refused()
+        public static void The_info_is_sent_after_each_subscription_unless_it_was_rejected()
         {
             var (gate, log) = (new FakeGate(), new List<string>());
             using var client = gate.Connect();

@@ -133,7 +133,7 @@ namespace Dunlin.Tests
             Assert.That(threads.SequenceEqual(new[] { updater, updater, updater }), $"threads {string.Join(", ", threads)} instead of {updater}");
         }
 
-        public static void The_code_after_an_answer_runs_before_the_next_push()
+        public static void The_code_after_a_response_runs_before_the_next_push()
         {
             var (gate, log) = (new FakeGate(), new List<string>());
             using var client = gate.Connect();
@@ -142,7 +142,7 @@ namespace Dunlin.Tests
             Assert.Logged("7", log);
         }
 
-        public static void A_cancelled_request_completes_at_once_and_its_late_answer_has_no_effect()
+        public static void A_cancelled_request_completes_at_once_and_its_late_response_has_no_effect()
         {
             var (gate, log) = (new FakeGate(), new List<string>());
             using var client = gate.Connect();
@@ -212,7 +212,7 @@ namespace Dunlin.Tests
             Assert.Equal((0, true, ErrorKind.Closed), (gate.Sockets.Count, token.IsCancellationRequested, FailureOf(ready).Kind));
         }
 
-        public static void Limits_refuse_a_call_and_keep_the_connection()
+        public static void Limits_reject_a_call_and_keep_the_connection()
         {
             var (gate, cycle) = (new FakeGate(), new JsonObject());
             (gate.Options.MaxInFlight, cycle["self"]) = (1, cycle);

@@ -19,7 +19,7 @@ namespace Dunlin.Tests
             new string('[', 100_000),
         }.Select((json, index) => new Case($"{index}", () => Assert.Throws<FormatException>(() => JsonValue.Parse(json))));
 
-        public static void Invalid_UTF8_is_refused() => Assert.Throws<FormatException>(() => JsonValue.Parse(Wire.Hex("22 c3 28 22")));
+        public static void Invalid_UTF8_is_rejected() => Assert.Throws<FormatException>(() => JsonValue.Parse(Wire.Hex("22 c3 28 22")));
 
         public static void Escapes_and_spaces_are_read() => Assert.Equal("😀/\b", JsonValue.Parse(" [ \"\\ud83d\\uDE00\\/\\b\" ]\r\n")[0].AsString());
 

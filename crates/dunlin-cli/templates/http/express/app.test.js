@@ -42,7 +42,7 @@ test("a line goes to the room of its author", async () => {
   assert.equal(id.length, 36);
 });
 
-test("unsigned requests, and lines without a login, are refused", async () => {
+test("unsigned requests, and lines without a login, are rejected", async () => {
   assert.equal((await call("/chat/say", "hello")).status, 403);
   const unsigned = await fetch(`http://127.0.0.1:${server.address().port}/chat/say`, { method: "POST" });
   assert.equal(unsigned.status, 401);

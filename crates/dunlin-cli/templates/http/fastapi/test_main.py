@@ -23,7 +23,7 @@ class ChatTest(unittest.TestCase):
         reply = call("/chat/join", {"name": "ann", "room": "pond"}).json()
         self.assertEqual((reply["uid"], reply["set"]), ("ann", {"room": "pond"}))
 
-    def test_join_without_a_name_is_refused(self) -> None:
+    def test_join_without_a_name_is_rejected(self) -> None:
         response = call("/chat/join", {"name": "", "room": "pond"})
         self.assertEqual(response.status_code, 422)
         self.assertIn("name", response.text)
@@ -40,12 +40,12 @@ class ChatTest(unittest.TestCase):
         self.assertEqual((event["channel"], event["body"]), ("chat:pond", {"from": "ann", "text": "hello"}))
         self.assertEqual((event["author"], len(event["id"])), ("ann", 36))
 
-    def test_whisper_is_pushed_to_its_receiver_or_refused(self) -> None:
+    def test_whisper_is_pushed_to_its_receiver_or_rejected(self) -> None:
         for receivers, status in [(1, 200), (0, 409)]:
             with patch("dunlin.push", return_value=receivers) as push:
                 self.assertEqual(call("/chat/whisper", {"to": "bob", "text": "psst"}, uid="ann").status_code, status)
             push.assert_called_once_with("onWhisper", {"from": "ann", "text": "psst"}, user="bob")
 
-    def test_unsigned_request_and_line_without_a_login_are_refused(self) -> None:
+    def test_unsigned_request_and_line_without_a_login_are_rejected(self) -> None:
         self.assertEqual(call("/chat/say", "hello").status_code, 403)
         self.assertEqual(client.post("/chat/say", json={}).status_code, 401)

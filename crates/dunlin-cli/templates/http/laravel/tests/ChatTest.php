@@ -48,7 +48,7 @@ final class ChatTest extends TestCase
         $this->assertSame(36, strlen($reply->json('push.0.id')));
     }
 
-    public function test_unsigned_request_and_line_without_a_login_are_refused(): void
+    public function test_unsigned_request_and_line_without_a_login_are_rejected(): void
     {
         $this->send('/chat/say', 'hello')->assertForbidden();
         $this->postJson('/chat/say')->assertUnauthorized();

@@ -39,7 +39,7 @@ class ChatTest < ActionDispatch::IntegrationTest
     assert_equal [{ "channel" => "chat:pond", "event" => "onLine", "body" => line, "author" => "ann" }], reply["push"]
   end
 
-  test "unsigned requests, and lines without a login, are refused" do
+  test "unsigned requests, and lines without a login, are rejected" do
     call("/chat/say", "hello")
     assert_response :forbidden
     post "/chat/say", params: {}, as: :json

@@ -64,7 +64,7 @@ class ChatTest {
     }
 
     @Test
-    void unsignedRequestAndLineWithoutALoginAreRefused() throws Exception {
+    void unsignedRequestAndLineWithoutALoginAreRejected() throws Exception {
         call("/chat/say", "\"hello\"", STRANGER).andExpect(status().isForbidden());
         client.perform(post("/chat/say").contentType(MediaType.APPLICATION_JSON).content("{}"))
                 .andExpect(status().isUnauthorized());
