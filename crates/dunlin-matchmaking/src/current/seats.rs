@@ -10,10 +10,10 @@ use dunlin::{Error, Result, Rooms, Users};
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::time::timeout;
 
+use super::rooms_of;
 use crate::calls::{in_time, is_transient, reason};
-use crate::limits::{MEMBERSHIPS_TIME, SEAT_TIME, SEATS_PER_USER_MAX};
+use crate::limits::{SEAT_TIME, SEATS_PER_USER_MAX};
 use crate::request::{Request, fits};
 
 /// The latest comes first.
@@ -112,9 +112,7 @@ async fn find_membership(
     request: &Request,
     user: &str,
 ) -> Result<Option<String>> {
-    // This asks all nodes, and one that is dead must not stop everyone's searches.
-    let Ok(Ok(memberships)) = timeout(MEMBERSHIPS_TIME, users.rooms(user)).await else { return Ok(None) };
-
+    let memberships = rooms_of(users, user).await;
     for room in memberships.iter().filter(|room| room.service == request.service()) {
         let seat = Seat::new(request, user, &room.key);
         // The first check changes nothing in a room that doesn't match.

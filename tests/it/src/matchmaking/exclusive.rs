@@ -303,6 +303,21 @@ async fn a_player_whose_record_is_lost_gets_no_second_match() {
     assert_eq!(current(&site, "ann").await, Some(key));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_out_of_reach_does_not_keep_new_players_from_a_match() {
+    let mut site = Site::new(app).await;
+    site.cluster.start("far", App::for_tests()).await.unwrap();
+    pause(1.0).await;
+    for name in NODES {
+        site.cluster.cut(name, "far");
+    }
+
+    let ann = Tab::new(&site, "ann", "duel").await;
+    let bob = Tab::new(&site, "bob", "duel").await;
+    pause(4.5).await;
+    assert_eq!([ann.status().stage, bob.status().stage], [Stage::Found; 2]);
+}
+
 #[derive(Default, Serialize, Deserialize)]
 struct Race(Lineup<()>);
 
