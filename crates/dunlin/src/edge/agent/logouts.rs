@@ -45,7 +45,7 @@ impl Agent {
     pub(super) fn handle_unconfirmed_call(&mut self, ctx: &mut AgentContext<'_>) {
         let Some(session) = self.session.clone() else { return };
         if session.confirms_logouts() {
-            return;
+            return session.repeat_confirmation_request();
         }
         let Some(count) = session.unconfirmed_logout() else { return };
 

@@ -70,6 +70,22 @@ async fn calls_fail_until_the_client_confirms_the_logout() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn client_that_calls_without_confirming_is_asked_again_once_a_second() {
+    let app = desk(gate(Resume::default()));
+    let node = started(&app).await;
+    let mut tab = confirming_tab(&node).await;
+    session_of(&node, "ann").unbind();
+
+    for requests in 1..=2 {
+        for _ in 0..3 {
+            assert_eq!(tab.me().await["code"], 409);
+        }
+        assert_eq!(tab.pushes.iter().filter(|(_, state)| state["confirm"] == 1).count(), requests);
+        sleep(SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn queued_call_of_any_client_does_not_start_as_the_next_user() {
     let app = desk(gate(Resume::default()));
     let node = started(&app).await;

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use dunlin_wire::login::{LoginState, STALE_TOKEN, USER_ROUTE};
 use serde_json::json;
+use tokio::time::Instant;
 
+use super::imposed::AskedAt;
 use super::login::tag_of;
 use super::{Home, Session, State};
 use crate::context::{AppContext, Refusal, ms, runtime_unix_ms};
@@ -207,6 +209,9 @@ impl Session {
         login.is_by_handler = matches!(state.holder(), Holder::ByHandler(_));
         if self.confirms_logouts() {
             login.confirm = state.imposed.unconfirmed();
+        }
+        if login.confirm.is_some() {
+            state.scratch.set(AskedAt(Instant::now()));
         }
         if let Some(identity) = &mut state.identity {
             identity.serial = identity.serial.saturating_add(1);

@@ -7,11 +7,19 @@
 //! Invariant: while a logout is unconfirmed, every login state for a client with `user/3` names the count.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::{Session, State};
 use crate::error::Error;
+
+/// How long a client has to confirm before it is asked again. Until then, its calls may have been in transit.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(1);
+
+/// When a login state last asked the client to confirm.
+pub(super) struct AskedAt(pub(super) Instant);
 
 /// Counts a session's imposed logouts.
 #[derive(Debug, Clone, Copy, Default)]
@@ -41,6 +49,13 @@ impl Session {
     /// Returns the count that the client has to confirm.
     pub(crate) fn unconfirmed_logout(&self) -> Option<u32> {
         self.state().as_ref()?.imposed.unconfirmed()
+    }
+
+    /// Asks an overdue client again, because a full queue may have dropped the login state.
+    pub(crate) fn repeat_confirmation_request(&self) {
+        if self.read_scratch(|asked: &AskedAt| asked.0.elapsed() >= CONFIRMATION_TIME) == Some(true) {
+            self.push_login_state();
+        }
     }
 
     /// Records that the client's next calls follow this many imposed logouts.

@@ -253,9 +253,9 @@ impl Session {
     /// Does nothing for a guest.
     ///
     /// In the handler of a client's call, the logout takes effect in the order of that client's calls.
-    /// Anywhere else, the calls that the client sent before it learned of the logout fail with 409, unless
-    /// they have started. Only dunlin's clients report when they learned of it. For others, that covers the
-    /// calls that have reached the gate.
+    /// Anywhere else, even in a nested [`call`](Self::call), the calls that the client sent before it learned
+    /// of the logout fail with 409, unless they have started. Only dunlin's clients report when they learned
+    /// of it. For others, that covers the calls that have reached the gate.
     ///
     /// Seats that are reserved for the user remain. The gate drops pushes from nodes that haven't learned of
     /// the logout yet. A Go nano node can't learn of it at all, so a session that has called one closes
