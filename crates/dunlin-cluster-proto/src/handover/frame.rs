@@ -183,6 +183,9 @@ pub struct SessionState {
     /// What the client has proved.
     #[prost(message, optional, tag = "24")]
     pub proof: Option<LoginProof>,
+    /// The [digests](crate::rooms::RoomId::digest) of the superseded rooms whose pushes the session skips.
+    #[prost(fixed64, repeated, tag = "25")]
+    pub past_rooms: Vec<u64>,
 }
 
 /// What a client has proved about its login. It contains no credential.

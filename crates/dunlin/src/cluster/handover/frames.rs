@@ -96,6 +96,7 @@ impl Handovers {
             expires_ms: session.expires_ms(),
             proof: Some(session.proof_frame()),
             rooms: rooms::rooms_of(&self.mesh, session),
+            past_rooms: session.past_rooms(),
             groups: groups.iter().map(|group| group.name().to_owned()).collect(),
             unconfirmed: moved.unconfirmed.map(|Unconfirmed { secret, received, dropped }| {
                 UnconfirmedResume { secret: secret.to_bytes().to_vec().into(), received, dropped }

@@ -281,6 +281,7 @@ fn restore(session: &Session, client: &Client, Grant { state, from, .. }: &Grant
         }
     }
     session.restore_proof(state.proof.as_ref(), client.uid.as_deref());
+    session.restore_past_rooms(&state.past_rooms);
 }
 
 /// Turns this node's copy of the session into the session itself, or creates one if there is no copy.

@@ -41,6 +41,21 @@ impl Session {
         });
     }
 
+    /// Returns the digests for the session's next gate.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn past_rooms(&self) -> Vec<u64> {
+        self.read_scratch(|past: &PastRooms| past.0.iter().copied().collect()).unwrap_or_default()
+    }
+
+    /// Continues from the previous gate, whose list replaces any from an earlier visit.
+    #[cfg(feature = "cluster")]
+    pub(crate) fn restore_past_rooms(&self, rooms: &[u64]) {
+        self.take_scratch::<PastRooms>();
+        for &room in rooms.iter().take(PAST_ROOMS_MAX) {
+            self.move_past(room);
+        }
+    }
+
     /// Undoes [`move_past`](Self::move_past), because the session is in that room again.
     #[cfg(feature = "cluster")]
     pub(crate) fn return_to(&self, room: u64) {

@@ -276,6 +276,29 @@ async fn a_call_that_the_shutdown_of_the_previous_gate_cuts_off_fails_and_costs_
     assert_eq!((member.last, leavers.count()), (1, 0));
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_next_gate_knows_the_rooms_that_a_session_has_moved_past() {
+    let mut cluster = TestCluster::new();
+    cluster.start("host", gate().state(Leavers::default()).rooms::<Pond>()).await.unwrap();
+    cluster.start("one", gate()).await.unwrap();
+    cluster.start("two", gate()).await.unwrap();
+    sleep(Duration::from_secs(3)).await;
+
+    let mut member = Member::join(cluster.node("one"), "pond").await;
+    let room = cluster.node("host").open_rooms().remove(0);
+    let copy = room.members().remove(0);
+    let on_gate = |name: &str| cluster.node(name).shared().open_sessions.get(copy.id()).unwrap();
+    let superseded = room.digest() ^ 1;
+    on_gate("one").move_past(superseded);
+
+    member.player.resume_at(cluster.node("two")).await;
+    sleep(Duration::from_secs(1)).await;
+    assert!(on_gate("two").has_moved_past(Some(superseded)));
+
+    member.splash().await;
+    assert_eq!(member.last, 1, "the current room still reaches the member");
+}
+
 /// Calls its room until the test is over. It leaves stopping gates for others, and occasionally loses its
 /// connection.
 async fn play(number: usize, gates: Arc<Mutex<Vec<Arc<Node>>>>, is_over: Arc<AtomicBool>) -> Member {
