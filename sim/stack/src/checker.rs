@@ -481,6 +481,7 @@ impl Checker {
             self.rooms.entry(room).or_default().check_reopened(room, snapshot)?;
         }
 
+        let has_faults = self.scenario == Scenario::Faults;
         let is_after_faults = now > self.recovery_at;
         if !room.kind.is_room && self.is_of_earlier_feed(user, snapshot) {
             return Ok(());
@@ -490,6 +491,10 @@ impl Checker {
         view.has_recovered |= snapshot.cause == Cause::Timer && is_after_faults;
         if snapshot.cause != Cause::Entered {
             let Some(latest) = &view.latest else { return Ok(()) };
+            // The handler's push precedes the entry. Only the room's next push proves that it is complete.
+            if has_faults && latest.cause == Cause::Entered && snapshot.token < latest.token {
+                return Ok(());
+            }
             ensure!(
                 latest.life == snapshot.life && latest.count + 1 == snapshot.count,
                 "was not notified of a gap in {room:?}: {} {} is followed by {} {}",

@@ -63,6 +63,13 @@ fn a_missing_push_is_an_error_unless_the_client_was_notified_before() {
 }
 
 #[test]
+fn a_superseded_rooms_push_is_an_error_once_the_entry_is_complete() {
+    let superseded = || Seen::Pushed(GUILD, Snapshot { token: "0".to_owned(), ..snapshot(Cause::Timer, 7) });
+    assert_eq!(check(Scenario::Faults, [superseded(), pushed(1, 1)]), Ok(()));
+    assert!(check(Scenario::Faults, [pushed(1, 1), superseded()]).unwrap_err().contains("was not notified"));
+}
+
+#[test]
 fn a_call_with_two_effects_is_an_error() {
     assert_eq!(check(Scenario::Faults, [pushed(1, 1), pushed(2, 2)]), Ok(()));
     assert!(check(Scenario::Faults, [pushed(1, 1), pushed(1, 2)]).unwrap_err().contains("twice"));
