@@ -244,7 +244,7 @@ impl<N: Net> EventLoop<N> {
     fn cancel_calls(&mut self, now: Millis) {
         for (key, label) in self.user.calls.cancel_all() {
             if self.table.get_mut(key).is_some_and(|slot| slot.agent.has_left()) {
-                let error = Error::unavailable("the gate shut down before the call finished").undelivered();
+                let error = Error::unavailable("the gate shut down before the call finished");
                 let done = Completed { key, label, outcome: RunResult::Returned(Err(error)) };
                 self.run_agent(key, now, |agent, ctx| agent.handle_completed(done, ctx));
             }
