@@ -332,6 +332,27 @@ async fn a_lost_registry_gets_its_rechecks_back_from_the_store() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lost_registry_gets_the_longest_token_lifetime_back_from_the_store() {
+    let store = Store::default();
+    let mut lost = TestCluster::new();
+    lost.start("a", app().history_store(store.clone())).await.unwrap();
+    let lasting = token(lost.node("a"), "ann", 30 * DAY_S);
+    assert_eq!(login_code(lost.node("a"), &lasting).await, 200);
+    pause(5.0).await;
+    lost.kill("a");
+
+    let mut cluster = TestCluster::new();
+    cluster.start("backend", app().history_store(store)).await.unwrap();
+    pause(5.0).await;
+    cluster.stop("backend").await;
+
+    cluster.start("gate", app()).await.unwrap();
+    let log = Revocations::of(&cluster.node("gate").extract().unwrap());
+    let expires_us = lasting["claims"]["exp"].as_u64().unwrap() * 1_000_000;
+    assert!(log.tokens_expire_us(0) >= expires_us);
+}
+
+#[tokio::test(start_paused = true)]
 async fn erasures_that_fill_their_part_of_the_log_leave_space_for_rechecks() {
     let mut cluster = TestCluster::new();
     cluster.start("a", app()).await.unwrap();

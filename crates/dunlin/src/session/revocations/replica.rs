@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::limits::{BUCKETS, CATCH_UP_POLL, CATCH_UP_TIME};
-use super::record::{RECHECK, Revocation};
+use super::record::{RECHECK, Revocation, TOKENS};
 use super::table::Table;
 use super::{LogError, RevocationLog};
 use crate::context::{AppContext, Cluster, runtime_unix_ms};
@@ -51,6 +51,11 @@ pub(super) struct Progress {
 
 pub(crate) fn now_us() -> u64 {
     runtime_unix_ms().saturating_mul(1_000)
+}
+
+/// Whether a gate needs the record to reject a token, or to make its own rechecks outlast all tokens.
+fn concerns_gates(record: &Revocation) -> bool {
+    record.subject == RECHECK || record.subject == TOKENS
 }
 
 impl RevocationReplica {
@@ -146,7 +151,7 @@ impl AppContext {
         if replica.registry.get().is_some() {
             let now_us = now_us();
             for record in &records {
-                if record.subject == RECHECK && record.span.until_us > now_us {
+                if concerns_gates(record) && record.span.until_us > now_us {
                     replica.table.lock().set_unsaved(record);
                     replica.has_unsaved.notify_one();
                 }
@@ -189,7 +194,7 @@ impl AppContext {
             }
         } else if replica.registry.get().is_some() {
             // A store that was read first has marked these as missing from the registry.
-            for record in records.iter().filter(|record| record.subject == RECHECK) {
+            for record in records.iter().filter(|record| concerns_gates(record)) {
                 replica.table.lock().handle_saved(record.bucket(), vec![record.clone()]);
             }
         }
