@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dunlin::Node;
+use dunlin::{App, Node};
 use dunlin_api::Pusher;
 use serde_json::json;
 
@@ -239,6 +239,22 @@ async fn the_client_of_a_crashed_gate_gets_one_reset_whether_it_returns_at_once_
         shown.extend(back.shown().await);
         assert_eq!(shown, RESET, "after {seconds} s");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_crash_of_a_node_that_only_pushes_to_users_causes_no_resubscription() {
+    let (mut nodes, _, [gate, _]) = cluster().await;
+    nodes.cluster.start("far", App::for_tests()).await.unwrap();
+    pause(1.0).await;
+    let (mut socket, _) = page(&nodes.node(gate)).await;
+    nodes.node("far").users().push_raw("ann", "onNote", "{}").await.unwrap();
+    pause(1.0).await;
+
+    let forwarded = nodes.node(gate).stats().forwarded_out;
+    nodes.cluster.kill("far");
+    pause(8.0).await;
+    assert_eq!(nodes.node(gate).stats().forwarded_out, forwarded);
+    assert_eq!(socket.shown().await, NOTHING);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@ use dunlin_cluster_proto::frame::{Broadcast, CaughtUp, ReachAnswer, ReachRequest
 use dunlin_ids::NodeId;
 use dunlin_links::{Loss, Peer};
 use dunlin_registry::nodes::NodeState;
+use dunlin_wire::ClientAbilities;
 use tokio::time::Instant;
 
 use super::arbitration::{ARBITRATE, EVICT, HOLDS, KEEP};
@@ -158,7 +159,7 @@ impl ClusterReach {
         drop(state);
 
         if may_lack_direct_pushes {
-            let clients = app.open_sessions.all().into_iter().filter(|session| !session.is_remote());
+            let clients = app.open_sessions.all().into_iter().filter(reads_direct_pushes);
             sessions.extend(clients.map(|session| (session.id(), session)));
         }
         sessions.extend(moved.into_iter().map(|session| (session.id(), session)));
@@ -181,6 +182,11 @@ pub(super) fn respond(peer: &Peer, id: u64, body: Bytes) {
     peer.send(ReachAnswer { id, body }).ok();
 }
 
+/// A protocol adapter passes on only its channels' pushes, and a gap notice makes it resubscribe to them all.
+fn reads_direct_pushes(session: &Session) -> bool {
+    !session.is_remote() && session.abilities() != ClientAbilities::ADAPTER
+}
+
 fn members_of(app: &AppContext, names: &[Arc<str>]) -> BTreeMap<SessionId, Session> {
     let groups = names.iter().filter_map(|name| app.groups.find(name));
     groups.flat_map(|group| group.members()).map(|member| (member.id(), member)).collect()
@@ -197,6 +203,6 @@ fn direct_recipients(app: &AppContext, frame: &Subscribed) -> Vec<Session> {
         keys::of_client(session.id(), session.uid().as_deref()).any(|key| missed.contains(&key))
     };
     let mut sessions = app.open_sessions.all();
-    sessions.retain(|session| !session.is_remote() && (frame.misses_all || is_addressed(session)));
+    sessions.retain(|session| reads_direct_pushes(session) && (frame.misses_all || is_addressed(session)));
     sessions
 }
