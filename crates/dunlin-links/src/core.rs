@@ -25,7 +25,7 @@ mod verdict;
 
 pub(crate) use self::batching::Batching;
 pub(crate) use self::contacts::{Contacts, DialFailure, Life, Listing, Sign};
-pub use self::dispatch::{Candidate, Policy, choose};
+pub use self::dispatch::{Candidate, Policy, choose, sort_for_key};
 pub(crate) use self::incompatible::IncompatibleNodes;
 pub use self::isolation::IsolationRule;
 pub use self::lease::Lease;

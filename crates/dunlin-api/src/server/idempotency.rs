@@ -1,11 +1,13 @@
 //! Makes commands with an ID idempotent: a retry receives the first response, even from another node.
 //!
-//! Before a node runs such a command, it *claims* the ID on all other nodes, which report what they know of
-//! it. Afterward, it sends them the response. Read next: `records.rs`, then `reports.rs`.
+//! The node that an ID maps to runs its command. The ID's *backup* is the node that it would map to next. The
+//! runner *claims* the ID there first, and sends it the response afterward. So a command involves two nodes,
+//! whatever the cluster's size. Read next: `records.rs`, `reports.rs`, then `handover.rs`.
 //!
-//! Invariants: among nodes that reach each other, at most one command per ID runs at a time; it runs to
-//! completion even if its caller gives up; a command whose node died while running it doesn't run again.
+//! Invariants: while a runner reaches its backup, at most one command per ID runs at a time, and a command
+//! whose node died doesn't run again; a command runs to completion even if its caller gives up.
 
+mod handover;
 mod records;
 mod reports;
 
@@ -15,11 +17,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dunlin::internal::reach::RESPONSE_TIMEOUT;
-use dunlin::{CallOptions, Cluster, Error, NodeAnswer, Result};
+use dunlin::{CallOptions, Cluster, Error, NodeId, Result};
 use dunlin_net::LogLimit;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{OnceCell, watch};
 use tokio::time::{Instant, timeout};
 
 pub(crate) use self::records::Id;
@@ -29,9 +32,11 @@ use crate::server::run::CommandResponse;
 
 /// The internal route on which nodes send each other a [`Message`].
 pub(crate) const ROUTE: &str = "$api.cache";
+/// The service of [`ROUTE`].
+const SERVICE: &str = "$api";
 
-/// How long a stopping node may take to send its records to the others.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a command waits for its backup. A slower one still receives the message, unless it has failed.
+const BACKUP_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Message {
@@ -46,12 +51,18 @@ enum Message {
         node: u64,
     },
     Store(Vec<Record>),
+    /// The node is new, and asks for its share of the records.
+    Fetch {
+        node: u64,
+    },
 }
 
-/// This node's copy of the response cache.
+/// This node's part of the response cache.
 #[derive(Debug, Default)]
 pub(crate) struct ResponseCache {
     state: Mutex<CacheState>,
+    /// Set once this node has fetched its share of the records from before it joined.
+    fetched: OnceCell<()>,
     eviction_log_limit: LogLimit<60>,
 }
 
@@ -101,9 +112,10 @@ impl ResponseCache {
         };
 
         if is_first {
-            let node = cluster.node_id().map_or(0, |node| node.0);
-            let attempt =
-                Attempt { cache: self.clone(), cluster: cluster.clone(), node, id, digest: digest.into() };
+            let node = own_node(cluster);
+            let backup = backup_of(cluster, &id);
+            let digest = digest.into();
+            let attempt = Attempt { cache: self.clone(), cluster: cluster.clone(), node, backup, id, digest };
             tokio::spawn(attempt.run(command, sender));
         }
 
@@ -112,8 +124,9 @@ impl ResponseCache {
     }
 
     /// Handles another node's [`Message`].
-    pub(crate) fn respond_to_node(&self, body: &[u8]) -> Result<Bytes> {
-        match serde_json::from_slice(body).map_err(internal)? {
+    pub(crate) async fn respond_to_node(&self, cluster: &Cluster, body: &[u8]) -> Result<Bytes> {
+        let message: Message = serde_json::from_slice(body).map_err(internal)?;
+        match message {
             Message::Claim { id, node } => {
                 let report = self.report(&id);
                 self.store(Record::new(id, Outcome::Claimed { node }));
@@ -125,32 +138,9 @@ impl ResponseCache {
                     self.store(record);
                 }
             }
+            Message::Fetch { node } => self.send_share(cluster, node).await,
         }
         Ok(Bytes::new())
-    }
-
-    /// Sends all records to the other nodes, because those that joined recently lack the older ones.
-    pub(crate) async fn hand_over(&self, cluster: &Cluster) {
-        let batches = self.state.lock().records.batches(Instant::now());
-        let mut unconfirmed_count: usize = batches.iter().map(Vec::len).sum();
-
-        let sending = async {
-            for batch in batches {
-                let count = batch.len();
-                let responses = broadcast(cluster, &Message::Store(batch)).await;
-                if responses.iter().any(|response| response.answer.is_ok()) {
-                    unconfirmed_count -= count;
-                }
-            }
-        };
-        timeout(HANDOVER_TIMEOUT, sending).await.ok();
-
-        if unconfirmed_count > 0 {
-            tracing::warn!(
-                count = unconfirmed_count,
-                "no other node has taken over these cached server API responses, so a retry may run twice"
-            );
-        }
     }
 
     fn report(&self, id: &Id) -> Report {
@@ -171,6 +161,8 @@ struct Attempt {
     cache: Arc<ResponseCache>,
     cluster: Cluster,
     node: u64,
+    /// The ID's backup when the attempt began.
+    backup: Option<u64>,
     id: Id,
     digest: Box<[u8]>,
 }
@@ -181,6 +173,8 @@ impl Attempt {
         command: impl Future<Output = CommandResponse>,
         sender: watch::Sender<Option<CommandResponse>>,
     ) {
+        self.cache.fetch_share(&self.cluster).await;
+
         let response = match self.claim().await {
             Verdict::Run => {
                 let response = command.await;
@@ -203,33 +197,42 @@ impl Attempt {
         };
 
         // Release first, so that the caller's retry doesn't find this claim.
-        broadcast(&self.cluster, &Message::Release { id: self.id.clone(), node: self.node }).await;
+        let release = Message::Release { id: self.id.clone(), node: self.node };
+        timeout(BACKUP_TIMEOUT, self.send_to_backups(&release)).await.ok();
         drop(self);
         sender.send_replace(Some(response));
     }
 
-    /// Two nodes that claim an ID at once are both in `running` by now, so at least one sees the other.
+    /// A previous runner of the ID is usually its backup now, so the backup's report covers a moved ID too.
     async fn claim(&self) -> Verdict {
-        let responses =
-            broadcast(&self.cluster, &Message::Claim { id: self.id.clone(), node: self.node }).await;
-
-        let own = Report { is_running: false, ..self.cache.report(&self.id) };
-        let mut nodes = vec![(self.node, Some(own))];
-        for response in responses {
-            let report = response.answer.ok().and_then(|body| serde_json::from_slice(&body).ok());
-            nodes.push((response.node, report));
+        let mut nodes = Vec::new();
+        if let Some(backup) = self.backup {
+            let claim = Message::Claim { id: self.id.clone(), node: self.node };
+            let body = timeout(BACKUP_TIMEOUT, send(&self.cluster, backup, &claim)).await.ok().flatten();
+            nodes.push((backup, body.and_then(|body| serde_json::from_slice(&body).ok())));
         }
+
+        nodes.push((self.node, Some(Report { is_running: false, ..self.cache.report(&self.id) })));
+        let others = self.cluster.other_nodes_with(SERVICE);
+        nodes.extend(others.into_iter().filter(|node| Some(*node) != self.backup).map(|node| (node, None)));
         reports::decide(&nodes)
     }
 
-    /// Caches the response on all nodes. The caller doesn't wait for the others, which have the claim.
+    /// Caches the response. The caller doesn't wait for the backup, which has the claim.
     async fn finish(self, response: CommandResponse, sender: watch::Sender<Option<CommandResponse>>) {
         let outcome = Outcome::Done { digest: self.digest.clone(), response: response.clone() };
         let record = Record::new(self.id.clone(), outcome);
         self.cache.store(record.clone());
 
         sender.send_replace(Some(response));
-        broadcast(&self.cluster, &Message::Store(vec![record])).await;
+        self.send_to_backups(&Message::Store(vec![record])).await;
+    }
+
+    /// Sends a message to the node with the claim, and to one that has become the backup since.
+    async fn send_to_backups(&self, message: &Message) {
+        let successor = backup_of(&self.cluster, &self.id).filter(|node| Some(*node) != self.backup);
+        let nodes: Vec<u64> = self.backup.into_iter().chain(successor).collect();
+        join_all(nodes.into_iter().map(|node| send(&self.cluster, node, message))).await;
     }
 }
 
@@ -239,11 +242,32 @@ impl Drop for Attempt {
     }
 }
 
-/// Returns the result from each other node with the API. There is none if this node has stopped.
-async fn broadcast(cluster: &Cluster, message: &Message) -> Vec<NodeAnswer<Bytes>> {
-    let body = serde_json::to_vec(message).expect("messages have no map keys");
+/// The call key that maps an ID to a node.
+pub(crate) fn call_key(key_name: &str, id: &str) -> String {
+    format!("{key_name}/{id}")
+}
+
+/// The other nodes, in the order in which they would inherit an ID.
+fn heirs_of(cluster: &Cluster, id: &Id) -> Vec<u64> {
+    cluster.other_nodes_for_key(SERVICE, call_key(&id.0, &id.1).as_bytes())
+}
+
+fn backup_of(cluster: &Cluster, id: &Id) -> Option<u64> {
+    heirs_of(cluster, id).first().copied()
+}
+
+fn own_node(cluster: &Cluster) -> u64 {
+    cluster.node_id().map_or(0, |node| node.0)
+}
+
+/// Returns the node's response, or `None` if the call fails.
+async fn send(cluster: &Cluster, node: u64, message: &Message) -> Option<Bytes> {
     let options = CallOptions::default().timeout(RESPONSE_TIMEOUT);
-    cluster.call_others_raw(ROUTE, body, &options).await.unwrap_or_default()
+    cluster.call_node_raw(NodeId(node), ROUTE, encode(message), &options).await.ok()
+}
+
+fn encode(message: &Message) -> Vec<u8> {
+    serde_json::to_vec(message).expect("messages have no map keys")
 }
 
 fn id_conflict() -> CommandResponse {

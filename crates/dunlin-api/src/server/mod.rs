@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use dunlin::internal::ServerTls;
 use dunlin::service::RouteOptions;
-use dunlin::{App, CertificateWarning, Node, Raw, TlsError, TlsFiles};
+use dunlin::{App, CertificateWarning, Cluster, Node, Raw, TlsError, TlsFiles};
 use dunlin_port::{BoundPort, Port};
 use futures_util::FutureExt as _;
 
@@ -104,8 +104,8 @@ impl ServerApi for App {
     fn server_api(self) -> Self {
         let run =
             |runner: Runner, Raw(body): Raw| async move { runner.respond_to_node(&body).await.map(Raw) };
-        let cache = |runner: Runner, Raw(body): Raw| async move {
-            runner.response_cache().respond_to_node(&body).map(Raw)
+        let cache = |runner: Runner, cluster: Cluster, Raw(body): Raw| async move {
+            runner.response_cache().respond_to_node(&cluster, &body).await.map(Raw)
         };
         self.state(ResponseCache::default())
             .route_with(run::ROUTE, RouteOptions::default().internal(), run)

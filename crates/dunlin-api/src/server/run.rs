@@ -56,7 +56,7 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    /// Runs a task. A task with an ID runs on the node that the ID maps to, and all nodes cache its response.
+    /// Runs a task. A task with an ID runs on the node that the ID maps to, which caches the response.
     pub(crate) async fn run(&self, key: &str, id: Option<&str>, task: Task) -> CommandResponse {
         match (id, task) {
             (None, Task::One(command)) => self.carry_out(key, command).await,

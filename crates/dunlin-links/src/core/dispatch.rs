@@ -1,5 +1,7 @@
 //! Selects the node for a call.
 
+use std::cmp::Reverse;
+
 use sha1_smol::Sha1;
 
 /// The load balancing policy among the nodes that offer a service.
@@ -65,6 +67,11 @@ pub fn choose(
     }
 }
 
+/// Sorts nodes in the order in which [`Policy::Hash`] would choose them for a key, if each left in turn.
+pub fn sort_for_key(nodes: &mut [u64], key: &[u8]) {
+    nodes.sort_by_cached_key(|node| Reverse((score(*node, key), *node)));
+}
+
 fn pick(nodes: &[u64], random: u64) -> Option<u64> {
     let index = random.checked_rem(nodes.len() as u64)?;
     nodes.get(usize::try_from(index).ok()?).copied()
@@ -105,6 +112,16 @@ mod tests {
         let chosen: std::collections::BTreeSet<_> =
             (0..10).filter_map(|random| choose(Policy::LeastLoaded, &loads, Some(1), None, random)).collect();
         assert_eq!(chosen.into_iter().collect::<Vec<_>>(), [2, 3]);
+    }
+
+    #[test]
+    fn sorted_nodes_inherit_a_key_in_order() {
+        let mut nodes = [1, 2, 3, 4, 5];
+        sort_for_key(&mut nodes, b"pond");
+
+        for (index, node) in nodes.iter().enumerate() {
+            assert_eq!(choose(Policy::Hash, &of(&nodes[index..]), None, Some(b"pond"), 0), Some(*node));
+        }
     }
 
     proptest! {

@@ -278,6 +278,15 @@ impl Cluster {
         self.0.upgrade().and_then(|app| Some(app.joined_cluster()?.others_with(service))).unwrap_or_default()
     }
 
+    /// Returns the IDs of the other nodes that accept a service's calls, in the order in which a call with
+    /// this [key](CallOptions::key) prefers them.
+    #[doc(hidden)] // Hidden because only `dunlin-api` keeps backups by key.
+    #[must_use]
+    pub fn other_nodes_for_key(&self, service: &str, key: &[u8]) -> Vec<u64> {
+        let nodes = self.0.upgrade().and_then(|app| Some(app.joined_cluster()?.others_for_key(service, key)));
+        nodes.unwrap_or_default()
+    }
+
     pub(crate) fn app(&self) -> Result<Arc<AppContext>> {
         self.0.upgrade().ok_or_else(|| Error::unavailable("the node has stopped"))
     }

@@ -67,6 +67,9 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     /// IDs of the nodes that [`call_others`](Self::call_others) would call.
     fn others_with(&self, service: &str) -> Vec<u64>;
 
+    /// Those of them that accept calls, in the order in which a call with this key prefers them.
+    fn others_for_key(&self, service: &str, key: &[u8]) -> Vec<u64>;
+
     /// Sends a session's changed state to a node with a copy.
     #[cfg(feature = "cluster")]
     fn update_copy(&self, peer: &dunlin_links::Peer, update: dunlin_cluster_proto::frame::Altered);

@@ -8,6 +8,7 @@ use dunlin::{App, Cluster, Result};
 use dunlin_api::{Api, ServerApi as _};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use crate::api::rig::{Rig, gate, pass};
 
@@ -54,6 +55,19 @@ async fn a_retry_gets_the_first_response_after_a_node_joins_and_replaces_the_fir
 }
 
 #[tokio::test]
+async fn a_retry_gets_the_first_response_after_several_nodes_join() {
+    let orders = Arc::default();
+    let mut rig = Rig::start(&["one"], || shop(&orders)).await;
+    order_all(&rig, 0).await;
+
+    for name in ["two", "three", "four"] {
+        rig.cluster.start(name, shop(&orders).server_api()).await.unwrap();
+    }
+    pass(Duration::from_secs(1)).await;
+    order_all(&rig, 0).await;
+}
+
+#[tokio::test]
 async fn a_retry_gets_the_first_response_after_its_node_dies() {
     let orders = Arc::default();
     let mut rig = Rig::start(&GATES, || shop(&orders)).await;
@@ -63,6 +77,18 @@ async fn a_retry_gets_the_first_response_after_its_node_dies() {
     rig.cluster.kill("two");
     pass(Duration::from_secs(90)).await;
     order_all(&rig, 2).await;
+}
+
+#[tokio::test]
+async fn commands_with_an_id_stay_fast_while_two_nodes_are_cut_off_from_each_other() {
+    let orders = Arc::default();
+    let rig = Rig::start(&GATES, || shop(&orders)).await;
+    rig.cluster.cut("two", "three");
+
+    let began = Instant::now();
+    order_all(&rig, 0).await;
+    // A second for each order that those nodes run would be about 20 s.
+    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ pub(super) enum Outcome {
 /// A cache entry, as nodes exchange it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Record {
-    id: Id,
+    pub(super) id: Id,
     pub(super) outcome: Outcome,
     /// The time until it expires.
     ttl: Duration,

@@ -1,4 +1,4 @@
-//! Decides from all nodes' reports whether a command may run. Pure.
+//! Decides from the reports of an ID's runner and backup whether a command may run. Pure.
 
 use serde::{Deserialize, Serialize};
 
@@ -20,13 +20,13 @@ pub(super) enum Verdict {
         digest: Box<[u8]>,
         response: CommandResponse,
     },
-    /// Another node is running the command, or has claimed it and isn't responding.
+    /// Another node is running the command, or has claimed it and hasn't reported since.
     Running,
     /// The node that claimed the command has left the cluster without sending a response.
     Unknown,
 }
 
-/// `nodes` lists the IDs of the cluster's nodes, each with its report if it has responded.
+/// `nodes` lists the IDs of the cluster's nodes, each with its report if it was asked and has responded.
 pub(super) fn decide(nodes: &[(u64, Option<Report>)]) -> Verdict {
     let reports = || nodes.iter().filter_map(|(_, report)| report.as_ref());
 

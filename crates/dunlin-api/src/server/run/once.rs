@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::{CommandResponse, ROUTE, Runner, raw};
 use crate::server::command::{Command, Task};
-use crate::server::idempotency::{Id, internal};
+use crate::server::idempotency::{Id, call_key, internal};
 
 /// An idempotent task, as sent to the node that runs it.
 #[derive(Debug, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ struct Once {
 
 impl Runner {
     pub(super) async fn run_once(&self, key: &str, id: &str, task: Task) -> CommandResponse {
-        let options = CallOptions::default().key(format!("{key}/{id}"));
+        let options = CallOptions::default().key(call_key(key, id));
         let once = Once { key: key.to_owned(), id: id.to_owned(), task };
         let response = async {
             let body = self.cluster.call_raw(ROUTE, encode(&once)?, &options).await.map_err(unread)?;

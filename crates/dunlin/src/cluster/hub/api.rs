@@ -8,6 +8,7 @@ use bytes::Bytes;
 use dunlin_cluster_proto::frame::Altered;
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
+use dunlin_links::core::sort_for_key;
 use dunlin_wire::gather::Invitation;
 use futures_util::future::join_all;
 use tokio::time::Instant;
@@ -111,6 +112,14 @@ impl NodeCluster for ClusterHub {
 
     fn others_with(&self, service: &str) -> Vec<u64> {
         self.mesh.links.peers_with(service).iter().map(|peer| peer.node_id().0).collect()
+    }
+
+    fn others_for_key(&self, service: &str, key: &[u8]) -> Vec<u64> {
+        let peers = self.mesh.links.peers_with(service);
+        let mut nodes: Vec<u64> =
+            peers.iter().filter(|peer| peer.takes_calls()).map(|peer| peer.node_id().0).collect();
+        sort_for_key(&mut nodes, key);
+        nodes
     }
 
     fn update_copy(&self, peer: &Peer, update: Altered) {
