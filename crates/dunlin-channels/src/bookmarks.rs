@@ -11,7 +11,8 @@
 //! returns before the channel learns of the loss, so a trace also resets the newest recent subscription.
 //!
 //! A new client can take the bookmark of another with its mark. So if more clients arrive than the mark had
-//! bookmarks, the extra ones are reset: one for each bookmark that was taken recently.
+//! bookmarks, the extra ones are reset: one for each bookmark that was taken recently. A page that reloads
+//! after its reset is not extra, or it would reload once for each of those bookmarks.
 //!
 //! Invariant: `by_mark` has one entry for each of `sessions`.
 
@@ -71,7 +72,11 @@ enum Start {
     #[default]
     Continued,
     /// It began at a bookmark, whose owner may be another client that has yet to return.
-    Resumed(u32),
+    Resumed {
+        at_s: u32,
+        /// Whether the mark's next extra client is probably a page that reloads after a reset.
+        expects_reload: bool,
+    },
     /// It began without either, so it may replace a subscription whose end is not known yet.
     Fresh(u32),
     /// It took a trace or an ambiguous bookmark, or may have lost its own. It began with a reset.
@@ -99,8 +104,8 @@ struct Marked {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Other,
-    /// Contains its start time.
-    Resumed(u32),
+    /// Contains its `expects_reload` and its start time.
+    Resumed(bool, u32),
     /// Contains its `next` and its start time.
     Fresh(u64, u32),
     /// Contains its position's number.
@@ -130,7 +135,7 @@ impl Marked {
         let rank = match (&self.bookmarked_at, self.start) {
             (Some(position), _) => Rank::Bookmarked(position.number),
             (None, Start::Fresh(at_s)) => Rank::Fresh(self.next, at_s),
-            (None, Start::Resumed(at_s)) => Rank::Resumed(at_s),
+            (None, Start::Resumed { at_s, expects_reload }) => Rank::Resumed(expects_reload, at_s),
             (None, _) => Rank::Other,
         };
         (self.client.mark, rank, session)
@@ -189,7 +194,7 @@ impl Bookmarks {
             Start::Suspected => (Start::Warned(now_s), true),
             // A gate that has no position yet has not received the first response.
             Start::Reset(_) | Start::Warned(_) => (start, arrival.is_new),
-            Start::Continued | Start::Resumed(_) | Start::Fresh(_) => (start, false),
+            Start::Continued | Start::Resumed { .. } | Start::Fresh(_) => (start, false),
         };
 
         let taken = arrival.taken.map(Box::new);
@@ -207,26 +212,42 @@ impl Bookmarks {
             // Even with a bookmark: it may belong to another tab, and the trace to this one.
             _ if is_suspect => (Start::Reset(now_s), 0),
             Some(bookmark) if bookmark.is_ambiguous => (Start::Reset(now_s), 0),
-            Some(bookmark) => (Start::Resumed(now_s), bookmark.position.number + 1),
+            Some(bookmark) => {
+                (Start::Resumed { at_s: now_s, expects_reload: false }, bookmark.position.number + 1)
+            }
             None => self.begin_without_bookmark(mark, arrival.last, now_s),
         }
     }
 
     /// Resets the client if a bookmark that was just taken may have been its own, and items have followed it.
     fn begin_without_bookmark(&mut self, mark: u64, last: u64, now_s: u32) -> (Start, u64) {
-        let is_recent = |at_s: u32| u64::from(now_s.saturating_sub(at_s)) < BOOKMARK_TIME.as_secs();
-        let resumed = (mark, Rank::Resumed(0), FIRST)..=(mark, Rank::Resumed(u32::MAX), LAST);
-        let newest = self.by_mark.range(resumed).next_back().copied();
-
-        if let Some((_, Rank::Resumed(at_s), taker)) = newest
-            && is_recent(at_s)
+        if let Some((taker, at_s)) = self.recent_taker(mark, true, now_s) {
+            self.set_start(taker, Start::Resumed { at_s, expects_reload: false });
+        } else if let Some((taker, _)) = self.recent_taker(mark, false, now_s)
             && self.sessions.get(&taker).is_some_and(|marked| marked.next <= last)
-            && let Some(marked) = self.remove(taker)
         {
-            self.insert(taker, Marked { start: Start::Continued, ..marked });
+            self.set_start(taker, Start::Continued);
             return (Start::Reset(now_s), 0);
         }
         (Start::Fresh(now_s), last + 1)
+    }
+
+    /// The newest session with this mark that took a bookmark whose owner may still return, and when it did.
+    fn recent_taker(&self, mark: u64, expects_reload: bool, now_s: u32) -> Option<(SessionId, u32)> {
+        let first = (mark, Rank::Resumed(expects_reload, 0), FIRST);
+        let last = (mark, Rank::Resumed(expects_reload, u32::MAX), LAST);
+        let &(_, Rank::Resumed(_, at_s), taker) = self.by_mark.range(first..=last).next_back()? else {
+            return None;
+        };
+
+        let is_recent = u64::from(now_s.saturating_sub(at_s)) < BOOKMARK_TIME.as_secs();
+        is_recent.then_some((taker, at_s))
+    }
+
+    fn set_start(&mut self, session: SessionId, start: Start) {
+        if let Some(marked) = self.remove(session) {
+            self.insert(session, Marked { start, ..marked });
+        }
     }
 
     /// Ends a subscription that has no bookmark. Returns the session that may have replaced it after missing
@@ -240,9 +261,14 @@ impl Bookmarks {
         let Marked { client: Client { mark, .. }, next, start, .. } = self.remove(session)?;
         let age_s = |at_s: u32| u64::from(now_s.saturating_sub(at_s));
 
+        let was_just_reset =
+            matches!(start, Start::Reset(at) | Start::Warned(at) if age_s(at) < RELOAD_TIME.as_secs());
         // A browser that reloads after each reset without a Close frame would otherwise do so forever.
-        let is_reload = ending == Ending::Broken
-            && matches!(start, Start::Reset(at) | Start::Warned(at) if age_s(at) < RELOAD_TIME.as_secs());
+        let is_reload = ending != Ending::Dropped && was_just_reset;
+        if is_reload && let Some((taker, at_s)) = self.recent_taker(mark, false, now_s) {
+            self.set_start(taker, Start::Resumed { at_s, expects_reload: true });
+        }
+
         if ending == Ending::Intended || is_reload {
             // Otherwise the client's next page would take the trace, and be reset for the same loss.
             if matches!(start, Start::Warned(_)) {

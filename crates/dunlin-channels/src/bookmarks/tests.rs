@@ -28,6 +28,25 @@ fn bookmarks_survive_a_move() {
 }
 
 #[test]
+fn a_page_that_reloads_after_its_reset_is_not_reset_for_each_lookalike() {
+    let mut bookmarks = Bookmarks::default();
+    for session in [1, 2, 3] {
+        subscribe(&mut bookmarks, session);
+    }
+    for session in [1, 2, 3] {
+        bookmarks.keep(SessionId::of(session), POSITION, Instant::now());
+    }
+    for session in [4, 5, 6] {
+        assert_eq!(subscribe(&mut bookmarks, session), (Some(POSITION), false));
+    }
+
+    assert_eq!(subscribe(&mut bookmarks, 7), (None, true));
+    bookmarks.handle_left(SessionId::of(7), Ending::Intended, NOW_S);
+    assert_eq!(subscribe(&mut bookmarks, 8), (None, false), "the reloaded page");
+    assert_eq!([9, 10, 11].map(|session| subscribe(&mut bookmarks, session).1), [true, true, false]);
+}
+
+#[test]
 fn a_saved_trace_resets_one_subscription_and_again_if_its_gate_retries() {
     let mut bookmarks = Bookmarks::default();
     subscribe(&mut bookmarks, 1);
