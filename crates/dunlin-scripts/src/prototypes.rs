@@ -5,9 +5,15 @@
 
 use serde_json::Value;
 
-/// Rules out most payloads without parsing them. An escape could hide a letter.
+/// Rules out most payloads without parsing them.
 pub(crate) fn may_have_prototype_key(json: &[u8]) -> bool {
-    str::from_utf8(json).ok().is_none_or(|text| text.contains("proto") || text.contains(r"\u00"))
+    let Ok(text) = str::from_utf8(json) else { return true };
+    text.contains("__proto__") || text.contains("prototype") || may_escape_letter(text)
+}
+
+/// Many encoders escape accents or `<`, but none needs to escape a lowercase ASCII letter or an underscore.
+fn may_escape_letter(text: &str) -> bool {
+    text.contains(r"\u00") && text.split(r"\u00").skip(1).any(|rest| rest.starts_with(['5', '6', '7']))
 }
 
 /// Returns the first key that leads to a prototype.
@@ -37,5 +43,10 @@ mod tests {
 
         assert!(may_have_prototype_key(json));
         assert_eq!(prototype_key(&dunlin_wire::parse_json::<Value>(json).unwrap()), Some("__proto__"));
+    }
+
+    #[test]
+    fn ordinary_escapes_and_words_need_no_parse() {
+        assert!(!may_have_prototype_key(br#"{"protocol":"caf\u00e9 \u003c3"}"#));
     }
 }
