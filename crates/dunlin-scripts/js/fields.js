@@ -63,11 +63,12 @@ export function addNewFields(state, initial, readLists, isMigrated) {
 /**
  * Throws if a plain object in a restored state has both lost and gained a field.
  * @param {object} state
+ * @param {object} initial
  * @param {Nested} nested
  * @param {() => FieldLists} readLists
  */
-export function rejectNestedRename(state, nested, readLists) {
-  const rename = findNestedRename(state, nested, () => readLists().nested ?? []);
+export function rejectNestedRename(state, initial, nested, readLists) {
+  const rename = findNestedRename(state, initial, nested, () => readLists().nested ?? []);
   if (rename) throw renameError(rename.lost, rename.gained);
 }
 

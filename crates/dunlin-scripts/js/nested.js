@@ -63,17 +63,19 @@ function initializerIn(source) {
 /**
  * Returns the paths of a lost and a gained field in one object of a restored state.
  * @param {object} state
+ * @param {object} initial This release's initial state.
  * @param {Nested} nested This release's.
  * @param {() => string[]} readStored Returns the paths that the saving release had. Only runs if a field is missing.
  */
-export function findNestedRename(state, { names, paths }, readStored) {
+export function findNestedRename(state, initial, { names, paths }, readStored) {
   const missing = paths.map((path) => locate(state, path)).filter(({ parent, name }) => parent && !Object.hasOwn(parent, name));
   if (missing.length === 0) return undefined;
 
   const stored = readStored();
+  // A field may have moved into a constant or a shorthand, where the class no longer spells it out.
   const lost = stored
     .map((path) => locate(state, path))
-    .filter(({ parent, name }) => parent && Object.hasOwn(parent, name) && !names.has(name));
+    .filter((field) => exists(field) && !names.has(field.name) && !exists(locate(initial, field.path)));
 
   for (const gained of missing.filter(({ path }) => !stored.includes(path))) {
     const sibling = lost.find(({ parent }) => parent === gained.parent);
@@ -81,6 +83,9 @@ export function findNestedRename(state, { names, paths }, readStored) {
   }
   return undefined;
 }
+
+/** @param {ReturnType<typeof locate>} field */
+const exists = ({ parent, name }) => parent !== undefined && Object.hasOwn(parent, name);
 
 /** Finds the object that should have a field, if the state still has it. @param {object} state @param {string} path */
 function locate(state, path) {

@@ -167,7 +167,7 @@ export class Runner {
    * @param {boolean} isMigrated
    */
   #adopt(state, readLists, isMigrated) {
-    if (this.#nestedFields && !isMigrated) rejectNestedRename(state, this.#nestedFields, readLists);
+    if (this.#nestedFields && !isMigrated) rejectNestedRename(state, this.state, this.#nestedFields, readLists);
     addNewFields(state, this.state, readLists, isMigrated);
     this.#holder.state = state;
   }

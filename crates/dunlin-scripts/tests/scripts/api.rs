@@ -160,6 +160,21 @@ async fn a_renamed_nested_field_keeps_a_room_from_loading_and_leaves_it_intact()
 }
 
 #[tokio::test(start_paused = true)]
+async fn adding_deleting_or_respelling_a_nested_field_is_no_rename() {
+    let later_states = [
+        "{ bag: { gold: 0, keys: 0, gems: 0 } }",
+        "{ bag: { gold: 0 } }",
+        "{ bag: { ...Object.fromEntries([['gold', 0]]), keys: 0, gems: 0 } }",
+    ];
+    for state in later_states {
+        let store = Store::default();
+        visit(&store, "{ bag: { gold: 0, keys: 0 } }", "this.state.bag.gold = 7").await;
+
+        assert_eq!(visit(&store, state, "").await["bag"]["gold"], 7, "{state}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn nested_keys_that_are_data_are_no_rename() {
     let store = Store::default();
     let state = "{ food: { [`at${String(Math.random()).slice(2)}`]: 1 }, seats: { bot: 0 } }";
