@@ -46,6 +46,19 @@ BEGIN
     END LOOP;
 END;
 
+-- A watch from an older schema may now skip rows, so the warning says how to publish them.
+DECLARE
+    definition text;
+BEGIN
+    FOR definition IN
+        SELECT pg_get_functiondef(p.oid) FROM pg_proc p
+        WHERE p.pronamespace = 'dunlin'::regnamespace AND p.proname IN ('queue_join', 'queue_keys', 'queue_row')
+    LOOP
+        EXECUTE replace(definition, $old$channel is invalid'$old$,
+            $new$channel is invalid (to allow a slash or a separator in a value, write {*column})'$new$);
+    END LOOP;
+END;
+
 CREATE OR REPLACE FUNCTION dunlin.template_parts(relation oid, template text)
 RETURNS TABLE (number bigint, literal text, path text[], column_name text, step integer) LANGUAGE sql STABLE
 SET search_path = pg_catalog, pg_temp AS $$
