@@ -40,6 +40,13 @@ impl SessionId {
     pub const fn node(self) -> u16 {
         (self.0 >> COUNTER_BITS) as u16
     }
+
+    /// Whether the session's gate runs another framework. Dunlin gates have node numbers below 512.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_bridged(self) -> bool {
+        self.node() >= 512
+    }
 }
 
 impl fmt::Display for SessionId {

@@ -1,7 +1,9 @@
 //! Tracks a Go gate's sessions that have called this node's services, and their pending requests.
 //!
 //! A Go gate's clients number their own requests, and nano 0.5.0 gates number their sessions from 1, so
-//! sessions and requests are assigned local IDs.
+//! sessions and requests are assigned local IDs. A session also gets an *alias*, which every node derives
+//! from the gate's address and its ID there. It is no substitute for the local ID, because a restarted gate
+//! reuses its IDs, and a node can know one client both directly and through an anchor.
 //!
 //! Invariants: ending a session removes all of its data; a late call doesn't revive an ended session.
 
@@ -13,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use dunlin_cluster_proto::frame::{Call, Client, Frame, FrameMessage};
 use dunlin_ids::SessionId;
 use dunlin_links::limits::WAITING_CALLS_MAX;
+use sha2::{Digest as _, Sha256};
 
 use crate::convert::{self, UnaryCall};
 use crate::ended::EndedSessions;
@@ -33,6 +36,9 @@ pub(crate) enum SessionError {
 
 /// The node number in these sessions' IDs. Dunlin nodes use numbers below 512.
 const NODE: u16 = 512;
+
+/// The node number in aliases, so that none equals a session's ID.
+const ALIAS_NODE: u16 = 513;
 
 /// Generates IDs for the sessions of all Go gates at this node.
 #[derive(Debug)]
@@ -60,6 +66,7 @@ struct GateSession {
 /// The sessions of one Go gate.
 #[derive(Debug)]
 pub(crate) struct GateSessions {
+    gate_addr: String,
     ids: Arc<SessionIds>,
     sessions: HashMap<GoSessionId, GateSession>,
     /// Maps local session IDs to the gate's.
@@ -72,8 +79,9 @@ pub(crate) struct GateSessions {
 
 impl GateSessions {
     /// A gate without sessions.
-    pub(crate) fn new(ids: Arc<SessionIds>) -> Self {
+    pub(crate) fn new(gate_addr: &str, ids: Arc<SessionIds>) -> Self {
         Self {
+            gate_addr: gate_addr.to_owned(),
             ids,
             sessions: HashMap::new(),
             gate_ids: HashMap::new(),
@@ -123,7 +131,8 @@ impl GateSessions {
             Entry::Vacant(entry) => {
                 let id = self.ids.next();
                 self.gate_ids.insert(id, number);
-                Ok((entry.insert(GateSession { id, requests: HashSet::new() }), Some(Client::default())))
+                let client = Client { alias: alias(&self.gate_addr, number).get(), ..Client::default() };
+                Ok((entry.insert(GateSession { id, requests: HashSet::new() }), Some(client)))
             }
         }
     }
@@ -172,6 +181,13 @@ impl GateSessions {
     }
 }
 
+/// With 100,000 clients online, about one new client in 200 billion gets the alias of another.
+fn alias(gate_addr: &str, number: GoSessionId) -> SessionId {
+    let digest = Sha256::new().chain_update(number.0.to_be_bytes()).chain_update(gate_addr).finalize();
+    let bytes: &[u8] = &digest;
+    SessionId::new(ALIAS_NODE, u64::from_be_bytes(*bytes.first_chunk().expect("SHA-256 has 32 bytes")))
+}
+
 #[cfg(test)]
 mod tests {
     use dunlin_cluster_proto::frame::{Answer, Outcome, Reply};
@@ -200,7 +216,7 @@ mod tests {
     }
 
     fn sessions() -> GateSessions {
-        GateSessions::new(Arc::new(SessionIds::new(u64::MAX)))
+        GateSessions::new("gate:1", Arc::new(SessionIds::new(u64::MAX)))
     }
 
     #[test]

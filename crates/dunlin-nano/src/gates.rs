@@ -240,7 +240,7 @@ impl Gates {
             record: Mutex::new(record),
             opened: Mutex::default(),
             handler: Mutex::new(Some(handler)),
-            sessions: Mutex::new(GateSessions::new(self.session_ids.clone())),
+            sessions: Mutex::new(GateSessions::new(addr, self.session_ids.clone())),
             anchors: Mutex::new(Anchors::new(self.node.record.node_id())),
             sender: sender.clone(),
             stop: self.node.stop.child_token(),

@@ -197,6 +197,10 @@ pub struct Client {
     /// What the latest validation has granted, as a JSON object; empty if that is nothing.
     #[prost(bytes = "bytes", tag = "14")]
     pub grants: Bytes,
+    /// The ID that all nodes derive for a bridged gate's client, to which each gives another session ID; 0
+    /// for any other client.
+    #[prost(fixed64, tag = "15")]
+    pub alias: u64,
 }
 
 /// When the application last approved a [`Client`]'s login.

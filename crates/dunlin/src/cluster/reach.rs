@@ -51,6 +51,7 @@ use super::mesh::delivery::notify;
 use super::mesh::{Mesh, is_gate};
 use super::subsystem::{Link, Sender, Subsystem};
 use crate::event::SessionGap;
+use crate::group::LocalGroup;
 use crate::session::Session;
 
 /// How long a join waits for another node to confirm it. A frozen node must not stall the cluster's logins.
@@ -74,6 +75,14 @@ struct State {
     dedup_ids: fastrand::Rng,
     /// The last number that was offered as a membership's stamp.
     last_stamp: u64,
+}
+
+impl State {
+    /// Returns the stamp that identifies a membership, or `None` if it has ended.
+    fn stamp(&mut self, group: &LocalGroup, member: &Session) -> Option<u64> {
+        self.last_stamp += 1;
+        group.stamp(member.id(), self.last_stamp)
+    }
 }
 
 impl ClusterReach {

@@ -7,6 +7,7 @@
 //! - `order.rs` pages through the members, and `closing.rs` helps to count them.
 //! - `pending.rs` delays responses until other nodes know of a change, and `cluster.rs` serves the cluster.
 //! - `receipts.rs` drops the second copy of a push to several groups.
+//! - `twins.rs` recognizes a Go gate's client, which has several sessions.
 //!
 //! Lock order: the session's lock, then the group's. This ensures that a session that ends while it's being
 //! added doesn't stay in the group.
@@ -19,6 +20,7 @@ mod named;
 mod order;
 mod pending;
 mod receipts;
+mod twins;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock, Weak};
@@ -136,6 +138,8 @@ pub(crate) struct GroupInner {
 #[derive(Default)]
 struct Members {
     by_id: HashMap<SessionId, Session, foldhash::fast::RandomState>,
+    /// The IDs of a named group's members that have an alias.
+    by_alias: HashMap<SessionId, SessionId, foldhash::fast::RandomState>,
     /// The stamps of the memberships that an arbitration has asked about. See [`LocalGroup::stamp`].
     stamps: HashMap<SessionId, u64, foldhash::fast::RandomState>,
     /// A cached member list that broadcasts iterate without the lock. The first broadcast after a change
@@ -184,7 +188,16 @@ impl LocalGroup {
         }
 
         self.note_keyed_call(session);
-        Ok(self.report(self.admit(session)?))
+        let twin = self.twin_of(session);
+        if twin.as_ref().is_some_and(Session::outranks_guests) && !session.outranks_guests() {
+            return Ok(false);
+        }
+
+        let effect = self.admit(session)?;
+        if let Some(twin) = twin {
+            twin.leave(&self.0);
+        }
+        Ok(self.report(effect))
     }
 
     /// Adds a session without running callbacks.
@@ -211,7 +224,8 @@ impl LocalGroup {
         }
 
         self.note_removal(session);
-        Ok(self.report(self.release(session)?))
+        let twin = self.twin_of(session);
+        Ok(self.report(self.release(twin.as_ref().unwrap_or(session))?))
     }
 
     /// Removes a session without running callbacks.
@@ -243,7 +257,7 @@ impl LocalGroup {
     #[must_use]
     pub fn contains(&self, session: &Session) -> bool {
         let staged = session.trial().and_then(|trial| trial.is_member(self.name()));
-        staged.unwrap_or_else(|| self.0.members.lock().by_id.contains_key(&session.id()))
+        staged.unwrap_or_else(|| self.0.members.lock().find(session.id(), session.open_alias()).is_some())
     }
 
     /// Returns the number of members.
@@ -344,6 +358,7 @@ impl LocalGroup {
             }
             members.snapshot = None;
             members.changed = None;
+            members.by_alias.clear();
             std::mem::take(&mut members.by_id)
         };
 
@@ -388,11 +403,15 @@ impl GroupInner {
         if members.by_id.contains_key(&session.id()) {
             return Ok(Effect::Unchanged);
         }
+
+        let is_first = members.by_id.is_empty();
+        if self.is_named() {
+            members.replace_twin(session);
+        }
         members.by_id.insert(session.id(), session.without_call());
         members.snapshot = None;
         members.note_change(session.id());
 
-        let is_first = members.by_id.len() == 1;
         if is_first {
             self.set_occupied(session.app(), true);
         }
@@ -404,6 +423,9 @@ impl GroupInner {
         let mut members = self.members.lock();
         let session = members.by_id.remove(&id)?;
         members.stamps.remove(&id);
+        if let Some(alias) = session.alias() {
+            members.by_alias.remove(&alias);
+        }
         members.snapshot = None;
         members.note_change(id);
 

@@ -125,8 +125,13 @@ impl Group {
         let session = session.without_call();
         let local = self.local.clone();
         Box::pin(async move {
-            if asking.await.missing.is_empty() || local.contains(&session) {
+            let reached = asking.await;
+            if reached.missing.is_empty() || local.contains(&session) {
                 return Ok(());
+            }
+            // A Go gate can't say which nodes have sessions for its client.
+            if session.open_alias().is_some() {
+                return confirm_removal(&local, &session, reached);
             }
 
             // Only the gate knows whether a silent node has a copy of the session, and it has links to those.
@@ -208,7 +213,7 @@ impl Group {
     /// Same as [`broadcast`](Self::broadcast).
     pub fn broadcast_except<E: Event>(&self, event: &E, skipped: &Session) -> Result<(), BroadcastError> {
         let app = self.local.app().ok_or(BroadcastError::Closed)?;
-        self.send(&app, &mut Outgoing::event(&app, event)?, Some(skipped.id()))
+        self.send(&app, &mut Outgoing::event(&app, event)?, Some(skipped.shared_id()))
     }
 
     /// Same as [`broadcast`](Self::broadcast), but sends `body` unchanged on the given route.

@@ -70,13 +70,19 @@ impl Request for Membership {
 pub(crate) struct HasMember {
     group: String,
     session: u64,
+    alias: Option<SessionId>,
     /// A node may not know yet that the member's user has logged out.
     generation: u32,
 }
 
 impl HasMember {
     pub(crate) fn of(group: &str, session: &Session) -> Self {
-        Self { group: group.to_owned(), session: session.id().get(), generation: session.generation() }
+        Self {
+            group: group.to_owned(),
+            session: session.id().get(),
+            alias: session.open_alias(),
+            generation: session.generation(),
+        }
     }
 }
 
@@ -85,8 +91,10 @@ impl Request for HasMember {
     type Response = bool;
 
     fn run(&self, app: &AppContext) -> bool {
-        let member = app.groups.find(&self.group).and_then(|group| group.member(SessionId::of(self.session)));
-        member.is_some_and(|member| member.generation() == self.generation)
+        let id = SessionId::of(self.session);
+        let member = app.groups.find(&self.group).and_then(|group| group.member_or_twin(id, self.alias));
+        // A twin counts its own generations.
+        member.is_some_and(|member| member.id() != id || member.generation() == self.generation)
     }
 
     fn merge(&self, sum: &mut bool, other: bool) {
@@ -99,6 +107,7 @@ impl Request for HasMember {
 pub(crate) struct Removal {
     group: String,
     session: u64,
+    alias: Option<SessionId>,
     /// A late removal must spare the session's next user.
     generation: u32,
     /// Whether the receiver is the session's gate, and repeats the request on its own links.
@@ -108,7 +117,8 @@ pub(crate) struct Removal {
 impl Removal {
     pub(crate) fn of(group: &str, session: &Session) -> Self {
         let generation = session.generation();
-        Self { group: group.to_owned(), session: session.id().get(), generation, is_relayed: false }
+        let alias = session.open_alias();
+        Self { group: group.to_owned(), session: session.id().get(), alias, generation, is_relayed: false }
     }
 
     pub(crate) fn through_gate(self) -> Self {
@@ -122,11 +132,12 @@ impl Request for Removal {
 
     fn run(&self, app: &AppContext) {
         let id = SessionId::of(self.session);
-        let member = app.groups.find(&self.group).and_then(|group| group.member(id));
+        let member = app.groups.find(&self.group).and_then(|group| group.member_or_twin(id, self.alias));
         // On the session's gate, the membership may still arrive from the previous gate.
         let session = member.or_else(|| app.open_sessions.get(id));
         let Some(session) = session else { return };
-        if session.generation() > self.generation {
+        // A twin counts its own generations.
+        if session.id() == id && session.generation() > self.generation {
             return;
         }
 

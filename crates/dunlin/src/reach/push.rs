@@ -24,7 +24,7 @@ const LOGIN_OWNER: &str = "(login directory)";
 pub struct Push {
     pub(crate) content: PushContent<'static>,
     pub(crate) to: Recipients,
-    /// IDs of sessions to skip.
+    /// IDs or aliases of sessions to skip.
     pub(crate) except: BTreeSet<u64>,
 }
 
@@ -88,6 +88,13 @@ impl Push {
         is_named && !self.except.contains(&id.get())
     }
 
+    /// Whether `except` names a session, by its ID or its alias.
+    pub(crate) fn skips(&self, session: &Session) -> bool {
+        let is_named = |id: SessionId| self.except.contains(&id.get());
+        // The alias is on a cache line that a push doesn't otherwise read.
+        is_named(session.id()) || (session.id().is_bridged() && session.alias().is_some_and(is_named))
+    }
+
     /// Finds the recipients on this node: the members that it has added, wherever their clients are, or
     /// else the addressed sessions for which `is_own` holds.
     pub(crate) fn recipients(&self, app: &AppContext, is_own: impl Fn(&Session) -> bool) -> Arc<[Session]> {
@@ -117,9 +124,7 @@ impl Push {
         sessions: &[Session],
         skipped: &HashSet<SessionId>,
     ) -> Result<Delivery, BroadcastError> {
-        let is_recipient = |session: &Session| {
-            !self.except.contains(&session.id().get()) && !skipped.contains(&session.id())
-        };
+        let is_recipient = |session: &Session| !self.skips(session) && !skipped.contains(&session.id());
         deliver(app, sessions, &mut Outgoing::new(app, self.content.clone()), is_recipient)
     }
 

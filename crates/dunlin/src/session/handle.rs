@@ -8,7 +8,7 @@
 //! `identity.rs` tracks what the client has proved, and `approval.rs` when the application accepted that.
 //! `grants.rs` ends what a login was granted. `values.rs` stores typed values, and `teardown.rs` ends the
 //! session. `holding.rs` tells a remote session's gate what it would lose with this node.
-//! `past_rooms.rs` drops the pushes of superseded rooms.
+//! `past_rooms.rs` drops the pushes of superseded rooms. `origin.rs` identifies a Go gate's client.
 //!
 //! Invariants: a session ends once, and its methods then return typed errors; a push never waits; no lock is
 //! held while application code runs.
@@ -26,6 +26,7 @@ mod imposed;
 mod later_homes;
 mod login;
 mod moves;
+mod origin;
 mod output;
 mod past_rooms;
 mod seatings;
@@ -63,6 +64,7 @@ pub(crate) use self::imposed::sent_before_logout;
 use self::later_homes::LaterHomes;
 pub use self::login::BindError;
 pub(crate) use self::login::{ClientId, SessionLogin};
+use self::origin::Origin;
 use self::output::Out;
 pub(crate) use self::seatings::PendingSeat;
 pub(crate) use self::trial::Occasion;
@@ -146,6 +148,7 @@ pub(crate) struct SessionSeed {
     pub(crate) id: SessionId,
     pub(crate) home: Home,
     pub(crate) remote_addr: Option<SocketAddr>,
+    pub(crate) alias: Option<SessionId>,
     pub(crate) transport: Transport,
     pub(crate) abilities: ClientAbilities,
     /// Only the gate knows it. Elsewhere, and for a protocol adapter, it is `Dunlin`.
@@ -192,7 +195,7 @@ struct Inner {
     later_homes: OnceLock<Box<LaterHomes>>,
     out: Mutex<Out>,
     connected_at: Instant,
-    remote_addr: Option<SocketAddr>,
+    origin: Origin,
 }
 
 #[derive(Default)]
@@ -245,7 +248,7 @@ impl Session {
             home: seed.home,
             later_homes: OnceLock::new(),
             connected_at,
-            remote_addr: seed.remote_addr,
+            origin: Origin::new(seed.remote_addr, seed.alias),
             transport: seed.transport,
             abilities: AtomicU8::new(seed.abilities.to_bits()),
             kind: seed.kind,
@@ -282,6 +285,7 @@ impl Session {
             id,
             home: Home::NoClient(app),
             remote_addr: None,
+            alias: None,
             transport: Transport::Tcp,
             abilities: ClientAbilities::default(),
             kind: ClientKind::Dunlin,
@@ -305,7 +309,7 @@ impl Session {
     /// Returns the client's address, or `None` for an in-process client.
     #[must_use]
     pub fn remote_addr(&self) -> Option<SocketAddr> {
-        self.later_endpoint().map_or(self.0.remote_addr, |endpoint| endpoint.remote_addr)
+        self.later_endpoint().map_or(self.0.origin.addr(), |endpoint| endpoint.remote_addr)
     }
 
     /// Returns how the client is connected.

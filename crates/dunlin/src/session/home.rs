@@ -202,6 +202,7 @@ mod tests {
             id: SessionId::of(7),
             home: Home::Gate(gate.clone()),
             remote_addr: None,
+            alias: None,
             transport: Transport::WebSocket,
             abilities: ClientAbilities::default(),
             kind: dunlin_wire::ClientKind::Dunlin,

@@ -87,6 +87,7 @@ impl Session {
             is_websocket: self.transport() == Transport::WebSocket,
             is_bound_by_handler: state.uid.is_some() && !state.is_bound_by_validator,
             is_manual: state.is_manual,
+            alias: self.alias().unwrap_or(SessionId::NONE).get(),
             ..client
         }
     }

@@ -348,6 +348,7 @@ pub(in crate::cluster) fn seed(id: SessionId, home: Home, client: Option<&Client
         id,
         home,
         remote_addr: client.and_then(|client| client.remote_addr.parse().ok()),
+        alias: client.map(|client| SessionId::of(client.alias)).filter(|alias| *alias != SessionId::NONE),
         transport: if is_websocket { Transport::WebSocket } else { Transport::Tcp },
         // Only the gate encodes packets for the client.
         abilities: dunlin_wire::ClientAbilities::default(),

@@ -3,8 +3,8 @@
 //!
 //! After a join, the new holder asks the session's gate, which has a link to every holder, to look for others
 //! and evict all but one. An evicted holder sends the member a gap notice, behind its last duplicate. No call
-//! or broadcast waits for any of this. A Go gate takes no part, so each node that it calls acts for it. Those
-//! nodes give its client different session IDs, and so can't find each other's memberships.
+//! or broadcast waits for any of this. A Go gate takes no part, so each node that it calls acts for it. It
+//! doesn't know which other nodes the client has called, so it asks all that have services.
 //!
 //! Invariant: a membership is evicted only if it hasn't ended or been kept since it was stamped, and the
 //! keeper has confirmed its own after that. So concurrent arbitrations leave a holder, whichever keepers they
@@ -17,12 +17,12 @@ use bytes::Bytes;
 use dunlin_cluster_proto::frame::ReachRequest;
 use dunlin_ids::NodeId;
 use dunlin_links::Peer;
-use dunlin_registry::nodes::NodeState;
+use dunlin_registry::nodes::{NodeRecord, NodeState};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::receiving::respond;
-use super::{ClusterReach, State, TICK_INTERVAL, keys, report_gaps};
+use super::{ClusterReach, State, TICK_INTERVAL, keys, other_nodes, report_gaps};
 use crate::context::AppContext;
 use crate::group::{Effect, LocalGroup};
 use crate::reach::{RESPONSE_TIMEOUT, Scope};
@@ -44,6 +44,7 @@ const ATTEMPTS_MAX: usize = 120;
 struct Member {
     group: String,
     session: u64,
+    alias: Option<SessionId>,
     generation: u32,
     /// The memberships that an [`EVICT`] ends, by node ID.
     stamps: BTreeMap<u64, Stamp>,
@@ -57,6 +58,8 @@ type Stamp = u64;
 struct Confirmation {
     /// Only the response to [`HOLDS`] has one.
     stamp: Option<Stamp>,
+    /// See [`Session::outranks_guests`].
+    outranks_guests: bool,
 }
 
 #[derive(Default)]
@@ -73,6 +76,7 @@ impl ClusterReach {
         let member = Member {
             group: group.to_owned(),
             session: session.id().get(),
+            alias: session.open_alias(),
             generation: session.generation(),
             stamps: BTreeMap::new(),
         };
@@ -112,10 +116,9 @@ impl ClusterReach {
             return group.clear_stamp(session.id()).then(Confirmation::default);
         }
 
-        state.last_stamp += 1;
-        let stamp = group.stamp(session.id(), state.last_stamp)?;
+        let stamp = state.stamp(&group, &session)?;
         if kind != EVICT {
-            return Some(Confirmation { stamp: Some(stamp) });
+            return Some(Confirmation { stamp: Some(stamp), outranks_guests: session.outranks_guests() });
         }
         if member.stamps.get(&self.mesh.id().0) != Some(&stamp) {
             return None;
@@ -162,9 +165,7 @@ impl ClusterReach {
         }
 
         let own = self.mesh.id();
-        let key = keys::of_group(&member.group);
-        let copies = self.known_copies(session);
-        let mut candidates = BTreeSet::from_iter(self.holders_among(key, copies.as_deref()));
+        let mut candidates = self.possible_holders(session, member);
         candidates.insert(new_holder);
         if self.run_as_holder(HOLDS, member).is_some() {
             candidates.insert(own);
@@ -175,11 +176,24 @@ impl ClusterReach {
             if holders.len() > 1 && !self.evict_all_but_one(session, member, holders).await {
                 return false;
             }
-            if session.nodes_with_copies().iter().any(|node| silent.contains(node)) {
+            let may_have_twin = member.alias.is_some() && !silent.is_empty();
+            if may_have_twin || session.nodes_with_copies().iter().any(|node| silent.contains(node)) {
                 return false;
             }
         }
         self.can_arbitrate(session)
+    }
+
+    fn possible_holders(&self, session: &Session, member: &Member) -> BTreeSet<NodeId> {
+        if member.alias.is_none() {
+            let copies = self.known_copies(session);
+            return BTreeSet::from_iter(self.holders_among(keys::of_group(&member.group), copies.as_deref()));
+        }
+
+        // A stall can hide two holders' subscriptions from each other, and no gate sees both.
+        let nodes = self.mesh.nodes();
+        let backends = other_nodes(&nodes, &self.mesh.record).filter(|node| !node.services.is_empty());
+        backends.map(NodeRecord::node_id).collect()
     }
 
     /// During a move, a membership may be in transit between two gates.
@@ -193,7 +207,7 @@ impl ClusterReach {
         member: &Member,
         mut holders: BTreeMap<NodeId, Confirmation>,
     ) -> bool {
-        let Some(keeper) = self.choose_keeper(session, holders.keys().copied()) else { return true };
+        let Some(keeper) = self.choose_keeper(session, &holders) else { return true };
         holders.remove(&keeper);
 
         let Responses { confirmed, .. } = self.ask_about(member, KEEP, BTreeSet::from([keeper])).await;
@@ -208,14 +222,16 @@ impl ClusterReach {
         responses.confirmed.len() == holders.len()
     }
 
-    /// Prefers the gate, whose membership lasts as long as the session, and then the nodes that are up.
-    fn choose_keeper(&self, session: &Session, holders: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+    /// Prefers the gate, whose membership lasts as long as the session, then a twin that has a user, and then
+    /// the nodes that are up.
+    fn choose_keeper(&self, session: &Session, holders: &BTreeMap<NodeId, Confirmation>) -> Option<NodeId> {
         let gate = if session.is_remote() { None } else { Some(self.mesh.id()) };
         let nodes = self.mesh.nodes();
-        holders.max_by_key(|&node| {
+        let keeper = holders.iter().max_by_key(|&(&node, holder)| {
             let is_up = nodes.get(node).is_some_and(|record| record.state() == NodeState::Up);
-            (Some(node) == gate, is_up, node)
-        })
+            (Some(node) == gate, holder.outranks_guests, is_up, node)
+        });
+        keeper.map(|(node, _)| *node)
     }
 
     /// Runs a request on these nodes, which may include this one.
@@ -252,10 +268,11 @@ impl ClusterReach {
 impl Member {
     /// Finds the membership on this node, unless a move or a takeover may still change its holders.
     fn find_settled(&self, app: &AppContext, state: &State) -> Option<(LocalGroup, Session)> {
-        let id = SessionId::of(self.session);
         let group = app.groups.find(&self.group)?;
-        let session = group.member(id)?;
-        let is_same = session.generation() == self.generation && !session.is_closed();
+        let session = group.member_or_twin(SessionId::of(self.session), self.alias)?;
+        let id = session.id();
+        let is_twin = id.get() != self.session;
+        let is_same = (is_twin || session.generation() == self.generation) && !session.is_closed();
 
         let key = group.digest(keys::of_group);
         let is_settled = !state.transits.is_moving(id)
@@ -283,5 +300,5 @@ async fn request_with_retries(reach: Weak<ClusterReach>, session: Session, membe
 
 fn response_of(confirmation: Option<Confirmation>) -> Bytes {
     let Some(confirmation) = confirmation else { return Bytes::new() };
-    serde_json::to_vec(&confirmation).expect("a confirmation has only a number").into()
+    serde_json::to_vec(&confirmation).expect("a confirmation has only a number and a flag").into()
 }

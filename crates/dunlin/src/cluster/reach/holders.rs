@@ -74,6 +74,11 @@ impl ClusterReach {
 
     /// Returns the other nodes that have a copy of the session, or `None` if this node may not know them all.
     pub(super) fn known_copies(&self, session: &Session) -> Option<Vec<NodeId>> {
+        // The nodes that a Go gate's client has called don't report to each other.
+        if session.alias().is_some() {
+            return None;
+        }
+
         let may_lack_copies = self.state.lock().transits.may_lack_copies(session.id());
         if may_lack_copies || !session.is_served_here() { None } else { Some(session.nodes_with_copies()) }
     }

@@ -6,6 +6,9 @@
 //! holder has named its positions, and continues from those. If a stall defeats that, the member receives a
 //! gap notice.
 //!
+//! Behind a Go gate, each node has its own login. There a guest withdraws its membership if the previous
+//! holder knows the user.
+//!
 //! Invariant: a node gives a membership up only once the other one receives all broadcasts that it doesn't.
 //! When in doubt it keeps its own, and leaves the decision to the gate (`arbitration.rs`).
 
@@ -32,13 +35,19 @@ use crate::service::BoxFuture;
 use crate::session::{Session, SessionId};
 
 /// The kind of request whose body is a [`Takeover`]. A node that gives the membership up responds with its
-/// [`Positions`], and any other with nothing.
+/// [`Positions`], and any other with [`WITHDRAW`] or nothing.
 pub(super) const TAKEOVER: &str = "takeover";
+
+/// The response of a node that keeps the membership, because only its session has a user.
+const WITHDRAW: &[u8] = b"withdraw";
 
 #[derive(Serialize, Deserialize)]
 struct Takeover {
     group: String,
     session: u64,
+    alias: Option<SessionId>,
+    /// Whether the sender withdraws in favor of a twin that has a user.
+    is_guest: bool,
     generation: u32,
     /// The session's gate. If that has changed, the sender's membership may have moved to the receiver.
     gate: u64,
@@ -53,6 +62,8 @@ struct RunningTakeover {
     session: Session,
     /// Where the previous holders have stopped.
     delivered: Vec<Positions>,
+    /// Whether the previous holder has kept the membership, and so has delivered the backlog.
+    has_withdrawn: bool,
 }
 
 impl ClusterReach {
@@ -117,16 +128,20 @@ impl ClusterReach {
             key,
             session: session.without_call(),
             delivered: Vec::new(),
+            has_withdrawn: false,
         })
     }
 
     pub(super) fn handle_takeover(&self, app: &AppContext, peer: &Arc<Peer>, request: &ReachRequest) {
         let id = request.id;
         let takeover = serde_json::from_slice::<Takeover>(&request.body).ok();
-        let takeover = takeover.filter(|takeover| self.can_give_up(app, takeover, peer.node_id()));
-        let (Some(takeover), Some(runtime)) = (takeover, app.runtime()) else {
+        let member = takeover.as_ref().and_then(|takeover| self.find_member(app, takeover, peer.node_id()));
+        let (Some(takeover), Some(member), Some(runtime)) = (takeover, member, app.runtime()) else {
             return respond(peer, id, Bytes::new());
         };
+        if takeover.is_guest && member.id().get() != takeover.session && member.outranks_guests() {
+            return respond(peer, id, Bytes::from_static(WITHDRAW));
+        }
 
         // A broadcast from before the other node subscribed may still be on its way to this one.
         let flushing = self.state.lock().sources.flush(Instant::now());
@@ -151,9 +166,10 @@ impl ClusterReach {
         });
     }
 
-    fn can_give_up(&self, app: &AppContext, takeover: &Takeover, taker: NodeId) -> bool {
+    /// Returns the member if this node can give it up.
+    fn find_member(&self, app: &AppContext, takeover: &Takeover, taker: NodeId) -> Option<Session> {
         let state = self.state.lock();
-        self.member_to_give_up(app, &state, takeover, taker).is_some()
+        self.member_to_give_up(app, &state, takeover, taker).map(|(_, member)| member)
     }
 
     /// Ends a membership under the lock that a push holds to find its recipients, so the positions are exact.
@@ -182,10 +198,12 @@ impl ClusterReach {
         takeover: &Takeover,
         taker: NodeId,
     ) -> Option<(LocalGroup, Session)> {
-        let id = SessionId::of(takeover.session);
         let group = app.groups.find(&takeover.group)?;
-        let member = group.member(id)?;
-        let is_same = member.generation() == takeover.generation && self.gate_of(&member) == takeover.gate;
+        let member = group.member_or_twin(SessionId::of(takeover.session), takeover.alias)?;
+        let id = member.id();
+        let is_twin = id.get() != takeover.session;
+        let is_same =
+            is_twin || (member.generation() == takeover.generation && self.gate_of(&member) == takeover.gate);
 
         // Two nodes that add the session at once must not both give it up.
         let key = group.digest(keys::of_group);
@@ -255,7 +273,7 @@ impl RunningTakeover {
     }
 
     /// Returns the positions of the nodes that have given the membership up in time.
-    async fn ask_holders(&self, reach: &ClusterReach, deadline: Instant) -> Vec<Positions> {
+    async fn ask_holders(&mut self, reach: &ClusterReach, deadline: Instant) -> Vec<Positions> {
         let holders = reach.find_holders(self.key, &self.session).await;
         // The session may have left meanwhile, and joined again on one of those nodes.
         if self.group.member(self.session.id()).is_none() {
@@ -265,10 +283,14 @@ impl RunningTakeover {
         let takeover = Takeover {
             group: self.group.name().to_owned(),
             session: self.session.id().get(),
+            alias: self.session.open_alias(),
+            is_guest: self.session.alias().is_some() && !self.session.outranks_guests(),
             generation: self.session.generation(),
             gate: reach.gate_of(&self.session),
         };
         let body = serde_json::to_vec(&takeover).expect("a takeover has only a text and numbers");
+        let stamp =
+            if takeover.is_guest { reach.state.lock().stamp(&self.group, &self.session) } else { None };
         let scope = match &holders {
             Some(holders) => Scope::Nodes(holders),
             None => Scope::Holders(self.group.name()),
@@ -279,12 +301,30 @@ impl RunningTakeover {
         for (holder, mut response) in responses {
             let outcome = timeout_at(deadline, &mut response).await;
             match outcome {
+                Ok(Ok(body)) if body == WITHDRAW => self.withdraw(reach, stamp),
                 Ok(Ok(body)) => delivered.extend(serde_json::from_slice::<Positions>(&body).ok()),
                 Ok(Err(_)) => {}
                 Err(_) => reach.watch_late_response(self.key, self.session.clone(), (holder, response)),
             }
         }
         delivered
+    }
+
+    /// Ends this node's membership, unless the session has left and joined again since it got `stamp`.
+    fn withdraw(&mut self, reach: &ClusterReach, stamp: Option<u64>) {
+        self.has_withdrawn = true;
+
+        let mut state = reach.state.lock();
+        if state.stamp(&self.group, &self.session) != stamp {
+            return;
+        }
+        let effect = self.group.release(&self.session);
+        drop(state);
+
+        // Hooks are application code, so they run after unlocking.
+        if effect == Ok(Effect::FirstOrLast) {
+            self.group.report_change();
+        }
     }
 
     /// Whether a previous holder has delivered pushes that this node may have yet to receive.
@@ -304,7 +344,9 @@ impl Drop for RunningTakeover {
     fn drop(&mut self) {
         // More pushes can arrive while the lock is released.
         while let Some(backlog) = self.drain_or_end() {
-            backlog.send(&self.session, &self.delivered);
+            if !self.has_withdrawn {
+                backlog.send(&self.session, &self.delivered);
+            }
         }
     }
 }

@@ -100,23 +100,24 @@ impl ClusterReach {
         let now = Instant::now();
 
         let group = push.to.groups().first().and_then(|name| app.groups.find(name));
-        let is_member = |id: &SessionId| group.as_ref().is_some_and(|group| group.member(*id).is_some());
+        let member = |id: SessionId| group.as_ref()?.member(id);
 
         // The members can change meanwhile, so only one from before and after is certain to be a recipient.
         let mut state = self.state.lock();
-        let held_author = author.filter(is_member);
+        let held_author = author.filter(|id| member(*id).is_some());
         let earlier_joiners = state.takeovers.members(app, push, &keys);
         let (sessions, skipped) = state.transits.recipients(app, push);
-        let held_author = held_author.filter(|id| is_member(id) && !skipped.contains(id));
-        frame.except.extend(held_author.map(SessionId::get));
+        let held_author = held_author.filter(|id| !skipped.contains(id)).and_then(member);
+        frame.except.extend(held_author.as_ref().map(|author| author.shared_id().get()));
 
         // Another node may deliver to these sessions too: as their second holder, or for the same Go gate.
         if frame.groups.is_empty() {
             let foreign = sessions.iter().filter(|session| session.is_remote() && session.is_served_here());
-            frame.except.extend(foreign.map(|session| session.id().get()));
+            frame.except.extend(foreign.map(|session| session.shared_id().get()));
         }
         for id in state.takeovers.members(app, push, &keys) {
-            if earlier_joiners.contains(&id) || sessions.iter().any(|session| session.id().get() == id) {
+            if earlier_joiners.contains(&id) || sessions.iter().any(|session| session.shared_id().get() == id)
+            {
                 frame.except.push(id);
             }
         }

@@ -86,14 +86,14 @@ impl Takeovers {
         }
     }
 
-    /// Returns the IDs of the sessions that have been added to a push's groups, and are being taken over.
+    /// Returns the shared IDs of the new members of a push's groups that are being taken over.
     pub(super) fn members(&self, app: &AppContext, push: &Push, keys: &[Key]) -> BTreeSet<u64> {
         let mut members = BTreeSet::new();
         for (name, key) in push.to.groups().iter().zip(keys) {
             let Some(entries) = self.by_group.get(key) else { continue };
             let Some(group) = app.groups.find(name) else { continue };
-            let added = entries.iter().filter(|entry| group.member(entry.session).is_some());
-            members.extend(added.map(|entry| entry.session.get()));
+            let added = entries.iter().filter_map(|entry| group.member(entry.session));
+            members.extend(added.map(|member| member.shared_id().get()));
         }
         members
     }
@@ -117,7 +117,7 @@ impl Takeovers {
             // A session that has left and joined again has two entries, and the later one counts.
             for entry in entries.iter_mut().rev() {
                 let Some(member) = group.member(entry.session) else { continue };
-                if push.except.contains(&entry.session.get()) || skipped.sessions.contains(&entry.session) {
+                if push.skips(&member) || skipped.sessions.contains(&entry.session) {
                     continue;
                 }
 

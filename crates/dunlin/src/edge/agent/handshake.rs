@@ -58,7 +58,7 @@ impl Agent {
         let Endpoint { remote_addr, transport } = self.endpoint(ctx);
         let id = ctx.app().session_ids.next();
         let home = Home::Shard { shard: ctx.shard.clone(), slot: ctx.key };
-        let seed = SessionSeed { id, home, remote_addr, transport, abilities, kind };
+        let seed = SessionSeed { id, home, remote_addr, alias: None, transport, abilities, kind };
         self.session.insert(Session::new(seed)).clone()
     }
 

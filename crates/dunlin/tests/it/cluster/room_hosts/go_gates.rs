@@ -1,5 +1,7 @@
 //! A Go nano gate knows nothing about rooms, so the node that it calls relays its calls.
 
+mod groups;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,32 +18,45 @@ use super::{NodeName, Table};
 use crate::cluster::bare_gate::{BareGate, call};
 use crate::variants::logged_in;
 
-/// Stands in for a Go gate. It has a registry of its own, and calls one node by nano's protocol.
+/// Stands in for a Go gate. It has a registry of its own, and calls nodes by nano's protocol.
 struct GoGate {
     host: Arc<BareGate>,
+    /// The first of its nodes.
     peer: Arc<Peer>,
-    _links: Arc<Cluster>,
-    _record: Announced,
+    links: Arc<Cluster>,
+    _records: Vec<Announced>,
 }
 
 impl GoGate {
     async fn start(network: &MemoryNetwork, node: &Node) -> Self {
+        Self::start_at(network, &network.addr_of("gate"), &[(node, "Any")]).await
+    }
+
+    /// Starts a gate that knows each node by a service's name.
+    async fn start_at(network: &MemoryNetwork, addr: &str, nodes: &[(&Node, &str)]) -> Self {
         let registry = MemoryRegistry::new();
-        let record = announce_as_go_node(&registry, node, "Any").await;
+        let mut records = Vec::new();
+        for (node, service) in nodes {
+            records.push(announce_as_go_node(&registry, node, service).await);
+        }
 
         let host = Arc::new(BareGate::default());
         let options = StartOptions { bridge: Some(dunlin_nano::start), ..StartOptions::default() };
-        let config = config(network, &registry, "gate");
+        let config = ClusterConfig::new("gate", addr.to_owned()).registry(registry).network(network.clone());
         let links = Cluster::start(&config, Offer::default(), options, host.clone()).await.unwrap();
-        let peer = links.peers_with("Any")[0].clone();
-        timeout(Duration::from_secs(60), peer.wait_up()).await.unwrap();
-        Self { host, peer, _links: links, _record: record }
+        for (_, service) in nodes {
+            let peer = links.peers_with(service)[0].clone();
+            timeout(Duration::from_secs(60), peer.wait_up()).await.unwrap();
+        }
+        let peer = links.peers_with(nodes[0].1)[0].clone();
+        Self { host, peer, links, _records: records }
     }
 }
 
 async fn announce_as_go_node(registry: &MemoryRegistry, node: &Node, service: &str) -> Announced {
     let record = NodeRecord {
-        id: 7,
+        id: node.record().unwrap().id,
+        name: service.to_owned(),
         urls: vec![node.record().unwrap().urls[0].replace("http://", "nano://")],
         services: vec![service.to_owned()],
         state: NodeState::Up.into(),
