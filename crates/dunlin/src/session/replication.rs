@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::frames::{client_of, replica_of};
 use super::handle::{Approval, EndedGrants, Grants, State};
-use super::{Claims, Home, Session, SessionChange, SessionLogin, Transport};
+use super::{Claims, Home, Session, SessionChange, SessionId, SessionLogin, Transport};
 use crate::context::unix_us;
 
 pub(crate) type Replica = replica::Replica<Bytes, Option<SessionLogin>>;
