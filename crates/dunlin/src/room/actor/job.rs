@@ -315,10 +315,11 @@ impl QueuedRoomCall {
             && self.room_call.was_admitted
             && let Err(error) = &result
         {
-            // An ephemeral room can't be compared, but a rejection usually precedes any change.
+            // An ephemeral room can't be compared, but a rejection usually precedes any change. A push to
+            // a closed session is no rejection: it fails wherever the handler happens to be.
             let has_changed = match outline_before {
                 Some(before) => self.outline(instance) != Some(before),
-                None => (500..600).contains(&error.code()),
+                None => matches!(error.code(), Error::CLOSED | 500..600),
             };
             if has_changed {
                 room.handle_failed_entry(call.session());

@@ -79,7 +79,7 @@ pub enum Left {
     /// An `ephemeral` room can't tell that, so its handler must leave nothing behind.
     ///
     /// To detect a change, dunlin compares 4,096 items of the room's collections, and the length and first
-    /// items of any further one. In an `ephemeral` room, the hook runs after any 5xx error.
+    /// items of any further one. In an `ephemeral` room, the hook runs after 499 or any 5xx error.
     Failed,
 }
 

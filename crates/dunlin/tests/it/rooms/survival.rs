@@ -370,7 +370,11 @@ impl Hall {
         }
 
         self.guests.push(user.to_string());
-        if &*user == "unlucky" { Err(Error::unavailable("no profile")) } else { Ok(self.guests.clone()) }
+        match &*user {
+            "unlucky" => Err(Error::unavailable("no profile")),
+            "gone" => Err(Error::new(Error::CLOSED, "the session is closed")),
+            _ => Ok(self.guests.clone()),
+        }
     }
 
     #[left]
@@ -387,13 +391,13 @@ async fn an_ephemeral_room_cleans_up_after_a_failure_but_not_after_a_rejection()
     let app = gate().rooms::<Hall>().state(journal.clone());
     let ann = user(&app, "ann").await;
     ann.request::<Value>("Hall.enter", "hall").await.unwrap();
-    for name in ["banned", "unlucky"] {
+    for name in ["banned", "unlucky", "gone"] {
         user(&app, name).await.request::<Value>("Hall.enter", "hall").await.unwrap_err();
     }
 
     let bob = user(&app, "bob").await;
     assert_eq!(bob.request::<Vec<String>>("Hall.enter", "hall").await.unwrap(), ["ann", "bob"]);
-    assert_eq!(journal.entries(), ["unlucky Failed"]);
+    assert_eq!(journal.entries(), ["unlucky Failed", "gone Failed"]);
 }
 
 /// Its ticks only change it while the bomb is burning.
