@@ -103,10 +103,13 @@ impl Room {
     /// Removes the members that an entering session replaces. Their `#[left]` must run before its call.
     pub(in crate::room) fn make_place(&self, session: &Session) -> Result<()> {
         self.end_previous_users_seat(session);
-        let Some(user) = session.uid() else { return Ok(()) };
         if session.is_closed() || self.contains(session) {
             return Ok(());
         }
+        let Some(user) = session.uid() else {
+            self.lock().state.take_over_hold(session, Instant::now());
+            return Ok(());
+        };
 
         if self.replace_expected(&user) {
             self.lock().state.promise_place(session.id().get());

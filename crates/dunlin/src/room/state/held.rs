@@ -1,7 +1,7 @@
 //! Held seats: places for sessions that are still leaving their previous rooms.
 //!
-//! Invariant: a held seat stays available to its session until it is used or released, or the limit is
-//! lowered.
+//! Invariant: a held seat stays available to its session until it is used or released, the limit is lowered,
+//! or another session of its user enters.
 
 use std::sync::Arc;
 
@@ -16,6 +16,14 @@ pub(super) struct Hold {
     /// Unset for a guest or a spectator.
     user: Option<Arc<str>>,
     role: Role,
+    /// Whether another session of the user has come since, so that a full room can do without this place.
+    is_spare: bool,
+}
+
+impl Hold {
+    const fn new(session: u64, user: Option<Arc<str>>, role: Role) -> Self {
+        Self { session, user, role, is_spare: false }
+    }
 }
 
 impl<M: Member> RoomState<M> {
@@ -33,7 +41,7 @@ impl<M: Member> RoomState<M> {
             return Err(Full);
         }
         if !self.has_own_place(member) {
-            self.held.push(Hold { session: member.id(), user: member.user(), role: Role::Member });
+            self.held.push(Hold::new(member.id(), member.user(), Role::Member));
         }
         Ok(())
     }
@@ -43,7 +51,7 @@ impl<M: Member> RoomState<M> {
         if !self.has_spectator_place(id, spectators_max) {
             return Err(Full);
         }
-        self.held.push(Hold { session: id, user: None, role: Role::Spectator });
+        self.held.push(Hold::new(id, None, Role::Spectator));
         Ok(())
     }
 
@@ -55,20 +63,26 @@ impl<M: Member> RoomState<M> {
 
     /// Holds a seat that the room has held on its previous host.
     pub(in crate::room) fn restore_held(&mut self, id: u64, user: Option<Arc<str>>) {
-        self.held.push(Hold { session: id, user, role: Role::Member });
+        self.held.push(Hold::new(id, user, Role::Member));
     }
 
-    /// If the room has no other place for `member`, frees a seat that is held for another session of its
-    /// user. That session may have been replaced long before its call gives up.
+    /// If the room has no other place for `member`, frees a seat that is held for a session whose user has
+    /// come with another one, such as `member` itself. That session may have been replaced long before its
+    /// call gives up. If it does enter, it takes its user's seat, as in any full room.
     ///
     /// `member` doesn't become a successor, because a successor doesn't wait for the user's previous room.
     pub(in crate::room) fn take_over_hold(&mut self, member: &M, now: Instant) {
-        let Some(user) = member.user() else { return };
+        let user = member.user();
+        let is_of_same_user = |hold: &Hold| user.is_some() && hold.user == user;
+        for hold in &mut self.held {
+            hold.is_spare |= is_of_same_user(hold) && hold.session != member.id();
+        }
         if self.successor == Some(member.id()) || self.has_place(member, now) {
             return;
         }
 
-        if let Some(index) = self.held.iter().position(|hold| hold.user.as_ref() == Some(&user)) {
+        let own = self.held.iter().position(is_of_same_user);
+        if let Some(index) = own.or_else(|| self.held.iter().position(|hold| hold.is_spare)) {
             self.held.remove(index);
         }
     }

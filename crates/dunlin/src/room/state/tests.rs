@@ -467,6 +467,23 @@ fn a_held_seat_keeps_its_user_through_a_move() {
 }
 
 #[test]
+fn a_user_who_has_entered_keeps_no_second_seat_for_an_earlier_session() {
+    let now = Instant::now();
+    let mut state = Model::new(3, IDLE, now);
+    // The session 7 was an earlier one of the user 2.
+    state.restore_held(7, Some("2".into()));
+    state.hold(&3, now).unwrap();
+
+    for (session, has_place) in [(2, true), (4, true), (5, false), (3, true)] {
+        state.take_over_hold(&session, now);
+        assert_eq!(state.admit(&session, now).is_ok(), has_place, "session {session}");
+        if has_place {
+            state.enter(session);
+        }
+    }
+}
+
+#[test]
 fn a_lower_limit_cancels_the_held_seats_that_no_longer_fit() {
     let now = Instant::now();
     for (members_max, admitted) in [(0, [false, false]), (2, [true, false]), (3, [true, true])] {
