@@ -4,10 +4,10 @@
 //! - A client has missed no push, or was notified before the next one arrives. After the faults it is back in its rooms.
 //! - No reset is silent: a handle that shows a new room, or an earlier state of its room, reports that.
 //! - No call runs twice, and each one runs as its user.
-//! - A member has its seat, and a user is never refused by a room in which their own earlier session has the seat.
+//! - A member has its seat, and a user is never rejected by a room in which their own earlier session has the seat.
 //! - A stored room opens again with all its values and scheduled calls. A room that was removed from the store does not come back.
 //! - After the faults the synchronized value of each client equals the room's. No client ever receives a secret of another user or side.
-//! - No call reaches a strict room after a later room with its key has answered.
+//! - No call reaches a strict room after a later room with its key has responded.
 //! - No item of the channel is repeated, reordered or missing without a reset. A removed user gets no later item. After the faults presence equals the
 //!   subscribed users within 6 s plus `linger`.
 //! - The same holds for the items of a reader of Server-Sent Events.
@@ -16,7 +16,7 @@
 //! - An erasure that has succeeded leaves no item, and a new login doesn't lift a removal.
 //! - After a logout, a session gets no later item and no history of the earlier user's channel.
 //!
-//! Without crashes and network faults, a stored room loses no answered call. In a deployment, in addition, each client keeps its session, and a room that
+//! Without crashes and network faults, a stored room loses no acknowledged call. In a deployment, in addition, each client keeps its session, and a room that
 //! moves fails no call, keeps their order and loses no member. With `App::logins`, a push to a user who is online arrives once. The channel fails no
 //! publish, loses no item, causes no reset, and has no event of presence for a user who stays.
 //!

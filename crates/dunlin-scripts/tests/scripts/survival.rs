@@ -77,7 +77,7 @@ fn a_closure_is_a_warning_in_production_but_a_private_method_is_not() {
     assert!(warnings[0].starts_with("rooms.ts:3: `roll` is a closure"), "{warnings:?}");
 }
 
-const COUNTER: &str = "function counter() { let n = 0; return () => n++ }";
+const COUNTING: &str = "function counter() { let n = 0; return () => n++ }";
 
 #[test]
 fn a_counter_in_a_closure_fails_at_startup_unless_the_room_is_ephemeral() {
@@ -86,7 +86,7 @@ fn a_counter_in_a_closure_fails_at_startup_unless_the_room_is_ephemeral() {
         ("next = counter()", "`next` is a closure that counts"),
         ("messages = (() => { let n: number = 0; return { add: () => (n += 1) } })()", "`messages.add` is"),
     ] {
-        let source = |options: &str| format!("{COUNTER} {}", game(&format!("{options} {members}")));
+        let source = |options: &str| format!("{COUNTING} {}", game(&format!("{options} {members}")));
         let error = Project::new(&source("")).load(false).unwrap_err().to_string();
         assert!(error.contains(wanted), "{members}: {error}");
 
@@ -96,7 +96,7 @@ fn a_counter_in_a_closure_fails_at_startup_unless_the_room_is_ephemeral() {
 
 #[test]
 fn an_imported_handler_that_counts_is_a_warning_because_it_may_keep_a_metric() {
-    let source = format!("{COUNTER} {}", game("messages = { add: counter() }"));
+    let source = format!("{COUNTING} {}", game("messages = { add: counter() }"));
     let warnings = Project::new(&source).load(false).unwrap().warnings();
 
     assert!(warnings.len() == 1 && warnings[0].contains("`messages.add` is a closure"), "{warnings:?}");

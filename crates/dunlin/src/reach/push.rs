@@ -128,7 +128,7 @@ impl Push {
         deliver(app, sessions, &mut Outgoing::new(app, self.content.clone()), is_recipient)
     }
 
-    /// Same as [`send`](Self::send), but counts all sessions as refused if the packet is too long.
+    /// Same as [`send`](Self::send), but counts all sessions as `refused` if the packet is too long.
     pub(crate) fn send_counted(
         &self,
         app: &AppContext,
@@ -157,7 +157,7 @@ impl Push {
         }
     }
 
-    /// Fails only if nothing was queued. Otherwise each user whose owner is unreachable counts as refused.
+    /// Fails only if nothing was queued. Otherwise each user whose owner is unreachable counts as `refused`.
     pub(super) async fn send_through_directory(
         &self,
         app: &AppContext,

@@ -1,5 +1,6 @@
 //! A Go gate's client is one member of a named group, although each node has its own session for it.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use dunlin::{App, Event, Group, Groups, Msg, Node, Result, Session, service};
@@ -50,8 +51,8 @@ fn backend() -> App {
 
 struct Backends {
     network: MemoryNetwork,
-    one: Node,
-    two: Node,
+    one: Arc<Node>,
+    two: Arc<Node>,
 }
 
 impl Backends {
