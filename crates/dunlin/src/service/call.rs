@@ -76,7 +76,7 @@ impl Call {
         kind: CallKind,
         body: Bytes,
     ) -> Self {
-        let session = session.for_new_call(origin);
+        let session = session.for_new_call(origin, entry.is_concurrent());
         Self {
             origin,
             session,

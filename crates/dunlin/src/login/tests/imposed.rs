@@ -3,10 +3,12 @@
 use dunlin_wire::login::{CONFIRM_ROUTE, encode_confirmation};
 
 use super::*;
+use crate::RouteOptions;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// `Desk.hand_over` replaces the user a second after it has returned, and `Desk.doze` takes two seconds.
+/// `Desk.hand_over_concurrently` is the first one on a concurrent route.
 fn desk(app: App) -> App {
     let hand_over = |session: Session| async move {
         tokio::spawn(async move {
@@ -21,7 +23,10 @@ fn desk(app: App) -> App {
         Ok(())
     };
     let who = |session: Session| async move { Ok(json!({ "uid": session.uid().as_deref() })) };
-    app.route("Desk.hand_over", hand_over).route("Desk.doze", doze).route("Desk.who", who)
+    app.route("Desk.hand_over", hand_over)
+        .route_with("Desk.hand_over_concurrently", RouteOptions::default().concurrent(), hand_over)
+        .route("Desk.doze", doze)
+        .route("Desk.who", who)
 }
 
 async fn confirming_tab(node: &Node) -> Tab {
@@ -99,6 +104,18 @@ async fn queued_call_of_any_client_does_not_start_as_the_next_user() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn task_of_a_concurrent_call_imposes_its_logout_while_another_call_runs() {
+    let app = desk(gate(Resume::default()));
+    let node = started(&app).await;
+    let mut tab = confirming_tab(&node).await;
+
+    tab.send_request(2, "Desk.doze", Value::Null).await;
+    tab.send_request(3, "Desk.hand_over_concurrently", Value::Null).await;
+    tab.send_request(4, "Desk.who", Value::Null).await;
+    assert_eq!(response_to(&mut tab, 4).await["code"], 409);
+}
+
+#[tokio::test(start_paused = true)]
 async fn confirmation_does_not_release_the_calls_that_precede_it() {
     let app = desk(gate(Resume::default()));
     let node = started(&app).await;
@@ -144,5 +161,19 @@ async fn backends_logout_stops_its_queued_calls_and_stays_unconfirmed_across_a_m
     assert_eq!(tab.me().await["uid"], "bob");
 
     assert_eq!(tab.connect(cluster.node("one"), guest).await["sys"]["login"]["confirm"], Value::Null);
+    assert_eq!(tab.me().await["uid"], "bob");
+}
+
+#[cfg(feature = "cluster")]
+#[tokio::test(start_paused = true)]
+async fn task_of_a_backends_concurrent_call_imposes_its_logout() {
+    let mut cluster = gates::two_gates(|| gate(Resume::default())).await;
+    cluster.start("backend", desk(App::for_tests())).await.unwrap();
+    let mut tab = confirming_tab(cluster.node("one")).await;
+    tab.request("Desk.hand_over_concurrently", Value::Null).await;
+    sleep(2 * SECOND).await;
+
+    assert_eq!(tab.me().await["code"], 409);
+    confirm(&mut tab, 1).await;
     assert_eq!(tab.me().await["uid"], "bob");
 }

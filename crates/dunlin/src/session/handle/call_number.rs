@@ -11,16 +11,18 @@ use std::sync::atomic::Ordering;
 
 use super::{Session, State};
 use crate::error::{Error, Result};
-use crate::service::CallOrigin;
+use crate::service::{CallOrigin, running_session};
 
 /// The bits for a call's position, which last a thousand calls per second for 17 years.
 const POSITION_BITS: u32 = 39;
-/// Selects what fits of a node's count of rechecks. No call outlasts 16 million of them.
-const RECHECKS_MASK: u64 = u64::MAX >> (POSITION_BITS + 1);
+const CONCURRENT_BIT: u64 = 1 << (POSITION_BITS + 1);
+const RECHECKS_SHIFT: u32 = POSITION_BITS + 2;
+/// Selects what fits of a node's count of rechecks. No call outlasts 8 million of them.
+const RECHECKS_MASK: u64 = u64::MAX >> RECHECKS_SHIFT;
 
-/// From the highest bits down: how many rechecks this node knew when a call began, the call's position among
-/// its session's calls on this node, and whether the client made it. One word holds them, because handles are
-/// copied often.
+/// From the highest bits down: how many rechecks this node knew when a call began, whether the call is
+/// concurrent, its position among its session's calls on this node, and whether the client made it. One word
+/// holds them, because handles are copied often.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct CallNumber(NonZeroU64);
 
@@ -28,7 +30,12 @@ impl CallNumber {
     #[inline]
     fn after(previous: u64, is_from_client: bool, rechecks: u64) -> Self {
         let position = NonZeroU64::MIN.saturating_add(2 * previous + 1);
-        Self(position | u64::from(is_from_client) | (rechecks << (POSITION_BITS + 1)))
+        Self(position | u64::from(is_from_client) | (rechecks << RECHECKS_SHIFT))
+    }
+
+    #[inline]
+    fn concurrent(self) -> Self {
+        Self(self.0 | CONCURRENT_BIT)
     }
 
     const fn position(self) -> u64 {
@@ -37,12 +44,16 @@ impl CallNumber {
 
     /// Restores the call's count of rechecks from its low bits, and the current count.
     const fn rechecks_known(self, now: u64) -> u64 {
-        let since = now.wrapping_sub(self.0.get() >> (POSITION_BITS + 1)) & RECHECKS_MASK;
+        let since = now.wrapping_sub(self.0.get() >> RECHECKS_SHIFT) & RECHECKS_MASK;
         now.saturating_sub(since)
     }
 
     const fn is_from_client(self) -> bool {
         self.0.get() & 1 == 1
+    }
+
+    const fn is_concurrent(self) -> bool {
+        self.0.get() & CONCURRENT_BIT != 0
     }
 }
 
@@ -63,11 +74,12 @@ impl Logout {
 impl Session {
     /// Returns the handle for a call that begins now.
     #[inline]
-    pub(crate) fn for_new_call(self, origin: CallOrigin) -> Self {
+    pub(crate) fn for_new_call(self, origin: CallOrigin, is_concurrent: bool) -> Self {
         let previous = self.0.calls_begun.fetch_add(1, Ordering::Relaxed);
         let is_from_client = matches!(origin, CallOrigin::Client | CallOrigin::Forwarded);
         let rechecks = self.app().recheck_count.load(Ordering::Relaxed);
-        Self(self.0, Some(CallNumber::after(previous, is_from_client, rechecks)))
+        let call = CallNumber::after(previous, is_from_client, rechecks);
+        Self(self.0, Some(if is_concurrent { call.concurrent() } else { call }))
     }
 
     /// Whether this node has learned of a recheck of `uid` since this handle's call began.
@@ -90,6 +102,11 @@ impl Session {
 
     /// Whether this handle's call is the client's own and still runs. A timer's handle outlasts its call.
     pub(super) fn serves_running_call(&self) -> bool {
+        // The end of a concurrent call isn't always recorded, so the tasks that it has spawned never count.
+        if self.1.is_some_and(CallNumber::is_concurrent) && running_session() != Some(self.id()) {
+            return false;
+        }
+
         self.belongs_to_client_call()
             && !self.is_among_first_calls(self.0.calls_ended.load(Ordering::Relaxed))
     }
