@@ -32,6 +32,7 @@ pub(crate) struct ClientLog {
     withheld_errors: LogLimit<1>,
     unconfirmed_logouts: LogLimit<1>,
     irrevocable_tokens: LogLimit<1>,
+    repeatable_pushes: LogLimit<3600>,
     oversized_messages: ErrorLimit,
 }
 
@@ -83,6 +84,17 @@ impl ClientLog {
             host,
             left_out,
             "rejected a request from an origin that is not allowed; see `{setting}`"
+        );
+    }
+
+    /// Logs a push to several groups for a Go gate's client. No node sees all of its copies.
+    #[cold]
+    pub(crate) fn repeatable_push(&self) {
+        let Some(left_out) = self.repeatable_pushes.admit() else { return };
+        tracing::warn!(
+            hint = "add a client to all of those groups on one node, or replace the Go gates",
+            left_out,
+            "a push to several groups may arrive twice, because a Go gate cannot drop duplicates"
         );
     }
 

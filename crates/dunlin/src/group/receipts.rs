@@ -29,6 +29,10 @@ impl Receipts {
     /// Records a delivery, and returns whether the session has had this push before.
     #[cold]
     pub(super) fn is_duplicate(&self, push: u64, session: &Session) -> bool {
+        if session.alias().is_some() {
+            session.app().client_log.repeatable_push();
+        }
+
         // Only the gate sees all copies, and a session that no other node knows has one holder.
         if session.is_remote() || !session.is_on_other_nodes() {
             return false;

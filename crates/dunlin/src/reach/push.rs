@@ -36,7 +36,7 @@ pub enum Recipients {
     /// All members of a group.
     Group(String),
     /// The members of these groups. A member of several receives the event once, but is counted by each node
-    /// that has added it to any of them.
+    /// that has added it to any of them. Behind a Go gate, each of those nodes sends it, and logs a warning.
     Groups(Vec<String>),
     /// All sessions of these users.
     Users(Vec<String>),

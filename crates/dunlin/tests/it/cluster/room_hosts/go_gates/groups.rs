@@ -1,8 +1,10 @@
 //! A Go gate's client is one member of a named group, although each node has its own session for it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dunlin::internal::reach::{Push, Reach, Recipients};
 use dunlin::{App, Event, Group, Groups, Msg, Node, Result, Session, service};
 use dunlin_links::MemoryNetwork;
 use dunlin_registry::MemoryRegistry;
@@ -11,6 +13,7 @@ use tokio::time::sleep;
 
 use super::{GoGate, config};
 use crate::cluster::bare_gate::call;
+use crate::logs::Lines;
 
 const MOMENT: Duration = Duration::from_millis(100);
 /// Longer than an arbitration, or than a dead gate's sessions last.
@@ -197,4 +200,23 @@ async fn an_ended_session_does_not_remove_the_client_to_which_a_restarted_gate_g
     pond(&backends.one).remove(&ended).unwrap();
     sleep(MOMENT).await;
     backends.assert_members(&restarted, &[1]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_push_to_several_groups_warns_of_duplicates_once() {
+    let (lines, _guard) = Lines::caught();
+    let backends = Backends::start().await;
+    let gate = backends.gate().await;
+    gate.request("One", 1, "Pond.join").await;
+    backends.assert_members(&gate, &[1]).await;
+    assert_eq!(lines.with("may arrive twice").len(), 0);
+
+    let to = Recipients::Groups(vec!["pond".to_owned(), "lake".to_owned()]);
+    let push = Push::raw("onLine".to_owned(), r#""hi""#.into(), to, BTreeSet::new());
+    let reach = backends.one.extract::<Reach>().unwrap();
+    for _ in 0..2 {
+        reach.push(&push).await.unwrap();
+    }
+    assert_eq!(gate.recipients().await, [1, 1]);
+    assert_eq!(lines.with("may arrive twice").len(), 1);
 }
