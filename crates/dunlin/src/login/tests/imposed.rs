@@ -8,7 +8,7 @@ use crate::RouteOptions;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// `Desk.hand_over` replaces the user a second after it has returned, and `Desk.doze` takes two seconds.
-/// `Desk.hand_over_concurrently` is the first one on a concurrent route.
+/// `Desk.hand_over_concurrently` is the concurrent version of `Desk.hand_over`.
 fn desk(app: App) -> App {
     let hand_over = |session: Session| async move {
         tokio::spawn(async move {
