@@ -4,7 +4,7 @@ use dunlin_rafthttp::raftpb::Entry;
 
 use super::*;
 use crate::consensus::Persist;
-use crate::log::{Identity, LogConfig, MemDisk};
+use crate::log::{Fate, Identity, LogConfig, MemDisk};
 
 /// Starts a writer; returns its disk, its queue and its results.
 fn start() -> (MemDisk, mpsc::Sender<WriteJob>, mpsc::Receiver<Written>) {
@@ -24,8 +24,10 @@ fn step(index: u64, len: usize) -> WriteJob {
     }
 }
 
+/// Opens what a crash would leave. The disk itself still belongs to the writer, which removes segments.
 fn recovered(disk: &MemDisk) -> crate::log::Recovered {
-    Log::open(disk.clone(), Identity { cluster_id: 1, member_id: 2 }, LogConfig::default()).unwrap().1
+    let copy = disk.crash(|_| Fate::Lost);
+    Log::open(copy, Identity { cluster_id: 1, member_id: 2 }, LogConfig::default()).unwrap().1
 }
 
 #[test]
