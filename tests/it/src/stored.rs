@@ -4,6 +4,7 @@
 //! repeat, which is why each module builds its own application.
 
 mod arenas;
+mod bags;
 mod database;
 mod desks;
 mod duels;

@@ -185,7 +185,7 @@ async fn nested_keys_that_are_data_are_no_rename() {
 
 #[tokio::test(start_paused = true)]
 async fn a_stored_list_of_nested_fields_is_honored() {
-    // Never regenerate these bytes.
+    // A real server saved these bytes. Never regenerate them.
     let store = Store::default();
     store.0.lock().insert("a".to_owned(), Some(include_str!("stored-nested.json").into()));
 

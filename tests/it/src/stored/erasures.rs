@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::time::timeout;
 
 use super::database::Server;
-use super::fixtures::ERASED;
+use super::fixtures::{BAGS, ERASED};
 use super::support::{PATIENCE, becomes, channels, gate_with_log, texts};
 use super::voters::check_listed_keys;
 
@@ -83,5 +83,21 @@ async fn with_postgres_the_registry_of_each_release_keeps_its_image_and_its_log(
         check_listed_keys(&registry, "kept/", keys).await;
         let newest = keys.as_array().unwrap().iter().filter_map(|key| key["mod_revision"].as_u64()).max();
         assert!(registry.put("new", "value", 0).await.unwrap() > newest.unwrap());
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn with_postgres_stored_items_that_sql_published_keep_their_authors() {
+    let server = Server::start();
+    for fixture in BAGS.fixtures() {
+        let database = server.restore(&fixture, "bags.sql.gz");
+        let node = database.serve(gate_with_log()).await;
+        becomes(async || texts(&node, "log:pond").await, json!(["one", "two", "three"])).await;
+
+        // Ann wrote "one", and Bob "three".
+        database.sql("SELECT dunlin.erase_user('ann')");
+        becomes(async || texts(&node, "log:pond").await, json!(["two", "three"])).await;
+        node.stop().await;
     }
 }

@@ -16,7 +16,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// The folders in the order of their releases, each with the start of a SHA-256 hash of its files.
-const RELEASES: [(&str, u32); 11] = [
+const RELEASES: [(&str, u32); 12] = [
     ("c3559cd", 0x2be5_f576),
     ("b0d6e39", 0xe290_590c),
     ("84bf08c", 0x1b3b_d6de),
@@ -28,6 +28,7 @@ const RELEASES: [(&str, u32); 11] = [
     ("18c45de", 0x5ca2_062e),
     ("e1c365b", 0xafa0_d00b),
     ("1f02c73", 0x5689_3471),
+    ("e44f9aa", 0x389c_2c95),
 ];
 
 pub(super) const SERVED: Set = Set::new(&["served"], "c3559cd", "c3559cd");
@@ -57,6 +58,7 @@ pub(super) const ZONES: Set =
     Set::new(&["zones", "zones.sql.gz", "zones-cluster.sql.gz", "zones.json"], "e1c365b", "e1c365b");
 pub(super) const RETURNS: Set = Set::new(&["returns"], "1f02c73", "1f02c73");
 pub(super) const SHELVES: Set = Set::new(&["shelves.tar.gz"], "1f02c73", "1f02c73");
+pub(super) const BAGS: Set = Set::new(&["bags", "bags.sql.gz"], "e44f9aa", "e44f9aa");
 
 // The `stored` modules of `dunlin-scripts` and `dunlin-cli` read these, since they need Node or the command.
 const CHEST: Set = Set::new(&["chest"], "ace54ed", "159b6a0");
@@ -64,7 +66,7 @@ const SOURCE: Set = Set::new(&["source"], "2d1f146", "2d1f146");
 const NPM_PACKAGES: Set = Set::new(&["npm-packages.tar.gz"], "18c45de", "18c45de");
 const MODULES: Set = Set::new(&["modules.tar.gz"], "e1c365b", "e1c365b");
 
-const SETS: [Set; 26] = [
+const SETS: [Set; 27] = [
     SERVED,
     SINGLE,
     GROUP,
@@ -87,6 +89,7 @@ const SETS: [Set; 26] = [
     ZONES,
     RETURNS,
     SHELVES,
+    BAGS,
     CHEST,
     SOURCE,
     NPM_PACKAGES,

@@ -59,7 +59,7 @@ pub(super) async fn call(
             Err(CallError::Server { code, details, .. }) => (code, details.unwrap_or_default()),
             Err(error) => panic!("{route}: {error:?}"),
         };
-        let is_loading = code == 503 && details["reason"] != "parked";
+        let is_loading = code == 503 && details["reason"] != "parked" && details["unreadable"] != true;
         if !is_loading || Instant::now() > deadline {
             return Err((code, details));
         }

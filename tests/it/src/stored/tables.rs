@@ -4,7 +4,7 @@ use dunlin::Node;
 use serde_json::{Value, json};
 
 use super::database::Server;
-use super::fixtures::{ARENAS, JOINS, SCRIPTED, TABLES, ZONES};
+use super::fixtures::{ARENAS, BAGS, JOINS, SCRIPTED, TABLES, ZONES};
 use super::support::{becomes, gate_with_log, items, texts};
 
 /// Waits until a channel's items have these events, tables, keys and titles.
@@ -152,6 +152,23 @@ async fn with_postgres_stored_whole_rows_and_hidden_keys_are_published_and_a_con
 
         becomes(async || database.sql("SELECT count(*) FROM dunlin.orders"), vec!["0".to_owned()]).await;
         assert_eq!(texts(&node, "log:orders").await, json!(["first"]));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL: runs alone"]
+async fn with_postgres_a_stored_watch_with_a_star_keeps_publishing_paths() {
+    let server = Server::start();
+    for fixture in BAGS.fixtures() {
+        let database = server.restore(&fixture, "bags.sql.gz");
+        let node = database.serve(gate_with_log()).await;
+        reloads(&node, "log:files/a/stored", "files", json!(["1"])).await;
+        reloads(&node, "log:files/a/queued", "files", json!(["2"])).await;
+
+        // The watch's channel is `log:files/{*path}`.
+        database.sql("INSERT INTO files VALUES (3, 'a/b/new')");
+        reloads(&node, "log:files/a/b/new", "files", json!(["3"])).await;
         node.stop().await;
     }
 }
