@@ -42,7 +42,7 @@ impl SessionId {
     }
 
     /// Whether the session's gate runs another framework. Dunlin gates have node numbers below 512.
-    #[doc(hidden)]
+    #[doc(hidden)] // Hidden because only dunlin's cluster needs it.
     #[must_use]
     pub const fn is_bridged(self) -> bool {
         self.node() >= 512

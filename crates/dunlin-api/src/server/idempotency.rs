@@ -19,6 +19,7 @@ use bytes::Bytes;
 use dunlin::internal::reach::RESPONSE_TIMEOUT;
 use dunlin::{CallOptions, Cluster, Error, NodeId, Result};
 use dunlin_net::LogLimit;
+use dunlin_wire::parse_json;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -125,7 +126,7 @@ impl ResponseCache {
 
     /// Handles another node's [`Message`].
     pub(crate) async fn respond_to_node(&self, cluster: &Cluster, body: &[u8]) -> Result<Bytes> {
-        let message: Message = serde_json::from_slice(body).map_err(internal)?;
+        let message: Message = parse_json(body).map_err(internal)?;
         match message {
             Message::Claim { id, node } => {
                 let report = self.report(&id);
@@ -209,7 +210,7 @@ impl Attempt {
         if let Some(backup) = self.backup {
             let claim = Message::Claim { id: self.id.clone(), node: self.node };
             let body = timeout(BACKUP_TIMEOUT, send(&self.cluster, backup, &claim)).await.ok().flatten();
-            nodes.push((backup, body.and_then(|body| serde_json::from_slice(&body).ok())));
+            nodes.push((backup, body.and_then(|body| parse_json(&body).ok())));
         }
 
         nodes.push((self.node, Some(Report { is_running: false, ..self.cache.report(&self.id) })));

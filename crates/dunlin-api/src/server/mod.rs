@@ -153,11 +153,13 @@ impl Api {
         let bound = BoundPort::bind("server API", &config.listen, tls).await;
         let bound = bound.map_err(|source| ApiError::Bind { addr: config.listen, source })?;
         let bound = bound.idle_timeout(http::IDLE_TIMEOUT).on_shards(node.shards());
+
         let response_cache = runner.response_cache();
         let cluster = node.cluster();
         let server = Server::new(runner, keys);
         let port =
             Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().respond(request)));
+
         let open = Arc::downgrade(&port);
         node.before_leaving(async move {
             if let Some(port) = open.upgrade() {

@@ -17,7 +17,7 @@ pub(super) fn is_confirm_route(route: RouteBytes<'_>) -> bool {
     matches!(route, RouteBytes::Name(name) if name == CONFIRM_ROUTE.as_bytes())
 }
 
-/// Whether a call acts for its user. Client libraries make the others on their own, for whoever is logged in.
+/// Whether a call acts for its user. Client libraries make the others on their own, for the current user.
 pub(super) fn acts_for_user(call: &ClientCall) -> bool {
     let is_write = call.per_room.is_some_and(|per_room| per_room.role == CallRole::Write);
     is_write || (is_application_name(call.entry.name()) && !call.entry.skips_layers())
