@@ -31,7 +31,8 @@ pub(super) fn token(args: &TokenArgs) -> Result<String> {
         .context("the system clock is set to before 1970")?;
     let mut claims = Map::new();
     claims.insert("sub".to_owned(), args.user.as_str().into());
-    claims.insert("iat".to_owned(), now.as_secs().into());
+    // In whole seconds, a token could look older than a recheck that preceded it.
+    claims.insert("iat".to_owned(), now.as_secs_f64().into());
     claims.insert("exp".to_owned(), now.saturating_add(args.lifetime).as_secs().into());
     claims.extend(args.claim.iter().cloned());
 
@@ -109,6 +110,22 @@ mod tests {
         let user = json!({ "token": token(&args).unwrap() });
         let client = app.connect_with(ClientConfig { user, ..ClientConfig::default() }).await?;
         Ok(client.request::<String>("Who.am_i", ()).await.unwrap())
+    }
+
+    #[test]
+    fn a_token_is_dated_to_the_millisecond() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "pond".repeat(8)).unwrap();
+        let line = ["dunlin", "token", "ann", "--key", file.path().to_str().unwrap()];
+        let Command::Tool(Tool::Token(args)) = Cli::try_parse_from(line).unwrap().command else { panic!() };
+
+        let before = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+        let signed = token(&args).unwrap();
+
+        let payload = URL_SAFE_NO_PAD.decode(signed.split('.').nth(1).unwrap()).unwrap();
+        let claims: Value = serde_json::from_slice(&payload).unwrap();
+        let issued = claims["iat"].as_f64().unwrap();
+        assert!(issued > before - 0.001, "{issued} precedes {before}");
     }
 
     #[tokio::test]
