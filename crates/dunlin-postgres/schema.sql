@@ -3150,7 +3150,7 @@ BEGIN
 
     FOREACH channel IN ARRAY coalesce(nullif(channels, '{}'), '{NULL}') LOOP
         IF NOT dunlin.is_channel_name(channel) THEN
-            RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (to allow a slash or a separator in a value, write {*column})', source;
+            RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (its key must fit in 128 bytes, and a value with a slash or a separator needs {*column})', source;
             channel := NULL;
         END IF;
         INSERT INTO dunlin.queue (channel, source, event, body, id, added)
@@ -3175,7 +3175,7 @@ BEGIN
 
     GET DIAGNOSTICS queued = ROW_COUNT;
     IF queued < cardinality(array_remove(channels, NULL)) THEN
-        RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (to allow a slash or a separator in a value, write {*column})', source;
+        RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (its key must fit in 128 bytes, and a value with a slash or a separator needs {*column})', source;
     END IF;
 END $function$;
 
@@ -3251,7 +3251,7 @@ BEGIN
         END LOOP;
         IF dunlin.is_channel_name(channel) IS NOT TRUE THEN
             IF channel IS NOT NULL THEN
-                RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (to allow a slash or a separator in a value, write {*column})', plan ->> 'source';
+                RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (its key must fit in 128 bytes, and a value with a slash or a separator needs {*column})', plan ->> 'source';
             END IF;
             CONTINUE;
         END IF;
@@ -3325,7 +3325,7 @@ BEGIN
     FOR side IN 1..2 LOOP
         CONTINUE WHEN channels[side] IS NULL OR (side = 1 AND stays);
         IF NOT dunlin.is_channel_name(channels[side]) THEN
-            RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (to allow a slash or a separator in a value, write {*column})', source;
+            RAISE WARNING 'a row of % is not published, because the name of its channel is invalid (its key must fit in 128 bytes, and a value with a slash or a separator needs {*column})', source;
             CONTINUE;
         END IF;
 

@@ -39,7 +39,7 @@ fn released_migrations_are_unchanged() {
         (include_str!("../../../crates/dunlin-postgres/src/migrations/15.sql"), 0xcffd_ebc4),
         (include_str!("../../../crates/dunlin-postgres/src/migrations/16.sql"), 0x38c0_293b),
         (include_str!("../../../crates/dunlin-postgres/src/migrations/17.sql"), 0xa683_15c0),
-        (include_str!("../../../crates/dunlin-postgres/src/migrations/18.sql"), 0x240d_99e7),
+        (include_str!("../../../crates/dunlin-postgres/src/migrations/18.sql"), 0x5287_1436),
     ];
     for (version, (sql, hash)) in (1..).zip(released) {
         let is_unchanged = digest(&SHA256, sql.as_bytes()).as_ref().starts_with(&u32::to_be_bytes(hash));

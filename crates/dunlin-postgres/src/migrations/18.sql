@@ -55,7 +55,7 @@ BEGIN
         WHERE p.pronamespace = 'dunlin'::regnamespace AND p.proname IN ('queue_join', 'queue_keys', 'queue_row')
     LOOP
         EXECUTE replace(definition, $old$channel is invalid'$old$,
-            $new$channel is invalid (to allow a slash or a separator in a value, write {*column})'$new$);
+            $new$channel is invalid (its key must fit in 128 bytes, and a value with a slash or a separator needs {*column})'$new$);
     END LOOP;
 END;
 

@@ -73,6 +73,7 @@ async fn neither_a_hidden_rows_key_nor_a_value_with_a_separator_reaches_a_channe
     assert!(
         server.logged("a row of boards is not published, because the name of its channel is invalid") > 0
     );
+    assert!(server.logged("must fit in 128 bytes, and a value with a slash or a separator needs") > 0);
 }
 
 #[tokio::test]
