@@ -454,6 +454,7 @@ function findSeat(client, service, { data, filter }, hooks) {
   const close = client.stay(`${service}.find`, { ...data, filter }, found, {
     rooms: false,
     silent: true,
+    moduleDelayed: (error) => hooks.failed(error, true),
     // Each attempt would open another room whose `onCreate` hangs.
     failed: (error, isRetried) => hooks.failed(error, isRetried && error.details?.reason !== "opening"),
   });

@@ -404,5 +404,5 @@ test("the module has the size that its README names", () => {
   const code = read("dunlin.js").replace(/\/\*\*[^]*?\*\/|^\s*\/\/.*$|^\s+/gm, "").replace(/\n+/g, "\n");
   const [, size] = read("README.md").match(/Without its comments it has ([\d.]+) kB compressed/);
   const length = gzipSync(code, { level: 9 }).length / 1000;
-  assert.ok(length.toFixed(1) === size && length < 27.85, `${length} kB`);
+  assert.ok(length.toFixed(1) === size && length < 27.9, `${length} kB`);
 });

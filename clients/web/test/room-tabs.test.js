@@ -91,7 +91,7 @@ test("a page's own login replaces the guest's", async (t) => {
 });
 
 test("without a page, calls share nothing, and a client ends with its handle", async (t) => {
-  assert.throws(() => joinRoom("Duel"), /needs a page/);
+  assert.throws(() => joinRoom("Duel"), /needs a page.*absolute `url`/);
   const [ann, bob] = [await logIn(t, { url: "ws://gate.test/" }), await logIn(t, { url: "ws://gate.test/" })];
   assert.notEqual(ann.user.secret, bob.user.secret);
 

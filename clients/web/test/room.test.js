@@ -159,6 +159,19 @@ for (const [cause, code, begin] of /** @type {const} */ ([
   });
 }
 
+for (const [route, options] of /** @type {const} */ ([["Duel.find", {}], ["Duel.joinExisting", { key: "k1" }]])) {
+  test(`a transient error of ${route} shows at once, and is the cause of a timeout during its retry`, async () => {
+    const duel = joinRoom("Duel", { client, timeout: 3_000, ...options });
+    const outcome = duel.ready().catch((error) => error.details?.reason);
+    await welcome();
+    await respond(route, { code: 503, details: { reason: "not_loaded" } });
+    assert.deepEqual([duel.status.state, duel.status.error?.code], ["joining", 503]);
+
+    await wait(3_000);
+    assert.deepEqual([duel.status.reason, await outcome], ["timeout", "not_loaded"]);
+  });
+}
+
 test("a rejected `find` or invitation ends the handle at once", async () => {
   const [found, invited] = [joinRoom("Duel", { client }), joinRoom("Club", { client, key: "gone" })];
   await welcome();

@@ -22,7 +22,7 @@ export const DEFAULTS = {
 export const RECONNECT = { minDelay: 500, maxDelay: 30_000, attempts: Infinity, minUptime: 5_000 };
 
 export function socketUrl(url) {
-  if (!runtime.location && !/:/.test(url)) throw new TypeError(`the URL "${url}" needs a page: connect in the browser`);
+  if (!runtime.location && !/:/.test(url)) throw new TypeError(`the URL "${url}" needs a page: connect in the browser, or pass an absolute \`url\``);
   const address = new runtime.URL(url, runtime.location?.href);
   address.protocol = address.protocol.replace(/^http/, "ws");
   address.hash = "";

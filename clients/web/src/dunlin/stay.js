@@ -60,7 +60,7 @@ export class Stay {
    * @param {Client} client
    * @param {[string, any?]} call Route and body.
    * @param {{ id: number, now: () => number, room?: string, rooms: boolean, follows: boolean, opens: boolean,
-   *   onDue: () => void,
+   *   onDue: () => void, onDelay: (error: DunlinError) => void,
    *   onAnswer: (answer: any) => void, onError: (error: DunlinError, isRetried: boolean) => void,
    *   onEnd: (reason: string, error?: DunlinError) => void }} hooks
    */
@@ -172,7 +172,7 @@ export class Stay {
     const isOverdue = code === 429 || now - failures.since >= STAY_REPORT_MS;
     if (isNodeFull(error) && failures.reported !== "full") failures.reported = "full";
     else if (isOverdue && failures.reported === "nothing") failures.reported = "delay";
-    else return;
+    else return this.#hooks.onDelay(error);
     this.#hooks.onError(error, true);
   }
 

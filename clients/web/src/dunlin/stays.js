@@ -43,7 +43,7 @@ export class Stays {
    */
   add(route, body, entered, options = {}) {
     rejectRemovedOptions(options);
-    const { ended, entering, failed, moduleSync, room, rooms = true, silent } = options;
+    const { ended, entering, failed, moduleDelayed, moduleSync, room, rooms = true, silent } = options;
     const { client, listeners } = this.#parts;
     this.#lastId += 1;
 
@@ -57,6 +57,9 @@ export class Stays {
       opens: moduleSync?.startsOver ?? true,
       onDue() {
         if (entering) listeners.call(entering);
+      },
+      onDelay(error) {
+        if (moduleDelayed) listeners.call(moduleDelayed, error);
       },
       onAnswer(response) {
         listeners.call(entered, response);

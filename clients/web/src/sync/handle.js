@@ -150,6 +150,8 @@ export class Synced {
         opened: (event) => this.#handleOpened(event),
         left: (event) => this.#handleLeft(event),
         delayed: (error) => this.#update(error),
+        // A handle that has had a value rides out a failover without an error.
+        moduleDelayed: (error) => this.status.state === "joining" && this.#update(error),
         describe: (fields) => this.#describe(fields),
         entering: (reportsLoss) => this.#handleEntering(reportsLoss !== true),
         failed: (error, isRetried) => (isRetried ? this.#update(error) : this.#handleRejection(error)),
