@@ -288,5 +288,5 @@ async fn the_watches_of_schema_17_skip_a_slash_in_their_last_placeholder_without
         .await
         .unwrap();
     assert_eq!(server.sql(channels), "j:c\nk:c\nr:c");
-    assert!(server.logged("write {*column}") > 0);
+    assert!(server.logged("needs {*column}") > 0);
 }
