@@ -16,13 +16,13 @@ pub(super) struct Hold {
     /// Unset for a guest or a spectator.
     user: Option<Arc<str>>,
     role: Role,
-    /// Whether another session of the user has come since, so that a full room can do without this place.
-    is_spare: bool,
+    /// Another session of the user that has come since. While it has a place, this one is spare.
+    rival: Option<u64>,
 }
 
 impl Hold {
     const fn new(session: u64, user: Option<Arc<str>>, role: Role) -> Self {
-        Self { session, user, role, is_spare: false }
+        Self { session, user, role, rival: None }
     }
 }
 
@@ -74,17 +74,21 @@ impl<M: Member> RoomState<M> {
     pub(in crate::room) fn take_over_hold(&mut self, member: &M, now: Instant) {
         let user = member.user();
         let is_of_same_user = |hold: &Hold| user.is_some() && hold.user == user;
-        for hold in &mut self.held {
-            hold.is_spare |= is_of_same_user(hold) && hold.session != member.id();
+        for hold in self.held.iter_mut().filter(|hold| is_of_same_user(hold) && hold.session != member.id()) {
+            hold.rival = Some(member.id());
         }
         if self.successor == Some(member.id()) || self.has_place(member, now) {
             return;
         }
 
         let own = self.held.iter().position(is_of_same_user);
-        if let Some(index) = own.or_else(|| self.held.iter().position(|hold| hold.is_spare)) {
+        if let Some(index) = own.or_else(|| self.held.iter().position(|hold| self.is_spare(hold))) {
             self.held.remove(index);
         }
+    }
+
+    fn is_spare(&self, hold: &Hold) -> bool {
+        hold.rival.is_some_and(|id| self.contains(id) || self.is_held_for(id, Role::Member))
     }
 
     /// Frees whatever is held for a session.

@@ -484,6 +484,18 @@ fn a_user_who_has_entered_keeps_no_second_seat_for_an_earlier_session() {
 }
 
 #[test]
+fn a_session_that_gets_no_seat_does_not_cost_its_user_the_held_one() {
+    let now = Instant::now();
+    let mut state = Model::new(2, IDLE, now);
+    state.restore_held(7, Some("2".into()));
+    state.take_over_hold(&2, now);
+    state.enter(3);
+
+    state.take_over_hold(&4, now);
+    assert!(!state.has_place(&4, now));
+}
+
+#[test]
 fn a_lower_limit_cancels_the_held_seats_that_no_longer_fit() {
     let now = Instant::now();
     for (members_max, admitted) in [(0, [false, false]), (2, [true, false]), (3, [true, true])] {
