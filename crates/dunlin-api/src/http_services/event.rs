@@ -229,7 +229,7 @@ impl Event {
         // Each push excludes the sessions that previous ones covered.
         let mut except = BTreeSet::new();
         if except_caller {
-            except.insert(caller.id().get());
+            except.extend([caller.id().get(), caller.shared_id().get()]);
         }
         if let Some(id) = session {
             push(Recipients::Session(id), &except);

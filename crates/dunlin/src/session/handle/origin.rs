@@ -50,7 +50,9 @@ impl Session {
     }
 
     /// Returns the ID by which a push skips this client on all nodes.
-    pub(crate) fn shared_id(&self) -> SessionId {
+    #[doc(hidden)] // Hidden because it differs from the ID only behind a Go gate.
+    #[must_use]
+    pub fn shared_id(&self) -> SessionId {
         self.open_alias().unwrap_or_else(|| self.id())
     }
 
