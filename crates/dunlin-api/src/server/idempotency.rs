@@ -65,6 +65,7 @@ pub(crate) struct ResponseCache {
     /// Set once this node has fetched its share of the records from before it joined.
     fetched: OnceCell<()>,
     eviction_log_limit: LogLimit<60>,
+    backup_log_limit: LogLimit<60>,
 }
 
 #[derive(Debug, Default)]
@@ -210,6 +211,9 @@ impl Attempt {
         if let Some(backup) = self.backup {
             let claim = Message::Claim { id: self.id.clone(), node: self.node };
             let body = timeout(BACKUP_TIMEOUT, send(&self.cluster, backup, &claim)).await.ok().flatten();
+            if body.is_none() && self.cache.backup_log_limit.admit().is_some() {
+                tracing::warn!("the node that backs up a command's ID is silent, so a retry may run twice");
+            }
             nodes.push((backup, body.and_then(|body| parse_json(&body).ok())));
         }
 
