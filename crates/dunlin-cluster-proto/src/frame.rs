@@ -371,7 +371,7 @@ impl Frame {
             FrameMessage::List(list) => list.service.len(),
             FrameMessage::Listed(listed) => listed.encoded_len(),
             FrameMessage::Claimed(claimed) => claimed.encoded_len(),
-            FrameMessage::Late(late) => late.packet.len(),
+            FrameMessage::Late(late) => late.packet.len() + 8 * late.receipts.len(),
             FrameMessage::Rehome(rehome) => rehome.encoded_len(),
             FrameMessage::Claim(_) | FrameMessage::SessionOffer(_) => 2 * FRAME_OVERHEAD,
             FrameMessage::Keys(keys) => 8 * keys.keys.len(),

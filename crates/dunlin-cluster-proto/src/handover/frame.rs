@@ -186,6 +186,9 @@ pub struct SessionState {
     /// The [digests](crate::rooms::RoomId::digest) of the superseded rooms whose pushes the session skips.
     #[prost(fixed64, repeated, tag = "25")]
     pub past_rooms: Vec<u64>,
+    /// The `dedup_id` of each of the latest pushes that the session has received, oldest first.
+    #[prost(fixed64, repeated, tag = "26")]
+    pub receipts: Vec<u64>,
 }
 
 /// What a client has proved about its login. It contains no credential.
@@ -297,6 +300,10 @@ pub struct Late {
     /// With `ends_ordered_call`: how far the session has received each node's broadcasts.
     #[prost(message, repeated, tag = "11")]
     pub positions: Vec<SenderPosition>,
+    /// Adds to [`SessionState::receipts`], because the old gate queues pushes until it receives
+    /// [`Installed`].
+    #[prost(fixed64, repeated, tag = "12")]
+    pub receipts: Vec<u64>,
 }
 
 /// A session has moved to the sender from another gate.

@@ -56,7 +56,7 @@ impl Groups {
         &self.0.pending
     }
 
-    pub(super) fn receipts(&self) -> &Receipts {
+    pub(crate) fn receipts(&self) -> &Receipts {
         &self.0.receipts
     }
 

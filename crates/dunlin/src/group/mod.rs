@@ -34,6 +34,7 @@ pub(crate) use closing::Closing;
 pub(crate) use leave::leave_all;
 pub use named::Group;
 pub(crate) use pending::{ChangeNumber, Parties, PendingChanges};
+pub(crate) use receipts::CopyDecision;
 
 use self::order::Order;
 use crate::context::AppContext;
@@ -509,18 +510,19 @@ pub(crate) fn deliver(
     let mut too_long = None;
     let mut wakeups = Wakeups { app, by_shard: vec![Vec::new(); app.inboxes.len()] };
     let mut remote = RemoteBatch::default();
-    let dedup_id = outgoing.content().dedup_id;
+    let has_dedup_id = outgoing.content().dedup_id.is_some();
     let room = outgoing.content().room;
 
     for session in sessions {
         if !filter(session) {
             continue;
         }
-        if session.has_moved_past(room)
-            || dedup_id.is_some_and(|id| app.groups.receipts().is_duplicate(id, session))
-        {
+        if session.has_moved_past(room) {
             delivery.queued += 1;
             continue;
+        }
+        if has_dedup_id && session.alias().is_some() {
+            app.client_log.repeatable_push();
         }
         if let Home::Gate(gate) = &*session.home()
             && outgoing.is_same_for_all()

@@ -1,7 +1,11 @@
 //! Remembers which of this gate's sessions have received a push to several groups. Different nodes can hold a
-//! session's memberships in those groups, and each of them sends the push.
+//! session's memberships in those groups, and each of them sends the push. The receipts follow a session to
+//! its next gate (`cluster/reach/moves.rs`).
+//!
+//! Invariant: a gate records a push as it encodes it, and an encoded packet has no ID. So a receipt never
+//! drops the copy that it stands for, even if that copy is forwarded.
 
-use std::collections::HashSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,41 +15,119 @@ use crate::session::{Session, SessionId};
 
 /// How long a receipt is kept at least, which is far longer than a link survives a stall.
 const RETENTION: Duration = Duration::from_secs(30);
-/// How many receipts are kept at least, if they accumulate faster. Both sets then take about 18 MB.
-const RECEIPTS_MAX: usize = 400_000;
+/// How many receipts are kept at least, if they accumulate faster. Both sets then take about 30 MB.
+const RECEIPTS_MAX: u32 = 400_000;
+/// How many receipts move with a session. They take 8 KiB, and cover 10 s of 100 pushes per second.
+const MOVING_RECEIPTS_MAX: usize = 1_024;
 
 #[derive(Default)]
-pub(super) struct Receipts(Mutex<Sets>);
+pub(crate) struct Receipts(Mutex<Sets>);
 
-/// Pairs of a push's ID and its recipient. `newer` replaces `older` once it is full or old enough.
+/// Receipts by recipient and push ID. `newer` replaces `older` once it is full or old enough.
 #[derive(Default)]
 struct Sets {
-    newer: HashSet<(u64, SessionId)>,
-    older: HashSet<(u64, SessionId)>,
+    newer: BTreeMap<(SessionId, u64), Receipt>,
+    older: BTreeMap<(SessionId, u64), Receipt>,
+    /// The position of the next receipt in `newer`.
+    next_position: u32,
     rotated_at: Option<Instant>,
 }
 
+struct Receipt {
+    /// Orders a set's receipts by age.
+    position: u32,
+    /// Whether this gate has delivered the push, and no other gate has reported it since.
+    is_own: bool,
+}
+
+/// What a gate does with one copy of a push.
+pub(crate) enum CopyDecision {
+    Deliver,
+    Skip,
+    /// The session has just left with its receipts, so its next gate decides.
+    Forward,
+}
+
+/// What a gate has learned from a previous gate's receipts.
+#[derive(Default)]
+pub(crate) struct Inherited {
+    /// The IDs that this gate didn't know.
+    pub(crate) added: Vec<u64>,
+    /// Whether both gates have delivered the same push.
+    pub(crate) has_duplicate: bool,
+}
+
 impl Receipts {
-    /// Records a delivery, and returns whether the session has had this push before.
-    #[cold]
-    pub(super) fn is_duplicate(&self, push: u64, session: &Session) -> bool {
-        if session.alias().is_some() {
-            session.app().client_log.repeatable_push();
+    /// Records a delivery, unless the session has had this push before.
+    pub(crate) fn record(&self, push: u64, session: &Session) -> CopyDecision {
+        // A session that no other node has known has one holder.
+        if !session.has_moved() && !session.is_on_other_nodes() {
+            return CopyDecision::Deliver;
         }
 
-        // Only the gate sees all copies, and a session that no other node knows has one holder.
-        if session.is_remote() || !session.is_on_other_nodes() {
-            return false;
-        }
-
-        let now = Instant::now();
+        // A departure changes the home before it reads the receipts, so it can't miss this one.
         let mut sets = self.0.lock();
-        if sets.newer.len() >= RECEIPTS_MAX || sets.rotated_at.is_none_or(|at| now >= at + RETENTION) {
-            sets.older = std::mem::take(&mut sets.newer);
-            sets.rotated_at = Some(now);
+        if session.is_remote() {
+            return CopyDecision::Forward;
         }
 
-        let receipt = (push, session.id());
-        sets.older.contains(&receipt) || !sets.newer.insert(receipt)
+        sets.rotate_if_due(Instant::now());
+        let key = (session.id(), push);
+        if sets.find(key).is_some() {
+            return CopyDecision::Skip;
+        }
+        sets.add(key, true);
+        CopyDecision::Deliver
+    }
+
+    /// Returns the IDs of a session's latest pushes for its next gate, oldest first.
+    pub(crate) fn latest(&self, session: SessionId) -> Vec<u64> {
+        let mut found = Vec::new();
+        let sets = self.0.lock();
+        for (index, set) in [&sets.older, &sets.newer].into_iter().enumerate() {
+            let receipts = set.range((session, 0)..=(session, u64::MAX));
+            found.extend(receipts.map(|((_, push), receipt)| (index, receipt.position, *push)));
+        }
+        drop(sets);
+
+        found.sort_unstable();
+        let excess = found.len().saturating_sub(MOVING_RECEIPTS_MAX);
+        found.into_iter().skip(excess).map(|(_, _, push)| push).collect()
+    }
+
+    /// Records the pushes that a session's previous gates have delivered.
+    pub(crate) fn inherit(&self, session: SessionId, pushes: &[u64]) -> Inherited {
+        let mut inherited = Inherited::default();
+        let mut sets = self.0.lock();
+        sets.rotate_if_due(Instant::now());
+        for &push in pushes.iter().take(MOVING_RECEIPTS_MAX) {
+            let key = (session, push);
+            if let Some(known) = sets.find(key) {
+                inherited.has_duplicate |= std::mem::take(&mut known.is_own);
+            } else {
+                sets.add(key, false);
+                inherited.added.push(push);
+            }
+        }
+        inherited
+    }
+}
+
+impl Sets {
+    fn rotate_if_due(&mut self, now: Instant) {
+        if self.next_position >= RECEIPTS_MAX || self.rotated_at.is_none_or(|at| now >= at + RETENTION) {
+            self.older = std::mem::take(&mut self.newer);
+            self.next_position = 0;
+            self.rotated_at = Some(now);
+        }
+    }
+
+    fn add(&mut self, key: (SessionId, u64), is_own: bool) {
+        self.newer.insert(key, Receipt { position: self.next_position, is_own });
+        self.next_position += 1;
+    }
+
+    fn find(&mut self, key: (SessionId, u64)) -> Option<&mut Receipt> {
+        self.newer.get_mut(&key).or_else(|| self.older.get_mut(&key))
     }
 }

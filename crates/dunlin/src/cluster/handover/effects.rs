@@ -231,6 +231,8 @@ impl Shell<'_> {
         let Some(gate) = self.gate(to) else { return };
         gate.add_session(session.clone());
         session.leave_for(gate);
+        // This gate has kept queuing pushes since it granted the claim.
+        handovers.reach.send_receipts(session, session.app().groups.receipts().latest(session.id()));
 
         // The session's state may have changed since the claim was granted.
         let granted = match handovers.sessions.lock().get_mut(&session.id()) {

@@ -97,6 +97,7 @@ impl Handovers {
             proof: Some(session.proof_frame()),
             rooms: rooms::rooms_of(&self.mesh, session),
             past_rooms: session.past_rooms(),
+            receipts: session.app().groups.receipts().latest(session.id()),
             groups: groups.iter().map(|group| group.name().to_owned()).collect(),
             unconfirmed: moved.unconfirmed.map(|Unconfirmed { secret, received, dropped }| {
                 UnconfirmedResume { secret: secret.to_bytes().to_vec().into(), received, dropped }

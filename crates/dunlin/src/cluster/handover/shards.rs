@@ -181,6 +181,8 @@ impl GateCluster for Handovers {
 
         // Do this first: the previous gate still delivers cluster-wide pushes, so this one must not yet.
         self.reach.expect(state, from.node_id());
+        // This gate's own receipts among these are from an earlier visit, so they aren't duplicates.
+        shard.app.groups.receipts().inherit(id, &state.receipts);
 
         let is_bound_here = state.bound.iter().any(|(_, node)| *node == self.mesh.id().0);
         let has_used_this_node =

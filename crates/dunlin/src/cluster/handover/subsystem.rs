@@ -130,8 +130,8 @@ impl Handovers {
         self.handle(id, event);
     }
 
-    /// Handles a confirmation, a packet for the client, or the signal that the previous gate's calls are
-    /// done.
+    /// Handles a confirmation, a packet for the client, receipts, or the signal that the previous gate's
+    /// calls are done.
     fn handle_late(&self, peer: &Arc<Peer>, late: &Late) {
         let id = SessionId::of(late.session);
         let from = peer.node_id();
@@ -141,9 +141,12 @@ impl Handovers {
 
         let Some(session) = self.session_if(id, |_| true) else { return };
         // A frozen gate keeps queuing pushes addressed to all nodes, which this gate has delivered too.
-        if !late.packet.is_empty() && self.session_if(id, |residence| residence.has_abandoned(from)).is_none()
-        {
+        let is_accepted = || self.session_if(id, |residence| residence.has_abandoned(from)).is_none();
+        if !late.packet.is_empty() && is_accepted() {
             session.take_late(late.packet.clone());
+        }
+        if !late.receipts.is_empty() && is_accepted() {
+            self.reach.handle_receipts(&session, &late.receipts);
         }
 
         if late.ends_ordered_call {

@@ -281,6 +281,26 @@ impl ClusterReach {
         }
     }
 
+    /// Tells a departed session's next gate which pushes to several groups it has received.
+    pub(in crate::cluster) fn send_receipts(&self, session: &Session, receipts: Vec<u64>) {
+        if !receipts.is_empty()
+            && let Some(gate) = session.gate().and_then(|node| self.mesh.gate(node))
+        {
+            // A gate that misses this has lost the link, and notifies the client.
+            gate.send(Late { session: session.id().get(), receipts, ..Late::default() }).ok();
+        }
+    }
+
+    /// Records a previous gate's receipts, and passes them on if the session has moved again.
+    pub(in crate::cluster) fn handle_receipts(&self, session: &Session, receipts: &[u64]) {
+        let inherited = session.app().groups.receipts().inherit(session.id(), receipts);
+        // Both gates accept pushes until the previous one learns that the session is installed here.
+        if inherited.has_duplicate {
+            report_gaps(std::slice::from_ref(session));
+        }
+        self.send_receipts(session, inherited.added);
+    }
+
     /// Forgets a session that has ended.
     pub(in crate::cluster) fn end(&self, id: SessionId) {
         let mut state = self.state.lock();

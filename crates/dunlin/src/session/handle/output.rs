@@ -12,7 +12,7 @@ use super::subscribing::Subscribing;
 use super::{Home, Session, SessionClosed};
 use crate::context::AppContext;
 use crate::event::SessionGap;
-use crate::group::Closing;
+use crate::group::{Closing, CopyDecision};
 use crate::session::budget::PushBudget;
 use crate::session::outbox::{Outbox, Queued, Rejected};
 use crate::session::outgoing::{Outgoing, PushContent, PushError};
@@ -235,6 +235,12 @@ impl Session {
 
     #[inline]
     fn queue_outgoing(&self, outgoing: &mut Outgoing<'_>) -> Offered {
+        if let Some(id) = outgoing.content().dedup_id
+            && let Some(result) = self.deduplicate(id, outgoing)
+        {
+            return Offered::without_wakeup(result);
+        }
+
         let packet = match outgoing.packet_for(self) {
             Ok(Some(packet)) => packet,
             Ok(None) => return Offered::without_wakeup(Ok(Pushed::Queued)),
@@ -246,6 +252,20 @@ impl Session {
 
         self.app().log_if_oversized(&outgoing.content().route, packet.len());
         self.queue_push(packet, outgoing.key(), outgoing.is_relayed())
+    }
+
+    /// Handles a copy of a push to several groups. Returns `None` if the caller must queue it.
+    #[cold]
+    fn deduplicate(&self, id: u64, outgoing: &Outgoing<'_>) -> Option<Result<Pushed, PushError>> {
+        match self.app().groups.receipts().record(id, self) {
+            CopyDecision::Deliver => None,
+            CopyDecision::Skip => Some(Ok(Pushed::Queued)),
+            CopyDecision::Forward => {
+                let home = self.home();
+                let Home::Gate(gate) = &*home else { return None };
+                Some(outgoing.send_to_gate(&**gate, self, self.generation()))
+            }
+        }
     }
 
     /// Queues an encoded push without waking the shard.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use dunlin_wire::ClientEvent;
 use tokio::time::sleep;
 
 use super::{Player, gate};
@@ -196,6 +197,88 @@ async fn pushes_by_name_arrive_once_and_in_order_whichever_link_stalls_during_a_
             }
         }
     }
+}
+
+/// A lobby whose members are in the group `lake`.
+fn lobby() -> App {
+    gate().route("Lobby.join", |session: Session, groups: Groups| async move {
+        Ok(groups.group("lake").add(&session)?)
+    })
+}
+
+fn both_groups() -> Recipients {
+    Recipients::Groups(vec!["pond".to_owned(), "lake".to_owned()])
+}
+
+/// Adds the node `sender`, and returns a client of the gate `one` that is in both groups.
+async fn member_of_both_groups(cluster: &mut TestCluster) -> Player {
+    cluster.start("sender", App::for_tests()).await.unwrap();
+    sleep(30 * MOMENT).await;
+    send(cluster.node("sender"), &both_groups(), "before the joins");
+    sleep(MOMENT).await;
+
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.link_gates(cluster.node("one"), cluster.node("two")).await;
+    player.request("Chat.join", "0").await;
+    player.request("Lobby.join", "0").await;
+    sleep(MOMENT).await;
+    player
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_push_to_two_groups_arrives_once_if_the_session_moves_between_its_copies() {
+    let mut cluster = two_nodes(chat).await;
+    cluster.start("backend", lobby()).await.unwrap();
+    let mut player = member_of_both_groups(&mut cluster).await;
+    let sender = cluster.node("sender");
+
+    cluster.cut_one_way("sender", "backend");
+    send(sender, &both_groups(), "before the claim");
+    assert_eq!(player.push().await, "before the claim");
+
+    let delay_grant = async {
+        cluster.cut_one_way("one", "two");
+        sleep(MOMENT).await;
+        send(sender, &both_groups(), "after the claim");
+        sleep(MOMENT).await;
+        cluster.heal_between("one", "two");
+    };
+    tokio::join!(biased; delay_grant, player.resume_at(cluster.node("two")));
+    sleep(MOMENT).await;
+
+    // This push follows the backend's copies of the other two.
+    cluster.heal();
+    send(sender, &Recipients::Group("lake".to_owned()), "end");
+    assert_eq!([player.push().await, player.push().await], ["after the claim", "end"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_push_to_two_groups_that_both_gates_accept_during_a_move_is_a_gap() {
+    let mut cluster = TestCluster::new();
+    for (name, app) in [("one", gate()), ("two", lobby()), ("backend", chat())] {
+        cluster.start(name, app).await.unwrap();
+    }
+    let mut player = member_of_both_groups(&mut cluster).await;
+
+    // The old gate stays frozen, and queues the backend's copy while the new gate delivers its own.
+    let delay_confirmation = async {
+        cluster.cut_one_way("one", "two");
+        sleep(MOMENT / 10).await;
+        cluster.heal();
+        cluster.cut_one_way("two", "one");
+        sleep(MOMENT).await;
+        send(cluster.node("sender"), &both_groups(), "hi");
+        sleep(MOMENT).await;
+        cluster.heal();
+    };
+    tokio::join!(biased; delay_confirmation, player.resume_at(cluster.node("two")));
+
+    assert_eq!(player.push().await, "hi");
+    // The notice and the second copy may arrive in either order.
+    let next = [player.event().await, player.event().await];
+    let is_gap =
+        |event: &ClientEvent| matches!(event, ClientEvent::Push { route, .. } if route == "$session.gap");
+    assert!(next.iter().any(is_gap), "{next:?}");
 }
 
 #[tokio::test(start_paused = true)]
