@@ -137,6 +137,8 @@ impl Area for Game {
         let duration = if is_quick { "" } else { "--duration-ms 3000" };
         let load = format!("{duration} ticks --rooms 70 --members 1 --busy --callers 4");
         let mut busy = row("busy/70", &load, 3, &[SocketIo, Colyseus]);
+        // The rooms take 70 % of two cores, which the load generator shares.
+        busy.setting.has_no_reserve = true;
         busy.figures = figures(&busy.name, &[RATE, P50, P99, LOST]);
 
         let request = row("request/64", "calls handler", 7, &[SocketIo, Colyseus]);
