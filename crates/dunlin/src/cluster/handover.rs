@@ -77,8 +77,14 @@ struct Entry {
     claimed_rooms: Vec<RoomState>,
     /// `None` if no call in flight could explain why the session found no copy of itself here.
     overtaken: Option<OvertakenCalls>,
-    /// The state that was sent to the next gate when its claim was granted.
-    granted: Option<Client>,
+    granted: Option<Granted>,
+}
+
+/// What the next gate received when its claim was granted.
+struct Granted {
+    client: Client,
+    /// How many pushes the session had dropped.
+    dropped: u64,
 }
 
 impl Entry {

@@ -17,10 +17,12 @@ use super::groups::moving_groups;
 use super::{AgentPlace, Entry, Handovers, revoke};
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::convert::{ended, reason_of_text};
+use crate::cluster::mesh::delivery::notify;
 use crate::cluster::mesh::forward::lost;
 use crate::cluster::mesh::gate_link::GateLink;
 use crate::cluster::rooms::{self, RoomsPin};
 use crate::edge::MoveEvent;
+use crate::event::SessionGap;
 use crate::session::{CloseReason, RemoteGate as _, Session, SessionId};
 
 impl Handovers {
@@ -241,7 +243,11 @@ impl Shell<'_> {
         };
 
         if let Some(granted) = granted {
-            session.send_if_ahead_of(&granted);
+            session.send_if_ahead_of(&granted.client);
+            // The queue has overflowed since, so the count that the client got on resuming is too low.
+            if session.dropped_while_away() > granted.dropped {
+                notify(session, &SessionGap::counted(SessionGap::LINK));
+            }
         }
 
         // A pending login now starts again on the next gate, behind any logout that preceded it.

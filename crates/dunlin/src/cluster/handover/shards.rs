@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::claims::{count_claim, new_claim, other_gates};
 use super::frames::Grant;
 use super::offers::takers;
-use super::{AgentPlace, Entry, Handovers, OvertakenCalls};
+use super::{AgentPlace, Entry, Granted, Handovers, OvertakenCalls};
 use crate::cluster::mesh::Mesh;
 use crate::cluster::mesh::gate_link::seed;
 use crate::cluster::rooms;
@@ -69,7 +69,8 @@ impl GateCluster for Handovers {
         let waiting = entry.waiting_calls();
         let decision = entry.residence.handle_claim(self.now(), claim.responder.gate);
         if matches!(decision, Decision::Granted { .. }) {
-            entry.granted = Some(session.description());
+            entry.granted =
+                Some(Granted { client: session.description(), dropped: session.dropped_while_away() });
         }
         drop(sessions);
 

@@ -269,3 +269,26 @@ async fn a_session_gets_a_new_copy_if_its_earlier_gate_ends_the_one_that_a_call_
     call(&mut player).await;
     assert!(!copy().is_closed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn pushes_that_overflow_the_old_gates_queue_after_its_grant_are_a_gap() {
+    let (mut cluster, kept) = (TestCluster::new(), Arc::default());
+    let small_queue = backend(&kept).configure(|gate| gate.send_queue.packets_max = 10);
+    cluster.start("one", small_queue).await.unwrap();
+    cluster.start("two", gate()).await.unwrap();
+    let mut player = Player::connect(cluster.node("one")).await;
+    player.link_gates(cluster.node("one"), cluster.node("two")).await;
+    player.request("Keep.me", "hi").await;
+    let session = kept.lock().unwrap().clone().unwrap();
+
+    let overflow = async {
+        cluster.cut_one_way("one", "two");
+        sleep(MOMENT).await;
+        assert!((0..20).any(|_| session.push_raw("onNote", "lost").is_err()));
+        cluster.heal();
+    };
+    tokio::join!(biased; overflow, player.resume_at(cluster.node("two")));
+
+    let event = player.event().await;
+    assert!(matches!(&event, ClientEvent::Push { route, .. } if route == "$session.gap"), "{event:?}");
+}
