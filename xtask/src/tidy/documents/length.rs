@@ -24,7 +24,7 @@ const WORDS_MAX: &[(&str, usize)] = &[
     ("Libraries", 3_090),
     ("Operating", 12_790),
     ("Migrating", 8_450),
-    ("Reference", 8_450),
+    ("Reference", 8_550),
     ("Commands, settings and metrics", 12_300),
     ("Client protocol", 6_610),
     (ROOT, 9_000),
