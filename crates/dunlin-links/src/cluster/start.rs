@@ -116,12 +116,20 @@ impl Cluster {
         serve_port(listening, &incoming, bridge.as_ref(), voter.as_ref(), tls.as_ref());
 
         // Enter the registry.
-        let announced = announce(&node, &registry, voter.as_ref()).await?;
-        let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
-        let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
-        let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
-        let removed = patiently(config, || removed_early(&registry)).await?;
+        let entering = async {
+            let announced = announce(&node, &registry).await?;
+            let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
+            let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
+            let removed = patiently(config, || removed_early(&registry)).await?;
+            Ok::<_, StartError>((announced, nodes, removed))
+        };
+        let (announced, nodes, removed) = tokio::select! {
+            biased;
+            error = voter_failure(voter.as_ref()) => return Err(error),
+            entered = entering => entered?,
+        };
 
+        let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
         let peers = SharedPeers::default();
         let report = watch::Sender::default();
         let cluster = Arc::new(Self {
@@ -319,11 +327,7 @@ fn relayed(node: &LocalNode, direct: Arc<dyn Registry>) -> RelayedRegistry {
 }
 
 /// Registers this node as soon as there is a quorum, unless a running node has another protocol.
-async fn announce(
-    node: &LocalNode,
-    registry: &Arc<dyn Registry>,
-    voter: Option<&Voter>,
-) -> Result<Announced, StartError> {
+async fn announce(node: &LocalNode, registry: &Arc<dyn Registry>) -> Result<Announced, StartError> {
     let timing = node.config.timing;
     let request = || async {
         if let Some(mismatch) = find_mismatch(registry, node.waits.expiry).await? {
@@ -344,7 +348,7 @@ async fn announce(
 
     match timeout(timing.join_timeout, retry(request, is_temporary)).await {
         Ok(Ok(announced)) => Ok(announced?),
-        Ok(Err(error)) => Err(cause_of(voter, error.into())),
+        Ok(Err(error)) => Err(error.into()),
         Err(_) => Err(timeout_error(&**registry, timing.join_timeout)),
     }
 }
@@ -361,11 +365,17 @@ fn timeout_error(registry: &dyn Registry, waited: Duration) -> StartError {
     StartError::Announce(RegistryError::NoLeader.into())
 }
 
-/// Prefers the voter's error if the voter has failed, since that is the root cause.
-fn cause_of(voter: Option<&Voter>, error: StartError) -> StartError {
-    match voter.map(|voter| voter.state().borrow().health.clone()) {
-        Some(Health::Stopped(Some(cause))) => StartError::VoterStopped { cause },
-        _ => error,
+/// Waits until this node's voter stops. The registry would report only an outage, and wait for a relay, which
+/// a node without links can't have.
+async fn voter_failure(voter: Option<&Voter>) -> StartError {
+    let Some(voter) = voter else { return std::future::pending().await };
+    let mut state = voter.state();
+    state.wait_for(|state| matches!(state.health, Health::Stopped(_))).await.ok();
+
+    let health = state.borrow().health.clone();
+    match health {
+        Health::Stopped(Some(cause)) => StartError::VoterStopped { cause },
+        _ => StartError::Announce(RegistryError::Stopped.into()),
     }
 }
 
