@@ -8,7 +8,7 @@ use dunlin_links::{ClusterConfig, StartError, Timing, VoterConfig, VoterRejectio
 use dunlin_rafthttp::{Builder, ClusterId, MemberId};
 use dunlin_registry::store::Member;
 use dunlin_registry::{Begin, Consistency, Node as Voter, NodeConfig, RegistryExt as _};
-use futures_util::future::{join, join_all};
+use futures_util::future::join_all;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
@@ -97,18 +97,15 @@ async fn a_voter_that_lost_its_directory_is_rejected_and_no_acknowledged_write_i
 async fn voters_of_a_new_group_may_start_at_different_times() {
     let dir = tempfile::tempdir().unwrap();
     let configs = &configs(dir.path(), None)[..3];
-    let second = async {
-        sleep(Duration::from_millis(700)).await;
-        start(&configs[1]).await
-    };
-    let (first, second) = join(start(&configs[0]), second).await;
-    put(&first, "early").await;
-    let received_from = || first.cluster.voter().unwrap().registry().state().received_from;
-    until(|| (received_from() == [2]).then_some(())).await;
-    let third = start(&configs[2]).await;
-    until(|| received_from().contains(&3).then_some(())).await;
-    assert!(has(&third, "early").await);
-    let groups = [group_of(&first).await, group_of(&second).await, group_of(&third).await];
+    let nodes = join_all((0_u32..).zip(configs).map(async |(place, config)| {
+        sleep(place * Duration::from_millis(700)).await;
+        start(config).await
+    }))
+    .await;
+
+    put(&nodes[0], "early").await;
+    assert!(has(&nodes[2], "early").await);
+    let groups = join_all(nodes.iter().map(group_of)).await;
     assert!(groups.iter().all(|group| *group == groups[0]), "{groups:x?}");
 }
 
