@@ -25,6 +25,8 @@ const LOADED_SHARE_MAX = 0.5;
 const COLLECTION_MS_MAX = 2000;
 /** How long a measurement waits for a moment without a large save or load. */
 const POSTPONED_MS_MAX = 3000;
+/** The share of growth that is worth a pause to confirm it. It is below the least that counts as a leak. */
+const DOUBTFUL_SHARE_MIN = 0.04;
 
 /** @typedef {(options?: { type: "minor" }) => void} Collector */
 
@@ -42,6 +44,8 @@ export class Garbage {
 
   /** The heap's bytes after the last full collection, and the rooms that it held then. */
   #live = { bytes: 0, rooms: 0, roomsMax: 0 };
+  /** The heap's bytes after the last `collectNow`, or the least that were measured since. */
+  #confirmedBytes = 0;
   /** Whether rooms have come from the previous process since then. */
   #hasArrivals = false;
   /** The IDs of the rooms that are between two slices of a save or load. @type {Set<number>} */
@@ -133,6 +137,7 @@ export class Garbage {
   collectNow() {
     this.#collect ??= exposeCollector();
     this.#collect();
+    this.#confirmedBytes = v8.getHeapStatistics().used_heap_size;
     this.#ended = 0;
     this.#collectedAt = performance.now();
   }
@@ -164,6 +169,7 @@ export class Garbage {
     const rooms = this.#rooms.size;
     // Young objects count, because they belong to the rooms that have opened since the collection.
     this.#live = { bytes: v8.getHeapStatistics().used_heap_size, rooms, roomsMax: rooms + this.#endTimes.length };
+    this.#confirmedBytes = Math.min(this.#confirmedBytes, this.#live.bytes);
   }
 
   #forgetOldEnds() {
@@ -178,9 +184,14 @@ export class Garbage {
   }
 
   #handleCollection() {
-    this.#awaitCollection();
     // The heap still has the garbage of interrupted code.
-    if (Atomics.load(pulse.interruptions, 0) > 0) return;
+    if (Atomics.load(pulse.interruptions, 0) > 0) return this.#awaitCollection();
+
+    // This comes before the next sentinel, or each such collection could cause another.
+    const bytes = v8.getHeapStatistics().used_heap_size;
+    const needsPause = isDoubtful(bytes, this.#confirmedBytes, this.#usage.heapMax);
+    if (needsPause && !this.#mayHaveCopies) this.collectNow();
+    this.#awaitCollection();
 
     const looksScarce = v8.getHeapStatistics().used_heap_size >= this.#usage.heapMax * MEMORY_SHARE_MIN;
     if (!this.#mayHaveCopies || !looksScarce) return this.#reportLive();
@@ -205,6 +216,16 @@ export class Garbage {
     this.reportNeed();
     this.#hasArrivals = false;
   }
+}
+
+/**
+ * Whether garbage could make the heap's size after one of V8's own collections pass for a leak. Rooms run
+ * while V8 marks objects and until it reports the collection, and much of what they drop meanwhile stays.
+ * On a busy machine that takes longer. Only a collection that pauses the rooms leaves no garbage.
+ * @param {number} bytes @param {number} confirmedBytes @param {number} heapMax
+ */
+export function isDoubtful(bytes, confirmedBytes, heapMax) {
+  return bytes >= heapMax * MEMORY_SHARE_MIN && bytes - confirmedBytes >= heapMax * DOUBTFUL_SHARE_MIN;
 }
 
 /** Returns V8's `gc` without making it a global of the rooms. @returns {Collector} */

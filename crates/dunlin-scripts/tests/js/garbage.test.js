@@ -1,0 +1,18 @@
+// When a Node process pauses its rooms to tell garbage from a leak.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { isDoubtful } from "../../js/node/garbage.js";
+
+const HEAP_MAX = 100;
+
+test("growth that would pass for a leak is confirmed first", () => {
+  assert.equal(isDoubtful(70, 0, HEAP_MAX), true);
+  assert.equal(isDoubtful(72, 56, HEAP_MAX), true);
+  assert.equal(isDoubtful(95, 90, HEAP_MAX), true);
+});
+
+test("a heap that has space, or is known to be this large, costs no pause", () => {
+  assert.equal(isDoubtful(69, 0, HEAP_MAX), false);
+  assert.equal(isDoubtful(82, 80, HEAP_MAX), false);
+});
