@@ -115,20 +115,7 @@ impl Cluster {
         follow_files(tls.as_ref(), &node);
         serve_port(listening, &incoming, bridge.as_ref(), voter.as_ref(), tls.as_ref());
 
-        // Enter the registry.
-        let entering = async {
-            let announced = announce(&node, &registry).await?;
-            let nodes = patiently(config, || Nodes::watch(registry.clone())).await?;
-            let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
-            let removed = patiently(config, || removed_early(&registry)).await?;
-            Ok::<_, StartError>((announced, nodes, removed))
-        };
-        let (announced, nodes, removed) = tokio::select! {
-            biased;
-            error = voter_failure(voter.as_ref()) => return Err(error),
-            entered = entering => entered?,
-        };
-
+        let (announced, nodes, removed) = enter_registry(&node, &registry, voter.as_ref()).await?;
         let LocalNode { stop, tasks, membership, waits, .. } = node.clone();
         let peers = SharedPeers::default();
         let report = watch::Sender::default();
@@ -179,6 +166,27 @@ impl Cluster {
         stop_guard.disarm();
         abort_guard.0.take();
         Ok(cluster)
+    }
+}
+
+/// Registers this node, and reads the running nodes and those that were removed early.
+async fn enter_registry(
+    node: &LocalNode,
+    registry: &Arc<dyn Registry>,
+    voter: Option<&Voter>,
+) -> Result<(Announced, Nodes, Vec<NodeRecord>), StartError> {
+    let entering = async {
+        let announced = announce(node, registry).await?;
+        let nodes = patiently(&node.config, || Nodes::watch(registry.clone())).await?;
+        let announced = compare_with_others(announced, &nodes.table(), node.waits.stop_step).await?;
+        let removed = patiently(&node.config, || removed_early(registry)).await?;
+        Ok((announced, nodes, removed))
+    };
+
+    tokio::select! {
+        biased;
+        error = voter_failure(voter) => Err(error),
+        entered = entering => entered,
     }
 }
 
