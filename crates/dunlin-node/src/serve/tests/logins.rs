@@ -44,7 +44,8 @@ fn key_set() -> Value {
 }
 
 fn token(client_id: &str) -> Value {
-    let claims = json!({ "sub": "ann", "exp": u32::MAX, "client_id": client_id });
+    let claims =
+        json!({ "iss": "https://login.example", "sub": "ann", "exp": u32::MAX, "client_id": client_id });
     json!({ "token": jsonwebtoken::encode(&Header::default(), &claims, &EncodingKey::from_secret(&[0; 32]).unwrap()).unwrap() })
 }
 
@@ -124,6 +125,7 @@ async fn a_user_with_a_token_has_one_session_and_it_moves_to_another_gate_with_t
         ("clients.sessions_per_user", "one"),
         ("clients.jwt.keys", &*keys),
         ("clients.jwt.algorithms", "HS256"),
+        ("clients.jwt.issuers", "https://login.example"),
         ("clients.jwt.claims.client_id", "game"),
         ("clients.proxies", "127.0.0.0/8"),
         ("clients.proxy_header", "X-Forwarded-For"),
