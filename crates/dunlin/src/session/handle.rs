@@ -198,6 +198,9 @@ struct Inner {
     origin: Origin,
 }
 
+// With the counts of its `Arc` and the allocator's header, it fills a block of 256 bytes.
+const _: () = assert!(size_of::<Inner>() <= 232);
+
 #[derive(Default)]
 pub(super) struct State {
     pub(super) uid: Option<Arc<str>>,
