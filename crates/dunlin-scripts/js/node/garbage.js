@@ -6,7 +6,7 @@
 import { readFileSync } from "node:fs";
 import v8 from "node:v8";
 import vm from "node:vm";
-import { pulse } from "./pulse.js";
+import { allowTimeFor, beat, pulse } from "./pulse.js";
 import { heap } from "./state/space.js";
 import { heapBytes } from "./usage.js";
 import { report } from "./wire.js";
@@ -27,6 +27,8 @@ const COLLECTION_MS_MAX = 2000;
 const POSTPONED_MS_MAX = 3000;
 /** The share of growth that is worth a pause to confirm it. It is below the least that counts as a leak. */
 const DOUBTFUL_SHARE_MIN = 0.04;
+/** How long a size that has turned out to be garbage causes no further pause. A leak may hide below it meanwhile. */
+const FALSE_ALARM_MS = 600_000;
 
 /** @typedef {(options?: { type: "minor" }) => void} Collector */
 
@@ -46,6 +48,8 @@ export class Garbage {
   #live = { bytes: 0, rooms: 0, roomsMax: 0 };
   /** The heap's bytes after the last `collectNow`, or the least that were measured since. */
   #confirmedBytes = 0;
+  /** The last doubtful size that has turned out to be garbage. */
+  #falseAlarm = { bytes: 0, at: -Infinity };
   /** Whether rooms have come from the previous process since then. */
   #hasArrivals = false;
   /** The IDs of the rooms that are between two slices of a save or load. @type {Set<number>} */
@@ -111,7 +115,7 @@ export class Garbage {
     if (performance.now() - this.#collectedAt < INTERVAL_MS_MIN) return;
     if (memoryShare(this.#usage.memoryMax) < MEMORY_SHARE_MIN) return;
 
-    this.collectNow();
+    this.#pauseToCollect();
   }
 
   /** Whether the heap is nearly full even without its garbage. Close to its limit, V8 collects all the time anyway. */
@@ -140,6 +144,13 @@ export class Garbage {
     this.#confirmedBytes = v8.getHeapStatistics().used_heap_size;
     this.#ended = 0;
     this.#collectedAt = performance.now();
+  }
+
+  /** Collects between the rooms' code, so the watchdog must not blame that code for the time. */
+  #pauseToCollect() {
+    allowTimeFor(heapBytes());
+    this.collectNow();
+    beat();
   }
 
   /** A room that has opened or arrived loses its reserve, so from then on it must count among the old objects. */
@@ -189,9 +200,9 @@ export class Garbage {
 
     // This comes before the next sentinel, or each such collection could cause another.
     const bytes = v8.getHeapStatistics().used_heap_size;
-    const needsPause = isDoubtful(bytes, this.#confirmedBytes, this.#usage.heapMax);
-    if (needsPause && !this.#mayHaveCopies) this.collectNow();
+    const isUsable = this.#mayHaveCopies || this.#confirmIfDoubtful(bytes);
     this.#awaitCollection();
+    if (!isUsable) return this.#usage.report();
 
     const looksScarce = v8.getHeapStatistics().used_heap_size >= this.#usage.heapMax * MEMORY_SHARE_MIN;
     if (!this.#mayHaveCopies || !looksScarce) return this.#reportLive();
@@ -201,9 +212,21 @@ export class Garbage {
     else this.#reportLive();
   }
 
+  /** Returns whether the heap's size can be trusted afterward. @param {number} bytes */
+  #confirmIfDoubtful(bytes) {
+    const { heapMax } = this.#usage;
+    const earlierBytes = this.#confirmedBytes;
+    if (!isDoubtful(bytes, earlierBytes, heapMax)) return true;
+    if (repeatsFalseAlarm(bytes, this.#falseAlarm, performance.now(), heapMax)) return false;
+
+    this.#pauseToCollect();
+    if (!isDoubtful(this.#confirmedBytes, earlierBytes, heapMax)) this.#falseAlarm = { bytes, at: performance.now() };
+    return true;
+  }
+
   #measureWithoutCopies() {
     if (this.#postponedAt === undefined || this.#slicing.size > 0) return;
-    this.collectNow();
+    this.#pauseToCollect();
     this.#reportLive();
   }
 
@@ -226,6 +249,16 @@ export class Garbage {
  */
 export function isDoubtful(bytes, confirmedBytes, heapMax) {
   return bytes >= heapMax * MEMORY_SHARE_MIN && bytes - confirmedBytes >= heapMax * DOUBTFUL_SHARE_MIN;
+}
+
+/**
+ * Whether a recent pause has found only garbage in a heap of about this size. Busy rooms leave that much
+ * after every collection, and a leak would add to it. A nearly full heap leaves no time to wait for that.
+ * @param {number} bytes @param {{ bytes: number, at: number }} falseAlarm @param {number} now @param {number} heapMax
+ */
+export function repeatsFalseAlarm(bytes, falseAlarm, now, heapMax) {
+  const hasGrown = bytes - falseAlarm.bytes >= heapMax * DOUBTFUL_SHARE_MIN;
+  return now - falseAlarm.at < FALSE_ALARM_MS && !hasGrown && bytes < heapMax * FULL_SHARE_MIN;
 }
 
 /** Returns V8's `gc` without making it a global of the rooms. @returns {Collector} */

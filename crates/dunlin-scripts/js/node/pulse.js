@@ -41,7 +41,10 @@ export function beat() {
   yieldToWatchdog();
 }
 
-/** Gives the running code time for this many characters of a state, until the next beat. @param {number} len */
+/**
+ * Gives the running code time for this many characters of a state or bytes of the heap, until the next beat.
+ * @param {number} len
+ */
 export function allowTimeFor(len) {
   const extraMs = pulse.extraMs[0] + Math.floor((len / 2 ** 20) * MS_PER_MIB);
   Atomics.store(pulse.extraMs, 0, Math.min(extraMs, EXTRA_MS_MAX));

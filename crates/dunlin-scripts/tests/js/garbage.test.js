@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isDoubtful } from "../../js/node/garbage.js";
+import { isDoubtful, repeatsFalseAlarm } from "../../js/node/garbage.js";
 
 const HEAP_MAX = 100;
 
@@ -15,4 +15,16 @@ test("growth that would pass for a leak is confirmed first", () => {
 test("a heap that has space, or is known to be this large, costs no pause", () => {
   assert.equal(isDoubtful(69, 0, HEAP_MAX), false);
   assert.equal(isDoubtful(82, 80, HEAP_MAX), false);
+});
+
+test("the same garbage costs no second pause", () => {
+  const falseAlarm = { bytes: 75, at: 0 };
+  assert.equal(repeatsFalseAlarm(71, falseAlarm, 1000, HEAP_MAX), true);
+  assert.equal(repeatsFalseAlarm(78, falseAlarm, 599_000, HEAP_MAX), true);
+});
+
+test("a false alarm hides no growth, no full heap and no leak for long", () => {
+  assert.equal(repeatsFalseAlarm(79, { bytes: 75, at: 0 }, 1000, HEAP_MAX), false);
+  assert.equal(repeatsFalseAlarm(90, { bytes: 89, at: 0 }, 1000, HEAP_MAX), false);
+  assert.equal(repeatsFalseAlarm(71, { bytes: 75, at: 0 }, 600_000, HEAP_MAX), false);
 });
