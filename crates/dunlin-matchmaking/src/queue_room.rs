@@ -200,7 +200,8 @@ fn routes_besides<R: QueueModes>(rules: &R, route: &str) -> Vec<String> {
 
 fn check_search<R: QueueModes>(rules: &R, search: &QueueSearch) -> Result<()> {
     let Some(size_max) = rules.party_size_max(&search.mode) else {
-        return Err(Error::bad_request(format!("unknown mode; the modes are {}", rules.names().join(", "))));
+        let modes = rules.names().join(", ");
+        return Err(Error::bad_request(format!("unknown mode {:.64}; the modes are {modes}", search.mode)));
     };
     // A party that doesn't fit on a team would wait forever.
     if search.party.as_ref().is_some_and(|party| party.size > size_max) {

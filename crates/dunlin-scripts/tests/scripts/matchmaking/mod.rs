@@ -233,7 +233,8 @@ async fn a_search_in_an_unknown_mode_is_told_the_modes() {
     let ann = connect(&app, "ann").await;
     let error = ann.request::<Value>("Queue.wait", &json!({ "mode": "Game.sol" })).await.unwrap_err();
     let message = error.to_string();
-    assert!(message.contains("unknown mode; the modes are") && message.contains("Game.solo"), "{message}");
+    assert!(message.contains("unknown mode Game.sol; the modes are"), "{message}");
+    assert!(message.contains("Game.solo"), "{message}");
 }
 
 #[tokio::test(start_paused = true)]
