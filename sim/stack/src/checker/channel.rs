@@ -116,7 +116,8 @@ impl ChannelHistory {
 
     /// Checks an event of presence on the channel's node.
     pub(super) fn handle_event(&mut self, user: usize, is_listed: bool) -> Result<(), String> {
-        let may_be_late = self.has_outage && self.chat.visitors.contains(&user);
+        // The leave may be that of an earlier visit or device.
+        let may_be_late = self.has_outage && self.members[user].subscriptions > 1;
         let stays = self.stays(user) && !may_be_late;
         let member = &mut self.members[user];
         let was_listed = std::mem::replace(&mut member.is_listed, is_listed);
