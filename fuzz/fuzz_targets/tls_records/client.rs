@@ -122,7 +122,8 @@ fn configs(suite: Suite) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
     #[expect(deprecated, reason = "all of dunlin uses ring")]
     let ring = rustls::crypto::ring::default_provider();
     let provider = Arc::new(CryptoProvider { cipher_suites: vec![suite], ..ring });
-    let server = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[suite.version()]);
+    let server =
+        ServerConfig::builder_with_provider(provider.clone()).with_protocol_versions(&[suite.version()]);
     let mut server =
         server.unwrap().with_no_client_auth().with_single_cert(vec![certificate.clone()], key).unwrap();
     server.enable_secret_extraction = true;
@@ -130,7 +131,8 @@ fn configs(suite: Suite) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
     server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     let mut roots = RootCertStore::empty();
     roots.add(certificate.clone()).unwrap();
-    let mut client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[suite.version()]);
+    let mut client = client.unwrap().with_root_certificates(roots).with_no_client_auth();
     client.enable_secret_extraction = true;
     (Arc::new(client), Arc::new(server))
 }
