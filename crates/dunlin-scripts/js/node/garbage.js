@@ -29,6 +29,9 @@ const POSTPONED_MS_MAX = 3000;
 const DOUBTFUL_SHARE_MIN = 0.04;
 /** How long a size that has turned out to be garbage causes no further pause. A leak may hide below it meanwhile. */
 const FALSE_ALARM_MS = 600_000;
+/** A collection that ends below this share shows that the garbage of a false alarm was an exception. */
+const CALM_SHARE_MAX = 0.6;
+const NO_ALARM = { bytes: 0, at: -Infinity };
 
 /** @typedef {(options?: { type: "minor" }) => void} Collector */
 
@@ -49,7 +52,7 @@ export class Garbage {
   /** The heap's bytes after the last `collectNow`, or the least that were measured since. */
   #confirmedBytes = 0;
   /** The last doubtful size that has turned out to be garbage. */
-  #falseAlarm = { bytes: 0, at: -Infinity };
+  #falseAlarm = NO_ALARM;
   /** Whether rooms have come from the previous process since then. */
   #hasArrivals = false;
   /** The IDs of the rooms that are between two slices of a save or load. @type {Set<number>} */
@@ -215,6 +218,9 @@ export class Garbage {
   /** Returns whether the heap's size can be trusted afterward. @param {number} bytes */
   #confirmIfDoubtful(bytes) {
     const { heapMax } = this.#usage;
+    // Until the measurement after an arrival, the node takes all memory as needed, so that one can't wait.
+    if (this.#hasArrivals || bytes < heapMax * CALM_SHARE_MAX) this.#falseAlarm = NO_ALARM;
+
     const earlierBytes = this.#confirmedBytes;
     if (!isDoubtful(bytes, earlierBytes, heapMax)) return true;
     if (repeatsFalseAlarm(bytes, this.#falseAlarm, performance.now(), heapMax)) return false;
