@@ -129,6 +129,7 @@ fn configs(suite: Suite) -> (Arc<ClientConfig>, Arc<ServerConfig>) {
     server.enable_secret_extraction = true;
     // Without sessions to resume, a run does not depend on earlier ones.
     server.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+
     let mut roots = RootCertStore::empty();
     roots.add(certificate.clone()).unwrap();
     let client = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[suite.version()]);
