@@ -9,6 +9,7 @@ mod statement;
 
 use std::collections::BTreeSet;
 
+use dunlin::internal::api_journal;
 use dunlin::internal::revocations;
 use dunlin::internal::seats::SEATS_PREFIX;
 use dunlin::{FileStore, RoomStoreError};
@@ -118,8 +119,7 @@ impl Postgres {
         let in_directory = list_directory(files).await?;
         let mut extra =
             self.list_contents().await.map_err(|failure| CopyError::ListDatabase(failure.into()))?;
-        let is_own_record =
-            |service: &str| service == revocations::SERVICE || service.starts_with(SEATS_PREFIX);
+        let is_own_record = |service: &str| service == revocations::SERVICE || is_bookkeeping(service);
         extra.retain(|room| !is_own_record(&room.0) && !in_directory.contains(room));
 
         let count = extra.len();
@@ -228,8 +228,8 @@ impl Postgres {
 
 impl Progress {
     fn record(&mut self, saved: &Saved, outcome: Outcome) {
-        // A user's list of seats isn't a room, and the database keeps its own if it has one.
-        if saved.name.0.starts_with(SEATS_PREFIX) {
+        // It isn't a room, and the database keeps its own if it has one.
+        if is_bookkeeping(&saved.name.0) {
             return;
         }
 
@@ -240,6 +240,11 @@ impl Progress {
             (Outcome::Different, _) => self.different.push(saved.name.clone()),
         }
     }
+}
+
+/// Whether a service's rooms are users' lists of seats, or the server API's recent commands.
+fn is_bookkeeping(service: &str) -> bool {
+    service.starts_with(SEATS_PREFIX) || service == api_journal::SERVICE
 }
 
 async fn list_directory(files: &FileStore) -> Result<BTreeSet<Name>, CopyError> {

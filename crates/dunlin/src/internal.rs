@@ -20,6 +20,11 @@ pub mod adapter {
     pub use crate::adapter::*;
 }
 
+/// The part of the room store that has the server API's recent commands.
+pub mod api_journal {
+    pub use crate::room::api_journal::{SERVICE, SegmentStore};
+}
+
 /// Sessions, users and groups on all nodes, with the nodes that didn't respond.
 pub mod reach {
     pub use crate::reach::*;

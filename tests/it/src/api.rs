@@ -7,5 +7,6 @@ mod clients;
 mod connections;
 mod kicks;
 mod requests;
+mod restarts;
 mod retries;
 mod rig;

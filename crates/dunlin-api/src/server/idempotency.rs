@@ -2,14 +2,17 @@
 //!
 //! The node that an ID maps to runs its command. The ID's *backup* is the node that it would map to next. The
 //! runner *claims* the ID there first, and sends it the response afterward. So a command involves two nodes,
-//! whatever the cluster's size. Read next: `records.rs`, `reports.rs`, then `handover.rs`.
+//! whatever the cluster's size. A node that is alone uses its store as the backup. Read next: `records.rs`,
+//! `reports.rs`, `handover.rs`, then `journal.rs` and `stored.rs`.
 //!
 //! Invariants: while a runner reaches its backup, at most one command per ID runs at a time, and a command
 //! whose node died doesn't run again; a command runs to completion even if its caller gives up.
 
 mod handover;
+mod journal;
 mod records;
 mod reports;
+mod stored;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,6 +32,8 @@ use tokio::time::{Instant, timeout};
 pub(crate) use self::records::Id;
 use self::records::{Outcome, Record, Records};
 use self::reports::{Report, Verdict};
+pub(crate) use self::stored::SWEEP_INTERVAL;
+use self::stored::StoredBackup;
 use crate::server::run::CommandResponse;
 
 /// The internal route on which nodes send each other a [`Message`].
@@ -64,14 +69,18 @@ pub(crate) struct ResponseCache {
     state: Mutex<CacheState>,
     /// Set once this node has fetched its share of the records from before it joined.
     fetched: OnceCell<()>,
+    stored: StoredBackup,
     eviction_log_limit: LogLimit<60>,
     backup_log_limit: LogLimit<60>,
+    store_log_limit: LogLimit<60>,
 }
 
 #[derive(Debug, Default)]
 struct CacheState {
     records: Records,
     running: HashMap<Id, Running>,
+    /// Whether the node has begun to hand over its records, so that later ones would end with it.
+    is_leaving: bool,
 }
 
 /// A command that this node is claiming or running.
@@ -139,6 +148,9 @@ impl ResponseCache {
                 for record in records {
                     self.store(record);
                 }
+                if self.state.lock().is_leaving {
+                    return Err(Error::unavailable("the node is stopping"));
+                }
             }
             Message::Fetch { node } => self.send_share(cluster, node).await,
         }
@@ -199,6 +211,9 @@ impl Attempt {
         };
 
         // Release first, so that the caller's retry doesn't find this claim.
+        if self.backup.is_none() {
+            self.cache.release_in_store(&self.cluster, &self.id);
+        }
         let release = Message::Release { id: self.id.clone(), node: self.node };
         timeout(BACKUP_TIMEOUT, self.send_to_backups(&release)).await.ok();
         drop(self);
@@ -208,6 +223,16 @@ impl Attempt {
     /// A previous runner of the ID is usually its backup now, so the backup's report covers a moved ID too.
     async fn claim(&self) -> Verdict {
         let mut nodes = Vec::new();
+        let is_store_silent = if self.backup.is_some() {
+            !self.cache.load_from_store(&self.cluster).await
+        } else {
+            let claim = Record::new(self.id.clone(), Outcome::Claimed { node: self.node });
+            !self.cache.claim_in_store(&self.cluster, &claim).await
+        };
+        if is_store_silent && self.cache.store_log_limit.admit().is_some() {
+            tracing::warn!("the store that backs up a command's ID is failing, so a retry may run twice");
+        }
+
         if let Some(backup) = self.backup {
             let claim = Message::Claim { id: self.id.clone(), node: self.node };
             let body = timeout(BACKUP_TIMEOUT, send(&self.cluster, backup, &claim)).await.ok().flatten();
@@ -228,6 +253,9 @@ impl Attempt {
         let outcome = Outcome::Done { digest: self.digest.clone(), response: response.clone() };
         let record = Record::new(self.id.clone(), outcome);
         self.cache.store(record.clone());
+        if self.backup.is_none() {
+            self.cache.finish_in_store(&self.cluster, &record);
+        }
 
         sender.send_replace(Some(response));
         self.send_to_backups(&Message::Store(vec![record])).await;

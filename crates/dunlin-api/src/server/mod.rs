@@ -28,12 +28,12 @@ use std::sync::Arc;
 
 use dunlin::internal::ServerTls;
 use dunlin::service::RouteOptions;
-use dunlin::{App, CertificateWarning, Cluster, Node, Raw, TlsError, TlsFiles};
+use dunlin::{App, CertificateWarning, Cluster, Node, Raw, Timers, TlsError, TlsFiles};
 use dunlin_port::{BoundPort, Port};
 use futures_util::FutureExt as _;
 
 use self::http::Server;
-use self::idempotency::ResponseCache;
+use self::idempotency::{ResponseCache, SWEEP_INTERVAL};
 use self::keys::KeySource;
 pub use self::keys::{KeysError, add_key};
 use self::run::Runner;
@@ -156,6 +156,7 @@ impl Api {
 
         let response_cache = runner.response_cache();
         let cluster = node.cluster();
+        start_sweeping(node, &response_cache);
         let server = Server::new(runner, keys);
         let port =
             Arc::new(bound.serve_with(CONNECTIONS_MAX, move |request| server.clone().respond(request)));
@@ -183,5 +184,21 @@ impl Api {
     /// The API stops even if the future is dropped.
     pub async fn stop(&self) {
         self.0.stop().await;
+    }
+}
+
+/// Removes expired commands from the store for as long as the node runs.
+fn start_sweeping(node: &Node, cache: &Arc<ResponseCache>) {
+    let cache = cache.clone();
+    let cluster = node.cluster();
+    let sweep = move || {
+        let cache = cache.clone();
+        let cluster = cluster.clone();
+        async move { cache.sweep(&cluster).await }
+    };
+
+    let started = node.extract::<Timers>().and_then(|timers| Ok(timers.every(SWEEP_INTERVAL, sweep)?));
+    if let Err(error) = started {
+        tracing::warn!(%error, "cannot start to remove the server API's expired commands from the store");
     }
 }

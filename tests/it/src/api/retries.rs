@@ -11,13 +11,14 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::api::rig::{Rig, gate, pass};
+use crate::http_services::rig::Log;
 
 const GATES: [&str; 3] = ["one", "two", "three"];
 /// With this many IDs, each node almost certainly runs some.
-const ID_COUNT: u32 = 30;
+pub(super) const ID_COUNT: u32 = 30;
 
 /// An application whose route `Shop.order` returns how often it has run before.
-fn shop(orders: &Arc<AtomicU32>) -> App {
+pub(super) fn shop(orders: &Arc<AtomicU32>) -> App {
     let orders = orders.clone();
     gate().route("Shop.order", move || {
         let number = orders.fetch_add(1, Ordering::Relaxed);
@@ -25,7 +26,7 @@ fn shop(orders: &Arc<AtomicU32>) -> App {
     })
 }
 
-async fn order(rig: &Rig, api: usize, id: u32) -> (u16, Value) {
+pub(super) async fn order(rig: &Rig, api: usize, id: u32) -> (u16, Value) {
     let key = format!("Bearer {}", rig.key);
     let id = id.to_string();
     let headers = [("authorization", &*key), ("idempotency-key", &*id)];
@@ -33,7 +34,7 @@ async fn order(rig: &Rig, api: usize, id: u32) -> (u16, Value) {
 }
 
 /// Sends or retries all orders. One that ran twice would have a higher number.
-async fn order_all(rig: &Rig, api: usize) {
+pub(super) async fn order_all(rig: &Rig, api: usize) {
     for id in 0..ID_COUNT {
         assert_eq!(order(rig, api, id).await, (200, json!(id)));
     }
@@ -83,12 +84,14 @@ async fn a_retry_gets_the_first_response_after_its_node_dies() {
 async fn commands_with_an_id_stay_fast_while_two_nodes_are_cut_off_from_each_other() {
     let orders = Arc::default();
     let rig = Rig::start(&GATES, || shop(&orders)).await;
+    let log = Log::begin();
     rig.cluster.cut("two", "three");
 
     let began = Instant::now();
     order_all(&rig, 0).await;
     // A second for each order that those nodes run would be about 20 s.
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    assert!(!log.lines("the node that backs up a command's ID is silent").is_empty());
 }
 
 #[tokio::test]

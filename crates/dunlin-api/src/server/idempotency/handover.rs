@@ -2,7 +2,7 @@
 //!
 //! A backup covers one change of an ID's node, but a deployment makes several within a record's lifetime.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use dunlin::internal::reach::RESPONSE_TIMEOUT;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 use super::records::Record;
 use super::{Message, ROUTE, ResponseCache, encode, heirs_of, own_node, send};
 
-/// How long a stopping node may take to send its records to the others.
+/// How long a stopping node may take to send its records to the others, and then to its store.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How many nodes receive each record: the next to run its ID, and that node's backup.
 const HEIR_COUNT: usize = 2;
@@ -41,24 +41,43 @@ impl ResponseCache {
         }
     }
 
-    /// Sends a stopping node's records to their heirs.
+    /// Sends a stopping node's records to their heirs, and leaves the rest in the store.
     pub(crate) async fn hand_over(&self, cluster: &Cluster) {
-        let batches = self.state.lock().records.batches(Instant::now());
-        let mut unconfirmed_count: usize = batches.iter().map(Vec::len).sum();
+        let mut batches = {
+            let mut state = self.state.lock();
+            state.is_leaving = true;
+            VecDeque::from(state.records.batches(Instant::now()))
+        };
 
         let sending = async {
-            for batch in batches {
-                if send_batch(cluster, &batch).await {
-                    unconfirmed_count -= batch.len();
+            for _ in 0..batches.len() {
+                if send_batch(cluster, &batches[0]).await {
+                    batches.pop_front();
+                } else {
+                    batches.rotate_left(1);
                 }
             }
         };
         timeout(HANDOVER_TIMEOUT, sending).await.ok();
 
-        if unconfirmed_count > 0 {
+        // A single server has appended all of its records already.
+        let is_in_cluster = cluster.node_id().is_some();
+        let saving = async {
+            // Pending releases have no record.
+            self.leave_in_store(cluster, &[]).await;
+            while let Some(batch) = batches.front()
+                && self.leave_in_store(cluster, if is_in_cluster { batch } else { &[] }).await
+            {
+                batches.pop_front();
+            }
+        };
+        timeout(HANDOVER_TIMEOUT, saving).await.ok();
+
+        if !batches.is_empty() {
             tracing::warn!(
-                count = unconfirmed_count,
-                "no other node has taken over these cached server API responses, so a retry may run twice"
+                count = batches.iter().map(Vec::len).sum::<usize>(),
+                "no other node or store has taken over these cached server API responses, so a retry may run \
+                 twice"
             );
         }
     }

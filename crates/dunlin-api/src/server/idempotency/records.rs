@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::server::run::CommandResponse;
 
 /// How long a record is cached.
-const KEPT_FOR: Duration = Duration::from_secs(5 * 60);
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(5 * 60);
 /// Maximum number of records. The oldest are evicted first.
 const RECORDS_MAX: usize = 100_000;
 /// Maximum total size of the cached responses.
@@ -38,7 +38,7 @@ pub(super) struct Record {
     pub(super) id: Id,
     pub(super) outcome: Outcome,
     /// The time until it expires.
-    ttl: Duration,
+    pub(super) ttl: Duration,
 }
 
 #[derive(Debug, Default)]

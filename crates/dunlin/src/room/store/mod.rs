@@ -2,6 +2,7 @@
 //!
 //! Read next: `store/storage.rs` wraps a store for the rooms, and `state/saves.rs` decides when they save.
 
+pub(crate) mod api_journal;
 pub(super) mod files;
 pub(super) mod holds;
 mod lookups;
@@ -388,6 +389,8 @@ pub trait RoomStore: Send + Sync + 'static {
     /// removals in the store, as up to 128 rooms of the service `$revocations`. That needs
     /// [`room_keys`](Self::room_keys) and [`stored_token`](Self::stored_token). By default, a restart forgets
     /// them, and their results say so. A cluster keeps them in its registry.
+    ///
+    /// The server API then also keeps the responses to its recent commands with an ID, as rooms of `$api`.
     fn keeps_revocations(&self) -> bool {
         false
     }

@@ -1,0 +1,266 @@
+//! Uses the room store as the backup when no other node can be one. Read first: `journal.rs`.
+//!
+//! A *sync* saves this process's new entries, and then reads those of the others. Callers that arrive during
+//! one share the next, so the store sees one write at a time, whatever the load.
+//!
+//! Invariant: each sync writes before it reads. So if two servers overlap in a deployment and claim the same
+//! ID, at least one of them sees the other's claim.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use dunlin::internal::api_journal::SegmentStore;
+use dunlin::{Cluster, RoomStoreError};
+use dunlin_files::chain;
+use dunlin_net::LogLimit;
+use futures_util::future::try_join_all;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::journal::{Entry, Journal, Replay, SegmentKey};
+use super::records::{Id, Record};
+use super::{BACKUP_TIMEOUT, ResponseCache};
+
+/// How long a command waits for a store that hasn't failed. A suspended database resumes within it.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a response waits to be saved together with the next claim.
+const SAVE_DELAY: Duration = Duration::from_millis(20);
+/// Interval between removals of expired segments.
+pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// Segments that are read concurrently.
+const READS_MAX: usize = 8;
+
+#[derive(Debug)]
+pub(super) struct StoredBackup {
+    state: Mutex<State>,
+    /// Held during a sync. The value is the last ticket that a sync has covered.
+    syncing: tokio::sync::Mutex<u64>,
+    /// Whether the last sync has failed, or the running one is overdue.
+    is_failing: AtomicBool,
+    failure_log_limit: LogLimit<60>,
+}
+
+#[derive(Debug)]
+struct State {
+    journal: Journal,
+    /// Numbers the requests for a sync.
+    last_ticket: u64,
+    /// The known segments of all writers. The value says whether another read would find nothing new.
+    segments: BTreeMap<SegmentKey, bool>,
+    has_read: bool,
+}
+
+impl Default for StoredBackup {
+    fn default() -> Self {
+        let journal = Journal::new(fastrand::u64(..));
+        Self {
+            state: Mutex::new(State { journal, last_ticket: 0, segments: BTreeMap::new(), has_read: false }),
+            syncing: tokio::sync::Mutex::default(),
+            is_failing: AtomicBool::default(),
+            failure_log_limit: LogLimit::default(),
+        }
+    }
+}
+
+impl StoredBackup {
+    /// Returns a ticket, which any sync covers that begins from now on.
+    fn request_sync(&self, entries: impl IntoIterator<Item = Entry>) -> u64 {
+        let mut state = self.state.lock();
+        for entry in entries {
+            state.journal.append(&entry);
+        }
+        state.last_ticket += 1;
+        state.last_ticket
+    }
+
+    /// Saves the entries that are pending now. Later ones could keep it from ever returning.
+    async fn write(&self, store: &SegmentStore) -> Result<(), RoomStoreError> {
+        let mut left_count = self.state.lock().journal.pending_count();
+        loop {
+            let save = {
+                let mut state = self.state.lock();
+                let pending_count = state.journal.pending_count();
+                let Some(save) = state.journal.next_save(SegmentStore::now_ms()) else { return Ok(()) };
+                left_count = left_count.saturating_sub(pending_count - state.journal.pending_count());
+                state.segments.insert(save.key, true);
+                save
+            };
+
+            store.save(&save.key.to_string(), save.number, save.value).await?;
+            let has_more = self.state.lock().journal.handle_saved();
+            if !has_more || left_count == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Lists the other writers' segments that may have new entries, each with whether it is complete.
+    async fn list_unread(&self, store: &SegmentStore) -> Result<Vec<(SegmentKey, bool)>, RoomStoreError> {
+        let mut keys: Vec<_> = store.keys().await?.iter().filter_map(|key| SegmentKey::parse(key)).collect();
+        keys.sort_unstable();
+
+        let now_ms = SegmentStore::now_ms();
+        let mut state = self.state.lock();
+        let mut unread = Vec::new();
+        for (index, key) in keys.iter().enumerate() {
+            if key.writer == state.journal.writer() {
+                continue;
+            }
+            let is_read = *state.segments.entry(*key).or_default();
+            let has_successor = keys.get(index + 1).is_some_and(|next| next.writer == key.writer);
+            if !is_read && !key.has_expired(now_ms) {
+                unread.push((*key, has_successor));
+            }
+        }
+        Ok(unread)
+    }
+
+    fn log_failure(&self, error: &RoomStoreError) {
+        if self.failure_log_limit.admit().is_some() {
+            tracing::warn!(error = chain(error), "cannot use the server API's recent commands in the store");
+        }
+    }
+}
+
+impl ResponseCache {
+    /// Saves a claim, and reads what other processes have saved. Returns `false` if the store is silent.
+    pub(super) async fn claim_in_store(self: &Arc<Self>, cluster: &Cluster, claim: &Record) -> bool {
+        if SegmentStore::of(cluster).is_none() {
+            return true;
+        }
+        let ticket = self.stored.request_sync([Entry::of(SegmentStore::now_ms(), claim)]);
+        self.sync_in_time(cluster, ticket).await
+    }
+
+    /// Reads what previous processes have saved, unless that is done. Returns `false` if the store is silent.
+    pub(super) async fn load_from_store(self: &Arc<Self>, cluster: &Cluster) -> bool {
+        if self.stored.state.lock().has_read || SegmentStore::of(cluster).is_none() {
+            return true;
+        }
+        self.sync_in_time(cluster, self.stored.request_sync([])).await
+    }
+
+    /// Saves a response in the background. If a crash comes first, its claim still prevents a second run.
+    pub(super) fn finish_in_store(self: &Arc<Self>, cluster: &Cluster, record: &Record) {
+        self.save_soon(cluster, || Entry::of(SegmentStore::now_ms(), record));
+    }
+
+    /// Withdraws a claim in the background.
+    pub(super) fn release_in_store(self: &Arc<Self>, cluster: &Cluster, id: &Id) {
+        self.save_soon(cluster, || Entry::release(SegmentStore::now_ms(), id.clone()));
+    }
+
+    fn save_soon(self: &Arc<Self>, cluster: &Cluster, entry: impl FnOnce() -> Entry) {
+        if SegmentStore::of(cluster).is_none() {
+            return;
+        }
+
+        let ticket = self.stored.request_sync([entry()]);
+        let cache = self.clone();
+        let cluster = cluster.clone();
+        tokio::spawn(async move {
+            sleep(SAVE_DELAY).await;
+            cache.sync(&cluster, ticket).await;
+        });
+    }
+
+    /// Saves these records and all pending entries. Returns whether the store has them.
+    pub(super) async fn leave_in_store(&self, cluster: &Cluster, records: &[Record]) -> bool {
+        let Some(store) = SegmentStore::of(cluster) else { return false };
+        let now_ms = SegmentStore::now_ms();
+        self.stored.request_sync(records.iter().map(|record| Entry::of(now_ms, record)));
+        if self.stored.state.lock().journal.is_saved() {
+            return true;
+        }
+
+        let _syncing = self.stored.syncing.lock().await;
+        self.stored.write(&store).await.inspect_err(|error| self.stored.log_failure(error)).is_ok()
+    }
+
+    /// Removes the expired segments that this process knows of. An idle one doesn't call its store.
+    pub(crate) async fn sweep(self: &Arc<Self>, cluster: &Cluster) {
+        self.load_from_store(cluster).await;
+
+        let now_ms = SegmentStore::now_ms();
+        let mut expired: Vec<SegmentKey> = self.stored.state.lock().segments.keys().copied().collect();
+        expired.retain(|key| key.has_expired(now_ms));
+        for key in expired {
+            let Some(store) = SegmentStore::of(cluster) else { return };
+            if let Err(error) = store.remove(&key.to_string()).await {
+                return self.stored.log_failure(&error);
+            }
+            self.stored.state.lock().segments.remove(&key);
+        }
+    }
+
+    /// The sync continues after the timeout, so that a slow store still receives the entries.
+    async fn sync_in_time(self: &Arc<Self>, cluster: &Cluster, ticket: u64) -> bool {
+        let cache = self.clone();
+        let cluster = cluster.clone();
+        let syncing = tokio::spawn(async move { cache.sync(&cluster, ticket).await });
+
+        let is_failing = &self.stored.is_failing;
+        let time = if is_failing.load(Ordering::Relaxed) { BACKUP_TIMEOUT } else { SYNC_TIMEOUT };
+        if timeout(time, syncing).await.is_err() {
+            is_failing.store(true, Ordering::Relaxed);
+        }
+        !is_failing.load(Ordering::Relaxed)
+    }
+
+    async fn sync(&self, cluster: &Cluster, ticket: u64) {
+        let mut covered = self.stored.syncing.lock().await;
+        if *covered >= ticket {
+            return;
+        }
+        let Some(store) = SegmentStore::of(cluster) else { return };
+        *covered = self.stored.state.lock().last_ticket;
+
+        // A full disk must not hide the previous process's commands.
+        let written = self.stored.write(&store).await;
+        let result = written.and(self.read(&store).await);
+        if let Err(error) = &result {
+            self.stored.log_failure(error);
+        }
+        self.stored.is_failing.store(result.is_err(), Ordering::Relaxed);
+    }
+
+    /// Adds the other writers' new entries to the records.
+    async fn read(&self, store: &SegmentStore) -> Result<(), RoomStoreError> {
+        if self.stored.state.lock().has_read && !store.is_shared() {
+            return Ok(());
+        }
+
+        for segments in self.stored.list_unread(store).await?.chunks(READS_MAX) {
+            let keys: Vec<String> = segments.iter().map(|(key, _)| key.to_string()).collect();
+            let loads: Vec<_> = keys.iter().map(|key| store.load(key)).collect();
+            for (&(key, is_complete), value) in segments.iter().zip(try_join_all(loads).await?) {
+                if let Some(value) = value {
+                    self.replay(key, &value);
+                }
+                self.stored.state.lock().segments.insert(key, is_complete);
+            }
+        }
+
+        self.stored.state.lock().has_read = true;
+        Ok(())
+    }
+
+    /// Skips a damaged segment, which would otherwise hide all later ones.
+    fn replay(&self, key: SegmentKey, value: &[u8]) {
+        // The parser's error could quote a response, so it isn't logged.
+        let Ok(entries) = serde_json::from_slice::<Vec<Entry>>(value) else {
+            let cause = format!("the record {key} is damaged, so a retry may run twice");
+            return self.stored.log_failure(&RoomStoreError::failed(cause));
+        };
+
+        let now_ms = SegmentStore::now_ms();
+        for replay in entries.into_iter().filter_map(|entry| entry.replay(now_ms, key.writer)) {
+            match replay {
+                Replay::Store(record) => self.store(record),
+                Replay::Release { id, node } => self.state.lock().records.release(&id, node),
+            }
+        }
+    }
+}
