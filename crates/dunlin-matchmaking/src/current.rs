@@ -10,15 +10,14 @@ mod seats;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, UserRoom, Users, service};
+use dunlin::{Deferred, Error, Msg, Result, Room, Rooms, Users, service};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
-use tokio::time::timeout;
 
 use self::seats::{Seat, Seats};
 use crate::calls::{in_time, is_unknown_route, mistake, reason, service_of};
-use crate::limits::{CLAIM_CHECK_TIME, MEMBERSHIPS_TIME, ROOM_KEY_LEN_MAX};
+use crate::limits::{CLAIM_CHECK_TIME, ROOM_KEY_LEN_MAX};
 use crate::lineup::{LineupCall, LineupState, Progress, Step};
 use crate::request::Request;
 
@@ -89,9 +88,11 @@ impl ClaimRequest {
     /// Finds another match among the rooms that the user is in.
     async fn find_other_match(&self, rooms: &Rooms, users: &Users) -> Result<Option<Claim>> {
         let Self { claim, other_routes } = self;
-        for room in rooms_of(users, &claim.user).await {
-            let mut routes = std::iter::once(&claim.route).chain(other_routes);
-            let Some(route) = routes.find(|route| service_of(route) == room.service) else { continue };
+        let routes = || std::iter::once(&claim.route).chain(other_routes);
+        let services: Vec<&str> = routes().map(|route| service_of(route)).collect();
+
+        for room in users.rooms_in(&claim.user, &services).await? {
+            let Some(route) = routes().find(|route| service_of(route) == room.service) else { continue };
             let other = Claim { user: claim.user.clone(), route: route.clone(), key: room.key };
             // The requesting match may be waiting for this response.
             if other == *claim {
@@ -264,16 +265,6 @@ impl CurrentMatch {
             room.cancel_timer("expire");
         }
     }
-}
-
-/// Returns the rooms that the user is in. This asks all nodes, and one that is out of reach must not stop
-/// everyone's searches, so the list is then empty.
-async fn rooms_of(users: &Users, user: &str) -> Vec<UserRoom> {
-    if let Ok(Ok(rooms)) = timeout(MEMBERSHIPS_TIME, users.rooms(user)).await {
-        return rooms;
-    }
-    tracing::warn!(user, "cannot ask all nodes for a user's rooms; the user may get a second one");
-    Vec::new()
 }
 
 /// The deadline also keeps the room open on a node without a store.

@@ -23,8 +23,6 @@ pub(crate) const USER_PARK_TIME: Duration = Duration::from_secs(60);
 pub(crate) const RECENT_ROOM_TIME: Duration = Duration::from_secs(10 * 60);
 /// The most rooms that it remembers, in about 500 KB. A filter that fails does so in its newest rooms.
 pub(crate) const RECENT_ROOMS_MAX: usize = 4_096;
-/// How long a search waits for all nodes to name the user's rooms. Each one waits this long for a dead node.
-pub(crate) const MEMBERSHIPS_TIME: Duration = Duration::from_millis(250);
 /// How many deserted rooms a search tries before it opens a new one. Their players may be back.
 pub(crate) const DESERTED_TRIES_MAX: usize = 4;
 /// Rooms that a user's record remembers, each for another service or filter. Clients choose filters.

@@ -11,7 +11,6 @@ use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::rooms_of;
 use crate::calls::{in_time, is_transient, reason};
 use crate::limits::{SEAT_TIME, SEATS_PER_USER_MAX};
 use crate::request::{Request, fits};
@@ -112,8 +111,7 @@ async fn find_membership(
     request: &Request,
     user: &str,
 ) -> Result<Option<String>> {
-    let memberships = rooms_of(users, user).await;
-    for room in memberships.iter().filter(|room| room.service == request.service()) {
+    for room in users.rooms_in(user, &[request.service()]).await? {
         let seat = Seat::new(request, user, &room.key);
         // The first check changes nothing in a room that doesn't match.
         if let UserSeat::Kept { info } = seat.check(rooms, Duration::ZERO).await?

@@ -304,13 +304,48 @@ async fn a_player_whose_record_is_lost_gets_no_second_match() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_is_out_of_reach_does_not_keep_new_players_from_a_match() {
+async fn a_player_whose_record_is_lost_gets_no_second_match_while_another_node_is_out_of_reach() {
     let mut site = Site::new(app).await;
+    let (_ann, _bob, key) = started_without_records(&site).await;
+    cut_off_another_node(&mut site).await;
+
+    let ann = Tab::new(&site, "ann", "race").await;
+    let cat = Tab::new(&site, "cat", "race").await;
+    pause(4.5).await;
+    assert_eq!((ann.status().stage, ann.status().room), (Stage::Started, Some(key)));
+    assert_eq!((cat.status().stage, site.rooms("Duel").len()), (Stage::Waiting, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_players_of_a_silent_host_wait_for_it() {
+    let site = Site::new(app).await;
+    let (_ann, _bob, key) = started(&site, ["ann", "bob"]).await;
+    let host = site.host_of("Duel");
+    let other = NODES.into_iter().find(|name| *name != host).unwrap();
+    let users = site.cluster.node(other).users();
+    assert_eq!(users.rooms_in("ann", &["Duel"]).await.unwrap()[0].key, key);
+
+    site.cluster.cut(host, other);
+    for _ in 0..2 {
+        assert_eq!(users.rooms_in("ann", &["Duel"]).await.unwrap_err().code(), 503);
+        assert_eq!(users.rooms_in("cat", &["Duel"]).await.unwrap(), []);
+        // The link is lost by the next round.
+        pause(10.0).await;
+    }
+}
+
+async fn cut_off_another_node(site: &mut Site) {
     site.cluster.start("far", App::for_tests()).await.unwrap();
     pause(1.0).await;
     for name in NODES {
         site.cluster.cut(name, "far");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_is_out_of_reach_does_not_keep_new_players_from_a_match() {
+    let mut site = Site::new(app).await;
+    cut_off_another_node(&mut site).await;
 
     let ann = Tab::new(&site, "ann", "duel").await;
     let bob = Tab::new(&site, "bob", "duel").await;

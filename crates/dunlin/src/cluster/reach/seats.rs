@@ -1,5 +1,5 @@
-//! Tells the other nodes which users have seats in this node's rooms, so that a user's next session asks only
-//! the nodes that it must wait for (`room/call/abandoned.rs`).
+//! Tells the other nodes which users have seats in this node's rooms, so that a user's next session
+//! (`room/call/abandoned.rs`) or search (`room/rooms/of_user.rs`) asks only the nodes that it must wait for.
 //!
 //! A service and a user form a key, which this node subscribes to like a group's, although nothing is pushed
 //! to it. A new key is announced at once. An unused one is withdrawn with the next tick, so a switch between

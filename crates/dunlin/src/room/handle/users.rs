@@ -57,7 +57,7 @@ impl Room {
             return;
         }
 
-        let announcement = if self.table().orders_switches() { self.announce_seat(&user) } else { None };
+        let announcement = self.announce_seat(&user);
         let entry = started.parts.rooms.add_seat(user, self.id(), session);
         let record = SeatRecord { entry, _announcement: announcement };
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::{AppContext, Cluster};
 use crate::error::{Error, Result};
-use crate::reach::{Request, Scope, ask_all};
+use crate::reach::{Request, Scope, ask_all, wait_for_cluster};
 use crate::room::handle::users::SeatStatus;
 use crate::service::BoxFuture;
 use crate::session::Users;
@@ -35,21 +35,42 @@ impl Users {
     /// Dropping the future has no effect on the user.
     pub async fn rooms(&self, uid: &str) -> Result<Vec<UserRoom>> {
         let app = self.running_app()?;
-        let reached = ask_all(&app, Scope::All, &RoomsOfUser(uid.to_owned())).await?;
-        let mut rooms = reached.complete("list the user's rooms")?;
+        list_rooms(&app, Scope::All, uid).await
+    }
 
-        // A user can have several seats in a room, and two nodes report a room that is moving. Connected
-        // seats come first, so that they remain.
-        rooms.sort_unstable_by(|one, other| {
-            (&one.service, &one.key, !one.is_connected).cmp(&(
-                &other.service,
-                &other.key,
-                !other.is_connected,
-            ))
-        });
-        rooms.dedup_by(|later, first| later.service == first.service && later.key == first.key);
+    /// Same as [`rooms`](Self::rooms), for some services. It asks only the nodes that have announced such a
+    /// seat of the user, so a silent node delays no other user.
+    ///
+    /// # Errors
+    ///
+    /// Code 503 if one of those nodes doesn't respond within a second.
+    #[doc(hidden)] // Hidden because it changes together with `dunlin-matchmaking`.
+    pub async fn rooms_in(&self, uid: &str, services: &[&str]) -> Result<Vec<UserRoom>> {
+        let app = self.running_app()?;
+        wait_for_cluster(&app).await?;
+
+        let mut hosts = Vec::new();
+        if let Some(cluster) = app.cluster.get() {
+            hosts.extend(services.iter().flat_map(|service| cluster.hosts_of_seats(service, uid)));
+        }
+
+        let mut rooms = list_rooms(&app, Scope::Nodes(&hosts), uid).await?;
+        rooms.retain(|room| services.contains(&room.service.as_str()));
         Ok(rooms)
     }
+}
+
+async fn list_rooms(app: &AppContext, scope: Scope<'_>, uid: &str) -> Result<Vec<UserRoom>> {
+    let reached = ask_all(app, scope, &RoomsOfUser(uid.to_owned())).await?;
+    let mut rooms = reached.complete("list the user's rooms")?;
+
+    // A user can have several seats in a room, and two nodes report a room that is moving. Connected seats
+    // come first, so that they remain.
+    rooms.sort_unstable_by(|one, other| {
+        (&one.service, &one.key, !one.is_connected).cmp(&(&other.service, &other.key, !other.is_connected))
+    });
+    rooms.dedup_by(|later, first| later.service == first.service && later.key == first.key);
+    Ok(rooms)
 }
 
 impl Cluster {
