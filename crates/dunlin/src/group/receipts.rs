@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use dunlin_net::LogLimit;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -21,7 +22,10 @@ const RECEIPTS_MAX: u32 = 400_000;
 const MOVING_RECEIPTS_MAX: usize = 1_024;
 
 #[derive(Default)]
-pub(crate) struct Receipts(Mutex<Sets>);
+pub(crate) struct Receipts {
+    sets: Mutex<Sets>,
+    left_behind: LogLimit<3600>,
+}
 
 /// Receipts by recipient and push ID. `newer` replaces `older` once it is full or old enough.
 #[derive(Default)]
@@ -31,6 +35,7 @@ struct Sets {
     /// The position of the next receipt in `newer`.
     next_position: u32,
     rotated_at: Option<Instant>,
+    early_drops: LogLimit<3600>,
 }
 
 struct Receipt {
@@ -66,7 +71,7 @@ impl Receipts {
         }
 
         // A departure changes the home before it reads the receipts, so it can't miss this one.
-        let mut sets = self.0.lock();
+        let mut sets = self.sets.lock();
         if session.is_remote() {
             return CopyDecision::Forward;
         }
@@ -83,7 +88,7 @@ impl Receipts {
     /// Returns the IDs of a session's latest pushes for its next gate, oldest first.
     pub(crate) fn latest(&self, session: SessionId) -> Vec<u64> {
         let mut found = Vec::new();
-        let sets = self.0.lock();
+        let sets = self.sets.lock();
         for (index, set) in [&sets.older, &sets.newer].into_iter().enumerate() {
             let receipts = set.range((session, 0)..=(session, u64::MAX));
             found.extend(receipts.map(|((_, push), receipt)| (index, receipt.position, *push)));
@@ -92,13 +97,28 @@ impl Receipts {
 
         found.sort_unstable();
         let excess = found.len().saturating_sub(MOVING_RECEIPTS_MAX);
+        if excess > 0
+            && let Some(left_out) = self.left_behind.admit()
+        {
+            tracing::warn!(
+                %session,
+                count = excess,
+                left_out,
+                "a moving session has forgotten its oldest pushes to several groups, so a late copy may \
+                 arrive twice"
+            );
+        }
         found.into_iter().skip(excess).map(|(_, _, push)| push).collect()
     }
 
     /// Records the pushes that a session's previous gates have delivered.
     pub(crate) fn inherit(&self, session: SessionId, pushes: &[u64]) -> Inherited {
         let mut inherited = Inherited::default();
-        let mut sets = self.0.lock();
+        if pushes.is_empty() {
+            return inherited;
+        }
+
+        let mut sets = self.sets.lock();
         sets.rotate_if_due(Instant::now());
         for &push in pushes.iter().take(MOVING_RECEIPTS_MAX) {
             let key = (session, push);
@@ -115,11 +135,27 @@ impl Receipts {
 
 impl Sets {
     fn rotate_if_due(&mut self, now: Instant) {
-        if self.next_position >= RECEIPTS_MAX || self.rotated_at.is_none_or(|at| now >= at + RETENTION) {
-            self.older = std::mem::take(&mut self.newer);
-            self.next_position = 0;
-            self.rotated_at = Some(now);
+        // This is also the age of the latest receipt in `older`.
+        let age = self.rotated_at.map_or(RETENTION, |at| now.saturating_duration_since(at));
+        if age < RETENTION && self.next_position < RECEIPTS_MAX {
+            return;
         }
+
+        if age < RETENTION
+            && !self.older.is_empty()
+            && let Some(left_out) = self.early_drops.admit()
+        {
+            tracing::warn!(
+                kept = ?age,
+                hint = "add gates, or push to one group that has all recipients",
+                left_out,
+                "this gate forgets pushes to several groups early, so a late copy may arrive twice"
+            );
+        }
+
+        self.older = std::mem::take(&mut self.newer);
+        self.next_position = 0;
+        self.rotated_at = Some(now);
     }
 
     fn add(&mut self, key: (SessionId, u64), is_own: bool) {
@@ -129,5 +165,40 @@ impl Sets {
 
     fn find(&mut self, key: (SessionId, u64)) -> Option<&mut Receipt> {
         self.newer.get_mut(&key).or_else(|| self.older.get_mut(&key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::context::lines_of;
+
+    const SESSION: SessionId = SessionId::of(7);
+
+    #[test]
+    fn only_receipts_that_are_dropped_early_cause_a_warning() {
+        let start = Instant::now();
+        let mut sets = Sets::default();
+        let mut rotate_when_full = |now| {
+            sets.add((SESSION, 1), true);
+            sets.next_position = RECEIPTS_MAX;
+            lines_of(|| sets.rotate_if_due(now)).len()
+        };
+
+        assert_eq!(rotate_when_full(start), 0);
+        assert_eq!(rotate_when_full(start + RETENTION), 0);
+        assert_eq!(rotate_when_full(start + RETENTION + RETENTION / 2), 1);
+    }
+
+    #[test]
+    fn a_move_warns_if_it_leaves_receipts_behind() {
+        let receipts = Receipts::default();
+        let pushes: Vec<u64> = (0..).take(MOVING_RECEIPTS_MAX).collect();
+        receipts.inherit(SESSION, &pushes);
+        assert_eq!(lines_of(|| assert_eq!(receipts.latest(SESSION), pushes)).len(), 0);
+
+        receipts.inherit(SESSION, &[u64::MAX]);
+        let lines = lines_of(|| assert_eq!(receipts.latest(SESSION).first(), Some(&1)));
+        assert!(lines[0].contains("may arrive twice") && lines[0].contains("count=1"), "{lines:?}");
     }
 }
