@@ -293,6 +293,7 @@ class Entry {
     this.search = (isQueued ? waitInQueue : findSeat)(this.#client, this.#service, this.#options, {
       found: (key, seat) => {
         this.key = key;
+        this.#forgetDelay();
         if (isQueued) this.#setDeadline();
         this.#enter("joinExisting", seat);
       },
@@ -303,6 +304,11 @@ class Entry {
         this.#hooks.describe({ queue });
       },
     });
+  }
+
+  /** An error that the search has overcome must not explain a later timeout. */
+  #forgetDelay() {
+    if (this.#isJoining && this.#lastError !== null) this.#hooks.delayed(null);
   }
 
   /**

@@ -172,6 +172,19 @@ for (const [route, options] of /** @type {const} */ ([["Duel.find", {}], ["Duel.
   });
 }
 
+test("an error that `find` has overcome is not the cause of a later timeout", async () => {
+  const duel = joinRoom("Duel", { client, timeout: 30_000 });
+  const outcome = duel.ready().catch((error) => error.code);
+  await welcome();
+  await respond("Duel.find", { code: 503, details: { reason: "not_loaded" } });
+  await wait(10_000);
+  await respond("Duel.find", "k1");
+  assert.deepEqual([duel.status.error, await pending()], [null, ["Duel.joinExisting"]]);
+
+  await wait(20_000);
+  assert.deepEqual([duel.status.reason, await outcome], ["timeout", "timeout"]);
+});
+
 test("a rejected `find` or invitation ends the handle at once", async () => {
   const [found, invited] = [joinRoom("Duel", { client }), joinRoom("Club", { client, key: "gone" })];
   await welcome();
