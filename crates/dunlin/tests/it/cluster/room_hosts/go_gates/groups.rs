@@ -50,6 +50,12 @@ fn backend() -> App {
         .route("Pond.say", |session: Session, groups: Groups| async move {
             Ok(groups.group("pond").broadcast_except(&Line("said".to_owned()), &session)?)
         })
+        .route("Pond.tell_others", |caller: Session, reach: Reach| async move {
+            let except = BTreeSet::from([caller.id().get(), caller.shared_id().get()]);
+            let to = Recipients::Group("pond".to_owned());
+            reach.push_without_waiting(Push::raw("onLine".to_owned(), r#""hi""#.into(), to, except));
+            Ok(())
+        })
 }
 
 struct Backends {
@@ -141,6 +147,18 @@ async fn another_node_finds_skips_and_removes_the_member() {
 
     gate.request("Two", 1, "Pond.leave").await;
     backends.assert_members(&gate, &[2]).await;
+}
+
+/// An HTTP service's `except_caller` builds this push.
+#[tokio::test(start_paused = true)]
+async fn a_push_skips_the_caller_whose_membership_another_node_holds() {
+    let backends = Backends::start().await;
+    let gate = backends.gate().await;
+    gate.request("One", 1, "Pond.join").await;
+    gate.request("One", 2, "Pond.join").await;
+
+    gate.request("Two", 1, "Pond.tell_others").await;
+    assert_eq!(gate.recipients().await, [2]);
 }
 
 #[tokio::test(start_paused = true)]
