@@ -30,7 +30,8 @@ pub(crate) struct Wish {
 #[derive(Default, Serialize, Deserialize)]
 struct Ranked(Queue<u64>);
 
-#[service(room, members_max = 10_000)]
+/// Its clients fill it again after a crash, so it needs no saves.
+#[service(room, in_memory, members_max = 10_000)]
 impl Ranked {
     async fn load_rating(Uid(user): Uid, State(ratings): State<Ratings>) -> Result<u64> {
         Ok(ratings.0.get(&*user).copied().unwrap_or(1_500))
