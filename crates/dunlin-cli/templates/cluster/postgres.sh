@@ -11,6 +11,10 @@ if ! command -v initdb >/dev/null; then
   echo "cannot find PostgreSQL: install version 14 or later, or change store.postgres_url in cluster/node-*.toml" >&2
   exit 1
 fi
+if [ "$(id -u)" = 0 ]; then
+  echo "PostgreSQL doesn't run as root: use another user, or change store.postgres_url in cluster/node-*.toml" >&2
+  exit 1
+fi
 
 if [ ! -d data/postgres ]; then
   # An interrupted first start must not leave half a database.
