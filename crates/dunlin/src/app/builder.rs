@@ -1,32 +1,29 @@
-//! [`App`], the application builder: services, layers, state, hooks and limits. Read next: `launch.rs`.
+//! [`App`], the application builder: services, layers, state and limits. Read next: `sessions.rs` and
+//! `web.rs`, which have more of its methods, then `launch.rs`.
 
 mod launch;
+mod sessions;
+mod web;
 
-use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use dunlin_wire::HandshakeRequest;
-use dunlin_wire::ws::OriginPolicy;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::StartError;
 use super::node::Node;
 use super::parts::Parts;
-use crate::adapter::{AdapterPath, ProtocolAdapter};
-use crate::context::{Admission, Cluster, GateConfig, Resumed};
-use crate::edge::{ContentEncoding, LentConnection, Listen};
+use crate::context::{Cluster, GateConfig};
+use crate::edge::Listen;
 use crate::error::Error;
-use crate::group::LocalGroup;
-use crate::login::Logins;
 use crate::room::{RoomMount, RoomService, RoomStore};
 use crate::serializer::SerializerKind;
 use crate::service::{
     Call, CallService, Handler, HandlerFn, NotifyFn, PushFilter, Reply, RouteInfo, RouteOptions, Service,
 };
+use crate::session::Session;
 use crate::session::revocations::{Revocation, RevocationLog};
-use crate::session::{ClientLoss, CloseReason, Recovery, Session};
 
 /// Builds an application from your services, hooks and settings.
 ///
@@ -353,78 +350,6 @@ impl App {
         })
     }
 
-    /// Adds a validator: a callback that accepts or rejects each client based on its handshake. It can reject
-    /// with a code, store values in the session, and return data to the client. Validators run in the order
-    /// in which you add them, and all of them must accept the client.
-    ///
-    /// They run again on the existing session when its client resumes with changed credentials, reloads its
-    /// page, renews its login or is [rechecked](crate::Users::recheck). They must then bind the same user
-    /// again. Whatever they bind, set, share or join takes effect only after all of them have accepted.
-    ///
-    /// During such a run:
-    ///
-    /// - Pushes, kicks, timers, `on_close`, spawned tasks, and `take` or `with_or_insert` on an existing
-    ///   value take effect immediately. Timers that start during a resume or reload are dropped.
-    /// - `remote_addr` and `UpgradeHeaders` describe the client's newest connection. If the validators read
-    ///   headers, a renewing client first resumes on a new connection, which carries its current cookies.
-    /// - A rejection of a handshake ends the session only if that is detached, and the client isn't another
-    ///   page. The close reason is `Relogin`. A guest's session survives a rejected renewal.
-    /// - A client that has made no call since a logout gets a new session if the validators bind any user.
-    ///
-    /// ```
-    /// use dunlin::{Admitted, App, Refusal};
-    ///
-    /// let app = App::new().validate(|session, handshake| async move {
-    ///     match handshake.user["token"].as_str() {
-    ///         Some("secret") => session.bind("ann").await?,
-    ///         _ => return Err(Refusal::new(401, "log in first")),
-    ///     }
-    ///     Ok(Admitted::new())
-    /// });
-    /// # drop(app);
-    /// ```
-    #[doc(alias = "authenticate", alias = "on_auth")]
-    #[must_use]
-    pub fn validate<F, Fut>(self, validator: F) -> Self
-    where
-        F: Fn(Session, HandshakeRequest) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Admission> + Send + 'static,
-    {
-        self.with(|parts| parts.validators.push(Arc::new(validator)))
-    }
-
-    /// Adds a validator that runs before those of [`validate`](Self::validate), even if you add it later. Use
-    /// it for deployment-specific checks, such as `clients.jwt` tokens, on top of your application's own
-    /// rules. All validators must accept the client, and later ones see the uid and values that this one
-    /// sets.
-    #[must_use]
-    pub fn validate_first<F, Fut>(self, check: F) -> Self
-    where
-        F: Fn(Session, HandshakeRequest) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Admission> + Send + 'static,
-    {
-        self.with(|parts| parts.first_checks.push(Arc::new(check)))
-    }
-
-    /// Limits each user to one session. [`Session::bind`] closes the user's previous session and waits for
-    /// its handlers to finish. That session's client is kicked with the code `replaced` and doesn't reconnect
-    /// automatically. In a cluster, the limit covers all gates, provided that every node enables it.
-    ///
-    /// ```
-    /// use dunlin::{App, Logins, Msg, Session};
-    ///
-    /// let app = App::new().logins(Logins::newest_wins());
-    /// let app = app.route("Chat.login", |session: Session, Msg(name): Msg<String>| async move {
-    ///     session.bind(name).await?; // the user's previous session has ended
-    ///     Ok(session.login_token().map(|token| token.to_string()))
-    /// });
-    /// # drop(app);
-    /// ```
-    #[must_use]
-    pub fn logins(self, logins: Logins) -> Self {
-        self.with(|parts| parts.logins = Some(logins))
-    }
-
     /// Runs `hook` once clients can connect, on the tokio runtime that called [`start`](Self::start).
     #[must_use]
     pub fn on_started(self, hook: impl Fn(&Node) + Send + Sync + 'static) -> Self {
@@ -436,110 +361,6 @@ impl App {
     #[must_use]
     pub fn defer_readiness(self) -> Self {
         self.with(|parts| parts.defers_readiness = true)
-    }
-
-    /// Runs `hook` when a session completes its handshake. It runs on the session's shard and must not block.
-    #[doc(alias = "on_connect")]
-    #[must_use]
-    pub fn on_opened(self, hook: impl Fn(&Session) + Send + Sync + 'static) -> Self {
-        self.with(|parts| parts.hooks.on_opened.push(Box::new(hook)))
-    }
-
-    /// Runs `hook` when a session is bound to a uid.
-    #[doc(alias = "on_login")]
-    #[must_use]
-    pub fn on_bound(self, hook: impl Fn(&Session) + Send + Sync + 'static) -> Self {
-        self.with(|parts| parts.hooks.on_bound.push(Box::new(hook)))
-    }
-
-    /// Runs `hook` when an opened session ends. It runs on the session's shard and must not block.
-    ///
-    /// When a client leaves, its session ends after its last accepted call. If only one running request
-    /// remains, it ends immediately, unless it is in a room, so a handler can wait for its own session to
-    /// close.
-    #[doc(alias = "on_disconnect")]
-    #[must_use]
-    pub fn on_closed(self, hook: impl Fn(&Session, &CloseReason) + Send + Sync + 'static) -> Self {
-        self.with(|parts| parts.hooks.on_closed.push(Box::new(hook)))
-    }
-
-    /// Runs `hook` on the gate when a nano, pomelo or pitaya client loses a seat, a group or a message, for
-    /// example in a node's crash. Unlike dunlin's own clients, it can't read the notice and rejoin.
-    ///
-    /// After a lost seat or group, the gate disconnects such a client, so that its own reconnect logic runs.
-    /// Return [`Recovery::Handled`] to prevent that. An error, a panic and exceeding `request_timeout` count
-    /// as [`Recovery::Unhandled`]. A second hook replaces the first.
-    ///
-    /// ```
-    /// use std::time::Duration;
-    ///
-    /// use dunlin::{App, Error, Recovery, ResultExt};
-    /// use serde_json::{Value, json};
-    ///
-    /// let app = App::new().on_client_loss(|session, loss| async move {
-    ///     if loss.is_replaced {
-    ///         return Ok(Recovery::Unhandled);
-    ///     }
-    ///
-    ///     for seat in loss.seats.iter().filter(|seat| seat.service == "Scene") {
-    ///         let scene_id: i64 = seat.room.parse().or_internal()?;
-    ///         // The player may enter another scene meanwhile.
-    ///         while !seat.is_superseded(&session) {
-    ///             match session.call::<Value>("Scene.enter", &json!({ "sceneId": scene_id })).await {
-    ///                 Ok(_) => break,
-    ///                 // A crashed host's rooms are unavailable for a few seconds.
-    ///                 Err(error) if error.code() == Error::UNAVAILABLE => {
-    ///                     tokio::time::sleep(Duration::from_millis(500)).await;
-    ///                 }
-    ///                 Err(error) => return Err(error),
-    ///             }
-    ///         }
-    ///     }
-    ///
-    ///     if loss.has_lost_state {
-    ///         session.call::<Value>("Chat.join", &()).await?;
-    ///     }
-    ///     Ok(Recovery::Handled)
-    /// });
-    /// ```
-    #[must_use]
-    pub fn on_client_loss<F>(self, hook: impl Fn(Session, ClientLoss) -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<Recovery, Error>> + Send + 'static,
-    {
-        let hook = Arc::new(hook);
-        self.with(|parts| {
-            parts.hooks.on_client_loss = Some(Box::new(move |session, loss| {
-                // Call the hook inside the future, where a panic is caught.
-                let hook = hook.clone();
-                Box::pin(async move { hook(session, loss).await })
-            }));
-        })
-    }
-
-    /// Runs `hook` when a client loses its connection but may still resume its session. From then on, its
-    /// pushes are queued. Requires [`GateConfig::resume`]. The hook runs on the session's shard and must not
-    /// block.
-    #[doc(alias = "on_offline")]
-    #[must_use]
-    pub fn on_detached(self, hook: impl Fn(&Session) + Send + Sync + 'static) -> Self {
-        self.with(|parts| parts.hooks.on_detached.push(Box::new(hook)))
-    }
-
-    /// Runs `hook` when a client resumes its session, with the number of pushes that the client missed. It
-    /// runs on the session's shard and must not block.
-    #[doc(alias = "on_reconnect")]
-    #[must_use]
-    pub fn on_resumed(self, hook: impl Fn(&Session, &Resumed) + Send + Sync + 'static) -> Self {
-        self.with(|parts| parts.hooks.on_resumed.push(Box::new(hook)))
-    }
-
-    /// Runs `hook` when a named group gains its first member on this node or loses its last one. The hook
-    /// must not block. Concurrent changes can be reported out of order, so check the group's
-    /// [`count`](crate::LocalGroup::count).
-    #[must_use]
-    pub fn on_group_changed(self, hook: impl Fn(&LocalGroup) + Send + Sync + 'static) -> Self {
-        self.with(|parts| parts.hooks.on_group_changed.push(Box::new(hook)))
     }
 
     /// Lists the API versions that the application supports besides its own, which is its API document's ID.
@@ -557,143 +378,6 @@ impl App {
     #[must_use]
     pub fn api_versions(self, versions: &[&str]) -> Self {
         self.with(|parts| parts.api_versions.serve(versions))
-    }
-
-    /// Serves a static file on the client port, for example at `/` or `/app.js`.
-    ///
-    /// Responses support `ETag`, ranges and gzip; this call compresses the file. Paths are compared after
-    /// percent-decoding, and `/help` redirects to a page at `/help/`.
-    ///
-    /// Pages have no restrictions unless you set a
-    /// [`content_security_policy`](Self::content_security_policy).
-    ///
-    /// The methods are `GET` and `HEAD`, and the query is ignored. An idle connection stays open for 75 s,
-    /// unless an eighth of all connections already do. A request with `Cache-Control: no-cache` closes it, so
-    /// that a check for a new version can reach other nodes.
-    ///
-    /// All downloads share one copy of a file. Each adds about 64 KiB for TLS, and the kernel's send buffer.
-    /// One that stalls is cut off after `write_timeout`, or on Linux after up to six times that.
-    ///
-    /// A file's `ETag` is the same on all nodes, and a browser receives 304 for an unchanged one. Files of
-    /// 1 KiB or more are compressed, except audio, video and bitmap images. Uncompressed files support
-    /// ranges, so media can seek and downloads can resume. A redirect keeps a reverse proxy's path prefix.
-    ///
-    /// ```
-    /// let app = dunlin::App::new()
-    ///     .page("/", "text/html; charset=utf-8", r#"<!doctype html><script type="module" src="/app.js"></script>"#)
-    ///     .page("/app.js", "text/javascript", "document.body.append('hello')");
-    /// # drop(app);
-    /// ```
-    #[must_use]
-    pub fn page(self, path: &str, content_type: &str, body: impl Into<Bytes>) -> Self {
-        self.with(|parts| parts.pages.insert(path, content_type, body.into()))
-    }
-
-    /// Serves a file that is already compressed, as in a Unity export. `content_type` is that of its content.
-    ///
-    /// After a [`page`](Self::page) with the same path, this adds a form for the clients that accept the
-    /// encoding. Otherwise, all clients receive it.
-    ///
-    /// ```
-    /// use dunlin::{App, ContentEncoding};
-    ///
-    /// fn app() -> std::io::Result<App> {
-    ///     let wasm = std::fs::read("Build/game.wasm.br")?;
-    ///     let app = App::new();
-    ///     Ok(app.compressed_page("/Build/game.wasm.br", "application/wasm", ContentEncoding::Brotli, wasm))
-    /// }
-    /// ```
-    #[must_use]
-    pub fn compressed_page(
-        self,
-        path: &str,
-        content_type: &str,
-        encoding: ContentEncoding,
-        body: impl Into<Bytes>,
-    ) -> Self {
-        self.with(|parts| parts.pages.insert_compressed(path, content_type, encoding, body.into()))
-    }
-
-    /// Adds a header to the pages whose paths start with `prefix`. For each name, the longest prefix wins, and
-    /// an empty value omits the header. It replaces dunlin's own, such as `Cache-Control`.
-    ///
-    /// The application fails to start with [`StartError::PageHeader`] if the header is malformed, or if it
-    /// describes the body or the connection, as `Content-Length` does.
-    ///
-    /// ```
-    /// // A Godot export with threads must be cross-origin isolated.
-    /// let app = dunlin::App::new()
-    ///     .page_header("/", "Cross-Origin-Opener-Policy", "same-origin")
-    ///     .page_header("/", "Cross-Origin-Embedder-Policy", "require-corp")
-    ///     .page_header("/music/", "Cache-Control", "max-age=86400");
-    /// # drop(app);
-    /// ```
-    #[must_use]
-    pub fn page_header(self, prefix: &str, name: &str, value: &str) -> Self {
-        self.with(|parts| parts.pages.add_header(prefix, name, value))
-    }
-
-    /// Returns the error that a [`page_header`](Self::page_header) would cause at the start.
-    ///
-    /// # Errors
-    ///
-    /// [`StartError::PageHeader`].
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-node`.
-    pub fn check_page_headers(&self) -> Result<(), StartError> {
-        self.parts.lock().as_deref().map_or(Ok(()), Parts::check_page_headers)
-    }
-
-    /// Serves `html` when a browser navigates to a path without a [page](Self::page), so that a single-page
-    /// app can have links such as `/game/7`. A missing script or image is still a 404.
-    #[must_use]
-    pub fn fallback_page(self, html: impl Into<Bytes>) -> Self {
-        self.with(|parts| parts.pages.set_fallback(html.into()))
-    }
-
-    /// Sets the `Content-Security-Policy` header for all pages. By default, and with `None`, they have none,
-    /// which allows inline scripts and libraries from other hosts.
-    ///
-    /// ```
-    /// let app = dunlin::App::new()
-    ///     .page("/", "text/html", "<script src=\"https://cdn.example/vue.js\"></script>")
-    ///     .content_security_policy("default-src 'self'; script-src 'self' https://cdn.example; connect-src 'self' ws: wss:");
-    /// # drop(app);
-    /// ```
-    #[must_use]
-    pub fn content_security_policy<'a>(self, policy: impl Into<Option<&'a str>>) -> Self {
-        self.with(|parts| parts.pages.set_policy(policy.into()))
-    }
-
-    /// Routes requests for `path` to a protocol adapter. A trailing slash matches everything below the path,
-    /// and a leading `*` any prefix. `origin` overrides [`GateConfig::origin`]. Only for `dunlin-api`.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-    #[must_use]
-    pub fn adapter(
-        self,
-        path: &str,
-        origin: Option<OriginPolicy>,
-        open: impl Fn() -> Box<dyn ProtocolAdapter> + Send + Sync + 'static,
-    ) -> Self {
-        self.with(|parts| {
-            parts.adapters.push(AdapterPath { path: path.to_owned(), origin, open: Box::new(open) });
-        })
-    }
-
-    /// Lends `serve` each connection with an HTTP request that is not an upgrade, and not for a page, a health
-    /// check or a protocol adapter. It runs on a shard, so it must only pass the connection on. Only for
-    /// `dunlin-scripts`.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-scripts`.
-    #[must_use]
-    pub fn web_app(self, serve: impl Fn(LentConnection) + Send + Sync + 'static) -> Self {
-        self.with(|parts| parts.web_app = Some(Box::new(serve)))
-    }
-
-    /// Makes `path` an alias for `meant`, which is `/readyz` or `/healthz`. Pages take precedence. Only for
-    /// `dunlin-api`.
-    #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
-    #[must_use]
-    pub fn health_alias(self, path: &'static str, meant: &'static str) -> Self {
-        self.with(|parts| parts.pages.health_aliases.extend([(path, meant)]))
     }
 
     /// Changes limits, timeouts and other settings.
