@@ -268,5 +268,5 @@ async fn sessions_of(reach: &Reach, uids: &[String]) -> Result<Vec<u64>, Error> 
         let list = SessionList { filter: SessionFilter::User(uid.clone()), after: 0, limit: usize::MAX };
         reach.sessions(&list).await
     });
-    Ok(try_join_all(listing).await?.into_iter().flat_map(|listed| listed.answer.into_keys()).collect())
+    Ok(try_join_all(listing).await?.into_iter().flat_map(|listed| listed.response.into_keys()).collect())
 }

@@ -161,7 +161,7 @@ impl Operations {
         let filter = SessionFilter::Group(group_of(&uid));
         let kick_group = async {
             let listed = reach.sessions(&SessionList { filter, after: 0, limit: LISTED_MAX }).await?;
-            let kicks = join_all(listed.answer.keys().map(|id| kick(&reach, Client::Session(*id)))).await;
+            let kicks = join_all(listed.response.keys().map(|id| kick(&reach, Client::Session(*id)))).await;
             listed.complete(TERMINATE)?;
             kicks.into_iter().collect()
         };

@@ -111,7 +111,7 @@ impl Runner {
     async fn execute(&self, command: Command) -> Result<Done> {
         match command {
             Command::Push(push) => {
-                let Reached { answer: response, missing } = self.reach.push(&push.prepare()?).await?;
+                let Reached { response, missing } = self.reach.push(&push.prepare()?).await?;
                 let queued = response.queued;
                 let rejected = response.refused;
                 let delivered = Delivered { queued, refused: rejected, missing };
@@ -120,7 +120,7 @@ impl Runner {
             Command::Kick(kick) => Ok(changed(self.reach.kick(&kick.prepare()?).await?)),
             Command::Recheck(recheck) => {
                 let result = self.users.recheck(&recheck.user.unwrap_or_default()).await?;
-                Ok(revoked(Reached { answer: result.count, missing: result.missing }, result.is_durable))
+                Ok(revoked(Reached { response: result.count, missing: result.missing }, result.is_durable))
             }
             Command::Join(change) => Ok(changed(self.reach.change_membership(&change.prepare(true)?).await?)),
             Command::Leave(change) => match &change.channel {
@@ -129,7 +129,7 @@ impl Runner {
             },
             Command::Set(set) => self.set(set).await,
             Command::Online(online) => {
-                let Reached { answer: users, missing } = self.reach.online(&online.prepare()?).await?;
+                let Reached { response: users, missing } = self.reach.online(&online.prepare()?).await?;
                 let presence = Presence { users, missing };
                 Ok(Done::new(&presence, 0).with_missing(presence.missing))
             }
@@ -151,7 +151,7 @@ impl Runner {
 
     async fn list_members(&self, members: parameters::Members) -> Result<Done> {
         let list = members.prepare()?;
-        let Reached { answer: users, missing } = self.reach.members(&list).await?;
+        let Reached { response: users, missing } = self.reach.members(&list).await?;
 
         let next = if users.len() == list.limit { users.last().cloned() } else { None };
         let page = UserPage { users, next, missing, ..UserPage::default() };
@@ -160,7 +160,7 @@ impl Runner {
 
     async fn list_groups(&self, groups: parameters::Groups) -> Result<Done> {
         let list = groups.prepare()?;
-        let Reached { answer: groups, missing } = self.reach.groups(&list).await?;
+        let Reached { response: groups, missing } = self.reach.groups(&list).await?;
 
         let next = if groups.len() == list.limit { groups.keys().next_back().cloned() } else { None };
         let page = GroupPage { groups, next, missing };
@@ -169,7 +169,7 @@ impl Runner {
 
     async fn list_sessions(&self, sessions: parameters::Sessions) -> Result<Done> {
         let list = sessions.prepare()?;
-        let Reached { answer: response, missing } = self.reach.sessions(&list).await?;
+        let Reached { response, missing } = self.reach.sessions(&list).await?;
 
         let last = if response.len() == list.limit { response.last_key_value() } else { None };
         let next = last.map(|(id, _)| id.to_string());
@@ -184,7 +184,7 @@ impl Runner {
     }
 
     async fn set(&self, set: parameters::Attributes) -> Result<Done> {
-        let Reached { answer: response, missing } = self.reach.set_attributes(&set.prepare()?).await?;
+        let Reached { response, missing } = self.reach.set_attributes(&set.prepare()?).await?;
         let count = response.changed;
         let too_long = response.too_long;
         if too_long > 0 {
@@ -193,7 +193,7 @@ impl Runner {
                 "field `attributes`: {too_long} of {all} sessions are unchanged, because their attributes would be over the limit of 16 KiB"
             )));
         }
-        Ok(changed(Reached { answer: count, missing }))
+        Ok(changed(Reached { response: count, missing }))
     }
 
     async fn call(&self, call: parameters::Call) -> Result<Done> {
@@ -257,7 +257,7 @@ fn changed(reached: Reached<usize>) -> Done {
     revoked(reached, true)
 }
 
-fn revoked(Reached { answer: count, missing }: Reached<usize>, is_durable: bool) -> Done {
+fn revoked(Reached { response: count, missing }: Reached<usize>, is_durable: bool) -> Done {
     let durable = if is_durable { None } else { Some(false) };
     let response = Changed { count, missing, durable };
     Done::new(&response, count).with_missing(response.missing)
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_change_keeps_its_missing_nodes_for_the_audit_line() {
-        let done = changed(Reached { answer: 1, missing: vec!["two".to_owned()] });
+        let done = changed(Reached { response: 1, missing: vec!["two".to_owned()] });
 
         assert_eq!(done.body.get(), r#"{"count":1,"missing":["two"]}"#);
         assert_eq!(done.missing, ["two"]);

@@ -208,7 +208,7 @@ impl Watch {
 
             let names = checks.iter().map(|check| check.group.to_string()).collect();
             let counts = match reach.group_counts(&GroupCounts(names)).await {
-                Ok(counted) if counted.missing.is_empty() => Some(counted.answer),
+                Ok(counted) if counted.missing.is_empty() => Some(counted.response),
                 _ => None,
             };
 

@@ -323,7 +323,7 @@ impl Group {
 
         let request = HasMember::of(self.name(), session);
         match reach::ask_all(session.app(), Scope::All, &request).await? {
-            Reached { answer: true, .. } => Ok(true),
+            Reached { response: true, .. } => Ok(true),
             reached => reached.complete("look for the group's member"),
         }
     }

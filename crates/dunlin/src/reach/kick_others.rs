@@ -22,11 +22,11 @@ pub(crate) async fn kick_others(session: &Session, uid: &str, reason: &str) -> R
     let app = session.app();
     let own = session.id().get();
     let listed = ask_all(app, Scope::Gates, &ListRanks(uid.to_owned())).await?;
-    if listed.missing.is_empty() && listed.answer.keys().all(|id| *id == own) {
+    if listed.missing.is_empty() && listed.response.keys().all(|id| *id == own) {
         return Ok(0);
     }
 
-    let highest = listed.answer.values().copied().max().unwrap_or(0);
+    let highest = listed.response.values().copied().max().unwrap_or(0);
     let rank = Rank { level: highest.saturating_add(1), session: own };
     if !raise_rank(session, uid, rank).await? {
         return Ok(0);
@@ -54,7 +54,7 @@ async fn raise_rank(session: &Session, uid: &str, rank: Rank) -> Result<bool> {
 
     let request = RaiseRank { uid: uid.to_owned(), rank };
     let reached = ask_all(session.app(), Scope::Gates, &request).await?;
-    if let Some(is_raised) = reached.answer {
+    if let Some(is_raised) = reached.response {
         return Ok(is_raised);
     }
     if session.is_closed() {

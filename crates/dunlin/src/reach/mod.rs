@@ -49,14 +49,14 @@ pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reached<T> {
     /// The merged responses.
-    pub answer: T,
+    pub response: T,
     /// Names of nodes whose clients were not reached.
     pub missing: Vec<String>,
 }
 
 impl<T> Reached<T> {
     pub(crate) const fn everywhere(response: T) -> Self {
-        Self { answer: response, missing: Vec::new() }
+        Self { response, missing: Vec::new() }
     }
 
     /// Returns the result if no node is missing.
@@ -66,7 +66,7 @@ impl<T> Reached<T> {
     /// Code 503, with a message that names the operation.
     pub fn complete(self, operation: &str) -> Result<T> {
         if self.missing.is_empty() {
-            return Ok(self.answer);
+            return Ok(self.response);
         }
 
         // Clients receive the message, so only the cause names the nodes.
@@ -141,16 +141,16 @@ impl Reach {
         if let Client::User(uid) = &kick.client
             && let Some(reached) = ask_directory(&app, uid, UserAction::Kick(&kick.reason)).await?
         {
-            return Ok(Reached { answer: reached.sessions.len(), missing: reached.missing });
+            return Ok(Reached { response: reached.sessions.len(), missing: reached.missing });
         }
 
-        let Reached { answer: kicked, mut missing } = ask_all(&app, Scope::Gates, kick).await?;
+        let Reached { response: kicked, mut missing } = ask_all(&app, Scope::Gates, kick).await?;
         if let Some(cluster) = app.cluster.get() {
             missing.extend(cluster.complete_kick(kick).await);
             missing.sort_unstable();
             missing.dedup();
         }
-        Ok(Reached { answer: kicked.len(), missing })
+        Ok(Reached { response: kicked.len(), missing })
     }
 
     /// Sets session attributes. For each session, either all are set or none.
@@ -168,9 +168,9 @@ impl Reach {
     pub async fn online(&self, online: &Online) -> Result<Reached<BTreeMap<String, usize>>> {
         let app = &self.app()?;
         if !has_directory(app) {
-            let Reached { answer: response, missing } = ask_all(app, Scope::Gates, online).await?;
+            let Reached { response, missing } = ask_all(app, Scope::Gates, online).await?;
             let counts = response.into_iter().map(|(uid, sessions)| (uid, sessions.len()));
-            return Ok(Reached { answer: counts.collect(), missing });
+            return Ok(Reached { response: counts.collect(), missing });
         }
 
         let counting = online.0.iter().map(|uid| async move {

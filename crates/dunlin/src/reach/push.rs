@@ -184,7 +184,7 @@ impl Push {
 
         match failure {
             Some(error) if sum.queued == 0 => Err(error),
-            _ => Ok(Reached { answer: sum, missing: missing.into_iter().collect() }),
+            _ => Ok(Reached { response: sum, missing: missing.into_iter().collect() }),
         }
     }
 }

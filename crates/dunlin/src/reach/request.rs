@@ -69,12 +69,12 @@ pub(crate) fn ask_all<'a, R: Request>(
 
         let asking = ask_others(app, scope, request);
         let changing = app.groups.pending().delay(&request.changed_sessions(app), ());
-        let (Reached { answer: others, missing }, ()) = futures_util::future::join(asking, changing).await;
+        let (Reached { response: others, missing }, ()) = futures_util::future::join(asking, changing).await;
 
         for other in others {
             request.merge(&mut sum, decode(&other)?);
         }
-        Ok(Reached { answer: sum, missing })
+        Ok(Reached { response: sum, missing })
     })
 }
 

@@ -135,7 +135,7 @@ impl Users {
         Box::pin(async move {
             if let Some(reached) = ask_directory(app, uid, UserAction::Push(outgoing.content())).await? {
                 let response = reached.delivery();
-                return Reached { answer: response, missing: reached.missing }.complete("push to the user");
+                return Reached { response, missing: reached.missing }.complete("push to the user");
             }
             if !app.is_clustered.load(Ordering::Relaxed) {
                 return Ok(deliver(app, &app.sessions.of_uid(uid), outgoing, |_| true)?);

@@ -30,7 +30,7 @@ async fn the_kick_of_a_user_or_session_reaches_a_gate_when_it_is_back() {
         sleep(Duration::from_secs(12)).await;
         let reach: Reach = cluster.node("near").extract().unwrap();
         for client in [Client::User("ann".to_owned()), Client::Session(users.sessions("bob")[0].id().get())] {
-            assert_eq!(reach.kick(&Kick { client, reason: "out".to_owned() }).await.unwrap().answer, 0);
+            assert_eq!(reach.kick(&Kick { client, reason: "out".to_owned() }).await.unwrap().response, 0);
         }
         cluster.heal();
         cluster.heal_registry("far");

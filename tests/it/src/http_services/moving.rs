@@ -154,9 +154,9 @@ async fn session_is_a_member_once_whether_its_backend_or_the_api_adds_and_remove
     let by_api = async |is_member: bool| {
         let change =
             Membership { group: "pond".to_owned(), client: reach::Client::User("bob".to_owned()), is_member };
-        reach.change_membership(&change).await.unwrap().answer
+        reach.change_membership(&change).await.unwrap().response
     };
-    let deliveries = async || reach.push(&line(0)).await.unwrap().answer.queued;
+    let deliveries = async || reach.push(&line(0)).await.unwrap().response.queued;
 
     by_reply("join").await;
     assert_eq!((by_api(true).await, deliveries().await), (1, 1));

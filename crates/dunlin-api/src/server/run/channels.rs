@@ -79,7 +79,7 @@ impl Runner {
             Erasure::InChannel(channel, what) => self.channels.erase(channel, what).await?,
             Erasure::OfUser(uid) => self.channels.erase_user(uid).await?,
         };
-        Ok(changed(Reached { answer: count, missing: Vec::new() }))
+        Ok(changed(Reached { response: count, missing: Vec::new() }))
     }
 
     pub(super) async fn position(&self, Position { channel }: Position) -> Result<Done> {
@@ -116,7 +116,7 @@ impl Runner {
             return Err(Error::bad_request("with `channel`, expected `user` and no `session`"));
         };
         let removed = self.channels.remove(channel, user).await?;
-        Ok(revoked(Reached { answer: removed.count, missing: Vec::new() }, removed.is_durable))
+        Ok(revoked(Reached { response: removed.count, missing: Vec::new() }, removed.is_durable))
     }
 }
 

@@ -69,11 +69,11 @@ impl ClusterReach {
 
         let collecting = self.collect(responses);
         Box::pin(async move {
-            let Reached { answer: others, missing } = collecting.await;
+            let Reached { response: others, missing } = collecting.await;
             for other in &others {
                 sum.add(delivery_of(other));
             }
-            Reached { answer: sum, missing }
+            Reached { response: sum, missing }
         })
     }
 
@@ -163,7 +163,7 @@ impl ClusterReach {
                 Some(reach) => silent.into_iter().filter_map(|node| reach.name_if_running(node)).collect(),
                 None => silent.iter().map(NodeId::to_string).collect(),
             };
-            Reached { answer: replies, missing }
+            Reached { response: replies, missing }
         })
     }
 

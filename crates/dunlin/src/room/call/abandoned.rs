@@ -78,7 +78,7 @@ impl GiveUpSeats {
     async fn ask_hosts(&self, app: &AppContext) -> Result<Option<()>> {
         let hosts = other_hosts(app, &self.service, &self.user);
         let running = ask_all(app, Scope::Nodes(&hosts), self).await?;
-        Ok(if running.answer == 0 && running.missing.is_empty() { Some(()) } else { None })
+        Ok(if running.response == 0 && running.missing.is_empty() { Some(()) } else { None })
     }
 
     /// Whether an open room on any node may have a seat that the request applies to.
