@@ -135,7 +135,7 @@ impl ResponseCache {
     }
 
     /// Handles another node's [`Message`].
-    pub(crate) async fn respond_to_node(&self, cluster: &Cluster, body: &[u8]) -> Result<Bytes> {
+    pub(crate) async fn respond_to_node(self: &Arc<Self>, cluster: &Cluster, body: &[u8]) -> Result<Bytes> {
         let message: Message = parse_json(body).map_err(internal)?;
         match message {
             Message::Claim { id, node } => {
@@ -144,17 +144,26 @@ impl ResponseCache {
                 return serde_json::to_vec(&report).map(Bytes::from).map_err(internal);
             }
             Message::Release { id, node } => self.state.lock().records.release(&id, node),
-            Message::Store(records) => {
-                for record in records {
-                    self.store(record);
-                }
-                if self.state.lock().is_leaving {
-                    return Err(Error::unavailable("the node is stopping"));
-                }
-            }
+            Message::Store(records) => self.inherit(cluster, records)?,
             Message::Fetch { node } => self.send_share(cluster, node).await,
         }
         Ok(Bytes::new())
+    }
+
+    /// Takes another node's records. Fails if they could end with this node, so that the sender saves them.
+    fn inherit(self: &Arc<Self>, cluster: &Cluster, records: Vec<Record>) -> Result<()> {
+        // The sender is stopping, and leaves this node alone.
+        if records.first().is_some_and(|record| backup_of(cluster, &record.id).is_none()) {
+            self.keep_in_store(cluster, &records);
+        }
+        for record in records {
+            self.store(record);
+        }
+
+        if self.state.lock().is_leaving {
+            return Err(Error::unavailable("the node is stopping"));
+        }
+        Ok(())
     }
 
     fn report(&self, id: &Id) -> Report {
@@ -245,6 +254,7 @@ impl Attempt {
         nodes.push((self.node, Some(Report { is_running: false, ..self.cache.report(&self.id) })));
         let others = self.cluster.other_nodes_with(SERVICE);
         nodes.extend(others.into_iter().filter(|node| Some(*node) != self.backup).map(|node| (node, None)));
+        nodes.extend(self.cache.writer_running(&self.cluster, &self.id).map(|writer| (writer, None)));
         reports::decide(&nodes)
     }
 
@@ -253,8 +263,8 @@ impl Attempt {
         let outcome = Outcome::Done { digest: self.digest.clone(), response: response.clone() };
         let record = Record::new(self.id.clone(), outcome);
         self.cache.store(record.clone());
-        if self.backup.is_none() {
-            self.cache.finish_in_store(&self.cluster, &record);
+        if self.backup.is_none() || backup_of(&self.cluster, &self.id).is_none() {
+            self.cache.keep_in_store(&self.cluster, std::slice::from_ref(&record));
         }
 
         sender.send_replace(Some(response));

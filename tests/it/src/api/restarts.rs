@@ -9,7 +9,7 @@ use bytes::Bytes;
 use dunlin::{App, Error, FileStore, Node, Result, RoomStore, RoomStoreError, RoomToken, SaveId};
 use dunlin_api::{Api, ServerApi as _};
 use futures_util::future::join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::tempdir;
 use tokio::sync::mpsc;
 
@@ -77,6 +77,16 @@ async fn start(rig: &mut Rig, app: App, store: impl RoomStore) -> Arc<Node> {
     node
 }
 
+/// Retries after 503, as a client does. The other server saves its result in the background.
+async fn order_until_decided(rig: &Rig, api: usize, id: u32) -> (u16, Value) {
+    loop {
+        let response = order(rig, api, id).await;
+        if response.0 != 503 {
+            return response;
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_retry_gets_the_first_response_after_the_only_server_restarts() {
     let (orders, dir) = (Arc::default(), tempdir().unwrap());
@@ -106,7 +116,7 @@ async fn no_command_runs_twice_after_the_only_server_crashes() {
     for id in 0..last {
         assert_eq!(order(&rig, 1, id).await, (200, json!(id)));
     }
-    assert!(matches!(order(&rig, 1, last).await.0, 200 | 409));
+    assert!(matches!(order(&rig, 1, last).await.0, 200 | 503));
     assert_eq!(orders.load(Ordering::Relaxed), ID_COUNT);
 }
 
@@ -131,6 +141,8 @@ async fn a_retry_is_rejected_if_the_only_server_crashed_while_running_the_comman
     }
 
     let _node = start(&mut rig, app(), database).await;
+    assert_eq!(order(&rig, 1, 7).await.0, 503, "the other server may be alive");
+    pass(Duration::from_secs(20)).await;
     let (status, body) = order(&rig, 1, 7).await;
     assert_eq!((status, &body["details"]), (409, &json!({ "reason": "outcome_unknown" })), "{body}");
     assert!(runs.is_empty());
@@ -161,14 +173,15 @@ async fn two_servers_that_overlap_in_a_deployment_run_each_command_once() {
     for id in 0..ID_COUNT {
         let [first, second] = if id % 2 == 0 { [0, 1] } else { [1, 0] };
         assert_eq!(order(&rig, first, id).await, (200, json!(id)));
-        assert!(matches!(order(&rig, second, id).await.0, 200 | 409));
+        assert_eq!(order_until_decided(&rig, second, id).await, (200, json!(id)));
     }
     assert_eq!(orders.load(Ordering::Relaxed), ID_COUNT);
 
     for id in ID_COUNT..2 * ID_COUNT {
-        let before = orders.load(Ordering::Relaxed);
-        join_all([order(&rig, 0, id), order(&rig, 1, id)]).await;
-        assert!(orders.load(Ordering::Relaxed) <= before + 1, "{id}");
+        for (status, body) in join_all([order(&rig, 0, id), order(&rig, 1, id)]).await {
+            assert!(status == 503 || (status, &body) == (200, &json!(id)), "{status} {body}");
+        }
+        assert_eq!(order_until_decided(&rig, 0, id).await, (200, json!(id)));
     }
 }
 
@@ -186,6 +199,22 @@ async fn a_retry_gets_the_first_response_after_all_nodes_stop() {
 
     let rig = Rig::start(&names, app).await;
     order_all(&rig, 1).await;
+}
+
+#[tokio::test]
+async fn a_retry_gets_the_first_response_after_one_of_two_nodes_stops_and_the_other_crashes() {
+    let (orders, dir) = (Arc::default(), tempdir().unwrap());
+    let database = Database::open(dir.path());
+    let app = || shop(&orders).room_store(database.clone());
+
+    let mut rig = Rig::start(&["one", "two"], app).await;
+    order_all(&rig, 0).await;
+    rig.cluster.stop("one").await;
+    pass(Duration::from_secs(1)).await;
+    rig.cluster.kill("two");
+
+    let rig = Rig::start(&["three"], app).await;
+    order_all(&rig, 0).await;
 }
 
 #[tokio::test]

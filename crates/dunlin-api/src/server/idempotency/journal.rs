@@ -18,6 +18,8 @@ use crate::server::run::CommandResponse;
 
 /// For how long a segment takes entries.
 const OPEN_TIME: Duration = Duration::from_secs(60);
+/// The time after a segment's start by which its entries have expired.
+const LIFETIME: Duration = OPEN_TIME.saturating_add(KEPT_FOR);
 /// A saved segment of this size takes no more entries, because each save writes all of them again.
 const REWRITTEN_LEN_MAX: usize = 16 << 10;
 /// The size at which a burst continues in the next segment.
@@ -105,8 +107,7 @@ impl Entry {
         Self { id, until_ms: add_ms(now_ms, KEPT_FOR), step: Step::Released }
     }
 
-    /// Returns `None` if the entry has expired. A claim names its `writer`, which is no node of the cluster,
-    /// so the command's outcome counts as unknown.
+    /// Returns `None` if the entry has expired. A claim names its `writer`, which is no node of the cluster.
     pub(super) fn replay(self, now_ms: u64, writer: u64) -> Option<Replay> {
         let Self { id, until_ms, step } = self;
         let ttl = Duration::from_millis(until_ms.checked_sub(now_ms)?);
@@ -129,9 +130,14 @@ impl SegmentKey {
         Some(Self { writer, number: number.parse().ok()?, began_ms: began_ms.parse().ok()? })
     }
 
+    /// Returns a text that sorts before the keys of all unexpired segments, and after those of older ones.
+    pub(super) fn before_unexpired(now_ms: u64) -> String {
+        now_ms.saturating_sub(add_ms(0, LIFETIME)).to_string()
+    }
+
     /// Whether all of the segment's entries have expired.
     pub(super) fn has_expired(self, now_ms: u64) -> bool {
-        add_ms(self.began_ms, OPEN_TIME + KEPT_FOR) <= now_ms
+        add_ms(self.began_ms, LIFETIME) <= now_ms
     }
 }
 
@@ -236,6 +242,8 @@ mod tests {
         let key = SegmentKey::parse("1800000000000-00000000000000ff-12").unwrap();
         assert_eq!((key.writer, key.to_string()), (255, "1800000000000-00000000000000ff-12".to_owned()));
         assert!(!key.has_expired(NOW_MS + 359_999) && key.has_expired(NOW_MS + 360_000));
+        assert!(SegmentKey::before_unexpired(NOW_MS + 359_999) < key.to_string());
+        assert!(SegmentKey::before_unexpired(NOW_MS + 360_001) > key.to_string());
 
         let stored = concat!(
             r#"[{"id":["shop","1"],"until_ms":1800000300000,"step":"claimed"},"#,
@@ -282,7 +290,7 @@ mod tests {
         let failed = journal.next_save(NOW_MS).unwrap();
 
         append(&mut journal, "2");
-        let next = journal.next_save(add_ms(NOW_MS, OPEN_TIME + KEPT_FOR)).unwrap();
+        let next = journal.next_save(add_ms(NOW_MS, LIFETIME)).unwrap();
         assert!(next.key > failed.key && names(&next) == ["2"]);
     }
 

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::journal::{Entry, Journal, Replay, SegmentKey};
-use super::records::{Id, Record};
+use super::records::{Id, KEPT_FOR, Outcome, Record};
 use super::{BACKUP_TIMEOUT, ResponseCache};
 
 /// How long a command waits for a store that hasn't failed. A suspended database resumes within it.
@@ -29,6 +29,10 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 const SAVE_DELAY: Duration = Duration::from_millis(20);
 /// Interval between removals of expired segments.
 pub(crate) const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The sweeps that list other processes' segments: the first, and one after a deployment's old server is gone.
+const LISTING_SWEEPS: [u64; 2] = [0, 5];
+/// How long another server may take to run a command and save its response. Calls time out after 10 s.
+const RUN_TIME: Duration = Duration::from_secs(20);
 /// Segments that are read concurrently.
 const READS_MAX: usize = 8;
 
@@ -50,13 +54,16 @@ struct State {
     /// The known segments of all writers. The value says whether another read would find nothing new.
     segments: BTreeMap<SegmentKey, bool>,
     has_read: bool,
+    sweep_count: u64,
 }
 
 impl Default for StoredBackup {
     fn default() -> Self {
         let journal = Journal::new(fastrand::u64(..));
+        let state =
+            State { journal, last_ticket: 0, segments: BTreeMap::new(), has_read: false, sweep_count: 0 };
         Self {
-            state: Mutex::new(State { journal, last_ticket: 0, segments: BTreeMap::new(), has_read: false }),
+            state: Mutex::new(state),
             syncing: tokio::sync::Mutex::default(),
             is_failing: AtomicBool::default(),
             failure_log_limit: LogLimit::default(),
@@ -98,10 +105,10 @@ impl StoredBackup {
 
     /// Lists the other writers' segments that may have new entries, each with whether it is complete.
     async fn list_unread(&self, store: &SegmentStore) -> Result<Vec<(SegmentKey, bool)>, RoomStoreError> {
-        let mut keys: Vec<_> = store.keys().await?.iter().filter_map(|key| SegmentKey::parse(key)).collect();
+        let listed = store.keys_after(&SegmentKey::before_unexpired(SegmentStore::now_ms())).await?;
+        let mut keys: Vec<_> = listed.iter().filter_map(|key| SegmentKey::parse(key)).collect();
         keys.sort_unstable();
 
-        let now_ms = SegmentStore::now_ms();
         let mut state = self.state.lock();
         let mut unread = Vec::new();
         for (index, key) in keys.iter().enumerate() {
@@ -110,11 +117,33 @@ impl StoredBackup {
             }
             let is_read = *state.segments.entry(*key).or_default();
             let has_successor = keys.get(index + 1).is_some_and(|next| next.writer == key.writer);
-            if !is_read && !key.has_expired(now_ms) {
+            if !is_read {
                 unread.push((*key, has_successor));
             }
         }
         Ok(unread)
+    }
+
+    /// Removes the expired segments. An idle process that has made its listings doesn't call the store.
+    async fn sweep(&self, store: &SegmentStore) -> Result<(), RoomStoreError> {
+        let sweep_count = self.state.lock().sweep_count;
+        let listed = if LISTING_SWEEPS.contains(&sweep_count) { store.keys().await? } else { Vec::new() };
+
+        let now_ms = SegmentStore::now_ms();
+        let expired: Vec<SegmentKey> = {
+            let mut state = self.state.lock();
+            state.sweep_count += 1;
+            for key in listed.iter().filter_map(|key| SegmentKey::parse(key)) {
+                state.segments.entry(key).or_default();
+            }
+            state.segments.keys().copied().filter(|key| key.has_expired(now_ms)).collect()
+        };
+
+        for key in expired {
+            store.remove(&key.to_string()).await?;
+            self.state.lock().segments.remove(&key);
+        }
+        Ok(())
     }
 
     fn log_failure(&self, error: &RoomStoreError) {
@@ -142,22 +171,22 @@ impl ResponseCache {
         self.sync_in_time(cluster, self.stored.request_sync([])).await
     }
 
-    /// Saves a response in the background. If a crash comes first, its claim still prevents a second run.
-    pub(super) fn finish_in_store(self: &Arc<Self>, cluster: &Cluster, record: &Record) {
-        self.save_soon(cluster, || Entry::of(SegmentStore::now_ms(), record));
+    /// Saves records in the background. If a crash comes first, a saved claim still prevents a second run.
+    pub(super) fn keep_in_store(self: &Arc<Self>, cluster: &Cluster, records: &[Record]) {
+        self.save_soon(cluster, records.iter().map(|record| Entry::of(SegmentStore::now_ms(), record)));
     }
 
     /// Withdraws a claim in the background.
     pub(super) fn release_in_store(self: &Arc<Self>, cluster: &Cluster, id: &Id) {
-        self.save_soon(cluster, || Entry::release(SegmentStore::now_ms(), id.clone()));
+        self.save_soon(cluster, [Entry::release(SegmentStore::now_ms(), id.clone())]);
     }
 
-    fn save_soon(self: &Arc<Self>, cluster: &Cluster, entry: impl FnOnce() -> Entry) {
+    fn save_soon(self: &Arc<Self>, cluster: &Cluster, entries: impl IntoIterator<Item = Entry>) {
         if SegmentStore::of(cluster).is_none() {
             return;
         }
 
-        let ticket = self.stored.request_sync([entry()]);
+        let ticket = self.stored.request_sync(entries);
         let cache = self.clone();
         let cluster = cluster.clone();
         tokio::spawn(async move {
@@ -179,20 +208,24 @@ impl ResponseCache {
         self.stored.write(&store).await.inspect_err(|error| self.stored.log_failure(error)).is_ok()
     }
 
-    /// Removes the expired segments that this process knows of. An idle one doesn't call its store.
-    pub(crate) async fn sweep(self: &Arc<Self>, cluster: &Cluster) {
-        self.load_from_store(cluster).await;
-
-        let now_ms = SegmentStore::now_ms();
-        let mut expired: Vec<SegmentKey> = self.stored.state.lock().segments.keys().copied().collect();
-        expired.retain(|key| key.has_expired(now_ms));
-        for key in expired {
-            let Some(store) = SegmentStore::of(cluster) else { return };
-            if let Err(error) = store.remove(&key.to_string()).await {
-                return self.stored.log_failure(&error);
-            }
-            self.stored.state.lock().segments.remove(&key);
+    /// Saves what an outage has held back, and removes expired responses from the store.
+    pub(crate) async fn sweep(&self, cluster: &Cluster) {
+        self.leave_in_store(cluster, &[]).await;
+        if let Some(store) = SegmentStore::of(cluster)
+            && let Err(error) = self.stored.sweep(&store).await
+        {
+            self.stored.log_failure(&error);
         }
+    }
+
+    /// Returns the other server that may still be running a command. A store that isn't shared has none.
+    pub(super) fn writer_running(&self, cluster: &Cluster, id: &Id) -> Option<u64> {
+        let Record { outcome: Outcome::Claimed { node }, ttl, .. } = self.report(id).record? else {
+            return None;
+        };
+        let is_recent = KEPT_FOR.saturating_sub(ttl) < RUN_TIME && SegmentStore::of(cluster)?.is_shared();
+        let is_writer = || self.stored.state.lock().segments.keys().any(|key| key.writer == node);
+        if is_recent && is_writer() { Some(node) } else { None }
     }
 
     /// The sync continues after the timeout, so that a slow store still receives the entries.
@@ -202,11 +235,16 @@ impl ResponseCache {
         let syncing = tokio::spawn(async move { cache.sync(&cluster, ticket).await });
 
         let is_failing = &self.stored.is_failing;
-        let time = if is_failing.load(Ordering::Relaxed) { BACKUP_TIMEOUT } else { SYNC_TIMEOUT };
-        if timeout(time, syncing).await.is_err() {
+        let was_failing = is_failing.load(Ordering::Relaxed);
+        if timeout(if was_failing { BACKUP_TIMEOUT } else { SYNC_TIMEOUT }, syncing).await.is_ok() {
+            return !is_failing.load(Ordering::Relaxed);
+        }
+
+        // The short timeout proves nothing, and would keep a store that has recovered marked as failing.
+        if !was_failing {
             is_failing.store(true, Ordering::Relaxed);
         }
-        !is_failing.load(Ordering::Relaxed)
+        false
     }
 
     async fn sync(&self, cluster: &Cluster, ticket: u64) {

@@ -18,6 +18,8 @@ pub const SERVICE: &str = "$api";
 const TOKEN: RoomToken = RoomToken::new(1, 0);
 /// The greatest number that a store must accept, so that no late save undoes a removal.
 const REMOVAL_NUMBER: u64 = i64::MAX.cast_unsigned();
+/// Far more segments than a server reads the responses of.
+const LISTED_MAX: usize = 100_000;
 
 /// A node's store, for segments. Keep it only briefly, because it keeps the store open.
 pub struct SegmentStore(Arc<Storage>);
@@ -46,6 +48,12 @@ impl SegmentStore {
     /// Lists the segments of all writers.
     pub async fn keys(&self) -> Result<Vec<String>, RoomStoreError> {
         within(SAVE_TIME, self.0.store.room_keys(SERVICE)).await
+    }
+
+    /// Lists the segments whose keys are greater than `after`. A database then skips the removed older ones,
+    /// whose rows it keeps for days.
+    pub async fn keys_after(&self, after: &str) -> Result<Vec<String>, RoomStoreError> {
+        within(SAVE_TIME, self.0.store.room_keys_after(SERVICE, after, LISTED_MAX)).await
     }
 
     /// Returns `None` if the segment has been removed.
