@@ -165,8 +165,8 @@ impl App {
     }
 
     /// Runs `hook` when a client loses its connection but may still resume its session. From then on, its
-    /// pushes are queued. Requires [`GateConfig::resume`](crate::GateConfig::resume). The hook runs on the session's shard and must not
-    /// block.
+    /// pushes are queued. Requires [`GateConfig::resume`](crate::GateConfig::resume). The hook runs on the
+    /// session's shard and must not block.
     #[doc(alias = "on_offline")]
     #[must_use]
     pub fn on_detached(self, hook: impl Fn(&Session) + Send + Sync + 'static) -> Self {

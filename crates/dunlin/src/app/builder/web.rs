@@ -116,7 +116,8 @@ impl App {
     }
 
     /// Routes requests for `path` to a protocol adapter. A trailing slash matches everything below the path,
-    /// and a leading `*` any prefix. `origin` overrides [`GateConfig::origin`](crate::GateConfig::origin). Only for `dunlin-api`.
+    /// and a leading `*` any prefix. `origin` overrides [`GateConfig::origin`](crate::GateConfig::origin).
+    /// Only for `dunlin-api`.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-api`.
     #[must_use]
     pub fn adapter(
