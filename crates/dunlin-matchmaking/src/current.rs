@@ -37,6 +37,9 @@ pub struct CurrentMatch {
     /// Whether it has looked for a match whose claim a crash has lost.
     #[serde(skip)]
     has_recovered: bool,
+    /// The request for which that has failed. Lookups try again, so that no queue takes the user for free.
+    #[serde(skip)]
+    unrecovered: Option<ClaimRequest>,
 }
 
 /// The match that a user is in.
@@ -52,7 +55,7 @@ pub struct MatchInfo {
     pub has_started: bool,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Claim {
     user: String,
     /// The match's route that calls `Lineup::handle`.
@@ -161,6 +164,15 @@ impl CurrentMatch {
         Ok(key)
     }
 
+    /// Looks for the user's match among the open rooms, if a request is waiting for that.
+    async fn recover(&mut self, rooms: &Rooms, users: &Users) -> Result<()> {
+        let Some(request) = &self.unrecovered else { return Ok(()) };
+        self.claim = request.find_other_match(rooms, users).await?;
+        self.has_recovered = true;
+        self.unrecovered = None;
+        Ok(())
+    }
+
     /// Asks the claimed match whether the user is still in it.
     async fn verify(&mut self, rooms: &Rooms) -> Result<Option<MatchInfo>> {
         let Some(claim) = &self.claim else { return Ok(None) };
@@ -182,7 +194,8 @@ impl CurrentMatch {
 #[service(room, name = "$current_match", stored_if_possible = "10s")]
 impl CurrentMatch {
     #[request(internal)]
-    async fn look_up(&mut self, rooms: Rooms) -> Result<Option<MatchInfo>> {
+    async fn look_up(&mut self, rooms: Rooms, users: Users) -> Result<Option<MatchInfo>> {
+        self.recover(&rooms, &users).await?;
         self.verify(&rooms).await
     }
 
@@ -194,13 +207,13 @@ impl CurrentMatch {
         users: Users,
         Msg(request): Msg<ClaimRequest>,
     ) -> Result<Deferred<bool>> {
+        let claim = request.claim.clone();
         if self.claim.is_none() && !self.has_recovered && !room.is_saved() {
             check_eventually(&room)?;
-            self.claim = request.find_other_match(&rooms, &users).await?;
-            self.has_recovered = true;
+            self.unrecovered = Some(request);
+            self.recover(&rooms, &users).await?;
         }
 
-        let claim = request.claim;
         if self.claim.as_ref() != Some(&claim) && self.verify(&rooms).await?.is_some() {
             return Ok(Deferred::ready(false));
         }

@@ -404,3 +404,28 @@ async fn a_player_whose_record_is_lost_gets_no_match_of_another_game() {
     let status = search.get().unwrap().status;
     assert_eq!((status.stage, status.room), (Stage::Started, Some(key)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_player_whose_record_is_lost_and_whose_host_is_silent_waits_alone() {
+    let games = || add_queue(App::for_tests().rooms::<Ranked>().rooms::<Race>(), TwoGames);
+    let mut site = Site::new(games).await;
+    site.cluster.start("far", App::for_tests().rooms::<Duel>()).await.unwrap();
+    pause(1.0).await;
+    let _duel = started_without_records(&site).await;
+    for name in NODES {
+        site.cluster.cut(name, "far");
+    }
+
+    let clients = [site.connect("ann").await, site.connect("cat").await];
+    let searches: [Synced<View>; 2] =
+        clients.each_ref().map(|client| client.sync("Queue.wait", &json!({ "mode": "Race" })).tied());
+    pause(4.5).await;
+    assert_eq!(
+        searches.each_ref().map(|search| search.get().unwrap().status.stage),
+        [Stage::Waiting, Stage::Found]
+    );
+
+    // Otherwise the queue would pair her with another player on each tick.
+    let lookup = CurrentMatch::find(&site.cluster.node("a").rooms(), "ann").await;
+    assert_eq!(lookup.unwrap_err().code(), 503);
+}

@@ -161,6 +161,10 @@ impl NodeCluster for ClusterHub {
         self.reach.hosts_of_seats(service, uid)
     }
 
+    fn unannounced_hosts(&self) -> Vec<NodeId> {
+        self.reach.unannounced_hosts()
+    }
+
     fn handle_group_changed(&self, group: &str) {
         self.reach.handle_group_changed(group);
     }

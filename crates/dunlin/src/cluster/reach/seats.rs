@@ -75,6 +75,15 @@ impl ClusterReach {
         // A host without a link may still have the seat, and would run its hook later.
         state.subscribers.holders(key).chain(state.subscribers.lost_holders(key)).collect()
     }
+
+    pub(in crate::cluster) fn unannounced_hosts(&self) -> Vec<NodeId> {
+        let nodes = self.mesh.nodes();
+        let now = Instant::now();
+
+        let mut state = self.state.lock();
+        state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
+        state.subscribers.expected(now).collect()
+    }
 }
 
 impl Drop for AnnouncedSeat {
