@@ -7,8 +7,8 @@
 //! | keep serving new clients for the rest of `stop_delay` | at most the first half of `stop_timeout` |
 //! | run `before_shutdown` hooks; end and save remaining rooms | half; slow work overlaps the next step |
 //! | disconnect clients, move their sessions, finish running calls | all |
-//! | wait for handlers' `spawn_blocking` work | half; slow work overlaps the next steps |
 //! | run [`Node::before_leaving`](super::Node::before_leaving) work | all, and at least a second |
+//! | wait for handlers' `spawn_blocking` work | half; slow work overlaps the next steps |
 //! | wait for members to follow moved rooms; leave the cluster | all, with separate timeouts |
 //! | run `shutdown` hooks | all, and at least a fifth of `stop_timeout` |
 //! | finish the `spawn_blocking` work | all, and at least a second |
@@ -87,11 +87,13 @@ impl Ending {
         };
         drain(app, deadline, Box::pin(end_rooms_and_clients)).await;
 
+        // This closes the ports whose requests would keep starting blocking work.
+        let work = join_all(std::mem::take(&mut *last_work.lock()));
+        timeout_at(deadline.max(deadline_in(GRACE_TIME)), work).await.ok();
+
         // A hook may close the file that such work writes. But the work may also run until a hook stops it.
         runtimes.await_blocking_work(halfway_to(deadline)).await;
 
-        let work = join_all(std::mem::take(&mut *last_work.lock()));
-        timeout_at(deadline.max(deadline_in(GRACE_TIME)), work).await.ok();
         #[cfg(feature = "cluster")]
         if let Some(cluster) = crate::cluster::ClusterHub::of(app) {
             cluster.leave(deadline).await;

@@ -203,6 +203,17 @@ async fn shutdown_hooks_run_after_the_blocking_work_of_handlers() {
 }
 
 #[tokio::test]
+async fn a_port_closes_before_the_shutdown_waits_for_the_blocking_work_of_its_requests() {
+    let app = App::for_tests().configure(|gate| gate.stop_timeout = 10 * PATIENCE);
+    let (node, remains) = open_on_a_shard(app).await;
+    let (close, closed) = oneshot::channel();
+    start_blocking(&remains, || closed.blocking_recv().unwrap()).await;
+    node.before_leaving(async { close.send(()).unwrap() });
+
+    assert!(timeout(PATIENCE, node.stop()).await.unwrap().is_clean);
+}
+
+#[tokio::test]
 #[ignore = "real time: runs alone"]
 async fn unfinished_blocking_work_makes_a_stop_unclean() {
     let app = App::for_tests().configure(|gate| gate.stop_timeout = Duration::from_secs(2));
