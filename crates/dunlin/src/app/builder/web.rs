@@ -30,8 +30,9 @@ impl App {
     /// ranges, so media can seek and downloads can resume. A redirect keeps a reverse proxy's path prefix.
     ///
     /// ```
+    /// let html = r#"<!doctype html><script type="module" src="/app.js"></script>"#;
     /// let app = dunlin::App::new()
-    ///     .page("/", "text/html; charset=utf-8", r#"<!doctype html><script type="module" src="/app.js"></script>"#)
+    ///     .page("/", "text/html; charset=utf-8", html)
     ///     .page("/app.js", "text/javascript", "document.body.append('hello')");
     /// # drop(app);
     /// ```
@@ -65,8 +66,8 @@ impl App {
         self.with(|parts| parts.pages.insert_compressed(path, content_type, encoding, body.into()))
     }
 
-    /// Adds a header to the pages whose paths start with `prefix`. For each name, the longest prefix wins, and
-    /// an empty value omits the header. It replaces dunlin's own, such as `Cache-Control`.
+    /// Adds a header to the pages whose paths start with `prefix`. For each name, the longest prefix wins,
+    /// and an empty value omits the header. It replaces dunlin's own, such as `Cache-Control`.
     ///
     /// The application fails to start with [`StartError::PageHeader`] if the header is malformed, or if it
     /// describes the body or the connection, as `Content-Length` does.
@@ -105,9 +106,10 @@ impl App {
     /// which allows inline scripts and libraries from other hosts.
     ///
     /// ```
+    /// let policy = "default-src 'self'; script-src 'self' https://cdn.example; connect-src 'self' ws: wss:";
     /// let app = dunlin::App::new()
     ///     .page("/", "text/html", "<script src=\"https://cdn.example/vue.js\"></script>")
-    ///     .content_security_policy("default-src 'self'; script-src 'self' https://cdn.example; connect-src 'self' ws: wss:");
+    ///     .content_security_policy(policy);
     /// # drop(app);
     /// ```
     #[must_use]
@@ -131,9 +133,9 @@ impl App {
         })
     }
 
-    /// Lends `serve` each connection with an HTTP request that is not an upgrade, and not for a page, a health
-    /// check or a protocol adapter. It runs on a shard, so it must only pass the connection on. Only for
-    /// `dunlin-scripts`.
+    /// Lends `serve` each connection with an HTTP request that is not an upgrade, and not for a page, a
+    /// health check or a protocol adapter. It runs on a shard, so it must only pass the connection on. Only
+    /// for `dunlin-scripts`.
     #[doc(hidden)] // Hidden because it changes together with `dunlin-scripts`.
     #[must_use]
     pub fn web_app(self, serve: impl Fn(LentConnection) + Send + Sync + 'static) -> Self {
