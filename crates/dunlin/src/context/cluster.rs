@@ -92,8 +92,8 @@ pub(crate) trait NodeCluster: Any + Send + Sync {
     /// The other nodes that have announced such a seat. It may have ended, or its host be unreachable.
     fn hosts_of_seats(&self, service: &str, uid: &str) -> Vec<NodeId>;
 
-    /// The running nodes whose first link is still expected, so that their seats are unknown.
-    fn unannounced_hosts(&self) -> Vec<NodeId>;
+    /// The hosts of these services that have never had a link to this node, so that their seats are unknown.
+    fn unannounced_hosts(&self, services: &[&str]) -> Vec<NodeId>;
 
     /// Called when a named group may have gained its first member on this node, or lost its last.
     fn handle_group_changed(&self, group: &str);

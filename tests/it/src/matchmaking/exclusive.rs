@@ -405,27 +405,26 @@ async fn a_player_whose_record_is_lost_gets_no_match_of_another_game() {
     assert_eq!((status.stage, status.room), (Stage::Started, Some(key)));
 }
 
+/// Otherwise a queue would take the player for free, and open a match for them on each tick.
 #[tokio::test(start_paused = true)]
-async fn a_player_whose_record_is_lost_and_whose_host_is_silent_waits_alone() {
-    let games = || add_queue(App::for_tests().rooms::<Ranked>().rooms::<Race>(), TwoGames);
-    let mut site = Site::new(games).await;
+async fn a_record_that_cannot_reach_its_players_host_fails_lookups_until_it_can() {
+    let mut site = Site::new(|| App::for_tests().rooms::<Ranked>().rooms::<CurrentMatch>()).await;
     site.cluster.start("far", App::for_tests().rooms::<Duel>()).await.unwrap();
     pause(1.0).await;
-    let _duel = started_without_records(&site).await;
-    for name in NODES {
-        site.cluster.cut(name, "far");
-    }
+    let (_ann, _bob, key) = started_without_records(&site).await;
 
-    let clients = [site.connect("ann").await, site.connect("cat").await];
-    let searches: [Synced<View>; 2] =
-        clients.each_ref().map(|client| client.sync("Queue.wait", &json!({ "mode": "Race" })).tied());
-    pause(4.5).await;
-    assert_eq!(
-        searches.each_ref().map(|search| search.get().unwrap().status.stage),
-        [Stage::Waiting, Stage::Found]
-    );
+    site.cluster.node("a").rooms().room("ann").call::<Value>("$current_match.list_seats", &()).await.unwrap();
+    let host = site.host_of("$current_match");
+    let rooms = site.cluster.node(host).rooms();
+    site.cluster.cut(host, "far");
 
-    // Otherwise the queue would pair her with another player on each tick.
-    let lookup = CurrentMatch::find(&site.cluster.node("a").rooms(), "ann").await;
-    assert_eq!(lookup.unwrap_err().code(), 503);
+    let claim = json!({ "user": "ann", "route": "Duel.line_up", "key": "second" });
+    let request = json!({ "claim": claim, "other_routes": [] });
+    let taken = rooms.room("ann").call::<bool>("$current_match.take", &request).await;
+    assert_eq!(taken.unwrap_err().code(), 503);
+    assert_eq!(CurrentMatch::find(&rooms, "ann").await.unwrap_err().code(), 503);
+
+    site.cluster.heal();
+    pause(5.0).await;
+    assert_eq!(CurrentMatch::find(&rooms, "ann").await.unwrap().unwrap().key, key);
 }

@@ -161,8 +161,8 @@ impl NodeCluster for ClusterHub {
         self.reach.hosts_of_seats(service, uid)
     }
 
-    fn unannounced_hosts(&self) -> Vec<NodeId> {
-        self.reach.unannounced_hosts()
+    fn unannounced_hosts(&self, services: &[&str]) -> Vec<NodeId> {
+        self.reach.unannounced_hosts(services)
     }
 
     fn handle_group_changed(&self, group: &str) {

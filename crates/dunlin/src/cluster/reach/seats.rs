@@ -76,13 +76,17 @@ impl ClusterReach {
         state.subscribers.holders(key).chain(state.subscribers.lost_holders(key)).collect()
     }
 
-    pub(in crate::cluster) fn unannounced_hosts(&self) -> Vec<NodeId> {
+    pub(in crate::cluster) fn unannounced_hosts(&self, services: &[&str]) -> Vec<NodeId> {
         let nodes = self.mesh.nodes();
-        let now = Instant::now();
+        let is_host = |node: &NodeId| {
+            nodes
+                .get(*node)
+                .is_some_and(|record| record.services.iter().any(|own| services.contains(&&**own)))
+        };
 
         let mut state = self.state.lock();
-        state.subscribers.handle_nodes(now, &nodes, &self.mesh.record);
-        state.subscribers.expected(now).collect()
+        state.subscribers.handle_nodes(Instant::now(), &nodes, &self.mesh.record);
+        state.subscribers.never_linked().filter(is_host).collect()
     }
 }
 

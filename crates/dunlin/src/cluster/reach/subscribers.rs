@@ -100,10 +100,10 @@ impl Subscribers {
         nodes.map(|(node, _)| *node)
     }
 
-    /// The nodes that have joined the cluster, and whose first link is still awaited.
-    pub(super) fn expected(&self, now: Instant) -> impl Iterator<Item = NodeId> {
-        let is_awaited = move |subscriber: &Subscriber| !subscriber.is_joining && subscriber.is_expected(now);
-        self.by_node.iter().filter(move |(_, subscriber)| is_awaited(subscriber)).map(|(node, _)| *node)
+    /// The nodes that have joined the cluster, but have never had a link to this one.
+    pub(super) fn never_linked(&self) -> impl Iterator<Item = NodeId> {
+        let is_new = |subscriber: &Subscriber| !subscriber.is_joining && subscriber.expected_until.is_some();
+        self.by_node.iter().filter(move |(_, subscriber)| is_new(subscriber)).map(|(node, _)| *node)
     }
 
     pub(super) fn has_nodes(&self) -> bool {

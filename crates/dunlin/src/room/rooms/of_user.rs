@@ -39,7 +39,8 @@ impl Users {
     }
 
     /// Same as [`rooms`](Self::rooms), for some services. It asks only the nodes that have announced such a
-    /// seat of the user, or are about to link to this one. So a silent node delays no other user.
+    /// seat of the user, and hosts that have yet to link to this node. So a host that falls silent delays no
+    /// other user.
     ///
     /// # Errors
     ///
@@ -52,7 +53,7 @@ impl Users {
         let mut hosts = Vec::new();
         if let Some(cluster) = app.cluster.get() {
             // This comes first, or a link that becomes ready in between would be in neither list.
-            hosts = cluster.unannounced_hosts();
+            hosts = cluster.unannounced_hosts(services);
             hosts.extend(services.iter().flat_map(|service| cluster.hosts_of_seats(service, uid)));
         }
 
